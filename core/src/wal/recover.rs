@@ -12,7 +12,10 @@
 //! What was read may still be in the page cache only: a process can die between a write and its
 //! sync, or of a failed sync. So before anything relies on it, the repairs write the last batch
 //! once more, sync it, and sync the directory. They overwrite the remains of a torn batch with
-//! zeros, because the next batch is written there.
+//! zeros, because the next batch is written there. If the sync of these zeros fails, the page cache
+//! shows them to the next start, and the disk still holds the remains. So an empty file, `clearing`,
+//! is there until they are durable, and a start that finds it clears all the rest of the segment. That
+//! file needs no sync: only a loss of power can take it, and that empties the page cache, too.
 //!
 //! Invariants: W1 to W7, checked as the log is read (see `mod.rs`), and
 //! - W8. Nothing that was promised is dropped silently: the result is the log, or [`Damage`].
@@ -68,11 +71,12 @@ pub fn owner<D: ReadDisk>(disk: &D) -> Option<Identity> {
         Named::Segment(sequence) => {
             Some(read(disk, sequence, Segment::open_part).ok()?.header.identity)
         }
-        Named::Draft(_) | Named::Promised | Named::Suspect | Named::Other => None,
+        Named::Draft(_) | Named::Promised | Named::Clearing | Named::Suspect | Named::Other => None,
     })
 }
 
 /// The names in the directory, each kind in order.
+#[derive(Default)]
 pub(super) struct Files {
     pub(super) segments: Vec<u64>,
     drafts: Vec<u64>,
@@ -80,18 +84,20 @@ pub(super) struct Files {
     pub(super) promised: Option<Promised>,
     /// The segments of a damaged log that was mended.
     given_up: Vec<u64>,
+    /// Whether an earlier start did not get its zeros to the disk.
+    clearing: bool,
 }
 
 impl Files {
     pub(super) fn list<D: ReadDisk>(disk: &D) -> Result<Self, Damage> {
         let names = disk.list().map_err(|error| unreadable("", &error))?;
-        let mut files =
-            Self { segments: Vec::new(), drafts: Vec::new(), promised: None, given_up: Vec::new() };
+        let mut files = Self::default();
         for file in names {
             match segment::parse_name(&file) {
                 Named::Segment(sequence) => files.segments.push(sequence),
                 Named::Draft(sequence) => files.drafts.push(sequence),
                 Named::Promised => files.promised = Some(Promised::read(disk)?),
+                Named::Clearing => files.clearing = true,
                 Named::Suspect => return Err(Damage::Name { file }),
                 Named::Other => (),
             }
@@ -364,10 +370,17 @@ impl Replay {
         let write = |offset, bytes| FileOp::Write { name: newest.name.clone(), offset, bytes };
         let last = Bytes::copy_from_slice(newest.sectors(at, count));
         repairs.push(write((at * SECTOR) as u64, last));
-        if self.torn > 0 && !planted!(self.layout.planted, Bug::TornTailWrittenOver) {
-            repairs.push(write(self.log_end.offset, Bytes::from(vec![0; self.torn])));
+        let rest = (newest.len() - at - count) * SECTOR;
+        let zeros = if files.clearing { rest } else { self.torn };
+        let clears = zeros > 0 && !planted!(self.layout.planted, Bug::TornTailWrittenOver);
+        let clearing = || segment::CLEARING.to_string();
+        if clears && !files.clearing {
+            repairs.push(FileOp::Create { name: clearing(), size: 0, filled: true });
         }
-        repairs.extend([FileOp::Sync { name: newest.name.clone() }, FileOp::SyncDir]);
+        repairs.extend(clears.then(|| write(self.log_end.offset, Bytes::from(vec![0; zeros]))));
+        repairs.push(FileOp::Sync { name: newest.name.clone() });
+        repairs.extend((clears || files.clearing).then(|| FileOp::Remove { name: clearing() }));
+        repairs.push(FileOp::SyncDir);
         repairs
     }
 }

@@ -72,6 +72,10 @@ pub(super) struct LogEnd {
     pub(super) chain: u32,
 }
 
+/// An empty file that is there while a start overwrites the remains of a torn batch (`recover.rs`). Releases
+/// that do not know it pass over it.
+pub(super) const CLEARING: &str = "clearing";
+
 /// What kind of file a name stands for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Named {
@@ -79,6 +83,8 @@ pub(super) enum Named {
     Draft(u64),
     /// `promised.wal`.
     Promised,
+    /// [`CLEARING`].
+    Clearing,
     /// It looks like a name that the log gives, and is none.
     Suspect,
     /// Nothing to do with the log.
@@ -123,6 +129,7 @@ pub(super) fn parse_name(text: &str) -> Named {
         Some(sequence) if text == draft_name(sequence) => Named::Draft(sequence),
         Some(_) => Named::Suspect,
         None if text == promised::FILE => Named::Promised,
+        None if text == CLEARING => Named::Clearing,
         None if text.contains(".wal") => Named::Suspect,
         None => Named::Other,
     }

@@ -108,7 +108,7 @@ impl Run {
     }
 
     fn go_on(&mut self, log: Recovered) -> Outcome {
-        if self.execute(&log.repairs) == Outcome::Died {
+        if self.repair(&log) == Outcome::Died {
             self.count("deaths during repair");
             return Outcome::Died;
         }
@@ -119,6 +119,20 @@ impl Run {
             }
         }
         Outcome::Done
+    }
+
+    /// A disk that has just failed is likely to fail again: half of the syncs that clear a torn batch do.
+    fn repair(&mut self, log: &Recovered) -> Outcome {
+        let sync = log.repairs.iter().position(|op| matches!(op, FileOp::Sync { .. }));
+        match sync.filter(|_| self.failing && log.torn > 0 && self.random.below(2) == 0) {
+            Some(sync) => {
+                self.disk.run_all(&log.repairs[..sync]);
+                self.die_inside(&log.repairs[sync]);
+                self.count("failed syncs of zeros");
+                Outcome::Died
+            }
+            None => self.execute(&log.repairs),
+        }
     }
 
     fn plan(&mut self, wal: &mut Wal, number: &mut u64) -> Outcome {
@@ -297,7 +311,7 @@ fn no_crash_loses_or_invents_anything() {
 #[test]
 fn what_a_failed_sync_left_in_the_cache_is_made_durable_before_it_counts() {
     let counts = sweep(100_000..101_000, true);
-    assert!(counts["failed syncs"] > 100);
+    assert!(counts["failed syncs"] > 100 && counts["failed syncs of zeros"] > 100, "{counts:#?}");
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! Which operations the planner asks for, and what a restart makes of them.
 
+use quorate_core::random::Random;
 use quorate_core::types::LogId;
-use quorate_core::wal::{FileOp, SECTOR, Wal, Write};
+use quorate_core::wal::{FileOp, SECTOR, Wal, Write, recover};
 
 use super::disk::Disk;
 use super::model::{
-    IDENTITY, Model, creation, entry, founded, hard, id, layout, reopen, run, write,
+    IDENTITY, Model, creation, entry, found, founded, hard, id, layout, reopen, run, write,
 };
 
 const SEGMENT: u64 = 4096;
@@ -79,19 +80,48 @@ fn a_life_goes_on_in_the_segment_that_the_last_one_ended_in() {
     assert_eq!(disk.names().len(), 2);
 }
 
-#[test]
-fn what_is_left_of_a_torn_batch_is_cleared_before_the_log_goes_on() {
+/// A log behind which stands only the last sector of a batch of three.
+fn torn() -> Disk {
     let (mut disk, mut wal) = begun();
     let mut ops = Vec::new();
     let _ = wal.plan(&[write(2, hard(2, Some(7)), vec![entry(3, 2, &[1; 1200])])], &mut ops);
     let FileOp::Write { name, offset, bytes } = &ops[0] else { panic!("{}", ops[0]) };
     let (last, at) = (bytes.slice(1024..), offset + 1024);
     disk.run(&FileOp::Write { name: name.clone(), offset: at, bytes: last });
+    disk.run(&FileOp::Sync { name: name.clone() });
+    disk
+}
+
+#[test]
+fn what_is_left_of_a_torn_batch_is_cleared_before_the_log_goes_on() {
+    let mut disk = torn();
     let mut log = reopen(&mut disk, layout(SEGMENT));
-    let cleared = ["write 2.wal 512+512", "write 2.wal 1024+1536", "sync 2.wal", "sync directory"];
+    let cleared = [
+        "write 2.wal 512+512",
+        "create clearing 0",
+        "write 2.wal 1024+1536",
+        "sync 2.wal",
+        "remove clearing",
+        "sync directory",
+    ];
     assert_eq!(brief(&log.repairs), cleared);
     run(&mut disk, &mut log.wal, &[write(1, hard(2, Some(7)), vec![entry(3, 2, b"b")])]);
     assert_eq!(reopen(&mut disk, layout(SEGMENT)).entries[2..], [entry(3, 2, b"b")]);
+}
+
+#[test]
+fn zeros_whose_sync_has_failed_are_written_again() {
+    let mut disk = torn();
+    let repairs = found(recover(&disk, layout(SEGMENT))).unwrap().repairs;
+    let sync = repairs.iter().position(|op| matches!(op, FileOp::Sync { .. })).unwrap();
+    disk.run_all(&repairs[..sync]);
+    disk.fail_sync("0000000000000002.wal");
+    let mut log = reopen(&mut disk, layout(SEGMENT));
+    assert_eq!(log.torn, 0, "the page cache shows the zeros");
+    run(&mut disk, &mut log.wal, &[write(1, hard(2, Some(7)), vec![entry(3, 2, b"b")])]);
+    disk.lose_power(&mut Random::new(1));
+    assert_eq!(reopen(&mut disk, layout(SEGMENT)).entries[2..], [entry(3, 2, b"b")]);
+    assert_eq!(disk.names().len(), 2);
 }
 
 /// Executes what a helper is to do, if anything, and tells the log.
