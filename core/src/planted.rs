@@ -630,6 +630,9 @@ bugs! {
     /// Who waits for a lock fails if the leader changes while he looks whether it is his turn. etcd. Semantics LO-16.
     /// Caught by: liveness.
     WaitEndsWithLeader = "wait-ends-with-leader",
+    /// A member that has lost its store gives up the leader's snapshot after ten election timeouts, though its parts
+    /// come. Found in this project. Takes: a snapshot that takes longer. Caught by: liveness.
+    LeadersPartsAreSilence = "leaders-parts-are-silence",
 }
 
 impl fmt::Display for Bug {

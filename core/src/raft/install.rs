@@ -149,6 +149,7 @@ impl Raft {
     pub(super) fn on_next(&mut self, mut arrival: Arrival, chunk: Chunk) {
         if chunk.offset == arrival.arrived && chunk.snapshot == arrival.snapshot {
             arrival.arrived = chunk.end();
+            self.part_arrived();
             let (incoming, from) = (arrival.id, arrival.from);
             let early = chunk.last && planted!(self.config.planted, Bug::LogResetBeforeSnapshot);
             self.orders.push(Output::Snapshot(Order::Keep(Piece { incoming, from, chunk })));

@@ -16,6 +16,7 @@
 //! - S1. The log keeps every entry behind the state: they may be acknowledged.
 //! - S2. A state that ends before the log begins is of no use.
 //! - S3. One state is under way to each node that asks, at most.
+//! - S4. No state is given up while its parts come, however long it is and whoever sends it.
 //!
 //! Not here: how the parts are kept (`install.rs`) and paced (`outgoing.rs`).
 
@@ -25,6 +26,8 @@ use alloc::vec::Vec;
 use super::install::IncomingSnapshot;
 use super::outgoing::{OutgoingSnapshot, Outlook};
 use super::{Message, Output, Raft};
+use crate::planted;
+use crate::planted::Bug;
 use crate::snap::{Chunk, Order, OutgoingId};
 use crate::types::{Index, NodeId, Term, Ticks};
 
@@ -88,6 +91,14 @@ impl Raft {
         };
         if lost.silence.0 > patience {
             self.ask_next();
+        }
+    }
+
+    /// S4. A part has come, of a state that was asked for or of a leader's snapshot.
+    pub(super) fn part_arrived(&mut self) {
+        let ignored = planted!(self.config.planted, Bug::LeadersPartsAreSilence);
+        if let Some(lost) = self.lost_store.as_mut().filter(|_| !ignored) {
+            lost.silence = Ticks(0);
         }
     }
 
