@@ -110,6 +110,7 @@ impl World {
                 self.network
                     .cut(&links_around(self.hosts.len(), &[laggard], Direction::Both), false);
                 self.counters.count(Counter::Races);
+                self.let_back_in = Some(self.now);
                 Stage::Behind
             }
             Stage::Behind | Stage::InStep(_) if follower.applied.0 + NEAR < leader.commit.0 => {

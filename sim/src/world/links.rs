@@ -297,9 +297,10 @@ impl World {
     }
 
     /// A member that has dialled another one needs no second connection, once the faults have been over for long
-    /// enough to replace those that they broke.
+    /// enough to replace those that they broke. To cut a follower off afterwards is such a fault, too.
     fn check_dial(&mut self, member: usize, peer: usize) {
-        let settled = self.must_be_connected() && self.is_at_peace();
+        let is_mended = self.let_back_in.is_none_or(|then| self.now > then + CONNECTED);
+        let settled = self.must_be_connected() && is_mended && self.is_at_peace();
         let is_due = settled && self.plan.settings.disturbance == 0;
         let dialled = self.peer_link(member, peer).and_then(|peer_link| {
             peer_link.open.get(&ConnectionId::Dialled(peer_link.dialled?)).copied()

@@ -174,6 +174,8 @@ pub struct World {
     next_leader_change: Option<Micros>,
     /// The follower that must catch up after the faults.
     catch_up: Option<CatchUp>,
+    /// When that follower was let back in.
+    let_back_in: Option<Micros>,
     /// The follower that is disturbed after the faults.
     disturbance: Option<Disturbance>,
     peace: Peace,
@@ -235,6 +237,7 @@ impl World {
             revision_then: None,
             next_leader_change: None,
             catch_up: None,
+            let_back_in: None,
             disturbance: None,
             peace: Peace::default(),
             patience: vec![Patience::default(); plan.settings.machines()],
