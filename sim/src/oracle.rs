@@ -263,17 +263,20 @@ impl Oracle {
         Ok(())
     }
 
-    /// Messages of these `senders` were handled in a turn, and time may have passed for the member. A leader
-    /// gives up after two election timeouts without a quorum.
+    /// Messages of these `senders` are handled in a turn.
+    pub fn on_heard(&mut self, member: usize, senders: impl Iterator<Item = NodeId>) {
+        self.contacts[member].hear(senders);
+    }
+
+    /// A turn is over, and time may have passed for the member. A leader gives up after two election timeouts
+    /// without a quorum.
     pub fn on_contact(
         &mut self,
         member: usize,
         turn: &Turn,
-        senders: &[NodeId],
         (ticked, election): (bool, Ticks),
     ) -> Check {
         let contact = &mut self.contacts[member];
-        contact.hear(senders);
         if !turn.led() {
             contact.begin();
         } else if ticked {

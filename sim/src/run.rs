@@ -2,8 +2,9 @@
 //!
 //! Not here: many runs (`sweep.rs`), what happens in one (`world/`).
 
+use std::cell::Cell;
 use std::fmt;
-use std::panic;
+use std::panic::{self, AssertUnwindSafe};
 use std::str::FromStr;
 use std::sync::Once;
 use std::thread;
@@ -21,7 +22,7 @@ use crate::world::World;
 /// Who decides when an actor runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Engine {
-    /// A queue of events, in order. About ten times faster than the other one.
+    /// A queue of events, in order. The faster one.
     Raw,
     /// The madsim runtime: a task per actor, on virtual time.
     Madsim,
@@ -73,9 +74,6 @@ impl FromStr for Engine {
 pub fn run(plan: Plan, engine: Engine, planted: Option<Bug>, reader: Option<Reader>) -> Outcome {
     let seed = plan.settings.seed;
     assert!(engine.is_built(), "{}", engine::NO_MADSIM);
-    quiet_panics();
-    // In a thread of its own, so that no thread-local state goes from one run into the next.
-    let name = format!("seed {seed}");
     let body = move || {
         let has_small_worlds = plan.settings.small_worlds > 0 && planted.is_none();
         let world = World::new(plan, planted, reader);
@@ -88,9 +86,13 @@ pub fn run(plan: Plan, engine: Engine, planted: Option<Bug>, reader: Option<Read
         }
         outcome
     };
-    let thread = thread::Builder::new().name(format!("{RUN}{name}")).stack_size(STACK).spawn(body);
-    let thread = thread.expect("the system has room for a thread");
-    thread.join().unwrap_or_else(|panic| {
+    let ended = match engine {
+        // Memory that the last run has freed is the fastest there is.
+        Engine::Raw => quietly(body),
+        // It keeps state in its thread, which must not go from one run into the next.
+        Engine::Madsim => thread::spawn(move || quietly(body)).join().flatten(),
+    };
+    ended.unwrap_or_else(|panic| {
         // A panic of a member is a verdict, so this one is a bug in the simulator.
         let what = panic_message(panic.as_ref());
         panic!("the simulator failed at seed {seed}, engine {engine}: {what}")
@@ -103,19 +105,24 @@ fn try_small_worlds(_: u64) -> Result<(), crate::Violation> {
     Ok(())
 }
 
-/// The names of threads that run a simulation begin with this.
-const RUN: &str = "run of ";
-const STACK: usize = 4 << 20;
+thread_local! {
+    /// Whether this thread is in a run.
+    static RUNS: Cell<bool> = const { Cell::new(false) };
+}
 
-/// Does not print panics of runs: a failed assertion there is a verdict.
-fn quiet_panics() {
+/// Does not print the panics of a run: a failed assertion there is a verdict.
+fn quietly(run: impl FnOnce() -> Outcome) -> thread::Result<Outcome> {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let before = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
-            if !thread::current().name().is_some_and(|name| name.starts_with(RUN)) {
+            if !RUNS.get() {
                 before(info);
             }
         }));
     });
+    RUNS.set(true);
+    let ended = panic::catch_unwind(AssertUnwindSafe(run));
+    RUNS.set(false);
+    ended
 }

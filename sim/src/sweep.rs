@@ -4,8 +4,7 @@
 //!   next seed --> thread: draw, run --> tally
 //!             --> thread: draw, run --> tally  --merged--> failures, counters, one hash
 //! ```
-//! Each run also has a thread of its own (`run.rs`); the threads here only use all processors. The
-//! result does not depend on how many threads there are, nor on which of them ran which seed.
+//! The result does not depend on how many threads there are, nor on which of them ran which seed.
 //!
 //! Not here: how results are printed (`main.rs`).
 

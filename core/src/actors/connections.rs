@@ -145,6 +145,9 @@ impl Connections {
     /// Time has passed. Returns the connections that are to be closed.
     pub fn tick(&mut self, ticks: Ticks) -> Vec<u64> {
         self.now.0 += ticks.0;
+        if self.open.is_empty() {
+            return Vec::new();
+        }
         let (now, timeout) = (self.now, self.timeout);
         let late = |since: &mut Ticks| timeout.is_some_and(|it| since.0 + it.0 <= now.0);
         self.open.extract_if(.., |_, since| late(since)).map(|(number, _)| number).collect()

@@ -75,7 +75,7 @@ impl Member {
     /// Handles the forwards that were held during a hand-over. If that failed, they are proposed
     /// here; otherwise they are returned, for the next leader.
     pub(super) fn release_held(&mut self) {
-        if self.raft.is_handing_over() {
+        if self.held.is_empty() || self.raft.is_handing_over() {
             return;
         }
         for (from, term, command) in core::mem::take(&mut self.held) {

@@ -168,6 +168,9 @@ impl Raft {
 
     /// Requests the next parts from the driver, or sends them.
     pub(super) fn send_states(&mut self) {
+        if self.given.is_empty() {
+            return;
+        }
         let nodes: Vec<NodeId> = self.given.keys().copied().collect();
         for to in nodes {
             let Some(outgoing) = self.given.get_mut(&to) else { continue };

@@ -68,11 +68,13 @@ pub struct SpeedArgs {
 pub fn speed(args: &SpeedArgs) -> Answer {
     check_build(args.engine, None)?;
     let unknown = || CliError("the system does not tell processor time".to_owned());
+    let mut plan = usual();
     let begun = processor_time().ok_or_else(unknown)?;
     let (mut simulated, mut seed) = (0, 0);
     let used = loop {
         seed += 1;
-        let outcome = run(usual(seed), args.engine, None, None);
+        plan.settings.seed = seed;
+        let outcome = run(plan.clone(), args.engine, None, None);
         if let Err(violation) = outcome.verdict {
             return Err(CliError(format!("the usual plan fails with seed {seed}: {violation}")));
         }
@@ -87,9 +89,9 @@ pub fn speed(args: &SpeedArgs) -> Answer {
     Ok(true)
 }
 
-fn usual(seed: u64) -> Plan {
+fn usual() -> Plan {
     let seconds = CALLS * PAUSE / 1000;
-    let mut text = format!("quorate plan 2\nseed {seed}{SETTINGS}\n");
+    let mut text = format!("quorate plan 2\nseed 1{SETTINGS}\n");
     let _ = writeln!(text, "clients {CLIENTS}\nduration {seconds}s"); // Cannot fail, as below.
     let mut line = |text_of_line: String| {
         let _ = writeln!(text, "{text_of_line}");

@@ -23,8 +23,8 @@ pub struct Contact {
 
 impl Contact {
     /// Messages have come from these members.
-    pub fn hear(&mut self, senders: &[NodeId]) {
-        self.heard.extend(senders.iter().map(|sender| (*sender, self.now)));
+    pub fn hear(&mut self, senders: impl Iterator<Item = NodeId>) {
+        self.heard.extend(senders.map(|sender| (sender, self.now)));
     }
 
     /// The member does not lead, or has just begun to: it had the votes of a quorum.

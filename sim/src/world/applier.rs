@@ -209,7 +209,8 @@ impl World {
         }
         if let Some(batch) = running.batches.pop_front() {
             (running.written, running.removed) = (batch.applied.index, batch.removed);
-            self.trace.event(self.now, format_args!("{} stores {}", Name(member), batch.applied));
+            let line = format_args!("{} stores {}", Name(member), batch.applied);
+            self.trace.numbers(self.now, &[member as u64, batch.applied.index.0], line);
             running.history.write(&batch);
             host.data.store.write(batch.rows);
             self.wake_sweeper(member);

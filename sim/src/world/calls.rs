@@ -298,7 +298,8 @@ impl World {
                 self.trace.event(self.now, format_args!("{} answers {id} {failure}", Name(member)));
                 self.tell(member, origin, Err(failure));
             } else if route.next() == Next::Done {
-                self.trace.event(self.now, format_args!("{} answers {id}", Name(member)));
+                let line = format_args!("{} answers {id}", Name(member));
+                self.trace.numbers(self.now, &[member as u64, id.boot, id.n], line);
                 self.tell(member, origin, Ok(route.finish()));
             } else {
                 self.requeue(member, PendingCall::Admitted(origin, route));

@@ -47,6 +47,9 @@ pub fn comparison(interval: Micros, members: usize, planted: Option<Bug>) -> Opt
 impl World {
     /// Time has passed for a member.
     pub(super) fn pass_comparison_time(&mut self, member: usize, ticks: u64) {
+        if self.plan.settings.comparison == 0 {
+            return;
+        }
         let leads = self.hosts[member].leads();
         let Some(store) = self.hosts[member].store() else { return };
         let sight =

@@ -13,7 +13,9 @@ use quorate_core::actors::{Load, Round};
 use quorate_core::member::Input;
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Envelope, Message, View};
+use quorate_core::request::Request;
 use quorate_core::types::{NodeId, Ticks};
+use quorate_core::wal::Write;
 
 use super::links::Route;
 use super::patience::leading;
@@ -100,7 +102,7 @@ impl World {
             }
         }
         running.received.taken(Load::received(&inputs));
-        let senders: Vec<NodeId> = inputs.iter().filter_map(sender).collect();
+        self.oracle.on_heard(member, inputs.iter().filter_map(sender));
         let (spoke, only_applied) =
             (inputs.iter().filter_map(leading).max(), has_only_applied(&inputs));
         self.note_parts(member, &inputs)?;
@@ -126,7 +128,7 @@ impl World {
         if !round.is_empty() || turn.before != turn.after {
             self.pass_on(member, round, &turn)?;
         }
-        self.oracle.on_contact(member, &turn, &senders, (ticks > 0, self.election_timeout()))?;
+        self.oracle.on_contact(member, &turn, (ticks > 0, self.election_timeout()))?;
         self.check_leader_stays(member, &turn)?;
         self.check_patience(member, &turn, spoke, ticks > 0)?;
         self.pass_lifecycle_time(member, ticks)
@@ -205,7 +207,8 @@ impl World {
 
     fn pass_writes(&mut self, member: usize, round: &Round, turn: &Turn) -> Result<(), Violation> {
         for write in &round.writes {
-            self.trace.event(self.now, format_args!("{} persist {write}", Name(member)));
+            let line = format_args!("{} persist {write}", Name(member));
+            self.trace.numbers(self.now, &numbers_of_write(member, write), line);
             let replaced = self.oracle.on_write(member, write, turn)?;
             self.check_seen_releases(member, write, turn)?;
             self.check_own_entries(member, write, turn)?;
@@ -300,6 +303,8 @@ fn numbers_of(input: &Input) -> Option<[u64; 3]> {
         Input::Persisted(receipt) => Some([1, receipt.number(), 0]),
         Input::Applied { id, .. } => Some([2, id.index.0, id.term.0]),
         Input::Stored(index) => Some([3, index.0, 0]),
+        Input::Request(id, Request::Propose(_)) => Some([4, id.boot, id.n]),
+        Input::Request(id, Request::Read) => Some([5, id.boot, id.n]),
         Input::Tick(_)
         | Input::Request(..)
         | Input::Captured { .. }
@@ -308,6 +313,14 @@ fn numbers_of(input: &Input) -> Option<[u64; 3]> {
         | Input::Runs(..)
         | Input::CutOff(_) => None,
     }
+}
+
+/// The same for the line of a write.
+fn numbers_of_write(member: usize, write: &Write) -> [u64; 8] {
+    let Write { number, hard, entries, discard } = write;
+    let (vote, last) = (hard.vote.map_or(0, |vote| vote.0), write.last().unwrap_or_default());
+    let (count, discard) = (entries.len() as u64, discard.unwrap_or_default().index.0);
+    [member as u64, *number, hard.term.0, vote, count, last.index.0, last.term.0, discard]
 }
 
 /// Whether an input is worth a line of the trace. Single ticks are not: there are too many.

@@ -122,17 +122,14 @@ impl World {
 
     /// Time has passed for a member.
     pub(super) fn pass_link_time(&mut self, member: usize, ticks: u64) {
-        let peers: Vec<usize> = self.hosts[member]
-            .running()
-            .map(|it| it.peer_links.keys().copied().collect())
-            .unwrap_or_default();
         if let Some(running) = self.hosts[member].running() {
             running.silent.tick(Ticks(ticks));
             running.tokens.tick(Ticks(ticks));
             running.log_ins.order.tick(Ticks(ticks));
         }
         self.check_passwords(member);
-        for peer in peers {
+        let peers = if self.plan.settings.connections == 0 { 0 } else { self.hosts.len() };
+        for peer in 0..peers {
             self.step_link(member, peer, Input::Tick(Ticks(ticks)));
         }
     }

@@ -15,12 +15,15 @@
 use std::collections::BTreeMap;
 
 use quorate_core::actors;
-use quorate_core::store::Loader;
+use quorate_core::store::{Loader, Store};
+use quorate_core::types::LogId;
 use quorate_core::wal::{self, FileOp, Found, Recovered};
 
 use super::host::{DataDirectory, Process, Stage};
 use super::{Name, World, id};
 use crate::counters::Counter;
+use crate::disk::Disk;
+use crate::durable_store::DurableStore;
 use crate::fate::{Fate, fold};
 use crate::log_model::LogModel;
 use crate::oracle::State;
@@ -40,6 +43,23 @@ pub struct Steps {
     seen: BTreeMap<(u64, u8), u64>,
     /// How many further steps of a member are looked at.
     behind: BTreeMap<usize, u32>,
+    /// What was last read of each member's store. Most steps are of the log, and leave the same.
+    stores: BTreeMap<usize, ReadStore>,
+}
+
+/// A store that has held, and what it was read from.
+#[derive(Debug)]
+struct ReadStore {
+    rows: DurableStore,
+    snapshots: Disk,
+    base: LogId,
+    store: Store,
+}
+
+impl ReadStore {
+    fn is_in(&self, data: &DataDirectory, base: LogId) -> bool {
+        self.base == base && self.rows == data.store && self.snapshots.reads_like(&data.snapshots)
+    }
 }
 
 impl Steps {
@@ -104,38 +124,35 @@ impl World {
         }
         self.counters.count(Counter::ImaginedOutages);
         let fate = self.fate("imagined").of(member as u64).of(self.now);
-        let mut before: Option<(DataDirectory, Recovered)> = None;
+        let mut before: Option<(Disk, Recovered)> = None;
         for nth in 0..OUTAGES {
             let host = &self.hosts[member];
             let mut data = host.data.clone();
             data.lose_power(host.process.as_ref(), fate.of(nth));
-            let checked = self.check_remains(member, &data, before.take());
-            let recovered = checked.map_err(|Violation { invariant, what }| {
+            let checked = self.check_remains(member, data, before.take());
+            before = checked.map_err(|Violation { invariant, what }| {
                 let what = format!("if {} lost power now: {what}", Name(member));
                 Violation { invariant, what }
             })?;
-            before = recovered.map(|recovered| (data, recovered));
         }
         Ok(())
     }
 
-    /// Reads what is left of a member as its next start would. Returns the log, if it can be read. What is the
-    /// same as `before`, after another outage at this moment, holds as it did, and is not read again.
+    /// Reads what is left of a member as its next start would. Returns the log, if it can be read. A log that is
+    /// the same as `before`, after another outage at this moment, holds as it did, and is not read again.
     fn check_remains(
-        &self,
+        &mut self,
         member: usize,
-        data: &DataDirectory,
-        before: Option<(DataDirectory, Recovered)>,
-    ) -> Result<Option<Recovered>, Violation> {
-        let recovered = match before.filter(|(before, _)| before.log.reads_like(&data.log)) {
-            Some((before, recovered)) if before.holds_store_of(data) => return Ok(Some(recovered)),
+        mut data: DataDirectory,
+        before: Option<(Disk, Recovered)>,
+    ) -> Result<Option<(Disk, Recovered)>, Violation> {
+        let recovered = match before.filter(|(before, _)| before.reads_like(&data.log)) {
             Some((_, recovered)) => Some(recovered),
-            None => self.check_remaining_log(member, data)?,
+            None => self.check_remaining_log(member, &data)?,
         };
-        if let Some(recovered) = &recovered {
-            self.check_remaining_store(member, data.clone(), recovered)?;
-        }
-        Ok(recovered)
+        let Some(recovered) = recovered else { return Ok(None) };
+        self.check_remaining_store(member, &mut data, &recovered)?;
+        Ok(Some((data.log, recovered)))
     }
 
     /// Reads the log, which must hold all that was promised. None if it is damaged: then there is no more to
@@ -172,35 +189,41 @@ impl World {
 
     /// Reads the store, which must fit the log, and be equal to those of other members.
     fn check_remaining_store(
-        &self,
+        &mut self,
         member: usize,
-        mut data: DataDirectory,
+        data: &mut DataDirectory,
         recovered: &Recovered,
     ) -> Result<(), Violation> {
         let host = &self.hosts[member];
         if host.store_lost || host.mended {
             return Ok(());
         }
-        let cannot_start = |why: String| Violation::of(Invariant::MemberMustStart, why);
-        let loader = Loader::with_planted(self.planted, id(member));
-        let opened = data.open_store(recovered.base, loader, self.planted);
-        let store = match opened {
-            Ok((store, ..)) => store,
-            Err(why) => return cannot_start(why),
+        let known = self.steps.stores.remove(&member);
+        let read = match known.filter(|known| known.is_in(data, recovered.base)) {
+            Some(known) => known,
+            None => self.read_store(member, data, recovered.base)?,
         };
-        if let Err(why) = actors::fit(recovered, &store) {
-            return cannot_start(why);
-        }
-        self.oracle.check_load(member, store.applied().index, State::from(&store))
+        let fits = actors::fit(recovered, &read.store);
+        self.steps.stores.insert(member, read);
+        fits.or_else(|why| Violation::of(Invariant::MemberMustStart, why))
+    }
+
+    fn read_store(
+        &self,
+        member: usize,
+        data: &mut DataDirectory,
+        base: LogId,
+    ) -> Result<ReadStore, Violation> {
+        let (rows, snapshots) = (data.store.clone(), data.snapshots.clone());
+        let loader = Loader::with_planted(self.planted, id(member));
+        let opened = data.open_store(base, loader, self.planted);
+        let (store, ..) = opened.or_else(|why| Violation::of(Invariant::MemberMustStart, why))?;
+        self.oracle.check_load(member, store.applied().index, State::from(&store))?;
+        Ok(ReadStore { rows, snapshots, base, store })
     }
 }
 
 impl DataDirectory {
-    /// Whether a start would read the same store in both.
-    fn holds_store_of(&self, other: &Self) -> bool {
-        self.store == other.store && self.snapshots.reads_like(&other.snapshots)
-    }
-
     /// The machine loses power, perhaps in the middle of a step.
     fn lose_power(&mut self, process: Option<&Process>, fate: Fate) {
         if let Some(op) = process.and_then(|process| process.ops.front())

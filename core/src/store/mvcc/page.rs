@@ -67,7 +67,7 @@ impl<T> Page<T> {
     pub fn find(&self, key: &[u8]) -> Result<usize, usize> {
         let shared = &self.text[..self.shared];
         let (head, rest) = key.split_at(key.len().min(self.shared));
-        match head.cmp(shared) {
+        match compare(head, shared) {
             Ordering::Less => Err(0),
             Ordering::Greater => Err(self.ends.len()),
             Ordering::Equal => self.find_rest(rest),
@@ -157,7 +157,7 @@ impl<T> Page<T> {
         let (mut low, mut high) = (0, self.ends.len());
         while low < high {
             let middle = low.midpoint(high);
-            match self.rest(middle).cmp(rest) {
+            match compare(self.rest(middle), rest) {
                 Ordering::Less => low = middle + 1,
                 Ordering::Equal => return Ok(middle),
                 Ordering::Greater => high = middle,
@@ -220,6 +220,14 @@ impl<T> Page<T> {
 
     fn start(&self, place: usize) -> usize {
         place.checked_sub(1).map_or(self.shared, |before| self.ends[before] as usize)
+    }
+}
+
+/// The order of two strings. Most differ in their first byte or are empty, which takes no call to the C library.
+fn compare(a: &[u8], b: &[u8]) -> Ordering {
+    match (a.first(), b.first()) {
+        (Some(first), Some(other)) if first == other => a.cmp(b),
+        (first, other) => first.cmp(&other),
     }
 }
 
