@@ -631,7 +631,7 @@ bugs! {
     /// Caught by: liveness.
     WaitEndsWithLeader = "wait-ends-with-leader",
     /// A member that has lost its store gives up the leader's snapshot after ten election timeouts, though its parts
-    /// come. Found in this project. Takes: a snapshot that takes longer. Caught by: liveness.
+    /// come. Found in this project. Takes: a snapshot that takes longer. Caught by: no work without a reason.
     LeadersPartsAreSilence = "leaders-parts-are-silence",
 }
 

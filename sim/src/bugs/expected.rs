@@ -169,7 +169,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::StreamCountsWhatIsNow => &[ReadFields, Linearizability],
         Bug::SilentLeaderNamed => &[Patience],
         Bug::ArchivedBeforeWritten | Bug::NewestArchived => &[Assertion],
-        Bug::LeadersPartsAreSilence => &[Liveness],
+        Bug::LeadersPartsAreSilence => &[Thrift, Liveness],
         Bug::KeptPartToldOnce => &[Promptness],
         Bug::UntoldLockStays => &[NothingLeft],
         Bug::FormerLeaderAsked => &[Promptness, CallsSucceed],

@@ -1,8 +1,8 @@
-//! Guided search: seeds that put rare things together are run first, and plans that reached something rare
+//! Guided search: dense plans that put rare things together are run first, and plans that reached something rare
 //! are kept and varied.
 //!
 //! ```text
-//!   many seeds --draw--> the plan with the rarest parts --+
+//!   many dense plans ---> the one with the rarest parts --+
 //!                                                         +--> run --> what it reached --+
 //!   a kept plan --vary-----------------------------------+      |                       |
 //!        ^                                                       +--> a finding          |
@@ -109,7 +109,7 @@ impl Search {
             return vary::vary(plan.clone(), random.below(SEEDS), random);
         }
         let seeds = (0..SEEDS_EACH).map(|_| random.below(SEEDS));
-        let chosen = choice.pick(seeds.map(|seed| Plan::of(seed, *planted)));
+        let chosen = choice.pick(seeds.map(|seed| Plan::dense(seed).for_hunting(*planted)));
         chosen.expect("there are seeds to choose from")
     }
 

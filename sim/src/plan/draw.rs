@@ -20,13 +20,15 @@
 //! been weak in real systems. To leave whole kinds of faults out finds more than to have a little
 //! of each.
 //!
-//! Not here: which faults (`draw/faults.rs`), what clients ask (`draw/ops.rs`), clients that take locks
-//! (`locks.rs`), how long a run goes on after its faults (`world/liveness.rs`).
+//! Not here: how many rare things a plan has (`draw/density.rs`), which faults (`draw/faults.rs`), what clients
+//! ask (`draw/ops.rs`), clients that take locks (`locks.rs`), how long a run goes on after its faults
+//! (`world/liveness.rs`).
 
 mod availability;
 mod connections;
 mod damaged_logs;
 mod damaged_twice;
+mod density;
 mod directories;
 mod faults;
 mod figure_eight;
@@ -66,6 +68,7 @@ use quorate_core::random::Random;
 use super::{Fault, Plan, Settings};
 use crate::clock::{MILLI, Micros, SECOND};
 use crate::fate::Fate;
+pub(super) use density::Density;
 
 /// How many runs in a million have members with the times that they have by default.
 const DEFAULT_TIMES: u32 = 40_000;
@@ -90,6 +93,7 @@ enum Profile {
 
 /// A plan that is being drawn.
 struct Draw {
+    density: Density,
     random: Random,
     profile: Profile,
     settings: Settings,
@@ -97,7 +101,7 @@ struct Draw {
 }
 
 /// The plan of a seed.
-pub(super) fn draw(seed: u64) -> Plan {
+pub(super) fn draw(seed: u64, density: Density) -> Plan {
     let mut random = Random::new(seed);
     let profile = match random.below(100) {
         0..28 => Profile::Swarm,
@@ -111,7 +115,7 @@ pub(super) fn draw(seed: u64) -> Plan {
         _ => Profile::Patient,
     };
     let settings = Settings { seed, ..Settings::default() };
-    let mut draw = Draw { random, profile, settings, faults: Vec::new() };
+    let mut draw = Draw { density, random, profile, settings, faults: Vec::new() };
     draw.settings();
     draw.faults();
     let mut ops = draw.ops();

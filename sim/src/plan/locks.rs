@@ -16,13 +16,18 @@ impl Plan {
     /// The plan of a seed, to be run with this planted bug.
     #[must_use]
     pub fn of(seed: u64, planted: Option<Bug>) -> Self {
-        let mut plan = Self::draw(seed);
+        Self::draw(seed).for_hunting(planted)
+    }
+
+    /// The same plan, to be run with this planted bug: it has lock clients only if the bug is about locks.
+    #[must_use]
+    pub fn for_hunting(mut self, planted: Option<Bug>) -> Self {
         match planted {
-            None => plan,
-            Some(bug) if is_about_locks(bug) => plan.with_lock_clients(),
+            None => self,
+            Some(bug) if is_about_locks(bug) => self.with_lock_clients(),
             Some(_) => {
-                (plan.settings.lock_clients, plan.settings.observers) = (0, 0);
-                plan
+                (self.settings.lock_clients, self.settings.observers) = (0, 0);
+                self
             }
         }
     }

@@ -347,6 +347,12 @@ impl Plan {
     /// The plan that a seed decides.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
-        draw::draw(seed)
+        draw::draw(seed, draw::Density::of_seed(seed))
+    }
+
+    /// A plan with many of the things that few plans have. Some seeds draw it by themselves.
+    #[must_use]
+    pub fn dense(seed: u64) -> Self {
+        draw::draw(seed, draw::Density::Dense)
     }
 }

@@ -137,6 +137,7 @@ impl World {
     fn pass_on(&mut self, member: usize, round: Round, turn: &Turn) -> Result<(), Violation> {
         let Some(boot) = self.hosts[member].boot() else { return Ok(()) };
         self.pass_writes(member, &round, turn)?;
+        self.check_arrival(member, &round)?;
         self.oracle.on_turn(member, turn)?;
         let asked = !round.writes.is_empty();
         if asked {

@@ -1,4 +1,5 @@
-//! Parts of snapshots that come again: whoever has kept one says so again.
+//! Snapshots come to their end: whoever has kept a part says so again when it comes again, and nobody asks for
+//! another state while the parts of one come.
 //!
 //! ```text
 //!   leader --part 3--> member     kept --> "part 3 is kept" is lost
@@ -11,9 +12,10 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::actors::Round;
 use quorate_core::member::Input;
 use quorate_core::raft::{Envelope, Message};
-use quorate_core::snap::{Chunk, OutgoingId};
+use quorate_core::snap::{Chunk, Order, OutgoingId};
 use quorate_core::types::{NodeId, Term};
 
 use super::{Name, World};
@@ -38,6 +40,26 @@ pub struct LastPart {
 type Part = (u64, NodeId, Term, OutgoingId, u64);
 
 impl World {
+    /// Consensus has done a round. A member without its store turns to the next one only after silence.
+    pub(super) fn check_arrival(&mut self, member: usize, round: &Round) -> Result<(), Violation> {
+        let (least, patience) = (self.election_timeout().0, &mut self.patience[member]);
+        if round.orders.iter().any(|order| matches!(order, Order::Keep(_))) {
+            patience.note_part();
+            return Ok(());
+        }
+        let asks = |envelope: &Envelope| matches!(envelope.message, Message::AskState { .. });
+        let gives_up = round.orders.iter().any(|order| matches!(order, Order::Forget(_)))
+            && round.sends.iter().any(asks);
+        match patience.since_part().filter(|ticks| gives_up && *ticks < least) {
+            None => Ok(()),
+            Some(ticks) => {
+                let what =
+                    format!("{} gives up a snapshot {ticks} ticks after a part", Name(member));
+                Violation::of(Invariant::Thrift, what)
+            }
+        }
+    }
+
     /// Consensus is about to handle these inputs.
     pub(super) fn note_parts(&mut self, member: usize, inputs: &[Input]) -> Result<(), Violation> {
         let Some((envelope, outgoing, chunk)) = inputs.iter().filter_map(part).next_back() else {

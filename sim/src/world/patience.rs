@@ -27,6 +27,20 @@ pub struct Patience {
     heard: Option<(Term, u64)>,
     /// The leader that it names, and for how long that has been silent.
     silent: Option<(NodeId, u64)>,
+    /// When it has last taken a part of a snapshot (`kept_parts.rs`).
+    part: Option<u64>,
+}
+
+impl Patience {
+    /// It takes a part of a snapshot.
+    pub fn note_part(&mut self) {
+        self.part = Some(self.now);
+    }
+
+    /// The ticks since it last did.
+    pub fn since_part(&self) -> Option<u64> {
+        self.part.map(|at| self.now - at)
+    }
 }
 
 /// Some ticks pass between a receipt and the turn in which consensus learns of it.

@@ -51,6 +51,19 @@ fn rare_things_come_together_in_the_plans_that_are_chosen() {
     );
 }
 
+#[test]
+fn rare_things_come_together_in_dense_plans() {
+    let has_all = |Plan { settings, .. }: &Plan| {
+        settings.users > 0 && settings.reserve > 0 && settings.backups > 0
+    };
+    let dense: Vec<u64> =
+        (0..1000).filter(|seed| Plan::draw(*seed) == Plan::dense(*seed)).collect();
+    assert!((100..150).contains(&dense.len()), "{} of 1000 seeds draw them", dense.len());
+    let usual = (0..1000).filter(|seed| !dense.contains(seed)).map(Plan::draw).filter(has_all);
+    let (usual, dense) = (usual.count(), (0..1000).map(Plan::dense).filter(has_all).count());
+    assert!(dense > 50 && dense > 10 * usual, "{dense} dense plans have all three, {usual} others");
+}
+
 #[cfg(planted)]
 #[test]
 fn a_planted_bug_is_found() {

@@ -22,7 +22,7 @@ impl Draw {
     /// Adds such faults to a few runs.
     pub(super) fn damaged_logs(&mut self) {
         let fate = Fate::new(self.settings.seed, "damaged logs");
-        if self.settings.members < 3 || !fate.happens(RUNS) {
+        if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
         // What the store holds is not lost with the log.

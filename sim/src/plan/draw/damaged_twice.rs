@@ -23,7 +23,7 @@ impl Draw {
     /// Adds such a member to a few runs.
     pub(super) fn damaged_twice(&mut self) {
         let fate = Fate::new(self.settings.seed, "damaged twice");
-        if self.settings.members < 3 || !fate.happens(RUNS) {
+        if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
         // What the store holds is not lost with the log. Without any of it the second damage is beyond repair.

@@ -20,7 +20,7 @@ impl Draw {
     /// Adds such faults to a few runs.
     pub(super) fn directories(&mut self) {
         let fate = Fate::new(self.settings.seed, "directories");
-        if self.settings.members == 1 || !fate.happens(RUNS) {
+        if self.settings.members == 1 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
         self.settings.founding = fate.named("founding").below(2);

@@ -23,7 +23,7 @@ impl Draw {
     /// Adds such faults to a few runs.
     pub(super) fn first_second(&mut self) {
         let fate = Fate::new(self.settings.seed, "first second");
-        if !fate.happens(RUNS) {
+        if !fate.happens(self.density.of(RUNS)) {
             return;
         }
         self.settings.founding |= fate.named("founding").below(2);

@@ -25,7 +25,7 @@ impl Draw {
     pub(super) fn known_to_removed(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "known to the removed");
         let settings = &mut self.settings;
-        if settings.reserve == 0 || settings.older > 0 || !fate.happens(RUNS) {
+        if settings.reserve == 0 || settings.older > 0 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
         (settings.members, settings.reserve, settings.undialled) = (4, 1, 0);

@@ -17,7 +17,7 @@ impl Draw {
     /// Adds them to some runs, and members that are killed now and then.
     pub(super) fn late_answers(&mut self) {
         let fate = Fate::new(self.settings.seed, "late answers");
-        if self.settings.members < 2 || !fate.happens(RUNS) {
+        if self.settings.members < 2 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
         self.settings.late_answers = 1;

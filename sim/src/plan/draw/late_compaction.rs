@@ -26,7 +26,7 @@ impl Draw {
     /// Adds it to some plans.
     pub(super) fn late_compaction(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "late-news");
-        if !fate.happens(SHARE) {
+        if !fate.happens(self.density.of(SHARE)) {
             return;
         }
         let at = (500 + fate.named("at").below(1500)) * MILLI;

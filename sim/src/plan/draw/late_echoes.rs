@@ -24,7 +24,7 @@ impl Draw {
     /// Adds as many such stalls as there is time for.
     pub(super) fn late_echoes(&mut self) {
         let fate = Fate::new(self.settings.seed, "late echoes");
-        if self.profile != Profile::Stale || !fate.happens(SHARE) {
+        if self.profile != Profile::Stale || !fate.happens(self.density.of(SHARE)) {
             return;
         }
         let election = self.settings.election;
@@ -34,6 +34,8 @@ impl Draw {
         // Questions are under way most of the time.
         self.settings.latency = election / 10;
         self.settings.jitter = self.settings.jitter.min(election / 10);
+        // Over such links, a follower that gets little at a time could never keep up with the clients.
+        (self.settings.window, self.settings.in_flight) = (0, 0);
         let stall = FaultKind::Stall(Target::Leader, Actor::Consensus);
         let mut at = SECOND / 2;
         while at + ROUND * election < self.settings.duration {

@@ -19,7 +19,7 @@ impl Draw {
     /// Lets the leaders of some runs fall at such moments, and for nothing else.
     pub(super) fn lost_renewals(&mut self) {
         let fate = Fate::new(self.settings.seed, "lost renewals");
-        if self.profile != Profile::Leases || !fate.happens(RUNS) {
+        if self.profile != Profile::Leases || !fate.happens(self.density.of(RUNS)) {
             return;
         }
         self.faults.clear();

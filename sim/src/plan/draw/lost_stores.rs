@@ -4,11 +4,13 @@
 
 use super::Draw;
 use crate::clock::{MILLI, Micros, SECOND};
-use crate::fate::Fate;
+use crate::fate::{ALWAYS, Fate};
 use crate::plan::{FaultKind, Moment, Target, Trigger, Who};
 
 /// How many runs in a million have such faults.
 const RUNS: u32 = 60_000;
+/// In how many of these, in a million, the snapshot is slow instead.
+const SLOW: u32 = 200_000;
 /// The most of them in a run.
 const MOST: u64 = 3;
 
@@ -17,11 +19,14 @@ impl Draw {
     pub(super) fn lost_stores(&mut self) {
         let fate = Fate::new(self.settings.seed, "lost stores");
         let settings = &self.settings;
-        if settings.members == 1 || settings.former > 0 || !fate.happens(RUNS) {
+        if settings.members == 1 || settings.former > 0 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
         let (members, from) = (settings.members, SECOND / 2);
         let until = settings.duration.saturating_sub(from).max(1);
+        if fate.named("slow").happens(SLOW) {
+            return self.slow_snapshot(fate);
+        }
         for nth in 0..=fate.named("how many").below(MOST) {
             let fate = fate.of(nth);
             let at = from + fate.named("at").below(until) / MILLI * MILLI;
@@ -42,6 +47,19 @@ impl Draw {
                 self.crash_helper(at, fate.named("second"));
             }
         }
+    }
+
+    /// A member comes back without its store and behind the leader's log, over links so slow that a snapshot takes
+    /// many election timeouts.
+    fn slow_snapshot(&mut self, fate: Fate) {
+        let settings = &mut self.settings;
+        (settings.discard, settings.tail, settings.part) = (2, 0, 1);
+        let (election, duration) = (settings.election, settings.duration);
+        let whom = Target::Member(fate.named("member").below(settings.members) as u8 + 1);
+        let at = duration / 4 / MILLI * MILLI;
+        self.add(Trigger::At(at), SECOND, FaultKind::LoseStore(whom));
+        let slow = FaultKind::Delay(whom, ALWAYS, election / 3 / MILLI * MILLI);
+        self.add(Trigger::At(at), duration - at, slow);
     }
 
     /// While a state arrives, another member crashes: perhaps the one that gives it.

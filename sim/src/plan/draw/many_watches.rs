@@ -29,7 +29,7 @@ impl Draw {
     /// Adds many watches to a few plans, and a client that changes their keys.
     pub(super) fn many_watches(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "many watches");
-        if !fate.happens(SHARE) {
+        if !fate.happens(self.density.of(SHARE)) {
             return;
         }
         let watcher = self.settings.clients as u8;

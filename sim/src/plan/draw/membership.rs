@@ -15,11 +15,11 @@ use quorate_core::random::Random;
 
 use super::{Draw, Profile};
 use crate::clock::{MILLI, Micros, SECOND};
-use crate::fate::Fate;
+use crate::fate::{ALWAYS, Fate};
 use crate::plan::{FaultKind, MemberOp, Moment, Target, Trigger, Who};
 
-/// In so many of a hundred runs the members change.
-const CHANGED: u64 = 15;
+/// In so many runs of a million the members change.
+const CHANGED: u32 = 150_000;
 /// The most machines of a run.
 const MOST: u64 = 9;
 
@@ -29,7 +29,8 @@ impl Draw {
         let own = Random::new(Fate::new(self.settings.seed, "membership").number());
         let others = std::mem::replace(&mut self.random, own);
         // While a cluster is founded, there are no changes.
-        if self.chance(CHANGED) && self.settings.former == 0 && self.settings.founding == 0 {
+        let share = self.density.of(CHANGED) / (ALWAYS / 100);
+        if self.chance(share.into()) && self.settings.former == 0 && self.settings.founding == 0 {
             self.change_members();
         }
         self.random = others;

@@ -18,7 +18,7 @@ impl Draw {
     /// draws.
     pub(super) fn slow_preallocator(&mut self) {
         let fate = Fate::new(self.settings.seed, "preallocator");
-        if !fate.named("slow").happens(SHARE) {
+        if !fate.named("slow").happens(self.density.of(SHARE)) {
             return;
         }
         let end = self.settings.duration / MILLI;

@@ -31,7 +31,7 @@ impl Draw {
         let fate = Fate::new(self.settings.seed, "removed learners");
         let first = self.settings.machines();
         let many = MOST.min(MACHINES.saturating_sub(first));
-        if self.settings.reserve == 0 || many == 0 || !fate.happens(RUNS) {
+        if self.settings.reserve == 0 || many == 0 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
         self.settings.reserve += many as u64;

@@ -22,7 +22,7 @@ impl Draw {
     /// Adds it to a few runs.
     pub(super) fn removed_segments(&mut self, ops: &mut [Op]) {
         let fate = Fate::new(self.settings.seed, "removed segments");
-        if !fate.happens(RUNS) {
+        if !fate.happens(self.density.of(RUNS)) {
             return;
         }
         (self.settings.segment, self.settings.discard, self.settings.tail) = (4 << 10, 32, 0);

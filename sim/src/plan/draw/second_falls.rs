@@ -17,7 +17,7 @@ impl Draw {
     /// Adds them to a few runs.
     pub(super) fn second_falls(&mut self) {
         let fate = Fate::new(self.settings.seed, "second falls");
-        if !fate.happens(RUNS) {
+        if !fate.happens(self.density.of(RUNS)) {
             return;
         }
         let mut at = SECOND / 2;

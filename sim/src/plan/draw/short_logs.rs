@@ -22,7 +22,7 @@ impl Draw {
     /// Cuts off one leader after the other in a few runs.
     pub(super) fn short_logs(&mut self) {
         let fate = Fate::new(self.settings.seed, "short logs");
-        if self.settings.members < 3 || !fate.happens(RUNS) {
+        if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
         (self.settings.discard, self.settings.tail, self.settings.retention) = (2, 0, 1);

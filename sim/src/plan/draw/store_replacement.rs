@@ -18,7 +18,7 @@ impl Draw {
     /// Adds a crash, and perhaps a power loss right after the next start.
     pub(super) fn crash_during_replacement(&mut self) {
         let fate = Fate::new(self.settings.seed, "replacement");
-        if self.profile != Profile::Behind || !fate.happens(SHARE) {
+        if self.profile != Profile::Behind || !fate.happens(self.density.of(SHARE)) {
             return;
         }
         let nth = 1 + fate.named("nth").below(STEPS) as u32;

@@ -24,7 +24,7 @@ impl Draw {
     /// Adds such changes to some runs.
     pub(super) fn changes_together(&mut self) {
         let fate = Fate::new(self.settings.seed, "together");
-        if self.settings.reserve == 0 || !fate.happens(RUNS) {
+        if self.settings.reserve == 0 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
         let settings = &mut self.settings;

@@ -52,7 +52,7 @@ impl Draw {
     /// Adds users to some plans.
     pub(super) fn users(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "users");
-        if !fate.happens(SHARE) {
+        if !fate.happens(self.density.of(SHARE)) {
             return;
         }
         let (administrator, users) = (self.settings.clients as u8, self.settings.clients as u8);
