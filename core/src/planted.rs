@@ -633,6 +633,15 @@ bugs! {
     /// A member that has lost its store gives up the leader's snapshot after ten election timeouts, though its parts
     /// come. Found in this project. Takes: a snapshot that takes longer. Caught by: no work without a reason.
     LeadersPartsAreSilence = "leaders-parts-are-silence",
+    /// A follower commits up to the end of its log, and not only what the append has matched. Raft paper, figure 2.
+    /// Takes: a short append to a longer log. Caught by: state-machine safety.
+    CommitBeyondMatch = "commit-beyond-match",
+    /// A member that has lost acknowledged entries campaigns. Takes: a damaged log, and no leader. Caught by: leader
+    /// completeness.
+    CampaignsWithoutEntries = "campaigns-without-entries",
+    /// Who deletes a range and asks for its pairs needs the right to read only its first key. Semantics AU-6. Caught
+    /// by: rights.
+    DeleteShowsUnchecked = "delete-shows-unchecked",
 }
 
 impl fmt::Display for Bug {

@@ -19,6 +19,7 @@ mod states;
 #[cfg(test)]
 mod tests;
 mod voters;
+mod votes;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -61,6 +62,7 @@ pub struct Oracle {
     states: States,
     /// Where each request was applied.
     requests: HashMap<RequestId, Index>,
+    candidacies: votes::Candidacies,
 }
 
 /// What a turn of a consensus actor changed.
@@ -126,6 +128,7 @@ impl Oracle {
             committed: vec![Committed { digest, by: founding.term }],
             states: States::default(),
             requests: HashMap::new(),
+            candidacies: votes::Candidacies::default(),
         }
     }
 
@@ -247,8 +250,9 @@ impl Oracle {
     }
 
     /// A message leaves.
-    pub fn on_send(&self, member: usize, envelope: &Envelope) -> Check {
-        self.members[member].on_send(envelope)
+    pub fn on_send(&mut self, member: usize, envelope: &Envelope) -> Check {
+        self.members[member].on_send(envelope)?;
+        self.candidacies.on_send(envelope, self.members[member].owed())
     }
 
     /// A turn of consensus is over. Its writes were reported before.

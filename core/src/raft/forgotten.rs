@@ -34,7 +34,7 @@ impl Raft {
 
     /// F2. Whether this node has all that it has acknowledged.
     pub(super) fn has_everything(&self) -> bool {
-        self.promised.is_none()
+        self.promised.is_none() || planted!(self.config.planted, Bug::CampaignsWithoutEntries)
     }
 
     /// F3. Something has become durable.

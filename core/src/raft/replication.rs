@@ -98,7 +98,9 @@ impl Raft {
             self.log.cut_behind(prev.index);
         }
         let matched = self.log.merge(prev, entries);
-        self.log.commit_to(commit.min(matched).max(committed));
+        let beyond = planted!(self.config.planted, Bug::CommitBeyondMatch);
+        let known = if beyond { self.log.last().index } else { matched };
+        self.log.commit_to(commit.min(known).max(committed));
         if quiet {
             return;
         }

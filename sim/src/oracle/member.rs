@@ -48,6 +48,11 @@ impl MemberModel {
         self.votes.get(&term).copied()
     }
 
+    /// The last entry that it has acknowledged and lost, until the log has come as far again.
+    pub fn owed(&self) -> Option<LogId> {
+        self.owed
+    }
+
     /// What a restart has read.
     pub fn on_start(&mut self, back: LogModel, promised: Option<LogId>) -> Check {
         self.check_start(&back, promised)?;

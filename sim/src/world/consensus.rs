@@ -21,7 +21,7 @@ use super::links::Route;
 use super::patience::leading;
 use super::promptness::has_only_applied;
 use super::read_quorum::arrival;
-use super::{Event, Name, World};
+use super::{Event, Name, World, told_commit};
 use crate::counters::Counter;
 use crate::fate::fold;
 use crate::network::{MessageId, Outgoing};
@@ -105,6 +105,7 @@ impl World {
         self.oracle.on_heard(member, inputs.iter().filter_map(sender));
         let (spoke, only_applied) =
             (inputs.iter().filter_map(leading).max(), has_only_applied(&inputs));
+        let told = inputs.iter().filter_map(told_commit::told).max();
         self.note_parts(member, &inputs)?;
         let Some(running) = self.hosts[member].running() else { return Ok(()) };
         let round = running.consensus.drain(inputs.drain(..));
@@ -116,6 +117,7 @@ impl World {
             self.wake(member, Actor::Consensus);
         }
         self.note_heard(member, &turn);
+        told_commit::check(member, &turn, told)?;
         // A leader that is left as the only voter then needs nobody's word.
         let only_applied = only_applied && round.writes.is_empty();
         self.check_deferral(member, only_applied, &round.answers)?;

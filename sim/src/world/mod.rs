@@ -87,6 +87,7 @@ mod snapshotter;
 mod startup;
 mod sweeper;
 mod thrift;
+mod told_commit;
 mod v2_keys;
 mod versions;
 

@@ -8,10 +8,12 @@
 //!   an event was sent          who might see that, at or after the entry that made the change?
 //! ```
 //! Not here: users and their permissions (`rights/users.rs`), who makes a call (`clients/identity.rs`), what members
-//! tell of users (`rights/lists.rs`), signed tokens (`rights/signed.rs`).
+//! tell of users (`rights/lists.rs`), signed tokens (`rights/signed.rs`), requests that no client makes
+//! (`rights/trials.rs`).
 
 mod lists;
 mod signed;
+mod trials;
 mod users;
 
 use std::collections::BTreeMap;
@@ -117,7 +119,8 @@ impl World {
             }
             let mut users = before;
             users.change(change, store.auth().revision());
-            if let Some(what) = users.difference(store) {
+            let tried = || trials::wrong_permit(store, &users, self.fate("trials").of(index));
+            if let Some(what) = users.difference(store).or_else(tried) {
                 return Violation::of(Invariant::Rights, format!("behind entry {index}, {what}"));
             }
             self.rights.states.insert(index, users);

@@ -138,7 +138,7 @@ impl Store {
         match target {
             Target::Range(range) => rights.read(&range.key, &range.range_end),
             Target::Put(put) => self.permits_put(rights, put),
-            Target::Delete(delete) => permits_delete(rights, delete),
+            Target::Delete(delete) => self.permits_delete(rights, delete),
             Target::Txn(txn) => self.permits_txn(rights, txn),
             Target::Lease(lease) => {
                 self.keys_of(lease).all(|key| rights.write.covers(KeyRange::One(key)))
@@ -160,6 +160,13 @@ impl Store {
             && (put.lease == 0 || self.permits(rights, Target::Lease(LeaseId(put.lease))))
     }
 
+    fn permits_delete(&self, rights: &Rights, delete: &DeleteRangeRequest) -> bool {
+        let keys = KeyRange::new(&delete.key, &delete.range_end);
+        let unchecked = planted!(self.planted, Bug::DeleteShowsUnchecked);
+        let shown = if unchecked { KeyRange::One(&delete.key) } else { keys };
+        rights.write.covers(keys) && (!delete.prev_kv || rights.read.covers(shown))
+    }
+
     fn permits_txn(&self, rights: &Rights, txn: &TxnRequest) -> bool {
         let unseen = planted!(self.planted, Bug::ComparesUnchecked);
         let mut compares = txn.compare.iter();
@@ -174,7 +181,7 @@ impl Store {
                 rights.write.covers(KeyRange::One(&put.key))
             }
             Some(Op::RequestPut(put)) => self.permits_put(rights, put),
-            Some(Op::RequestDeleteRange(delete)) => permits_delete(rights, delete),
+            Some(Op::RequestDeleteRange(delete)) => self.permits_delete(rights, delete),
             Some(Op::RequestTxn(nested)) => {
                 planted!(self.planted, Bug::NestedTxnUnchecked) || self.permits_txn(rights, nested)
             }
@@ -241,11 +248,6 @@ impl Rights {
     fn read(&self, key: &[u8], range_end: &[u8]) -> bool {
         self.read.covers(KeyRange::new(key, range_end))
     }
-}
-
-fn permits_delete(rights: &Rights, delete: &DeleteRangeRequest) -> bool {
-    let keys = KeyRange::new(&delete.key, &delete.range_end);
-    rights.write.covers(keys) && (!delete.prev_kv || rights.read.covers(keys))
 }
 
 fn is_own(login: &Login, user: Option<&User>, target: Target<'_>) -> bool {
