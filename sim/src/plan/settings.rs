@@ -191,6 +191,8 @@ settings! {
     late_answers "late-answers" Number,
     /// Whether the token of each log-in is used at once at all other members: 1 or 0.
     new_tokens "new-tokens" Number,
+    /// Whether a change of users and roles is asked for again until it is answered: 1 or 0.
+    insists "insists" Number,
     /// Whether parts of the core are also tried alone, in small worlds of their own: 1 or 0.
     small_worlds "small-worlds" Number,
 }

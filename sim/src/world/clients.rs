@@ -56,7 +56,7 @@ use known::{Known, KnownToAny};
 use streams::Streams;
 use tally::count_reply;
 
-/// Operations of probers are numbered from here.
+/// Operations of probers, and those that are asked again, are numbered from here.
 const PROBES: u32 = 1_000_000;
 /// Renewals of a keeper are numbered from here, so many for each operation.
 const RENEWALS: u32 = 2_000_000;
@@ -85,6 +85,8 @@ struct Client {
     known: Known,
     /// What a prober must still ask.
     wants: VecDeque<Request>,
+    /// What it asks again if there is no answer.
+    insists_on: Option<Request>,
     /// The log-in whose token it uses.
     token: Option<u32>,
 }
@@ -250,6 +252,7 @@ impl Client {
             reply: None,
             known: Known::new(),
             wants: VecDeque::new(),
+            insists_on: None,
             token: None,
         }
     }
@@ -396,6 +399,8 @@ impl World {
             self.renew(client, *lease, asked);
             return self.think(client);
         }
+        let insists = self.plan.settings.insists > 0 && matches!(request, Request::Users(_));
+        caller.insists_on = insists.then(|| request.clone());
         let (member, patience) = (caller.member, self.plan.settings.patience);
         let newest = known_to_any.newest;
         caller.pending =
@@ -466,6 +471,11 @@ impl World {
                 caller.member = (caller.member + 1) % members;
                 self.counters.count(Counter::Moves);
             }
+        }
+        if let Some(request) = caller.insists_on.take().filter(|_| !answered) {
+            self.clients.probes += 1;
+            let (number, think) = (PROBES + self.clients.probes, self.plan.settings.heartbeat);
+            caller.script.push_front(Op { number, client: client as u8, think, request });
         }
         if !prober {
             return self.think(client);

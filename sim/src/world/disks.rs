@@ -138,9 +138,11 @@ impl World {
     /// state.
     pub(super) fn bring_copy_back(&mut self, member: usize) {
         let Some(copy) = self.hosts[member].copy.take() else { return };
+        self.introduce_to_all(member);
         let others = (0..self.hosts.len())
             .filter(|other| *other != member && !self.hosts[*other].in_reserve);
-        if self.is_spared(member)
+        if self.hosts[member].retired
+            || self.is_spared(member)
             || !others.clone().all(|other| self.knows_better(other, member, &copy))
         {
             return self.trace.event(self.now, format_args!("{} is spared", Name(member)));

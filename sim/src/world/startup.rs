@@ -319,6 +319,15 @@ impl World {
         heard
     }
 
+    /// A real member dials all others. Here two followers may never have had anything to say to each other.
+    pub(super) fn introduce_to_all(&mut self, member: usize) {
+        for other in (0..self.hosts.len()).filter(|other| *other != member) {
+            if self.hosts[member].running().is_some() && self.network.is_open(member, other) {
+                self.is_heard(member, other);
+            }
+        }
+    }
+
     /// Whether one member knows of a later start of another one than a copy of its directory does.
     pub(super) fn knows_better(&self, by: usize, member: usize, copy: &DataDirectory) -> bool {
         let Ok(Some(copied)) = startup::read(&copy.identity) else { return false };

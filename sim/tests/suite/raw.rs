@@ -1,7 +1,9 @@
 //! A thousand runs on the raw engine. A failure prints the command that replays it.
 
-use quorate_sim::Engine;
+use quorate_sim::counters::Counter;
+use quorate_sim::plan::FaultKind;
 use quorate_sim::sweep::Sweep;
+use quorate_sim::{Engine, Plan, run};
 
 #[test]
 fn a_thousand_seeds_hold_and_leave_nothing_untried() {
@@ -12,4 +14,27 @@ fn a_thousand_seeds_hold_and_leave_nothing_untried() {
     assert!(names.is_empty(), "never happened in {} runs: {}", tally.runs, names.join(", "));
     let unset: Vec<String> = tally.fields.unset().collect();
     assert!(unset.is_empty(), "no plan has set {}", unset.join(", "));
+}
+
+/// Whether a plan has something.
+type Has = fn(&Plan) -> bool;
+
+/// A counter above zero says little: what a plan is drawn for can come to nothing in nearly all of its runs.
+#[test]
+fn plans_come_to_what_they_are_drawn_for() {
+    let copies = |plan: &Plan| {
+        let copy = plan.faults.iter().any(|fault| matches!(fault.what, FaultKind::OldCopy(_)));
+        copy && plan.settings.reserve == 0
+    };
+    let aims: [(Counter, Has, usize); 3] = [
+        (Counter::LogIns, |plan| plan.settings.users > 0, 10),
+        (Counter::CopiesBroughtBack, copies, 5),
+        (Counter::SnapshotsSpoilt, |plan| plan.settings.spoiled > 0, 5),
+    ];
+    for (counter, has, least) in aims {
+        let plans = (1..).map(Plan::draw).filter(has).take(20);
+        let outcomes = plans.map(|plan| run(plan, Engine::Raw, None, None));
+        let reached = outcomes.filter(|outcome| outcome.counters.get(counter) > 0).count();
+        assert!(reached >= least, "{}: in {reached} of 20 such runs", counter.name());
+    }
 }

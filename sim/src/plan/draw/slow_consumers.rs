@@ -31,5 +31,7 @@ pub(super) fn draw(settings: &mut Settings) {
     settings.recent = pick("recent", &[0, 1, 2, 10, 40]);
     if fate.named("spoils").happens(SPOILED) {
         settings.spoiled = pick("spoiled", &[1, 1, 2, 5]);
+        // Else hardly anybody needs a snapshot.
+        (settings.discard, settings.tail) = (settings.discard.min(4), settings.tail.min(2));
     }
 }

@@ -57,7 +57,8 @@ impl Draw {
         }
         let (administrator, users) = (self.settings.clients as u8, self.settings.clients as u8);
         self.settings.clients += 1;
-        (self.settings.users, self.settings.new_tokens) = (1, 1);
+        // If one of its first changes were lost, no right would ever be checked.
+        (self.settings.users, self.settings.new_tokens, self.settings.insists) = (1, 1, 1);
         let random = Random::new(fate.named("changes").number());
         let mut changes = Administrator { random, users, steps: Vec::new() };
         if self.settings.members > 1 && fate.named("former").happens(FORMER) {
