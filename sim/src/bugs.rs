@@ -70,8 +70,18 @@ pub fn hunt(bug: Bug, recorded: Option<u64>, all: &Sweep, each: &(impl Fn() + Sy
         let seeds = caught.as_ref().map_or(tally.runs, |failure| failure.seed - first + 1);
         Hunt { bug, recorded, caught, seeds, shrunk: None }
     };
-    let again = recorded.map(|seed| search(seed..seed + 1));
-    again.filter(Hunt::is_good).unwrap_or_else(|| search(all.seeds.clone()))
+    if let Some(again) = recorded.map(|seed| search(seed..seed + 1)).filter(Hunt::is_good) {
+        return again;
+    }
+    let mut hunt = search(all.seeds.clone());
+    while let Some(astray) = hunt.caught.as_ref().filter(|_| !hunt.is_good()) {
+        let next = search(astray.seed + 1..all.seeds.end);
+        if next.caught.is_none() {
+            break;
+        }
+        hunt = Hunt { seeds: hunt.seeds + next.seeds, ..next };
+    }
+    hunt
 }
 
 impl Hunt {

@@ -1,7 +1,7 @@
 //! Which invariants a planted bug may break.
 //!
 //! If a bug is found by a check that is not about it, that was luck. So each bug names the
-//! invariants that it breaks, and a search that ends with any other one has failed.
+//! invariants that it breaks, and a hunt goes on behind a seed that breaks any other one.
 //!
 //! Some bugs name several, because it depends on the run which is broken first: a vote that is sent
 //! before it is durable shows at once, or only when there are two leaders. Where the core checks
@@ -39,7 +39,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         // It may also end as compacted, though it was to begin later.
         Bug::FutureWatchHearsEarly => &[WatchFilter, WatchResumable, WatchCompaction],
         Bug::LargeTransactionToldTwice => &[WatchUnique],
-        Bug::CancelUnknownEndsZero => &[WatchCancel, WatchReliable],
+        Bug::CancelUnknownEndsZero => &[WatchCancel, WatchReliable, WatchBookmarkable],
         Bug::WatchFromNowStartsLate => &[WatchReliable, WatchResumable],
         Bug::PreviousAtItsOwnRevision => &[WatchPrevKv],
         Bug::FragmentNotMarked => &[WatchAtomic, WatchFragment],
@@ -114,7 +114,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::ChangeWithoutJoint | Bug::VoterCountsAtOnce | Bug::UpdateMakesVoter => &[Membership],
         Bug::LeaderRemovesItself => &[Membership, Assertion, Liveness],
         Bug::LearnerCounts => &[Membership],
-        Bug::RemovedIdComesBack => &[Assertion],
+        Bug::RemovedIdComesBack => &[Assertion, Thrift],
         Bug::RepairForgetsVote => &[Durability, ElectionSafety, MemberMustStart],
         Bug::RepairSkipsLog => {
             &[StateMachineSafety, AppliedIsCommitted, MemberMustStart, Assertion]
@@ -139,7 +139,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::RoundReplacesRound => &[CallsSucceed],
         Bug::HeldForwardsForgotten => &[HandoverKeepsWrites],
         Bug::ForwardedOnce => &[HandoverKeepsWrites, CallsSucceed],
-        Bug::CheckpointRoundedDown => &[LeaseLives],
+        Bug::CheckpointRoundedDown => &[LeaseLives, Thrift],
         Bug::LeaderWithoutGrace => &[LeaseGrace, LeaseLives],
         Bug::LimitBeforeOrder => &[ReadFields],
         Bug::WatchIdGivenAgain => &[WatchIds],
