@@ -77,8 +77,8 @@ impl Observer {
     }
 
     pub fn answered(&mut self, answer: Result<router::Response, CallFailure>) {
-        if matches!(self.stage, Stage::Done) {
-            return; // The client has gone in the meantime.
+        if self.is_done() {
+            return;
         }
         let txn = match answer {
             Ok(response) => keys::txn(response),
@@ -97,6 +97,9 @@ impl Observer {
     }
 
     pub fn watched(&mut self, message: &WatchResponse) {
+        if self.is_done() {
+            return;
+        }
         if message.canceled {
             self.stage = Stage::Look; // A compaction was faster, or a right is gone.
             return;
@@ -128,7 +131,9 @@ impl Observer {
     }
 
     pub fn unwatched(&mut self, why: CallFailure) {
-        self.fail(why.into());
+        if !self.is_done() {
+            self.fail(why.into());
+        }
     }
 
     pub fn told(&mut self, received: bool) {
@@ -141,6 +146,11 @@ impl Observer {
     pub fn give_up(&mut self) {
         self.news.clear();
         self.stage = Stage::Done;
+    }
+
+    /// Whether it has ended, or its client has gone. What was under way may still come, and changes nothing.
+    fn is_done(&self) -> bool {
+        matches!(self.stage, Stage::Done)
     }
 
     fn tell(&mut self, header: Option<ResponseHeader>, kv: KeyValue) {
