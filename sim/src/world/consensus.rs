@@ -21,6 +21,7 @@ use super::links::Route;
 use super::patience::leading;
 use super::promptness::has_only_applied;
 use super::read_quorum::arrival;
+use super::rest::Truncation;
 use super::{Event, Name, World, told_commit};
 use crate::counters::Counter;
 use crate::fate::fold;
@@ -117,6 +118,7 @@ impl World {
             self.wake(member, Actor::Consensus);
         }
         self.note_heard(member, &turn);
+        self.hosts[member].truncations.extend(Truncation::of(&turn));
         told_commit::check(member, &turn, told)?;
         // A leader that is left as the only voter then needs nobody's word.
         let only_applied = only_applied && round.writes.is_empty();

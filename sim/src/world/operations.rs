@@ -141,7 +141,8 @@ impl World {
         }
     }
 
-    /// History that was old when the cluster became healthy is gone when that was long ago (KV-30).
+    /// History that was old when the cluster became healthy is gone when that was long ago (KV-30). A
+    /// compaction that a fault has left without an answer is waited for like any other call.
     pub(super) fn judge_retention(&self) -> Result<(), Violation> {
         let by_time = Some(self.plan.settings.history_kept).filter(|_| !self.keeps_revisions());
         let (kept, healthy) = (by_time.unwrap_or(0), self.healthy_since);
@@ -151,6 +152,7 @@ impl World {
         let compacted =
             self.hosts.iter().filter_map(|it| it.store()).map(|it| it.compact_revision());
         let compacted = compacted.max().unwrap_or(revision);
+        let since = since.max(self.lost_compaction_ended.unwrap_or(since));
         if self.now < since + 6 * kept + SECOND || compacted >= revision {
             return Ok(());
         }
@@ -226,6 +228,9 @@ impl World {
         let reply = told.map_or_else(Reply::Failed, Reply::of);
         let operation = &mut self.own_compactions[(number - FIRST) as usize];
         operation.outcome = record::outcome(&reply, self.now).expect("the history has compactions");
+        if !done && self.healthy_since.is_some_and(|healthy| operation.invoked.0 < healthy) {
+            self.lost_compaction_ended = Some(self.now);
+        }
         let running = self.hosts[member].running().filter(|_| done);
         running.and_then(|it| it.compactor.as_mut()).into_iter().for_each(|it| it.looks.clear());
         self.step_compaction(member, CompactionInput::Answered(done));

@@ -16,27 +16,38 @@ use super::Name;
 use crate::oracle::Turn;
 use crate::verdict::{Invariant, Violation};
 
-/// How far an input lets a follower commit, if at all.
-pub(super) fn told(input: &Input) -> Option<Index> {
-    match input {
-        Input::Receive(envelope) => match &envelope.message {
-            Message::Append { prev, entries, commit, .. } => {
-                Some(Index(prev.index.0 + entries.len() as u64).min(*commit))
-            }
-            Message::Heartbeat { commit, .. } => Some(*commit),
-            Message::Snapshot { chunk, .. } => Some(chunk.snapshot.index),
-            _ => None,
-        },
-        // It may complete a snapshot, which is judged when it is installed.
-        Input::Kept { .. } => Some(Index(u64::MAX)),
-        _ => None,
+/// How far an input lets a follower commit. The later variant allows more.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Told {
+    UpTo(Index),
+    /// It may complete a snapshot, which is judged when it is installed.
+    Snapshot,
+}
+
+/// What an input tells, if anything.
+pub(super) fn told(input: &Input) -> Option<Told> {
+    if let Input::Kept { .. } = input {
+        return Some(Told::Snapshot);
     }
+    let Input::Receive(envelope) = input else { return None };
+    if let Message::Append { prev, entries, commit, .. } = &envelope.message {
+        return Some(Told::UpTo(Index(prev.index.0 + entries.len() as u64).min(*commit)));
+    }
+    if let Message::Heartbeat { commit, .. } = &envelope.message {
+        return Some(Told::UpTo(*commit));
+    }
+    let Message::Snapshot { chunk, .. } = &envelope.message else { return None };
+    Some(Told::UpTo(chunk.snapshot.index))
 }
 
 /// A turn is over, in which a member was `told` so much.
-pub(super) fn check(member: usize, turn: &Turn, told: Option<Index>) -> Result<(), Violation> {
+pub(super) fn check(member: usize, turn: &Turn, told: Option<Told>) -> Result<(), Violation> {
     let Turn { before, after } = turn;
-    let most = told.unwrap_or_default().max(before.commit);
+    let most = match told {
+        Some(Told::Snapshot) => return Ok(()),
+        Some(Told::UpTo(index)) => index.max(before.commit),
+        None => before.commit,
+    };
     if after.commit <= most || [before.role, after.role].contains(&RoleKind::Leader) {
         return Ok(());
     }
