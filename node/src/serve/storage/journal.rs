@@ -38,6 +38,9 @@ const TOMBSTONE: u8 = 1;
 const PLAIN: u8 = 0;
 const ITEM_HEAD: usize = 20;
 
+/// Bytes that are read at once.
+const BLOCK: usize = 64 << 10;
+
 /// One journal, and how much of it is whole.
 #[derive(Debug)]
 pub struct Journal {
@@ -103,7 +106,7 @@ impl Journal {
         let file = File::open(&path)?;
         let mut reader = Reader {
             left: file.metadata()?.len(),
-            input: BufReader::with_capacity(1 << 20, file),
+            input: BufReader::with_capacity(BLOCK, file),
             sum: Xxh3::new(),
         };
         let len = reader.left;
@@ -151,7 +154,7 @@ impl Journal {
     /// Whether anything but zeros lies behind the last whole batch.
     fn goes_on(&self) -> io::Result<bool> {
         let file = File::open(&self.path)?;
-        let (mut at, mut block) = (self.whole, vec![0; 1 << 20]);
+        let (mut at, mut block) = (self.whole, vec![0; BLOCK]);
         loop {
             let read = file.read_at(&mut block, at)?;
             if read == 0 || !is_blank(&block[..read]) {
@@ -162,24 +165,19 @@ impl Journal {
     }
 }
 
-/// Overwrites the newest journal with its own bytes, and syncs it. If the kernel failed to write a
-/// page to the disk, the page can still be read from the cache, and no later sync reports the
-/// error. Blocks of zeros are left out: fjall keeps 64 MiB of them at the end, which take no room
-/// on the disk.
+/// Overwrites the whole batches of the newest journal with their own bytes, and syncs it. If the kernel failed to
+/// write a page to the disk, the page can still be read from the cache, and no later sync reports the error.
 pub fn rewrite_newest(directory: &Path) -> io::Result<()> {
     let Some(path) = list(directory)?.pop() else { return Ok(()) };
+    let Journal { path, whole, .. } = Journal::read(path, &mut None, drop)?;
     let file = OpenOptions::new().read(true).write(true).open(path)?;
-    let (mut at, mut block) = (0, vec![0; 1 << 20]);
-    loop {
-        let read = file.read_at(&mut block, at)?;
-        if read == 0 {
-            return file.sync_all();
-        }
-        if !is_blank(&block[..read]) {
-            file.write_all_at(&block[..read], at)?;
-        }
-        at += read as u64;
+    let mut block = Vec::new();
+    for at in (0..whole).step_by(BLOCK) {
+        block.resize(usize::try_from(whole - at).map_or(BLOCK, |rest| rest.min(BLOCK)), 0);
+        file.read_exact_at(&mut block, at)?;
+        file.write_all_at(&block, at)?;
     }
+    file.sync_all()
 }
 
 /// Whether there are only zeros: the first byte is one, and each is like the one before it.
