@@ -55,7 +55,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Tests count how much a parser takes.
 #[cfg(test)]
 #[global_allocator]
-static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory;
+static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;
 
 fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().collect();

@@ -48,4 +48,4 @@ mod watch;
 
 /// Counts what each thread has in use.
 #[global_allocator]
-static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory;
+static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;

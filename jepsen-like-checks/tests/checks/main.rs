@@ -38,4 +38,4 @@ mod watches;
 
 /// Counts what each thread has in use.
 #[global_allocator]
-static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory;
+static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;

@@ -2,7 +2,7 @@
 //!
 //! ```no_run
 //! #[global_allocator]
-//! static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory;
+//! static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;
 //! ```
 //! Not here: memory that one thread takes and another one gives back. It counts with both.
 
@@ -14,9 +14,14 @@ thread_local! {
     static MOST: Cell<isize> = const { Cell::new(0) };
 }
 
-/// The system's allocator, counted.
+/// An allocator, counted.
 #[derive(Debug)]
-pub struct Memory;
+pub struct Memory<A = System>(pub A);
+
+impl Memory {
+    /// That of the system.
+    pub const SYSTEM: Self = Self(System);
+}
 
 /// Runs something, and returns with its result how many bytes it had in use at most.
 pub(crate) fn during<T>(run: impl FnOnce() -> T) -> (usize, T) {
@@ -34,26 +39,26 @@ fn count(taken: usize, returned: usize) {
     });
 }
 
-// SAFETY: all is left to the system's allocator. Counting takes no memory: the cells are constants that
+// SAFETY: all is left to the allocator. Counting takes no memory: the cells are constants that
 // nothing has to drop.
-unsafe impl GlobalAlloc for Memory {
+unsafe impl<A: GlobalAlloc> GlobalAlloc for Memory<A> {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size(), 0);
-        unsafe { System.alloc(layout) }
+        unsafe { self.0.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(layout.size(), 0);
-        unsafe { System.alloc_zeroed(layout) }
+        unsafe { self.0.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, place: *mut u8, layout: Layout) {
         count(0, layout.size());
-        unsafe { System.dealloc(place, layout) }
+        unsafe { self.0.dealloc(place, layout) }
     }
 
     unsafe fn realloc(&self, place: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(size, layout.size());
-        unsafe { System.realloc(place, layout, size) }
+        unsafe { self.0.realloc(place, layout, size) }
     }
 }

@@ -29,4 +29,5 @@ mod shrinking;
 
 /// Counts what each thread has in use.
 #[global_allocator]
-static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory;
+static ALLOCATOR: quorate_reached::Memory<mimalloc::MiMalloc> =
+    quorate_reached::Memory(mimalloc::MiMalloc);
