@@ -20,6 +20,7 @@
 
 mod auto_compaction;
 mod backlog;
+mod brief;
 mod comparison;
 mod connections;
 mod download;
@@ -51,6 +52,7 @@ pub use self::auto_compaction::{
     AutoCompaction, CompactionInput, CompactionStep, REVISION_INTERVAL, Retention,
 };
 pub use self::backlog::{BACKLOG_BYTES, Backlog, Load};
+pub use self::brief::are_brief;
 pub use self::comparison::{Comparison, ComparisonInput, ComparisonOutput, Comparisons, Sight};
 pub use self::connections::{Connections, Entered, Full, Shares, TooFew};
 pub use self::download::Download;

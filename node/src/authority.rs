@@ -54,6 +54,7 @@ pub struct AuthorityFilter {
     stage: Stage,
     /// Whether an authority was found that is no host.
     found_any: bool,
+    is_http2: bool,
 }
 
 /// What is expected next.
@@ -91,6 +92,11 @@ impl AuthorityFilter {
         Poll::Ready(Ok(()))
     }
 
+    /// Whether the connection has begun as one of HTTP/2 does.
+    pub fn is_http2(&self) -> bool {
+        self.is_http2
+    }
+
     /// The bytes that were read from the socket and not handed out.
     pub fn into_rest(mut self) -> Vec<u8> {
         self.ready.append(&mut self.held);
@@ -121,6 +127,7 @@ impl AuthorityFilter {
 
     fn check_preface(&mut self) {
         if self.held.starts_with(PREFACE) {
+            self.is_http2 = true;
             self.stage = Stage::Frame(PREFACE.len());
         } else if !PREFACE.starts_with(&self.held) {
             self.finish();

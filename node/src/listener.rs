@@ -5,7 +5,8 @@
 //!              TLS, or not                  by the first bytes          |--> http.rs
 //!                                                                       \--> peer/
 //! ```
-//! Not here: the responses (`ports.rs`), how many connections there may be (`connections.rs`).
+//! Not here: the responses (`ports.rs`), the task of a connection (`executor.rs`),
+//! how many connections there may be (`connections.rs`).
 
 use std::convert::Infallible;
 use std::fs;
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 use http::{Request, Response};
 use hyper::body::Incoming;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use socket2::{SockRef, TcpKeepalive};
@@ -27,13 +28,14 @@ use tokio::sync::watch;
 use tonic::body::Body;
 
 use crate::connections::{Connections, Slot};
+use crate::executor::{self, InConnection};
 use crate::handshake::{Accepts, Handshake};
 use crate::hosts::Hosts;
 use crate::serve::config::url::{Place, Url};
 use crate::serve::observe::metrics::Metrics;
 use crate::stream::{Remote, Stream};
 use crate::tls::server::SharedServer;
-use crate::wire::{PendingResponses, Wire};
+use crate::wire::Wire;
 
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
@@ -261,11 +263,9 @@ async fn connection(
     watcher: Watcher,
 ) {
     let hosts = if stream.is_encrypted() { Hosts::default() } else { hosts };
-    let pending = PendingResponses::default();
     let remote = Arc::new(stream.remote());
-    let io = TokioIo::new(Wire::new((stream, slot), metrics, pending.clone()));
+    let io = TokioIo::new(Wire::new((stream, slot), metrics));
     let service = hyper::service::service_fn(move |request| {
-        let request_pending = pending.begin();
         let response = match hosts.refusal(&request) {
             None => Ok(handler.handle(request, &remote)),
             Some(refusal) => Err(refusal),
@@ -278,17 +278,17 @@ async fn connection(
             if response.extensions().get::<Unprocessed>().is_some() {
                 return Err(h2::Error::from(h2::Reason::REFUSED_STREAM));
             }
-            Ok(response.map(|body| request_pending.with_body(body)))
+            Ok(response)
         }
     });
     let connection = builder(http2).serve_connection_with_upgrades(io, service).into_owned();
-    if let Err(error) = watcher.watch(connection).await {
+    if let Err(error) = executor::run(watcher.watch(connection)).await {
         tracing::debug!("a connection ended: {error}");
     }
 }
 
-fn builder(limits: Http2) -> auto::Builder<TokioExecutor> {
-    let mut builder = auto::Builder::new(TokioExecutor::new());
+fn builder(limits: Http2) -> auto::Builder<InConnection> {
+    let mut builder = auto::Builder::new(InConnection);
     // For scripts that search the headers for the usual spelling.
     builder.http1().timer(TokioTimer::new()).title_case_headers(true);
     builder

@@ -25,6 +25,7 @@ mod codec;
 mod connections;
 mod ctl;
 mod discovery;
+mod executor;
 mod gateway;
 mod handshake;
 mod hosts;

@@ -215,8 +215,7 @@ impl ClientPort {
         let request = Request::from_parts(head, body);
         let response: BoxFuture<_, _> = match service_of(request.uri().path()) {
             Some("etcdserverpb.KV") => {
-                let member = Arc::clone(&services.pages.member);
-                Box::pin(async move { Ok(kv::serve(&member, request, limit).await) })
+                kv::serve(Arc::clone(&services.pages.member), request, limit)
             }
             Some("etcdserverpb.Lease") => services.lease.clone().call(request),
             Some("etcdserverpb.Cluster") => services.cluster.clone().call(request),

@@ -1,107 +1,51 @@
-//! The socket of an accepted connection, which writes several responses with one system call.
+//! The socket of an accepted connection, which sends several responses with one system call.
 //!
-//! One batch of applied entries answers many requests of one connection. The first response wakes
-//! the connection's task, and tokio runs that task next: it would write each response on its own.
-//! So the connection yields once before it writes. Meanwhile the other responses become ready, and
-//! one write takes them all. If no other response is pending, it writes at once: to yield would
-//! only wake another worker.
+//! ```text
+//!   HTTP/2 --write, flush, write, flush ..--> gathered --at the end of the task's turn, or when full--> socket
+//! ```
+//! The library flushes behind each frame of more than 256 bytes, and a system call costs more than a small
+//! request. What HTTP/1 writes is not gathered: it has one response at a time, and may give the socket away.
 //!
-//! Not here: TLS, which lies below (`stream.rs`); the filter for malformed hosts in requests
-//! (`authority.rs`).
+//! Invariants:
+//! - Whichever call the library makes next, it sends what was gathered, or has the connection polled again.
+//! - Less than `FULL` bytes and one write of the library are gathered. An idle connection has no buffer.
+//!
+//! Not here: when a turn ends (`executor.rs`); TLS, which lies below (`stream.rs`); the filter for malformed
+//! hosts in requests (`authority.rs`).
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
-use hyper::body::{Body, Frame, SizeHint};
+use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::authority::AuthorityFilter;
 use crate::connections::Slot;
+use crate::executor::defer_write;
 use crate::serve::observe::metrics::Metrics;
 use crate::stream::Stream;
+
+/// So many bytes are sent before more are gathered.
+const FULL: usize = 48 << 10;
+/// The room with which a buffer begins.
+const FIRST: usize = 4 << 10;
 
 /// The socket of a client or another member.
 pub struct Wire {
     stream: Stream,
     filter: AuthorityFilter,
     metrics: Option<&'static Metrics>,
-    pending: PendingResponses,
-    /// Whether the task has yielded before the present write.
-    has_yielded: bool,
+    gathered: BytesMut,
     /// Released when the socket is closed, or when another member has greeted on it.
     _slot: Slot,
 }
 
-/// How many requests of a connection have come whose responses are not sent yet.
-#[derive(Clone, Default)]
-pub struct PendingResponses(Arc<AtomicUsize>);
-
-/// One of them, from the request to the last byte of the response.
-pub struct PendingResponse(PendingResponses);
-
-/// The body of a response, which is pending until this is dropped.
-pub struct CountedBody<B> {
-    body: B,
-    _response: PendingResponse,
-}
-
-impl PendingResponses {
-    /// Counts a request that has come.
-    pub fn begin(&self) -> PendingResponse {
-        self.0.fetch_add(1, Ordering::Relaxed);
-        PendingResponse(self.clone())
-    }
-
-    fn is_empty(&self) -> bool {
-        self.0.load(Ordering::Relaxed) == 0
-    }
-}
-
-impl PendingResponse {
-    /// Stays pending until `body` is dropped.
-    pub fn with_body<B>(self, body: B) -> CountedBody<B> {
-        CountedBody { body, _response: self }
-    }
-}
-
-impl Drop for PendingResponse {
-    fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-impl<B: Body + Unpin> Body for CountedBody<B> {
-    type Data = B::Data;
-    type Error = B::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
 impl Wire {
     /// Wraps a socket. Its bytes are counted in `metrics`, if there are any.
-    pub fn new(
-        (stream, slot): (Stream, Slot),
-        metrics: Option<&'static Metrics>,
-        pending: PendingResponses,
-    ) -> Self {
-        let filter = AuthorityFilter::default();
-        Self { stream, filter, metrics, pending, has_yielded: false, _slot: slot }
+    pub fn new((stream, slot): (Stream, Slot), metrics: Option<&'static Metrics>) -> Self {
+        let (filter, gathered) = (AuthorityFilter::default(), BytesMut::new());
+        Self { stream, filter, metrics, gathered, _slot: slot }
     }
 
     /// The socket, and the bytes that were read from it and not handed out.
@@ -109,31 +53,20 @@ impl Wire {
         (self.stream, self.filter.into_rest())
     }
 
-    /// Yields once per write, if other responses are pending.
-    fn yield_once(&mut self, context: &Context<'_>) -> Poll<()> {
-        if !self.has_yielded && self.pending.is_empty() {
-            return Poll::Ready(());
+    /// Sends all that was gathered.
+    fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.gathered.is_empty() {
+            match ready!(Pin::new(&mut self.stream).poll_write(context, &self.gathered))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                sent => self.gathered.advance(self.count_sent(sent)),
+            }
         }
-        self.has_yielded = !self.has_yielded;
-        if self.has_yielded {
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        Poll::Ready(())
+        Poll::Ready(Ok(()))
     }
 
-    fn sent(&mut self, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        match &result {
-            Poll::Ready(Ok(bytes)) => {
-                if let Some(metrics) = &self.metrics {
-                    metrics.clients.sent.add(*bytes as u64);
-                }
-            }
-            Poll::Ready(Err(_)) => {}
-            // The socket is full. The task is woken when there is room, and need not yield again.
-            Poll::Pending => self.has_yielded = true,
-        }
-        result
+    fn count_sent(&self, bytes: usize) -> usize {
+        self.metrics.iter().for_each(|metrics| metrics.clients.sent.add(bytes as u64));
+        bytes
     }
 }
 
@@ -143,11 +76,16 @@ impl AsyncRead for Wire {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if !self.gathered.is_empty() {
+            // A full socket does not keep from reading.
+            let _: Poll<()> = self.as_mut().poll_flush(context)?;
+        }
         let before = buffer.filled().len();
         let Self { stream, filter, .. } = &mut *self;
         let result = filter.poll_read(Pin::new(stream), context, buffer);
-        if let Some(metrics) = &self.metrics {
-            metrics.clients.received.add((buffer.filled().len() - before) as u64);
+        let read = buffer.filled().len() - before;
+        if let Some(metrics) = self.metrics.filter(|_| read > 0) {
+            metrics.clients.received.add(read as u64);
         }
         result
     }
@@ -155,13 +93,11 @@ impl AsyncRead for Wire {
 
 impl AsyncWrite for Wire {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        std::task::ready!(self.yield_once(context));
-        let result = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.sent(result)
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -169,9 +105,19 @@ impl AsyncWrite for Wire {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        std::task::ready!(self.yield_once(context));
-        let result = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
-        self.sent(result)
+        let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
+        let is_gathered = self.filter.is_http2() && bytes < FULL;
+        if !is_gathered || self.gathered.len() >= FULL {
+            ready!(self.poll_send(context))?;
+        }
+        if !is_gathered {
+            let sent = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+            return sent.map_ok(|sent| self.count_sent(sent));
+        }
+        let room = if self.gathered.is_empty() { bytes.max(FIRST) } else { bytes };
+        self.gathered.reserve(room);
+        slices.iter().for_each(|slice| self.gathered.extend_from_slice(slice));
+        Poll::Ready(Ok(bytes))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -179,45 +125,21 @@ impl AsyncWrite for Wire {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !self.gathered.is_empty() {
+            if defer_write() {
+                return Poll::Ready(Ok(()));
+            }
+            ready!(self.poll_send(context))?;
+        }
+        self.gathered = BytesMut::new();
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_send(context))?;
         Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::task::Waker;
-
-    use quorate_core::actors;
-    use tokio::net::{TcpListener, TcpStream};
-
-    use super::*;
-    use crate::connections::Connections;
-
-    /// Writes twice, each time until it is done; how often the task had to come back for it.
-    async fn comes_back(pending: PendingResponses) -> [usize; 2] {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let slot = Connections::new("tests", actors::Connections::of_clients(1)).enter().unwrap();
-        let mut wire = Wire::new((Stream::Tcp(stream), slot), None, pending);
-        [1, 2].map(|_| {
-            let mut context = Context::from_waker(Waker::noop());
-            let mut write = || Pin::new(&mut wire).poll_write(&mut context, b"answer").is_pending();
-            (0..9).take_while(|_| write()).count()
-        })
-    }
-
-    #[tokio::test]
-    async fn it_yields_once_while_other_responses_are_pending() {
-        let pending = PendingResponses::default();
-        let asked = pending.begin();
-        let answered = pending.begin().with_body(());
-        drop(answered);
-        assert_eq!(comes_back(pending.clone()).await, [1, 1]);
-        drop(asked);
-        assert_eq!(comes_back(pending).await, [0, 0]);
-    }
-}
+mod tests;

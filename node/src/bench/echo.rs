@@ -1,7 +1,7 @@
 //! A gRPC server that answers puts and reads with a fixed answer and stores nothing.
 //!
-//! It uses the same libraries as the real server. So a load against it shows what HTTP/2 and
-//! protobuf cost; only what a real server takes beyond that is the cost of the store.
+//! It uses the libraries of the real server in their usual way, with a task for each request. So a load
+//! against it shows what HTTP/2 and protobuf cost without `executor.rs` and `wire.rs`.
 
 use std::net::SocketAddr;
 

@@ -30,6 +30,7 @@ use quorate_core::watch::{CreateRequest, Keys};
 use tokio::sync::{Notify, watch};
 
 use crate::auth::{Authenticator, PasswordCheck};
+use crate::executor;
 use crate::serve::config::membership::MemberChanges;
 use crate::serve::observe::catching_up::CatchingUp;
 use crate::serve::observe::metrics::{Asked, Metrics};
@@ -40,7 +41,7 @@ use crate::serve::queues::waiters::{By, PendingRequest, Waiters};
 use crate::serve::releases::KnownReleases;
 use crate::serve::room::Space;
 use crate::serve::start::directory_identity::DirectoryIdentity;
-use crate::serve::threads::consensus::{self, Driver, TICK};
+use crate::serve::threads::consensus::{self, Driver, DueRound, TICK};
 use crate::serve::threads::hub::Watchers;
 use crate::v2;
 
@@ -175,9 +176,14 @@ impl Member {
         self.store.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The store, for the apply thread.
+    /// The store, for whoever applies entries.
     pub fn store_mut(&self) -> RwLockWriteGuard<'_, Store> {
         self.store.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The same, if nobody has it at this moment.
+    pub fn try_store_mut(&self) -> Option<RwLockWriteGuard<'_, Store>> {
+        self.store.try_write().ok()
     }
 
     /// Drives consensus until the member stops.
@@ -192,7 +198,7 @@ impl Member {
     }
 
     /// Does a round of consensus if its thread sleeps through one.
-    fn stand_in(&self, thread: Option<Sleeper<'_, Input>>, by: By) {
+    pub fn stand_in(&self, thread: Option<Sleeper<'_, Input>>, by: By) {
         match (thread, self.driver.get()) {
             (Some(thread), Some(driver)) => consensus::stand_in(self, driver, thread, by),
             (Some(thread), None) => thread.wake(),
@@ -253,8 +259,8 @@ impl Member {
     }
 
     /// Carries out a call, step by step.
-    pub async fn call(&self, call: Call) -> Result<Response, Failure> {
-        self.carry_out(call, None).await
+    pub fn call(&self, call: Call) -> impl Future<Output = Result<Response, Failure>> {
+        self.carry_out(call, None)
     }
 
     /// Carries out a log-in with this password.
@@ -270,7 +276,8 @@ impl Member {
         let is_own = matches!(call.caller, Caller::System | Caller::Health);
         let is_range = matches!(call.request, Request::Range(_));
         let summary = Summary::of_call(&call.request);
-        let mut route = self.begin(call).await?;
+        self.admit(&call).await?;
+        let mut route = self.route(call)?;
         let mut watch = Stopwatch::new();
         let done = self.advance(&mut route, password.as_ref(), &mut watch).await;
         let outcome = done.map(|()| self.finish(&mut route));
@@ -287,6 +294,10 @@ impl Member {
     /// Admits a call. [`Member::advance`] carries it out.
     pub async fn begin(&self, call: Call) -> Result<Route, Failure> {
         self.admit(&call).await?;
+        self.route(call)
+    }
+
+    fn route(&self, call: Call) -> Result<Route, Failure> {
         let route = Route::new(call, self.auth.is_enabled(), &self.limits)?;
         Ok(route.at_lone_member(self.status.is_alone()))
     }
@@ -301,7 +312,8 @@ impl Member {
         loop {
             match route.next() {
                 Next::Ask => {
-                    let (mut pending, asked) = self.ask(route)?;
+                    let (mut pending, asked, round) = self.ask(route)?;
+                    round.run().await;
                     let answer = pending.answer().await;
                     let took = watch.lap(Part::Consensus);
                     self.metrics.server.count_answer(asked, &answer, took);
@@ -312,12 +324,14 @@ impl Member {
                     watch.lap(Part::Store);
                     looked?;
                     if route.next() == Next::Look {
-                        tokio::task::yield_now().await;
+                        executor::leave_connection().await;
                     }
                 }
                 Next::Verify => {
                     let Some(password) = password else { panic!("{route:?} has no password") };
-                    let right = self.auth.passwords.check(password, route.password()).await?;
+                    let check = self.auth.passwords.check(password, route.password());
+                    // Boxed, or each call would have room for it.
+                    let right = Box::pin(check).await?;
                     watch.lap(Part::Password);
                     route.verified(right)?;
                 }
@@ -419,10 +433,10 @@ impl Member {
     }
 
     /// Asks the leader to renew a lease. A caller may wait for many renewals at a time.
-    pub fn renew(&self, lease: LeaseId) -> Result<Renewal<'_>, Failure> {
+    pub fn renew(&self, lease: LeaseId) -> Result<(Renewal<'_>, DueRound<'_>), Failure> {
         let pending = self.waiters.begin(0)?;
-        self.send(&pending, ConsensusRequest::KeepAlive(lease))?;
-        Ok(Renewal(pending))
+        let round = self.send(&pending, ConsensusRequest::KeepAlive(lease))?;
+        Ok((Renewal(pending), round))
     }
 
     async fn admit(&self, call: &Call) -> Result<(), Unavailable> {
@@ -451,7 +465,7 @@ impl Member {
 
     /// Sends consensus the request that the call needs next. Returns also what it is, for the
     /// metrics.
-    fn ask(&self, route: &mut Route) -> Result<(PendingRequest<'_>, Asked), Failure> {
+    fn ask(&self, route: &mut Route) -> Result<(PendingRequest<'_>, Asked, DueRound<'_>), Failure> {
         let pending = self.waiters.begin(route.weight())?;
         let outdated = self.has_old_members.load(Ordering::Relaxed);
         let room = self.space.room().among_old_members(outdated);
@@ -464,8 +478,8 @@ impl Member {
             | ConsensusRequest::MoveLeader(_)
             | ConsensusRequest::Resign => Asked::Other,
         };
-        self.send(&pending, request)?;
-        Ok((pending, asked))
+        let round = self.send(&pending, request)?;
+        Ok((pending, asked, round))
     }
 
     fn look(&self, route: &mut Route) -> Result<(), Failure> {
@@ -477,15 +491,8 @@ impl Member {
         &self,
         pending: &PendingRequest<'_>,
         request: ConsensusRequest,
-    ) -> Result<(), Unavailable> {
+    ) -> Result<DueRound<'_>, Unavailable> {
         let input = Input::Request(pending.id(), request);
-        let urgency = Urgency::of(&input);
-        let sent = if pending.is_among_few() {
-            let thread = self.inbox.offer_awake(input, urgency);
-            thread.map(|thread| self.stand_in(thread, By::Client))
-        } else {
-            self.inbox.offer(input, urgency)
-        };
-        sent.map_err(|_| Unavailable::TooManyRequests)
+        DueRound::offer(self, input).map_err(|_| Unavailable::TooManyRequests)
     }
 }

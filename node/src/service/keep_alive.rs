@@ -25,6 +25,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Status, Streaming};
 
+use crate::executor;
 use crate::serve::observe::metrics::calls::StreamKind;
 use crate::serve::{Member, Renewal};
 use crate::service::{LeaderWatch, status};
@@ -45,7 +46,7 @@ pub fn answer(
 ) -> BoxStream<LeaseKeepAliveResponse> {
     let (answers, stream) = mpsc::channel(SENDING);
     let member = Arc::clone(member);
-    tokio::spawn(async move {
+    executor::spawn(async move {
         if let Err(status) = serve(&member, requests, &client, leader, &answers).await {
             // An error: the client has gone.
             let _ = answers.send(Err(status)).await;
@@ -72,13 +73,15 @@ async fn serve(
             let revision = member.store().revision();
             let Some(lease) = stream.question(revision) else { break };
             member.permit_renewal(client, lease).await.map_err(status)?;
-            asked.push_back((lease, member.renew(lease).map_err(status)?));
+            let (renewal, round) = member.renew(lease).map_err(status)?;
+            asked.push_back((lease, renewal));
+            if !stream.has_question() {
+                round.run().await;
+            }
         }
         tokio::select! {
-            more = poll_fn(|context| read_requests(&mut requests, &mut stream, context)), if open => {
-                let calls = &member.metrics.calls;
-                open = more.inspect_err(|why| calls.count_bad_stream(StreamKind::KeepAlive, why))?;
-            }
+            // What happens only once is looked for when there is nothing else.
+            biased;
             (lease, life) = first(asked.front_mut()) => {
                 asked.pop_front();
                 stream.answered(lease, life.map_err(status)?);
@@ -88,6 +91,10 @@ async fn serve(
                 if let Some(answer) = stream.answer() {
                     room.send(Ok(response(member, answer)));
                 }
+            }
+            more = poll_fn(|context| read_requests(&mut requests, &mut stream, context)), if open => {
+                let calls = &member.metrics.calls;
+                open = more.inspect_err(|why| calls.count_bad_stream(StreamKind::KeepAlive, why))?;
             }
             gone = &mut lost => return Err(gone),
             () = &mut stopped => return Err(status(Unavailable::Stopped)),

@@ -2,70 +2,72 @@
 //!
 //! Not here: what a range finds (`range.rs`, `range_stream.rs`).
 
+use std::convert::Infallible;
+use std::future::ready;
 use std::sync::Arc;
 
 use http::{Request, Response};
 use quorate_core::api::Response as Applied;
-use quorate_core::api::etcdserverpb::{
-    CompactionResponse, DeleteRangeResponse, PutResponse, TxnResponse,
-};
 use quorate_core::router::{Request as RouterRequest, Response as RouterResponse};
 use tonic::Status;
 use tonic::body::Body;
+use tonic::codegen::BoxFuture;
 
 use crate::received::Received;
 use crate::serve::Member;
-use crate::service::unary::answer;
+use crate::service::unary::{answer, respond};
 use crate::service::{range, range_stream, unexpected};
 
 /// What stands before the method in the path of a call.
 const SERVICE: &str = "/etcdserverpb.KV/";
 
 /// Carries out a request of at most `limit` bytes.
-pub async fn serve(
-    member: &Arc<Member>,
+pub fn serve(
+    member: Arc<Member>,
     request: Request<Received>,
     limit: usize,
-) -> Response<Body> {
-    let method = request.uri().path().strip_prefix(SERVICE).unwrap_or_default();
-    let response = match method {
-        "Put" => answer(member, request, limit, RouterRequest::Put, put).await,
-        "Range" => range::answer(member, request, limit).await,
-        "Txn" => answer(member, request, limit, RouterRequest::Txn, txn).await,
-        "DeleteRange" => answer(member, request, limit, RouterRequest::DeleteRange, deletion).await,
-        "Compact" => answer(member, request, limit, RouterRequest::Compact, compaction).await,
-        "RangeStream" => range_stream::answer(member, request, limit).await,
-        _ => Err(Status::unimplemented(format!(
-            "unknown method {method} for service etcdserverpb.KV"
-        ))),
-    };
-    response.unwrap_or_else(Status::into_http)
+) -> BoxFuture<Response<Body>, Infallible> {
+    match request.uri().path().strip_prefix(SERVICE).unwrap_or_default() {
+        "Put" => answer(member, request, limit, RouterRequest::Put, put),
+        "Range" => answer(member, request, limit, RouterRequest::Range, range::respond),
+        "Txn" => answer(member, request, limit, RouterRequest::Txn, txn),
+        "DeleteRange" => answer(member, request, limit, RouterRequest::DeleteRange, deletion),
+        "Compact" => answer(member, request, limit, RouterRequest::Compact, compaction),
+        "RangeStream" => Box::pin(async move {
+            let response = range_stream::answer(&member, request, limit).await;
+            Ok(response.unwrap_or_else(Status::into_http))
+        }),
+        method => {
+            let why = format!("unknown method {method} for service etcdserverpb.KV");
+            Box::pin(ready(Ok(Status::unimplemented(why).into_http())))
+        }
+    }
 }
 
-fn put(response: RouterResponse) -> PutResponse {
+fn put(_: &Member, response: RouterResponse) -> Result<Response<Body>, Status> {
     match response {
-        RouterResponse::Applied(Applied::Put(put)) => put,
+        RouterResponse::Applied(Applied::Put(put)) => respond(&put),
         other => unexpected("put", &other),
     }
 }
 
-fn txn(response: RouterResponse) -> TxnResponse {
+fn txn(_: &Member, response: RouterResponse) -> Result<Response<Body>, Status> {
     match response {
-        RouterResponse::Applied(Applied::Txn(txn)) | RouterResponse::Txn(txn) => txn,
+        RouterResponse::Applied(Applied::Txn(txn)) | RouterResponse::Txn(txn) => respond(&txn),
         other => unexpected("transaction", &other),
     }
 }
 
-fn deletion(response: RouterResponse) -> DeleteRangeResponse {
+fn deletion(_: &Member, response: RouterResponse) -> Result<Response<Body>, Status> {
     match response {
-        RouterResponse::Applied(Applied::DeleteRange(deleted)) => deleted,
+        RouterResponse::Applied(Applied::DeleteRange(deleted)) => respond(&deleted),
         other => unexpected("delete", &other),
     }
 }
 
-fn compaction(response: RouterResponse) -> CompactionResponse {
+fn compaction(_: &Member, response: RouterResponse) -> Result<Response<Body>, Status> {
     match response {
-        RouterResponse::Applied(Applied::Compact(compacted)) => compacted,
+        RouterResponse::Applied(Applied::Compact(compacted)) => respond(&compacted),
         other => unexpected("compaction", &other),
     }
 }

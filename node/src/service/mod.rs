@@ -22,6 +22,7 @@ pub mod watch;
 use std::future::pending;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use http::Extensions;
 use quorate_core::api::{Code, Failure, Subject};
 use quorate_core::router::{Call, Caller, Request as RouterRequest, Response as RouterResponse};
@@ -46,10 +47,16 @@ pub async fn serve<T>(
     translate: impl FnOnce(T) -> RouterRequest,
 ) -> Result<RouterResponse, Status> {
     let caller = caller(member, request.metadata(), request.extensions());
-    let response = member.call(Call { caller, request: translate(request.into_inner()) }).await;
-    let response = response.map_err(status)?;
-    member.metrics.keys.count_read(&response);
-    Ok(response)
+    carry_out(member, Call { caller, request: translate(request.into_inner()) }).await
+}
+
+/// Carries out a client's call. It is no `async fn`, which would keep another copy of the call.
+fn carry_out(member: &Member, call: Call) -> impl Future<Output = Result<RouterResponse, Status>> {
+    member.call(call).map(|response| {
+        let response = response.map_err(status)?;
+        member.metrics.keys.count_read(&response);
+        Ok(response)
+    })
 }
 
 /// Waits until a client may open a stream. Returns who it is.

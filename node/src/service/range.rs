@@ -10,19 +10,18 @@
 //! (`range_stream.rs`).
 
 use bytes::{BufMut, Bytes, BytesMut};
-use http::{Request, Response};
+use http::Response;
 use prost::encoding::{encode_varint, encoded_len_varint};
 use quorate_core::api::etcdserverpb::ResponseHeader;
-use quorate_core::router::{Request as RouterRequest, Response as RouterResponse};
+use quorate_core::router::Response as RouterResponse;
 use quorate_core::store::Found;
 use tonic::Status;
 use tonic::body::Body;
 
 use crate::messages::PREFIX;
-use crate::received::Received;
 use crate::serve::Member;
-use crate::service::unary::{self, pieces, receive};
-use crate::service::{serve, unexpected};
+use crate::service::unary::{self, pieces};
+use crate::service::unexpected;
 
 /// The tag of an answer in a message of a stream: field 1, a message.
 const ANSWER: u8 = 0x0a;
@@ -44,14 +43,9 @@ pub struct PairsMessage {
     next: Option<usize>,
 }
 
-/// Carries out a request of at most `limit` bytes.
-pub async fn answer(
-    member: &Member,
-    request: Request<Received>,
-    limit: usize,
-) -> Result<Response<Body>, Status> {
-    let request = receive(request, limit).await?;
-    match serve(member, request, RouterRequest::Range).await? {
+/// The response to a range.
+pub fn respond(member: &Member, response: RouterResponse) -> Result<Response<Body>, Status> {
+    match response {
         RouterResponse::Range(found) => {
             let header = member.header().at(found.revision());
             let mut message = PairsMessage::new(found, header)?;

@@ -22,6 +22,7 @@ use quorate_core::router::{
 };
 use tonic::Status;
 use tonic::body::Body;
+use tonic::metadata::MetadataMap;
 
 use super::range::PairsMessage;
 use super::unary::{receive, success};
@@ -68,9 +69,9 @@ async fn begin(
     request: Request<Received>,
     limit: usize,
 ) -> Result<Box<Page>, Status> {
-    let request = receive(request, limit).await?;
-    let caller = caller(member, request.metadata(), request.extensions());
-    let call = Call { caller, request: RouterRequest::RangeStream(request.into_inner()) };
+    let (head, body) = request.into_parts();
+    let caller = caller(member, &MetadataMap::from_headers(head.headers), &head.extensions);
+    let call = Call { caller, request: RouterRequest::RangeStream(receive(body, limit).await?) };
     let route = member.begin(call).await.map_err(status)?;
     read_page(Arc::clone(member), route).await
 }

@@ -11,6 +11,7 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -18,44 +19,50 @@ use http::{HeaderMap, HeaderValue, Request, Response, header};
 use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Frame};
 use prost::Message;
-use quorate_core::router::{Request as RouterRequest, Response as RouterResponse};
+use quorate_core::router::{Call, Request as RouterRequest, Response as RouterResponse};
 use tonic::body::Body;
 use tonic::codec::Codec as _;
+use tonic::codegen::BoxFuture;
 use tonic::metadata::MetadataMap;
 use tonic::{Status, Streaming};
 
-use super::serve;
+use super::{caller, carry_out};
 use crate::call::GRPC_STATUS;
 use crate::codec::{Codec, decode};
 use crate::messages::PREFIX;
 use crate::received::Received;
 use crate::serve::Member;
 
-/// Carries out a call. `translate` makes its request one for the router, and `pick` takes the response out of
-/// the router's.
-pub async fn answer<Q: Message + Default + 'static, R: Message>(
-    member: &Member,
+/// Carries out a call. `translate` makes its request one for the router, and `encode` makes the response of the
+/// router's.
+pub fn answer<Q: Message + Default + 'static>(
+    member: Arc<Member>,
     request: Request<Received>,
     limit: usize,
     translate: fn(Q) -> RouterRequest,
-    pick: fn(RouterResponse) -> R,
-) -> Result<Response<Body>, Status> {
-    let request = receive(request, limit).await?;
-    respond(&pick(serve(member, request, translate).await?))
+    encode: fn(&Member, RouterResponse) -> Result<Response<Body>, Status>,
+) -> BoxFuture<Response<Body>, Infallible> {
+    // The head stays out of the future, which is moved as a whole.
+    let (head, body) = request.into_parts();
+    let caller = caller(&member, &MetadataMap::from_headers(head.headers), &head.extensions);
+    Box::pin(async move {
+        let response = match receive(body, limit).await.map(translate) {
+            Ok(request) => carry_out(&member, Call { caller, request }).await,
+            Err(status) => Err(status),
+        };
+        Ok(response.and_then(|it| encode(&member, it)).unwrap_or_else(Status::into_http))
+    })
 }
 
 /// Reads the only message of a request, of at most `limit` bytes.
 pub async fn receive<Q: Message + Default + 'static>(
-    request: Request<Received>,
+    mut body: Received,
     limit: usize,
-) -> Result<tonic::Request<Q>, Status> {
-    let (head, mut body) = request.into_parts();
-    let message = match body.only_message().await? {
-        Some(message) => decode(message)?,
-        None => put_together(body, limit).await?,
-    };
-    let metadata = MetadataMap::from_headers(head.headers);
-    Ok(tonic::Request::from_parts(metadata, head.extensions, message))
+) -> Result<Q, Status> {
+    match body.only_message().await? {
+        Some(message) => decode(message),
+        None => Box::pin(put_together(body, limit)).await,
+    }
 }
 
 async fn put_together<Q: Message + Default + 'static>(

@@ -157,21 +157,25 @@ impl<T> Inbox<T> {
 
     /// Sends an item for a client. It may be refused.
     pub fn offer(&self, item: T, urgency: Urgency) -> Result<(), Refused> {
-        self.offer_awake(item, urgency).map(|sleeper| sleeper.into_iter().for_each(Sleeper::wake))
+        if self.offer_quietly(item, urgency)? {
+            self.overdue().into_iter().for_each(Sleeper::wake);
+        }
+        Ok(())
     }
 
-    /// The same by a sender that can stand in for the receiver.
-    pub fn offer_awake(
-        &self,
-        item: T,
-        urgency: Urgency,
-    ) -> Result<Option<Sleeper<'_, T>>, Refused> {
+    /// The same without a wakeup. Returns whether one is due: then the sender must call [`Inbox::overdue`].
+    pub fn offer_quietly(&self, item: T, urgency: Urgency) -> Result<bool, Refused> {
         let mut state = self.lock();
         if state.closed || state.len() >= self.limit {
             return Err(Refused);
         }
         state.add(item, urgency);
-        Ok(self.stand_in(state, urgency))
+        Ok(matches!(state.receiver, Receiver::Asleep(wake_on, _) if state.wakes(wake_on)))
+    }
+
+    /// The receiver, if it sleeps although there are items that wake it.
+    pub fn overdue(&self) -> Option<Sleeper<'_, T>> {
+        self.stand_in(self.lock())
     }
 
     /// Sends an immediate item. It is never refused, but dropped if the inbox is closed.
@@ -192,12 +196,8 @@ impl<T> Inbox<T> {
         if state.closed {
             return None;
         }
-        let mut most = Urgency::Deferred;
-        for (item, urgency) in items {
-            state.add(item, urgency);
-            most = most.max(urgency);
-        }
-        self.stand_in(state, most)
+        items.into_iter().for_each(|(item, urgency)| state.add(item, urgency));
+        self.stand_in(state)
     }
 
     /// Sends several immediate items with one wake.
@@ -228,8 +228,8 @@ impl<T> Inbox<T> {
     }
 
     /// Sleeps like [`Inbox::take`], and takes nothing.
-    pub fn wait(&self, until: Instant, wake_on: WakeOn) {
-        drop(self.sleep(Some(until), wake_on));
+    pub fn wait(&self, until: Option<Instant>, wake_on: WakeOn) {
+        drop(self.sleep(until, wake_on));
     }
 
     /// Takes what is there, batched items only if they are asked for.
@@ -281,18 +281,9 @@ impl<T> Inbox<T> {
         }
     }
 
-    fn stand_in(
-        &self,
-        mut state: MutexGuard<'_, State<T>>,
-        urgency: Urgency,
-    ) -> Option<Sleeper<'_, T>> {
+    fn stand_in(&self, mut state: MutexGuard<'_, State<T>>) -> Option<Sleeper<'_, T>> {
         let Receiver::Asleep(wake_on, until) = state.receiver else { return None };
-        let wakes = match urgency {
-            Urgency::Immediate => true,
-            Urgency::Batched => wake_on.batched,
-            Urgency::Deferred => wake_on.deferred,
-        };
-        wakes.then(|| {
+        state.wakes(wake_on).then(|| {
             state.receiver = Receiver::StoodIn(until);
             Sleeper(self)
         })

@@ -19,8 +19,7 @@ use crate::serve::queues::answers::{AnswerQueue, Wakeup};
 
 /// How much may wait at a time.
 const ROOM: WaitLimits = WaitLimits { calls: 65_536, bytes: 512 << 20 };
-/// With so few waiting requests, answers take the way through the queue (`answers.rs`), and a
-/// client's task does a round of consensus itself. More requests had better share a round.
+/// With so few waiting requests, answers take the way through the queue (`answers.rs`).
 const FEW: usize = 4;
 
 /// Who answers.
@@ -47,7 +46,6 @@ pub struct Waiters {
 /// A request in the table. Dropped without an answer, it leaves the table.
 pub struct PendingRequest<'a> {
     id: RequestId,
-    among_few: bool,
     answered: bool,
     answer: oneshot::Receiver<Answer>,
     all: &'a Waiters,
@@ -76,9 +74,8 @@ impl Waiters {
         let mut table = self.lock();
         let id = table.id();
         table.wait(id, bytes, sender)?;
-        let among_few = table.len() <= FEW;
         drop(table);
-        Ok(PendingRequest { id, among_few, answered: false, answer, all: self })
+        Ok(PendingRequest { id, answered: false, answer, all: self })
     }
 
     /// Waits until the member is ready, if there is room to wait.
@@ -101,7 +98,7 @@ impl Waiters {
             return Ok(None);
         }
         let id = table.wait_until_ready(sender)?;
-        Ok(Some(PendingRequest { id, among_few: false, answered: false, answer, all: self }))
+        Ok(Some(PendingRequest { id, answered: false, answer, all: self }))
     }
 
     /// Answers the requests that are in the table. Others were given up, or another member's.
@@ -162,11 +159,6 @@ impl PendingRequest<'_> {
     /// The id of the request.
     pub fn id(&self) -> RequestId {
         self.id
-    }
-
-    /// Whether few others wait.
-    pub fn is_among_few(&self) -> bool {
-        self.among_few
     }
 
     /// Waits for the answer, which comes once. The future may be dropped and made anew.

@@ -1,4 +1,4 @@
-//! The apply thread: the only one that changes the store.
+//! The apply thread: it changes the store.
 //!
 //! ```text
 //!   committed entries, in chunks --> lock; apply; unlock --> changes  --> hub
@@ -7,6 +7,9 @@
 //!                                                        --> rows, gathered --> storage thread
 //! ```
 //! Readers get the lock between chunks, so that many entries at once do not keep them waiting.
+//!
+//! To wake the thread takes longer than to apply a put. So while it sleeps, whoever drives consensus applies
+//! brief entries in its place (core's `are_brief`).
 //!
 //! Rows are gathered for some seconds, or until there are many, and handed over as one atomic batch. A
 //! crash may lose them: the log still has their entries.
@@ -18,21 +21,22 @@
 //!
 //! Not here: what an entry does to the store, what is removed, and how a batch becomes durable.
 
-use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, Mutex, PoisonError, RwLockWriteGuard, Weak};
 use std::time::{Duration, Instant};
 
-use quorate_core::actors;
+use quorate_core::actors::{self, Urgency, are_brief};
 use quorate_core::member::Input;
 use quorate_core::raft::{Entry, RoleKind};
 use quorate_core::request::Answer;
-use quorate_core::store::{Image, Left};
+use quorate_core::store::{Image, Left, Store};
 use quorate_core::types::{LogId, RequestId};
 use quorate_core::watch::WatchInput;
 
 use crate::serve::Member;
 use crate::serve::observe::metrics::Outcome;
 use crate::serve::queues::inbox::{Inbox, InboxState, WakeOn};
+use crate::serve::queues::waiters::By;
 use crate::serve::room::log_alarms;
 use crate::serve::storage::{History, Task};
 use crate::serve::threads::hub::HubTask;
@@ -53,7 +57,9 @@ const PINNED_PAUSE: Duration = Duration::from_millis(100);
 /// Changes that one step of archiving looks at.
 const ARCHIVE: usize = 1000;
 
-/// What the thread owns.
+type Locked<'a> = RwLockWriteGuard<'a, Store>;
+
+/// What the thread works with. One thread at a time does.
 pub struct ApplyThread {
     /// Rows that are gathered for the next batch.
     pub image: Image,
@@ -63,6 +69,10 @@ pub struct ApplyThread {
     pub work: Arc<Inbox<Work>>,
     /// Received snapshots.
     pub snapshots: Snapshots,
+    /// When the gathered rows are old enough, if there are any.
+    pub rows_due: Option<Instant>,
+    /// When the next step of removal is due.
+    pub sweep_due: Option<Instant>,
     /// When the removal began that is under way.
     pub sweeping: Option<Instant>,
     /// What the store reads again from its durable copy.
@@ -83,45 +93,102 @@ pub enum Work {
     Archive,
 }
 
-impl Work {
-    /// The work of one round of consensus. The snapshot comes before the entries behind it.
-    pub fn of(install: Option<LogId>, entries: Vec<Entry>) -> Vec<Self> {
-        let entries = (!entries.is_empty()).then_some(Self::Apply(entries));
-        install.map(Self::Install).into_iter().chain(entries).collect()
+/// The apply thread, as consensus sees it.
+pub struct Applier {
+    work: Arc<Inbox<Work>>,
+    /// Weak, so that the storage thread ends when the apply thread has.
+    thread: Weak<Mutex<ApplyThread>>,
+}
+
+impl Applier {
+    /// That of a thread which is still to [`run`].
+    pub fn of(thread: &Arc<Mutex<ApplyThread>>) -> Self {
+        let work = Arc::clone(&thread.lock().unwrap_or_else(PoisonError::into_inner).work);
+        Self { work, thread: Arc::downgrade(thread) }
+    }
+
+    /// Hands over the work of one round of consensus. The snapshot comes before the entries behind it.
+    pub fn hand_over(&self, install: Option<LogId>, entries: Vec<Entry>, by: By) {
+        if install.is_none() && !entries.is_empty() && are_brief(&entries) {
+            return self.apply_brief(entries, by);
+        }
+        let entries = (!entries.is_empty()).then_some(Work::Apply(entries));
+        self.work.push_all(install.map(Work::Install).into_iter().chain(entries).collect());
+    }
+
+    /// They go through the inbox, too: so they stay behind earlier work, and are not lost if the thread wakes.
+    fn apply_brief(&self, entries: Vec<Entry>, by: By) {
+        let work = [(Work::Apply(entries), Urgency::Immediate)];
+        let Some(sleeper) = self.work.push_awake(work) else { return };
+        let until = self.thread.upgrade().and_then(|thread| thread.try_lock().ok()?.stand_in(by));
+        if !until.is_some_and(|until| sleeper.leave(until, WakeOn::ANY)) {
+            sleeper.wake();
+        }
+    }
+
+    /// There will be no more work.
+    pub fn close(&self) {
+        self.work.close();
+    }
+}
+
+/// Runs until the inbox is closed and empty; then hands over the rows that are left.
+pub fn run(thread: &Mutex<ApplyThread>) {
+    let lock = || thread.lock().unwrap_or_else(PoisonError::into_inner);
+    let work = Arc::clone(&lock().work);
+    loop {
+        let until = lock().until();
+        work.wait(until, WakeOn::ANY);
+        let mut thread = lock();
+        if thread.work_off(None, By::Thread) == InboxState::Closed {
+            return thread.flush();
+        }
+        thread.do_what_is_due();
     }
 }
 
 impl ApplyThread {
-    /// Runs until the inbox is closed and empty; then hands over the rows that are left.
-    pub fn run(mut self) {
+    /// When there is something to do, even without more work.
+    fn until(&self) -> Option<Instant> {
+        [self.rows_due, self.sweep_due, self.archiving].into_iter().flatten().min()
+    }
+
+    /// Applies brief entries while the thread sleeps, unless somebody reads the store. Returns until when the
+    /// thread may sleep on; none if it is to wake. What may take long, or wait, is left to it.
+    fn stand_in(&mut self, by: By) -> Option<Instant> {
+        let member = Arc::clone(&self.member);
+        self.work_off(Some(member.try_store_mut()?), by);
+        self.until().filter(|_| self.rows_due.is_some() && !self.image.is_full())
+    }
+
+    /// Does the work that waits. The store may be `locked` for the first chunk already.
+    fn work_off(&mut self, mut locked: Option<Locked<'_>>, by: By) -> InboxState {
         let mut work = Vec::new();
-        let (mut due, mut sweep) = (None, Some(Instant::now()));
-        loop {
-            let until = [due, sweep, self.archiving].into_iter().flatten().min();
-            if self.work.take(&mut work, until, WakeOn::ANY) == InboxState::Closed {
-                break;
-            }
-            for item in work.drain(..) {
-                match item {
-                    Work::Apply(entries) => {
-                        entries.chunks(CHUNK).for_each(|chunk| self.apply(chunk, &mut sweep));
-                    }
-                    Work::Archive => self.archiving = Some(Instant::now()),
-                    Work::Install(snapshot) => {
-                        self.install(snapshot);
-                        sweep = Some(Instant::now());
-                    }
+        let state = self.work.take_present(&mut work, true);
+        for item in work {
+            match item {
+                Work::Apply(entries) => {
+                    entries.chunks(CHUNK).for_each(|chunk| self.apply(chunk, locked.take(), by));
+                }
+                Work::Archive => self.archiving = Some(Instant::now()),
+                Work::Install(snapshot) => {
+                    drop(locked.take());
+                    self.install(snapshot);
+                    self.sweep_due = Some(Instant::now());
                 }
             }
-            if sweep.is_some_and(|sweep| sweep <= Instant::now()) {
-                sweep = self.sweep();
-            }
-            if self.archiving.is_some_and(|due| due <= Instant::now()) {
-                self.archive();
-            }
-            due = self.hand_over(due);
         }
-        self.flush();
+        state
+    }
+
+    fn do_what_is_due(&mut self) {
+        if self.sweep_due.is_some_and(|due| due <= Instant::now()) {
+            self.sweep_due = self.sweep();
+        }
+        if self.archiving.is_some_and(|due| due <= Instant::now()) {
+            self.archive();
+        }
+        self.rows_due = self.hand_over(self.rows_due);
     }
 
     /// Replaces the store, and drops the gathered rows of the former one. The backlog of the hub is
@@ -152,9 +219,9 @@ impl ApplyThread {
         drop(former);
     }
 
-    fn apply(&mut self, chunk: &[Entry], sweep: &mut Option<Instant>) {
+    fn apply(&mut self, chunk: &[Entry], locked: Option<Locked<'_>>, by: By) {
         let mut clock = self.member.slow.apply_clock();
-        let mut store = self.member.store_mut();
+        let mut store = locked.unwrap_or_else(|| self.member.store_mut());
         clock.locked();
         let effects = store.apply_each(chunk, |entry, done| {
             let took = clock.applied(entry);
@@ -163,9 +230,9 @@ impl ApplyThread {
             }
         });
         let (applied, removed) = (store.applied(), store.removed());
-        if sweep.is_none() && store.has_to_sweep() {
-            *sweep = Some(Instant::now());
-            self.sweeping = *sweep;
+        if self.sweep_due.is_none() && store.has_to_sweep() {
+            self.sweep_due = Some(Instant::now());
+            self.sweeping = self.sweep_due;
         }
         let changes = self.member.watchers.backlog().hand_over(effects.events, &store);
         let auth = effects.auth.then(|| WatchInput::auth(&store));
@@ -198,7 +265,7 @@ impl ApplyThread {
             self.member.watchers.inbox.push(HubTask::Input(changes));
         }
         self.count(&effects.answers);
-        self.member.waiters.answer(effects.answers);
+        self.member.waiters.answer_by(by, effects.answers);
         self.image.note(chunk);
         self.image.push(effects.rows);
         if !effects.v2.is_empty() {

@@ -18,18 +18,19 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_core::actors::{Consensus, Gathering, Load, Round, Wait};
+use quorate_core::actors::{Consensus, Gathering, Load, Round, Urgency, Wait};
 use quorate_core::member::Input;
 use quorate_core::raft::RoleKind;
 use quorate_core::snap::Order;
 use quorate_core::types::Ticks;
 use quorate_core::wal::Write;
 
+use crate::executor::after_other_requests;
 use crate::peer::link::Peers;
 use crate::serve::Member;
-use crate::serve::queues::inbox::{Inbox, InboxState, Sleeper, WakeOn};
+use crate::serve::queues::inbox::{Inbox, InboxState, Refused, Sleeper, WakeOn};
 use crate::serve::queues::waiters::By;
-use crate::serve::threads::apply::Work;
+use crate::serve::threads::apply::Applier;
 
 /// The unit of time of consensus.
 pub const TICK: Duration = Duration::from_millis(10);
@@ -55,7 +56,7 @@ pub struct Next {
     /// The log thread.
     pub writes: Arc<Inbox<Write>>,
     /// The apply thread.
-    pub work: Arc<Inbox<Work>>,
+    pub apply: Applier,
     /// The snapshot thread.
     pub orders: Arc<Inbox<Order>>,
 }
@@ -77,7 +78,7 @@ pub struct Driver {
 pub fn run(member: &Member, driver: &Mutex<Driver>) {
     loop {
         let (until, wake_on) = lock(driver).sleep();
-        member.inbox.wait(until, wake_on);
+        member.inbox.wait(Some(until), wake_on);
         if lock(driver).round(member, By::Thread) == InboxState::Closed {
             return lock(driver).close();
         }
@@ -96,6 +97,35 @@ pub fn stand_in(member: &Member, driver: &Mutex<Driver>, thread: Sleeper<'_, Inp
         }
     }
     thread.wake();
+}
+
+/// The round that a client's request has made due, if the consensus thread sleeps through it. Dropped, it wakes
+/// that thread.
+#[must_use]
+pub struct DueRound<'a>(Option<&'a Member>);
+
+impl<'a> DueRound<'a> {
+    /// Hands consensus a client's request, and wakes nobody yet.
+    pub fn offer(member: &'a Member, input: Input) -> Result<Self, Refused> {
+        let urgency = Urgency::of(&input);
+        Ok(Self(member.inbox.offer_quietly(input, urgency)?.then_some(member)))
+    }
+
+    /// Does the round when the requests that came together with this one have joined it, unless somebody else
+    /// has done it by then.
+    pub async fn run(mut self) {
+        if let Some(member) = self.0 {
+            after_other_requests().await;
+            self.0 = None;
+            member.stand_in(member.inbox.overdue(), By::Client);
+        }
+    }
+}
+
+impl Drop for DueRound<'_> {
+    fn drop(&mut self) {
+        self.0.and_then(|member| member.inbox.overdue()).into_iter().for_each(Sleeper::wake);
+    }
 }
 
 fn lock(driver: &Mutex<Driver>) -> MutexGuard<'_, Driver> {
@@ -137,7 +167,7 @@ impl Driver {
 
     fn close(&self) {
         self.next.writes.close();
-        self.next.work.close();
+        self.next.apply.close();
         self.next.orders.close();
     }
 
@@ -159,7 +189,7 @@ impl Driver {
         log_round(&round);
         self.next.writes.push_all(round.writes);
         member.status.publish(self.consensus.view());
-        self.next.work.push_all(Work::of(round.install, round.apply));
+        self.next.apply.hand_over(round.install, round.apply, by);
         self.peers.send(&round.sends);
         self.next.orders.push_all(round.orders);
         member.waiters.answer_by(by, round.answers);

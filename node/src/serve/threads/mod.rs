@@ -20,9 +20,10 @@ pub mod snapshots;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use quorate_core::actors::{self, Consensus};
 use quorate_core::member::{Config as MemberConfig, FORWARDS, Input};
@@ -46,7 +47,7 @@ use crate::serve::queues::waiters::Waiters;
 use crate::serve::room::Space;
 use crate::serve::start::load::DurableState;
 use crate::serve::storage::{Storage, StorageThread};
-use crate::serve::threads::apply::ApplyThread;
+use crate::serve::threads::apply::{Applier, ApplyThread};
 use crate::serve::threads::consensus::{Driver, Next};
 use crate::serve::threads::hub::HubThread;
 use crate::serve::threads::log::WalThread;
@@ -211,25 +212,27 @@ impl Parts {
             outgoing: BTreeMap::new(),
             incoming: None,
         };
-        let apply = ApplyThread {
+        let apply = Arc::new(Mutex::new(ApplyThread {
             image: Image::new(None),
             member: share(),
-            work: Arc::clone(&work),
+            work,
+            rows_due: None,
+            sweep_due: Some(Instant::now()),
             sweeping: None,
             history,
             archiving: None,
             snapshots,
             tasks,
-        };
+        }));
         let preallocator = Preallocator::start(disk.directory())?;
         let (log, member) = (Arc::clone(&writes), share());
         let wal = WalThread { wal, disk, preallocator, writes: log, member };
-        let next = Next { writes, work, orders };
+        let next = Next { writes, apply: Applier::of(&apply), orders };
         let driver = Driver::new(consensus, next, Arc::clone(peers), heartbeat);
         let member = share();
         Ok(Threads {
             storage: spawn("storage", move || storage.run())?,
-            apply: spawn("apply", move || apply.run())?,
+            apply: spawn("apply", move || apply::run(&apply))?,
             wal: spawn("wal", move || wal.run())?,
             hub: spawn("hub", move || hub.run())?,
             snapshotter: spawn("courier", move || snapshotter.run())?,

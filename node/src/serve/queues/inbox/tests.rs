@@ -123,10 +123,29 @@ fn a_sender_stands_in_for_who_sleeps() {
 }
 
 #[test]
+fn a_quiet_offer_keeps_nobody_else_from_standing_in() {
+    let inbox = Inbox::new(9);
+    assert_eq!(inbox.offer_quietly(1, Urgency::Immediate), Ok(false), "it is awake");
+    inbox.take_present(&mut Vec::new(), true);
+    inbox.lock().receiver = Receiver::Asleep(PRESSING, soon(LONG));
+    assert_eq!(inbox.offer_quietly(2, Urgency::Batched), Ok(false));
+    assert!(inbox.overdue().is_none());
+    assert_eq!(inbox.offer_quietly(3, Urgency::Immediate), Ok(true));
+    let other = inbox.push_awake([(4, Urgency::Immediate)]).unwrap();
+    assert!(inbox.overdue().is_none(), "the other one does it");
+    inbox.take_present(&mut Vec::new(), false);
+    assert!(other.leave(Instant::now() + LONG, PRESSING));
+    assert!(inbox.overdue().is_none(), "it is done");
+    assert_eq!(inbox.offer_quietly(5, Urgency::Immediate), Ok(true));
+    inbox.overdue().unwrap().wake();
+    assert_eq!(inbox.lock().receiver, Receiver::Awake);
+}
+
+#[test]
 fn who_is_left_asleep_wakes_earlier_if_it_is_to() {
     let inbox = Arc::new(Inbox::new(9));
     let receiver = Arc::clone(&inbox);
-    let thread = std::thread::spawn(move || receiver.wait(Instant::now() + LONG, PRESSING));
+    let thread = std::thread::spawn(move || receiver.wait(Some(Instant::now() + LONG), PRESSING));
     let begin = Instant::now();
     while !thread.is_finished() {
         let sleeper = inbox.push_awake([(1, Urgency::Immediate)]);
@@ -166,7 +185,7 @@ fn nothing_is_left_lying_between_those_who_stand_in() {
     let begin = Instant::now();
     // The last items may be done by a sender: then nothing wakes this thread.
     while done.lock().unwrap().len() < 60_000 {
-        inbox.wait(Instant::now() + Duration::from_millis(100), WakeOn::ANY);
+        inbox.wait(Some(Instant::now() + Duration::from_millis(100)), WakeOn::ANY);
         work(&inbox, &mut done.lock().unwrap());
         assert!(begin.elapsed() < LONG, "some items were forgotten");
     }

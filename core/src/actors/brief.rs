@@ -1,0 +1,100 @@
+//! Which committed entries take less time to apply than it takes to wake a thread for them.
+//!
+//! Whoever commits such entries may apply them at once. Consensus stands still meanwhile, so their work must be
+//! bounded by their size: no range of keys, no history, no lease that ends.
+//!
+//! Not here: who stands in for whom (`node/src/serve/queues/inbox.rs`).
+
+use prost::Message;
+
+use crate::api::etcdserverpb::TxnRequest;
+use crate::api::etcdserverpb::request_op::Request;
+use crate::api::wire::Command;
+use crate::api::wire::command::Action;
+use crate::entry::Entry;
+
+/// The most entries, and the most bytes of all their commands.
+const ENTRIES: usize = 8;
+const BYTES: usize = 16 << 10;
+
+/// Whether these entries are applied in some microseconds.
+#[must_use]
+pub fn are_brief(entries: &[Entry]) -> bool {
+    entries.len() <= ENTRIES
+        && entries.iter().map(|entry| entry.command.len()).sum::<usize>() <= BYTES
+        && entries.iter().all(is_brief)
+}
+
+fn is_brief(entry: &Entry) -> bool {
+    let action = Command::decode(entry.command.clone()).ok().and_then(|command| command.action);
+    let Some(action) = action else { return false };
+    matches!(&action, Action::Put(_) | Action::LeaseGrant(_))
+        || matches!(&action, Action::DeleteRange(delete) if delete.range_end.is_empty())
+        || matches!(&action, Action::Txn(txn) if is_of_single_keys(txn))
+}
+
+fn is_of_single_keys(txn: &TxnRequest) -> bool {
+    let mut operations = txn.success.iter().chain(&txn.failure);
+    txn.compare.iter().all(|compare| compare.range_end.is_empty())
+        && operations.all(|operation| match &operation.request {
+            Some(Request::RequestPut(_)) => true,
+            Some(Request::RequestRange(range)) => range.range_end.is_empty() && range.revision <= 0,
+            Some(Request::RequestDeleteRange(delete)) => delete.range_end.is_empty(),
+            Some(Request::RequestTxn(_)) | None => false,
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::*;
+    use crate::api::etcdserverpb::{
+        Compare, DeleteRangeRequest, LeaseRevokeRequest, PutRequest, RangeRequest, RequestOp,
+    };
+    use crate::types::{Index, Term};
+
+    fn entry(action: Action) -> Entry {
+        let command = Command { action: Some(action), ..Command::default() }.encode_to_vec();
+        Entry { index: Index(2), term: Term(1), command: command.into() }
+    }
+
+    fn put(size: usize) -> Entry {
+        entry(Action::Put(PutRequest { value: vec![0; size].into(), ..PutRequest::default() }))
+    }
+
+    fn otherwise(request: Request) -> Action {
+        let failure = vec![RequestOp { request: Some(request) }];
+        Action::Txn(TxnRequest { failure, ..TxnRequest::default() })
+    }
+
+    #[test]
+    fn few_small_entries_are_brief() {
+        assert!(are_brief(&vec![put(256); ENTRIES]));
+        assert!(!are_brief(&vec![put(256); ENTRIES + 1]));
+        assert!(!are_brief(&[put(BYTES / 2), put(BYTES / 2)]));
+    }
+
+    #[test]
+    fn a_small_entry_that_may_touch_many_keys_or_the_disk_is_not() {
+        let (one, all) = (DeleteRangeRequest::default(), || "\0".into());
+        let many = DeleteRangeRequest { range_end: all(), ..one.clone() };
+        let get = RangeRequest::default;
+        let compare = vec![Compare { range_end: all(), ..Compare::default() }];
+        let cases = [
+            (Action::DeleteRange(one.clone()), true),
+            (otherwise(Request::RequestDeleteRange(one)), true),
+            (otherwise(Request::RequestRange(get())), true),
+            (Action::DeleteRange(many.clone()), false),
+            (otherwise(Request::RequestDeleteRange(many)), false),
+            (otherwise(Request::RequestRange(RangeRequest { range_end: all(), ..get() })), false),
+            (otherwise(Request::RequestRange(RangeRequest { revision: 2, ..get() })), false),
+            (otherwise(Request::RequestTxn(TxnRequest::default())), false),
+            (Action::Txn(TxnRequest { compare, ..TxnRequest::default() }), false),
+            (Action::LeaseRevoke(LeaseRevokeRequest::default()), false),
+        ];
+        for (action, brief) in cases {
+            assert_eq!(are_brief(&[put(1), entry(action.clone())]), brief, "{action:?}");
+        }
+    }
+}

@@ -1,0 +1,323 @@
+//! Runs the requests of a connection in the connection's own task.
+//!
+//! ```text
+//!   requests that were woken --> connection: their responses, new requests --> these requests --+
+//!   again, if there is more  <-- connection: one write <-- connection: their responses <--------+
+//! ```
+//! HTTP/2 makes a future of each request. As tasks of their own they would wake other threads, take the
+//! connection's lock from each other, and have their responses written one by one. Here one system call reads
+//! the requests that have come, and one writes all responses that are ready.
+//!
+//! A connection takes a second processor only when it needs one. A request with much work to do becomes a task
+//! of its own ([`leave_connection`]), and so do new requests in a turn that has lasted `SLICE`.
+//!
+//! Invariants:
+//! - No request is polled in a turn that has lasted `SLICE`: the connection reads and writes, and other tasks run.
+//!
+//! Not here: the socket, which gathers what is written (`wire.rs`).
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::ops::ControlFlow;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::task::{Context, Poll, Wake, Waker, ready};
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use futures_util::task::AtomicWaker;
+use tokio::task::unconstrained;
+
+/// How long a turn may last.
+const SLICE: Duration = Duration::from_millis(1);
+/// How often it may go through the picture.
+const PASSES: usize = 4;
+/// How often requests that wake each other are polled before the connection is.
+const ROUNDS: usize = 8;
+
+/// Bits of [`Signals`]: the connection was woken, a request was, the task is in a turn.
+const CONNECTION: u8 = 1;
+const REQUESTS: u8 = 2;
+const IN_TURN: u8 = 4;
+
+thread_local! {
+    static POLLED: Cell<Polled> = const { Cell::new(Polled::Other) };
+    /// When the present turn has lasted long enough.
+    static TURN_ENDS: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// What was spawned in the present poll.
+    static SPAWNED: RefCell<Vec<Request>> = const { RefCell::new(Vec::new()) };
+}
+
+/// What a thread is polling.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Polled {
+    /// Nothing that [`run`] knows.
+    Other,
+    Connection(Writes),
+    Request {
+        leaves: bool,
+    },
+}
+
+/// What becomes of the bytes that a connection writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Writes {
+    /// They may be gathered, and none were.
+    MayWait,
+    /// Some were, and the connection is to be polled for them.
+    Waiting,
+    /// They are sent.
+    Due,
+}
+
+/// The executor for hyper. It is for connections that are polled by [`run`].
+#[derive(Clone, Copy, Debug)]
+pub struct InConnection;
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for InConnection {
+    fn execute(&self, request: F) {
+        spawn(request);
+    }
+}
+
+/// Runs a connection, and the requests that it spawns. Those that still wait when it ends are dropped.
+pub fn run<T>(connection: impl Future<Output = T>) -> impl Future<Output = T> {
+    run_in_slices(connection, SLICE)
+}
+
+async fn run_in_slices<T>(connection: impl Future<Output = T>, slice: Duration) -> T {
+    let mut connection = pin!(connection);
+    let mut task = Task::new(slice);
+    poll_fn(|context| task.turn(connection.as_mut(), context)).await
+}
+
+/// Runs a future in the task of the present connection; where there is none, in a task of its own.
+pub fn spawn(future: impl Future<Output = ()> + Send + 'static) {
+    match POLLED.get() {
+        Polled::Other => drop(tokio::spawn(future)),
+        Polled::Connection(_) | Polled::Request { .. } => {
+            let request = Request { future: Some(Box::pin(future)), has_begun: false };
+            SPAWNED.with_borrow_mut(|spawned| spawned.push(request));
+        }
+    }
+}
+
+/// Lets other tasks run. A request goes on in a task of its own afterwards.
+pub async fn leave_connection() {
+    if let Polled::Request { .. } = POLLED.get() {
+        POLLED.set(Polled::Request { leaves: true });
+    }
+    tokio::task::yield_now().await;
+}
+
+/// Lets the other requests of the present connection run first, if they can run now.
+pub async fn after_other_requests() {
+    let mut has_yielded = !matches!(POLLED.get(), Polled::Request { .. });
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+/// Whether the bytes that the present connection has gathered may wait for more. If so, it is polled again in
+/// this turn, and then they may not.
+pub fn defer_write() -> bool {
+    let may = matches!(POLLED.get(), Polled::Connection(Writes::MayWait | Writes::Waiting));
+    if may {
+        POLLED.set(Polled::Connection(Writes::Waiting));
+    }
+    may
+}
+
+struct Request {
+    /// None when it has left.
+    future: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    has_begun: bool,
+}
+
+impl Request {
+    fn leave(&mut self) -> Poll<()> {
+        drop(self.future.take().map(tokio::spawn));
+        Poll::Ready(())
+    }
+}
+
+impl Future for Request {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        match (is_turn_over(), std::mem::replace(&mut self.has_begun, true)) {
+            (true, false) => return self.leave(),
+            // It may be a stream, which would stay away for good because of one busy moment.
+            (true, true) => {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            (false, _) => {}
+        }
+        let Some(future) = &mut self.future else { return Poll::Ready(()) };
+        let (polled, after) =
+            polling(Polled::Request { leaves: false }, || future.as_mut().poll(context));
+        if polled.is_pending() && after == (Polled::Request { leaves: true }) {
+            return self.leave();
+        }
+        polled
+    }
+}
+
+fn is_turn_over() -> bool {
+    TURN_ENDS.get().is_some_and(|end| end <= Instant::now())
+}
+
+/// Returns also what the poll has noted.
+fn polling<T>(what: Polled, poll: impl FnOnce() -> T) -> (T, Polled) {
+    let before = POLLED.replace(what);
+    let result = poll();
+    (result, POLLED.replace(before))
+}
+
+/// What was woken. The task itself is only woken between its turns: in a turn, tokio would wake another thread
+/// for it.
+struct Signals {
+    bits: AtomicU8,
+    task: AtomicWaker,
+}
+
+impl Signals {
+    /// Clears a bit; returns whether it was set.
+    fn take(&self, bit: u8) -> bool {
+        self.bits.load(Ordering::Relaxed) & bit != 0
+            && self.bits.fetch_and(!bit, Ordering::AcqRel) & bit != 0
+    }
+
+    /// Ends a turn, unless something was woken in it.
+    fn end_turn(&self) -> bool {
+        self.bits.compare_exchange(IN_TURN, 0, Ordering::AcqRel, Ordering::Acquire).is_ok()
+    }
+}
+
+/// The waker that sets a bit.
+struct Signal(Arc<Signals>, u8);
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        let Self(signals, bit) = &**self;
+        if signals.bits.fetch_or(*bit, Ordering::AcqRel) == 0 {
+            signals.task.wake();
+        }
+    }
+}
+
+/// What the task of a connection has beside the connection.
+struct Task {
+    requests: FuturesUnordered<Request>,
+    signals: Arc<Signals>,
+    connection_waker: Waker,
+    requests_waker: Waker,
+    slice: Duration,
+}
+
+impl Task {
+    fn new(slice: Duration) -> Self {
+        let bits = AtomicU8::new(CONNECTION);
+        let signals = Arc::new(Signals { bits, task: AtomicWaker::new() });
+        let waker = |bit| Waker::from(Arc::new(Signal(Arc::clone(&signals), bit)));
+        let (connection_waker, requests_waker) = (waker(CONNECTION), waker(REQUESTS));
+        Self { requests: FuturesUnordered::new(), signals, connection_waker, requests_waker, slice }
+    }
+
+    fn turn<F: Future>(
+        &mut self,
+        mut connection: Pin<&mut F>,
+        context: &Context<'_>,
+    ) -> Poll<F::Output> {
+        self.signals.task.register(context.waker());
+        self.signals.bits.fetch_or(IN_TURN, Ordering::AcqRel);
+        TURN_ENDS.set(Some(Instant::now() + self.slice));
+        for _ in 0..PASSES {
+            if let ControlFlow::Break(output) = self.pass(connection.as_mut()) {
+                // A client may send a request and leave at once.
+                self.poll_requests();
+                return Poll::Ready(output);
+            }
+            if self.signals.end_turn() {
+                return Poll::Pending;
+            }
+            if is_turn_over() {
+                break;
+            }
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    }
+
+    /// Goes once through the picture. It breaks when the connection has ended.
+    fn pass<F: Future>(&mut self, mut connection: Pin<&mut F>) -> ControlFlow<F::Output> {
+        let mut writes = Writes::MayWait;
+        for _ in 0..2 {
+            self.poll_requests();
+            if self.signals.take(CONNECTION) {
+                writes = self.poll_connection(connection.as_mut(), writes)?;
+            }
+        }
+        if writes == Writes::Waiting {
+            self.poll_connection(connection, Writes::Due)?;
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn poll_connection<F: Future>(
+        &mut self,
+        connection: Pin<&mut F>,
+        writes: Writes,
+    ) -> ControlFlow<F::Output, Writes> {
+        let mut context = Context::from_waker(&self.connection_waker);
+        let (polled, after) = polling(Polled::Connection(writes), || connection.poll(&mut context));
+        self.adopt_spawned();
+        match (polled, after) {
+            (Poll::Ready(output), _) => ControlFlow::Break(output),
+            (Poll::Pending, Polled::Connection(writes)) => ControlFlow::Continue(writes),
+            (Poll::Pending, Polled::Other | Polled::Request { .. }) => {
+                unreachable!("a connection was polled, and {after:?} is noted")
+            }
+        }
+    }
+
+    /// Tokio's budget of a task is not for all these together: the later ones would be polled in vain. One
+    /// poll is bounded by what the request's stream has received, or may send.
+    fn poll_requests(&mut self) {
+        for _ in 0..ROUNDS {
+            if !self.signals.take(REQUESTS) {
+                return;
+            }
+            let all = poll_fn(|context| {
+                while ready!(self.requests.poll_next_unpin(context)).is_some() {}
+                Poll::Ready(())
+            });
+            let _ = pin!(unconstrained(all)).poll(&mut Context::from_waker(&self.requests_waker));
+            self.adopt_spawned();
+        }
+    }
+
+    fn adopt_spawned(&mut self) {
+        SPAWNED.with_borrow_mut(|spawned| {
+            if !spawned.is_empty() {
+                self.requests.extend(spawned.drain(..));
+                self.requests_waker.wake_by_ref();
+            }
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests;
