@@ -110,7 +110,8 @@ impl KeySpace {
     }
 
     fn go_on_hashing(&self, mut cursor: HashCursor, budget: usize) -> Result<HashStep, Refusal> {
-        if !self.removal.keeps(cursor.at.max(cursor.window.compacted())) {
+        // Unlike a range, it needs all history since the compact revision with which it began.
+        if !self.removal.keeps(cursor.window.compacted()) {
             return Err(Refusal::Compacted); // The store was replaced between two steps.
         }
         let (mut records, mut reader) = (self.records.since(cursor.next), self.reader());

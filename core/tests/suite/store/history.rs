@@ -392,3 +392,23 @@ fn what_is_read_in_steps_ends_if_its_store_is_replaced() {
     assert_eq!(after.store.read_txn(&txn, Some(reads), 1).err(), compacted);
     assert_eq!(after.store.hash_kv(0, Some(hashes), 1).err(), compacted);
 }
+
+/// All pairs of the hashed revision are still there, but not those that they have replaced.
+#[test]
+fn a_hash_ends_if_its_store_is_replaced_by_one_that_lacks_older_history() {
+    let (mut before, mut after) = (Node::new(), Node::new());
+    for value in ["1", "2", "3", "4"] {
+        before.put("a", value);
+        after.put("a", value);
+    }
+    let first_step = || match before.store.hash_kv(0, None, 1) {
+        Ok(HashStep::More(cursor)) => Some(cursor),
+        other => panic!("there are four pairs: {other:?}"),
+    };
+    let Ok(HashStep::Done(whole)) = before.store.hash_kv(0, None, 9) else { panic!("four pairs") };
+    let same = after.store.hash_kv(0, first_step(), 9);
+    assert!(matches!(same, Ok(HashStep::Done(hash)) if hash == whole), "{same:?}");
+    after.compact(after.store.revision() - 1).unwrap();
+    assert_eq!(after.sweep(100), Left::Nothing);
+    assert_eq!(after.store.hash_kv(0, first_step(), 9).err(), Some(Refusal::Compacted));
+}
