@@ -194,9 +194,9 @@ impl Clients {
         self.keepers.unanswered()
     }
 
-    /// A watcher that should have been told of its progress by now, if there is one.
-    pub fn neglected(&self, newest: i64, since: Micros) -> Option<String> {
-        self.streams.neglected(newest, since)
+    /// A watcher that should have been told of its progress by now, if there is one at these members.
+    pub fn neglected(&self, members: &[usize], newest: i64, since: Micros) -> Option<String> {
+        self.streams.neglected(members, newest, since)
     }
 
     /// Whether every watcher has seen everything up to a revision.

@@ -163,13 +163,13 @@ impl World {
         }
     }
 
-    /// The last entry of a member that could lead soon: it votes, and the leader has all entries that it
-    /// lacks.
+    /// The last entry of a member that could lead soon: it votes, its connections work, and the leader has
+    /// all entries that it lacks.
     fn could_lead(&self, leader: usize, asked: usize) -> Option<Index> {
         let votes = |store: &Store| store.configuration().counts(id(asked));
         let last = self.hosts[asked].view()?.last.index;
         let is_able = self.hosts[leader].store().is_some_and(votes) && self.has_after(leader, last);
-        is_able.then_some(last)
+        (is_able && !self.has_dead_route(asked)).then_some(last)
     }
 
     /// Whether a member still has all entries after this one.

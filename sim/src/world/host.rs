@@ -242,6 +242,12 @@ impl Host {
         }
     }
 
+    /// When its hub last had watchers that were behind.
+    pub fn hub_behind_at(&self) -> Option<Micros> {
+        let Stage::Running(running) = &self.process.as_ref()?.stage else { return None };
+        running.hub.behind_at
+    }
+
     pub fn view(&self) -> Option<View> {
         match &self.process.as_ref()?.stage {
             Stage::Running(running) => Some(running.view),

@@ -22,6 +22,7 @@ use quorate_core::watch::{Hub, Settings, WatchInput};
 use super::boot::setting_or;
 use super::led_streams::{LedStreams, Note};
 use super::{CLUSTER, Name, World, id};
+use crate::clock::Micros;
 use crate::clock::TICK;
 use crate::counters::Counter;
 use crate::plan::{Actor, Moment};
@@ -50,6 +51,8 @@ pub struct HubActor {
     wrong: Option<String>,
     /// Whether it has left something to do, and said that there was nothing.
     idles: bool,
+    /// When it last had watchers that were behind.
+    pub behind_at: Option<Micros>,
 }
 
 impl HubActor {
@@ -74,6 +77,7 @@ impl HubActor {
             led,
             wrong: None,
             idles: false,
+            behind_at: None,
         }
     }
 }
@@ -187,6 +191,9 @@ impl World {
             return Violation::of(Invariant::WorkIsDone, what);
         }
         let behind = hub.watching.hub().counts().slow > 0;
+        if behind {
+            hub.behind_at = Some(self.now);
+        }
         let received = hub.received;
         let opened = hub.update_backlog(dispatch.taken, &running.store);
         let goes_on = dispatch.more || opened || !hub.inbox.is_empty();

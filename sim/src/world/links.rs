@@ -209,6 +209,16 @@ impl World {
             })
     }
 
+    /// Whether a member speaks to another one, or that one to it, over a connection that has died unnoticed.
+    pub(super) fn has_dead_route(&self, member: usize) -> bool {
+        let is_dead = |from: usize, to: usize| {
+            let route = self.hosts[from].peer_links().and_then(|links| links.get(&to)?.route);
+            route.is_some_and(|end| !self.network.connections.carries(end))
+        };
+        let mut peers = (0..self.hosts.len()).filter(|peer| !self.hosts[*peer].retired);
+        peers.any(|peer| is_dead(member, peer) || is_dead(peer, member))
+    }
+
     /// Whether the time for that is over.
     pub(super) fn must_be_connected(&self) -> bool {
         self.now > self.plan.settings.duration + CONNECTED

@@ -269,8 +269,11 @@ impl World {
         if self.healthy_since.is_none_or(|healthy| healthy > since) {
             return Ok(());
         }
-        // Before its start is reached, a watcher is told nothing.
-        match self.clients.neglected(self.revision_then.unwrap_or(0), since) {
+        // Before its start is reached, a watcher is told nothing; nor while it or its stream is behind.
+        let kept_up =
+            |member: &usize| self.hosts[*member].hub_behind_at().is_none_or(|at| at < since);
+        let members: Vec<usize> = (0..self.hosts.len()).filter(kept_up).collect();
+        match self.clients.neglected(&members, self.revision_then.unwrap_or(0), since) {
             Some(what) => Violation::of(Invariant::WatchProgress, format!("no news for {what}")),
             None => Ok(()),
         }

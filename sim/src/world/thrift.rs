@@ -28,6 +28,7 @@ use super::{Name, World};
 use crate::clock::{MILLI, Micros, TICK};
 use crate::fate::fold;
 use crate::oracle::Turn;
+use crate::plan::Actor;
 use crate::verdict::{Invariant, Violation};
 
 /// The same question may be asked so many times,
@@ -206,6 +207,10 @@ impl World {
             if self.is_at_peace() && self.hosts[to.0 as usize - 1].process.is_none() {
                 let what = format!("{} begins a snapshot for {to}, which is down", Name(member));
                 return Violation::of(Invariant::Thrift, what);
+            }
+            // Nothing of it is made, and the log may outgrow what is kept for it again and again.
+            if self.hosts[member].is_stalled(Actor::Snapshotter) {
+                continue;
             }
             let key = (member, self.hosts[member].boots, *to);
             let starts = self.hosts[to.0 as usize - 1].boots;

@@ -90,9 +90,12 @@ impl Streams {
         })
     }
 
-    /// The first watcher that wants to be told of its progress, and has heard nothing since some time.
-    pub fn neglected(&self, newest: i64, since: Micros) -> Option<String> {
-        let mut streams = self.streams.iter().filter(|(_, it)| it.link.is_some() && !it.was_slow);
+    /// The first watcher at these members that wants to be told of its progress, and has heard nothing since some time.
+    pub fn neglected(&self, members: &[usize], newest: i64, since: Micros) -> Option<String> {
+        let is_there = |link: &Link| members.contains(&link.member);
+        let streams = self.streams.iter();
+        let mut streams =
+            streams.filter(|(_, it)| it.link.as_ref().is_some_and(is_there) && !it.was_slow);
         streams.find_map(|((client, _), client_stream)| {
             let mut watchers = client_stream.watchers.iter();
             let neglected = watchers.find(|it| it.is_neglected(newest, since))?;
