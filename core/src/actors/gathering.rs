@@ -25,7 +25,7 @@ use crate::request::Request;
 use crate::wal::Write;
 
 /// How long a consensus input can wait.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Urgency {
     /// It is consumed together with the next input, unless consensus waits for it
     /// ([`Consensus::awaits_store`](super::Consensus::awaits_store)).

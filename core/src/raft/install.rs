@@ -24,6 +24,8 @@
 //!   is lost, which had the entries before the log (`lost_store.rs`).
 //! - J3. From the reset of the log to the end of the installation no other snapshot is accepted
 //!   (etcd #18055: two of them, shortly after each other).
+//! - J4. A chunk behind a gap is answered with "nothing is kept". The sender never goes back, so it
+//!   would repeat that chunk in vain.
 //!
 //! Not here: the files (`snap.rs`), the sending end (`outgoing.rs`).
 
@@ -161,6 +163,10 @@ impl Raft {
             && !planted!(self.config.planted, Bug::KeptPartToldOnce)
         {
             self.tell_kept(arrival); // The answer was lost.
+        } else if chunk.offset > arrival.arrived {
+            // J4. A late copy of the first chunk has begun this arrival, after a restart.
+            self.drop_arrival();
+            return self.tell_kept(Arrival { kept: 0, ..arrival });
         }
         self.incoming = IncomingSnapshot::Receiving(arrival);
     }
