@@ -14,7 +14,10 @@ ENGINE ?= madsim
 
 # A run with a planted bug (BUG=name) needs the build that holds the bugs.
 PLANTED = RUSTFLAGS="$(RUSTFLAGS) --cfg madsim --cfg planted" CARGO_TARGET_DIR=target-planted
-SIMULATE = $(if $(BUG),$(PLANTED)) cargo run --release -q -p quorate-sim --
+BY_CARGO = cargo run --release -q -p quorate-sim --
+# PGO=1 takes a second build, which a long search pays back.
+UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",$(BY_CARGO))
+SIMULATE = $(if $(BUG),$(PLANTED) $(BY_CARGO),$(UNPLANTED))
 
 .PHONY: help run play test check fix traces sim mutants exhaust shrink sweep explore bugs fuzz coverage bench counts torment upgrade dist
 
@@ -60,16 +63,16 @@ exhaust: ## try everything that can happen to a small cluster (BOUNDS="--timeout
 	$(SIMULATE) exhaust $(or $(BOUNDS),--all) $(if $(BUG),--bug $(BUG))
 
 sweep: ENGINE = raw
-sweep: ## run many seeds (SEEDS=1..1000 ENGINE=raw|madsim BUG=name)
+sweep: ## run many seeds (SEEDS=1..1000 ENGINE=raw|madsim BUG=name PGO=1)
 	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(ENGINE) $(if $(BUG),--bug $(BUG))
 
-explore: ## search for failures, guided by what runs have reached (MINUTES=10 SEED=n BUG=name COMPARE=20)
-	$(if $(BUG)$(COMPARE),$(PLANTED)) cargo run --release -q -p quorate-sim -- explore --minutes $(or $(MINUTES),10) \
+explore: ## search for failures, guided by what runs have reached (MINUTES=10 SEED=n BUG=name COMPARE=20 PGO=1)
+	$(if $(COMPARE),$(PLANTED) $(BY_CARGO),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) \
 	  $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(BUG),--bug $(BUG)) $(if $(COMPARE),--compare $(COMPARE))
 
 # QUICK=1 begins with the recorded seed of each bug, RECORD=1 records those that find one.
 bugs: ## build with planted bugs, find every one of them, and shrink what found it (BUG=name SHRINK=seconds QUICK=1 RECORD=1)
-	$(PLANTED) cargo run --release -q -p quorate-sim -- bugs $(if $(BUG),--bug $(BUG)) \
+	$(PLANTED) $(BY_CARGO) bugs $(if $(BUG),--bug $(BUG)) \
 	  $(if $(SHRINK),--seconds $(SHRINK)) $(if $(QUICK),--quick) $(if $(RECORD),--record)
 
 fuzz: ## search for inputs that parsers read wrongly (TARGET=name SECONDS=120 INPUT=file)
@@ -82,8 +85,8 @@ coverage: ## run many seeds, and list the lines of the core that none has reache
 	  cargo build -q --workspace --bin quorate-sim --test suite --test checks
 	@target-reached/debug/quorate-sim coverage --seeds $(SEEDS)
 
-bench: ## compare with Debian's etcd, or another (QUICK=1: two minutes instead of 25; ETCD=program; GROWTH=1: curves instead)
-	@node/scripts/$(if $(GROWTH),growth,bench).sh
+bench: ## compare with Debian's etcd, or another (QUICK=1: two minutes instead of 25; ETCD=program; GROWTH=1: curves instead; PGO=1)
+	@$(if $(PGO),QUORATE=$$(.cargo/pgo.sh quorate) && export QUORATE && )node/scripts/$(if $(GROWTH),growth,bench).sh
 
 # In the debug build, which counts allocations. With QUORATE=program SIMULATOR=program nothing is built.
 counts: ## hold allocations, system calls, messages and instructions of an operation against bounds (RECORD=1: new ones)
@@ -93,7 +96,7 @@ counts: ## hold allocations, system calls, messages and instructions of an opera
 upgrade: ## upgrade a cluster of the released version under load, one member at a time (OLD=program)
 	@node/scripts/upgrade.sh
 
-dist: ## make archives to install elsewhere, in dist/ (ARCH=amd64|arm64)
+dist: ## make archives to install elsewhere, in dist/ (ARCH=amd64|arm64; PGO=1: a quicker program, from two builds)
 	@node/scripts/dist.sh
 	@$(if $(filter arm64,$(ARCH)),,node/scripts/check_dist.sh)
 

@@ -5,9 +5,10 @@
 #   dist/quorate-VERSION-linux-ARCH.oci.tar   the same program as a container image: an archive in OCI's layout
 #
 #   ARCH=amd64   or arm64, which needs its Rust target and C compiler (aarch64-linux-gnu-gcc)
+#   PGO=1        the program of `.cargo/pgo.sh`, which must run on this machine
 #
 # The program is static: it runs on any distribution, and in a container that holds nothing else. Equal
-# commits and tools make equal archives.
+# commits and tools make equal archives, except with PGO=1: no two runs count the same.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -24,10 +25,17 @@ if ! [ -d "$(rustc --print sysroot)/lib/rustlib/$TARGET" ]; then
   echo "there is no Rust for $TARGET here: rustup target add $TARGET" >&2
   exit 1
 fi
-BUILT=${CARGO_TARGET_DIR:-target}
-# With a target, build scripts and macros keep flags of their own, and are not static.
-RUSTFLAGS="--cfg madsim -C target-feature=+crt-static" \
-  cargo build --release --locked --target "$TARGET" -p quorate-node --bin quorate
+if [ -z "${PGO:-}" ]; then
+  # With a target, build scripts and macros keep flags of their own, and are not static.
+  RUSTFLAGS="--cfg madsim -C target-feature=+crt-static" \
+    cargo build --release --locked --target "$TARGET" -p quorate-node --bin quorate
+  PROGRAM=${CARGO_TARGET_DIR:-target}/$TARGET/release/quorate
+elif [ "$TARGET" = "$(rustc --print host-tuple)" ]; then
+  PROGRAM=$(.cargo/pgo.sh quorate)
+else
+  echo "PGO=1 runs the program, and this machine is no ARCH=$ARCH" >&2
+  exit 2
+fi
 
 VERSION=$(cargo pkgid -p quorate-node | sed 's/.*[@#]//')
 EPOCH=$(git log -1 --format=%ct 2>/dev/null || echo 0)
@@ -47,7 +55,7 @@ names() {
   for name in etcd etcdctl etcdutl; do ln -s quorate "$1/$name"; done
 }
 
-cp "$BUILT/$TARGET/release/quorate" "$WORK/program"
+cp "$PROGRAM" "$WORK/program"
 "${OBJCOPY:-objcopy}" --strip-debug "$WORK/program" 2>/dev/null || true # That of another machine may be missing.
 names "$WORK/$NAME"
 install -m 644 node/packaging/quorate.service LICENSE CHANGELOG.md docs/operations.md "$WORK/$NAME"
