@@ -98,8 +98,7 @@ fn elections() {
         for line in ["elect", "elect e", "elect e p --listen", "elect e p q", "elect e -l -- p"] {
             run.ctl(line);
         }
-        for format in ["simple", "json", "fields"] {
-            let lines = if format == "json" { 1 } else { 2 };
+        for (format, lines) in [("simple", 2), ("json", 1), ("fields", 12)] {
             let mut listener = run.start(&format!("elect e --listen -w {format}"));
             let mut first = run.start(&format!("elect e one -w {format}"));
             first.wait_lines(lines);
