@@ -20,6 +20,8 @@ use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use crate::common::etcd::Etcd;
+use crate::common::front::Front;
+use crate::common::lease::KeepAlive;
 use crate::common::{SOON, Server};
 
 const LOCK: &str = "/v3lockpb.Lock/Lock";
@@ -256,4 +258,35 @@ async fn a_lost_lease_wakes_whoever_waits() {
     assert_eq!(lock.await.unwrap().unwrap_err().message(), "mutex: session is expired");
     assert_eq!(campaign.await.unwrap().unwrap_err().message(), "election: not leader");
     assert_eq!(client.keys("a").await, ["a/1"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_that_stops_tells_everybody_who_waits() {
+    let mut server = Server::single();
+    server.run();
+    let proxy = Front::start("grpc-proxy", &[&server.client_url], &[]);
+    let client = Client::to(&proxy.url());
+    client.grant(1, 100).await;
+    client.grant(2, 100).await;
+    client.campaign("e", 1, "one").await.unwrap();
+    client.lock("l", 1).await.unwrap();
+    let mut leaders = client.observe("e").await;
+    assert_eq!(next(&mut leaders).await, "e/1=one");
+    let mut renewals = KeepAlive::open(&crate::common::Client::connect(&proxy.url()).await).await;
+    assert_eq!(renewals.renew(1).await.unwrap(), 100);
+    let stop = async {
+        client.wait_keys("e", &["e/1", "e/2"]).await;
+        client.wait_keys("l", &["l/1", "l/2"]).await;
+        tokio::task::spawn_blocking(|| proxy.stop()).await.unwrap();
+    };
+    let (lock, campaign, leader, renewal, ()) = tokio::join!(
+        client.lock("l", 2),
+        client.campaign("e", 2, "two"),
+        leaders.message(),
+        renewals.answer(),
+        stop
+    );
+    for ended in [lock.map(drop), campaign.map(drop), leader.map(drop), renewal.map(drop)] {
+        assert_eq!(ended.unwrap_err().message(), "etcdserver: server stopped");
+    }
 }

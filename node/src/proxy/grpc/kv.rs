@@ -78,10 +78,12 @@ impl Proxy {
             "/etcdserverpb.Lease/LeaseTimeToLive" => {
                 call.renamed::<LeaseTimeToLiveRequest, LeaseTimeToLiveResponse>(message).await
             }
-            "/v3lockpb.Lock/Lock" => call.renamed::<LockRequest, LockResponse>(message).await,
+            "/v3lockpb.Lock/Lock" => {
+                self.until_stop(call.renamed::<LockRequest, LockResponse>(message)).await
+            }
             "/v3lockpb.Lock/Unlock" => call.renamed::<UnlockRequest, UnlockResponse>(message).await,
             "/v3electionpb.Election/Campaign" => {
-                call.renamed::<CampaignRequest, CampaignResponse>(message).await
+                self.until_stop(call.renamed::<CampaignRequest, CampaignResponse>(message)).await
             }
             "/v3electionpb.Election/Proclaim" => {
                 call.renamed::<ProclaimRequest, ProclaimResponse>(message).await

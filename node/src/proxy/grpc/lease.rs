@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use http::uri::PathAndQuery;
 use quorate_core::actors::{KeepAliveLimits, KeepAlives, KeptAlive};
+use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, ResponseHeader,
 };
@@ -62,7 +63,8 @@ impl StreamingService<LeaseKeepAliveRequest> for KeepAlive {
         let (responses, stream) = mpsc::channel(SENDING);
         let proxy = Arc::clone(&self.0);
         tokio::spawn(async move {
-            if let Err(status) = serve_client(&proxy, &metadata, requests, &responses).await {
+            let serving = serve_client(&proxy, &metadata, requests, &responses);
+            if let Err(status) = proxy.until_stop(serving).await {
                 // An error: the client has gone.
                 let _ = responses.send(Err(status)).await;
             }
@@ -130,7 +132,7 @@ async fn first(
     head: Option<&mut (LeaseId, Answer)>,
 ) -> (LeaseId, Result<LeaseKeepAliveResponse, Status>) {
     let Some((lease, answer)) = head else { return std::future::pending().await };
-    let stopped = |_| Err(Status::unavailable("etcdserver: server stopped"));
+    let stopped = |_| Err(status(Unavailable::Stopped));
     (*lease, answer.await.unwrap_or_else(stopped))
 }
 

@@ -26,8 +26,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_core::actors;
+use quorate_core::api::Unavailable;
 use quorate_core::proxy::{Cache, Namespace};
 use tokio::sync::watch as signal;
+use tonic::Status;
 
 use self::cluster::Registered;
 use self::lease::KeepAliveLines;
@@ -42,6 +44,7 @@ use crate::serve::observe::metrics::proxy::GrpcProxy;
 use crate::serve::observe::systemd;
 use crate::serve::start::descriptors;
 use crate::serve::{runtime, wait_for_signal};
+use crate::service::status;
 use crate::tls::server::Server;
 
 /// How long calls may take to end when the proxy stops.
@@ -70,6 +73,25 @@ pub struct Proxy {
 impl Proxy {
     fn cache(&self) -> MutexGuard<'_, Cache> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until the proxy stops. Returns what ends the calls that would not end by themselves.
+    async fn stop(&self) -> Status {
+        // An error: whoever would say so has gone.
+        let _ = self.stopped.clone().wait_for(|stopped| *stopped).await;
+        status(Unavailable::Stopped)
+    }
+
+    /// The result of a call that may wait for ever, unless the proxy stops first.
+    async fn until_stop<T>(
+        &self,
+        call: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        tokio::select! {
+            biased; // A lock that was granted is told.
+            result = call => result,
+            status = self.stop() => Err(status),
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::stream;
 use http::uri::PathAndQuery;
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -36,7 +37,10 @@ const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 /// Calls that are answered with a stream.
 const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
 const OBSERVE: &str = "/v3electionpb.Election/Observe";
-const STREAMING: [&str; 2] = ["/etcdserverpb.Maintenance/Snapshot", "/grpc.health.v1.Health/Watch"];
+const HEALTH_WATCH: &str = "/grpc.health.v1.Health/Watch";
+const STREAMING: [&str; 2] = ["/etcdserverpb.Maintenance/Snapshot", HEALTH_WATCH];
+/// Those of them that do not end by themselves.
+const ENDLESS: [&str; 2] = [OBSERVE, HEALTH_WATCH];
 
 /// Calls that change something, and yet are allowed where nothing may be changed: without them nobody
 /// could log in.
@@ -192,13 +196,26 @@ impl ServerStreamingService<Bytes> for Many {
         Box::pin(async move {
             let (metadata, _, message) = request.into_parts();
             let message = inside(&proxy, message)?;
-            let answers = proxy.upstream.server_streaming(&path, &metadata, message).await?;
+            let opening = proxy.upstream.server_streaming(&path, &metadata, message);
+            let answers = proxy.until_stop(opening).await?;
+            let stopping = ENDLESS.contains(&path.path()).then(|| Arc::clone(&proxy));
             Ok(answers.map(|answers| {
-                let translated = answers.map(move |answer| outside(&proxy, answer?));
-                Box::pin(translated) as Answers
+                let translated = Box::pin(answers.map(move |answer| outside(&proxy, answer?)));
+                match stopping {
+                    Some(proxy) => ending_at_stop(translated, proxy),
+                    None => translated,
+                }
             }))
         })
     }
+}
+
+/// The same answers, or a status in their place as soon as the proxy stops.
+fn ending_at_stop(answers: Answers, proxy: Arc<Proxy>) -> Answers {
+    let stop = stream::once(async move { Some(Err(proxy.stop().await)) });
+    // None marks the end of the answers, behind which nobody waits for the stop.
+    let answers = answers.map(Some).chain(stream::iter([None]));
+    Box::pin(answers.merge(stop).map_while(|answer| answer))
 }
 
 fn is_reading(path: &str) -> bool {

@@ -160,24 +160,23 @@ async fn serve(proxy: Arc<Proxy>, line: Line, mut inbox: UnboundedReceiver<FromC
         counted: 0,
         proxy,
     };
-    let mut stopped = task.proxy.stopped.clone();
     loop {
         tokio::select! {
             event = inbox.recv() => {
                 let Some(event) = event else { return };
                 task.hear(event);
                 // All that has come, before anything is looked up in the map of lines.
-                while let Ok(event) = inbox.try_recv() {
-                    task.hear(event);
-                }
+                task.hear_all(&mut inbox);
                 if task.machine.is_idle() && task.proxy.watches.end(&line, &inbox) {
                     return task.count();
                 }
             }
             said = next(task.member.as_mut()) => task.hear_member(said),
-            _ = stopped.wait_for(|stopped| *stopped) => {
-                task.end_all(&Status::unavailable("etcdserver: server stopped"));
-                return;
+            status = task.proxy.stop() => {
+                // Streams that were only just opened are told, too.
+                inbox.close();
+                task.hear_all(&mut inbox);
+                return task.end_all(&status);
             }
         }
         task.count();
@@ -185,6 +184,12 @@ async fn serve(proxy: Arc<Proxy>, line: Line, mut inbox: UnboundedReceiver<FromC
 }
 
 impl Task {
+    fn hear_all(&mut self, inbox: &mut UnboundedReceiver<FromClient>) {
+        while let Ok(event) = inbox.try_recv() {
+            self.hear(event);
+        }
+    }
+
     fn hear(&mut self, event: FromClient) {
         let input = match event {
             FromClient::Open(stream, queue) => {
