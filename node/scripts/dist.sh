@@ -31,7 +31,7 @@ if [ -z "${PGO:-}" ]; then
     cargo build --release --locked --target "$TARGET" -p quorate-node --bin quorate
   PROGRAM=${CARGO_TARGET_DIR:-target}/$TARGET/release/quorate
 elif [ "$TARGET" = "$(rustc --print host-tuple)" ]; then
-  PROGRAM=$(.cargo/pgo.sh quorate)
+  PROGRAM=$(RUSTFLAGS='' .cargo/pgo.sh quorate) # Nothing that is only right for this machine.
 else
   echo "PGO=1 runs the program, and this machine is no ARCH=$ARCH" >&2
   exit 2

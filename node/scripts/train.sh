@@ -3,7 +3,7 @@
 #
 #   PROGRAM=<path>   server and load generator        BASE_PORT   25000
 #
-# What is left out here is compiled to be small, not quick. So this has every load whose speed matters.
+# What is left out here is compiled to be small, not quick. So this has the usual loads; TLS, users and JSON are not among them.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
