@@ -163,7 +163,7 @@ impl Raft {
             && !planted!(self.config.planted, Bug::KeptPartToldOnce)
         {
             self.tell_kept(arrival); // The answer was lost.
-        } else if chunk.offset > arrival.arrived {
+        } else if chunk.offset > arrival.arrived && chunk.snapshot == arrival.snapshot {
             // J4. A late copy of the first chunk has begun this arrival, after a restart.
             self.drop_arrival();
             return self.tell_kept(Arrival { kept: 0, ..arrival });
