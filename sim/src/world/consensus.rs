@@ -21,7 +21,6 @@ use super::links::Route;
 use super::patience::leading;
 use super::promptness::has_only_applied;
 use super::read_quorum::arrival;
-use super::rest::Truncation;
 use super::{Event, Name, World, told_commit};
 use crate::counters::Counter;
 use crate::fate::fold;
@@ -118,7 +117,6 @@ impl World {
             self.wake(member, Actor::Consensus);
         }
         self.note_heard(member, &turn);
-        self.hosts[member].truncations.extend(Truncation::of(&turn));
         told_commit::check(member, &turn, told)?;
         // A leader that is left as the only voter then needs nobody's word.
         let only_applied = only_applied && round.writes.is_empty();
@@ -179,7 +177,7 @@ impl World {
                 format_args!("{} {order}", Name(member)),
             );
         }
-        self.check_snapshots(member, &round.orders)?;
+        self.check_snapshots(member, &round.orders, turn)?;
         let (orders, ordered) = (round.orders, self.hosts[member].running());
         if let Some(running) = ordered {
             let carries = !orders.is_empty();

@@ -32,7 +32,6 @@ use super::operations::Compactor;
 use super::preallocator::Preallocator;
 use super::range_streams::OpenPages;
 use super::read_quorum::Arrival;
-use super::rest::Truncation;
 use super::snapshotter::Snapshots;
 use super::v2_keys::V2Ends;
 use crate::clock::{Micros, SkewClock, Ticker};
@@ -88,8 +87,6 @@ pub struct Host {
     pub removed: bool,
     /// When its process could first learn that.
     pub turned_away: Option<Micros>,
-    /// When its log became shorter.
-    pub truncations: Vec<Truncation>,
 }
 
 /// A process.
@@ -223,7 +220,6 @@ impl Host {
             dismissed: false,
             removed: false,
             turned_away: None,
-            truncations: Vec::new(),
         }
     }
 

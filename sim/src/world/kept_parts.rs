@@ -37,7 +37,22 @@ pub struct LastPart {
 }
 
 /// The process that a part came to, its sender, and up to where it reaches.
-type Part = (u64, NodeId, Term, OutgoingId, u64);
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Part {
+    boots: u64,
+    from: NodeId,
+    term: Term,
+    outgoing: OutgoingId,
+    end: u64,
+}
+
+impl Part {
+    /// Whether the sender has given up the snapshot of the other part for this one: it awaits no answer.
+    fn replaces(self, other: Self) -> bool {
+        (self.boots, self.from, self.term) == (other.boots, other.from, other.term)
+            && self.outgoing > other.outgoing
+    }
+}
 
 impl World {
     /// Consensus has done a round. A member without its store turns to the next one only after silence.
@@ -73,7 +88,11 @@ impl World {
         if term < running.view.term {
             return Ok(());
         }
-        let part = (self.hosts[member].boots, from, term, outgoing, chunk.end());
+        let boots = self.hosts[member].boots;
+        let part = Part { boots, from, term, outgoing, end: chunk.end() };
+        if self.last_parts.get(&member).is_some_and(|last| last.part.replaces(part)) {
+            return Ok(());
+        }
         let Some(last) = self.last_parts.get_mut(&member).filter(|last| last.part == part) else {
             let last = LastPart { part, is_kept: false, unanswered: 0 };
             self.last_parts.insert(member, last);
@@ -96,7 +115,7 @@ impl World {
         };
         if let Some(last) = self.last_parts.get_mut(&member) {
             last.unanswered = 0;
-            last.is_kept |= end == Some(last.part.4);
+            last.is_kept |= end == Some(last.part.end);
         }
     }
 }

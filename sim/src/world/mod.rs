@@ -84,6 +84,7 @@ mod rest;
 mod rights;
 mod schedule;
 mod snapshotter;
+mod spare_files;
 mod startup;
 mod sweeper;
 mod thrift;

@@ -39,6 +39,8 @@ const SETTLED: Micros = 2 * SECOND;
 pub struct Peace {
     /// The term whose leader must stay; none while the cluster has not settled.
     term: Option<Term>,
+    /// Whether a call has found that all members know one leader.
+    has_agreed: bool,
     /// When the members last disagreed about their leader.
     unsettled: Micros,
     /// When somebody last asked another member to lead.
@@ -121,7 +123,10 @@ impl World {
         if matches!(request, Request::MoveLeader(_)) {
             self.note_handover();
         } else if is_calm || self.writes_undisturbed(member) {
-            let (since, writes, kind) = (self.now, writes(request), kind(request));
+            let (since, writes) = (self.now, writes(request));
+            // Before the first election is over, a call waits for that.
+            self.peace.has_agreed |= !is_calm || self.agrees_on_leader();
+            let kind = kind(request).filter(|_| self.peace.has_agreed);
             let new_files = self.promptness.new_files(since);
             let call = JudgedCall { member, since, new_files, writes, kind };
             self.peace.calls.insert(number, call);

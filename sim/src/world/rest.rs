@@ -2,50 +2,22 @@
 //!
 //! ```text
 //!   in memory     nothing is under way, and the log is no longer than the plan wants it
-//!   on the disk   no snapshot, no file of the log without an entry that is kept
+//!   on the disk   no snapshot, no file of the log that a start can do without
 //!                 a loss of power now, and the member comes back as it is
 //! ```
 //! What is left when nobody waits for anything will never be used. One such thing does no harm, but each
 //! fault leaves another one. So a run ends only when all of it is gone.
 //!
-//! Not here: whether the stores are equal (`liveness.rs`).
+//! Not here: whether the stores are equal (`liveness.rs`), which files of a log are needed (`spare_files.rs`).
 
 use quorate_core::snap::SnapshotFiles;
-use quorate_core::types::{HardState, Index};
+use quorate_core::types::HardState;
 use quorate_core::wal::{self, Found, ReadDisk, Recovered};
 
 use super::host::{Host, Stage};
+use super::spare_files::spare_files;
 use super::{Name, World};
-use crate::oracle::Turn;
 use crate::verdict::{Invariant, Violation};
-
-/// The newest file of the log, the next one, and the one before, where the kept entries may begin.
-const LOG_FILES: u64 = 3;
-
-/// A log has become shorter. Its files stay until as much is discarded as it had before (wal W7).
-#[derive(Clone, Copy, Debug)]
-pub struct Truncation {
-    /// Its last index before.
-    from: Index,
-    /// Its last index afterwards.
-    to: Index,
-}
-
-impl Truncation {
-    /// The one of this turn, if there was one.
-    pub(super) fn of(turn: &Turn) -> Option<Self> {
-        let (from, to) = (turn.before.last.index, turn.after.last.index);
-        (to < from).then_some(Self { from, to })
-    }
-
-    /// The entries whose files it keeps in a log with this base: replaced ones, and discarded ones.
-    fn holds_back(self, base: Index) -> u64 {
-        match self.from > base {
-            true => self.from.0 - self.to.min(base).0,
-            false => 0,
-        }
-    }
-}
 
 impl World {
     /// Something that a member still holds, if there is anything.
@@ -75,10 +47,8 @@ impl World {
         if !snapshots.is_empty() {
             return Some(("files of snapshots", snapshots.len() as u64));
         }
-        let Ok(log) = host.data.log.list();
-        let (files, kept) = (log.len() as u64, view.last.index.0 - view.base.index.0);
-        let held: u64 = host.truncations.iter().map(|it| it.holds_back(view.base.index)).sum();
-        (files > LOG_FILES + kept + held).then_some(("files of its log", files))
+        let spare = spare_files(&host.data.log, self.layout());
+        (spare > 0).then_some(("spare files of its log", spare))
     }
 
     /// A start has removed the remains of a torn batch: another one must find none.

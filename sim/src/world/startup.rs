@@ -23,6 +23,7 @@ use quorate_core::wal::Recovered;
 
 use super::boot::must_start;
 use super::host::{DataDirectory, Stage};
+use super::liveness::Phase;
 use super::{Event, Name, World, id};
 use crate::clock::{Micros, SECOND, TICK};
 use crate::counters::Counter;
@@ -152,7 +153,7 @@ impl World {
             return Ok(());
         }
         self.end_if_removed(member);
-        if self.has_nobody_to_ask(member) {
+        if self.has_nobody_to_ask(member) || self.waits_for_the_lost(member) {
             // It would wait until somebody replaces it.
             self.end_refused(member, Refusal::Replaced);
             return Ok(());
@@ -171,6 +172,29 @@ impl World {
         let founders = self.plan.settings.members as usize;
         let mut others = (0..founders).filter(|other| *other != member);
         member < founders && others.all(|other| self.hosts[other].retired)
+    }
+
+    /// Whether only members that are gone for good could decide about a new directory, once the faults are over: all
+    /// others have answered, and some of them remember another directory of its member.
+    fn waits_for_the_lost(&self, member: usize) -> bool {
+        let Some(Stage::Asking(asking)) = self.hosts[member].process.as_ref().map(|it| &it.stage)
+        else {
+            return false;
+        };
+        let (mut accept, mut refuse, mut lost) = (0, 0, 0);
+        for (other, answer) in asking.1.answers() {
+            match answer {
+                Some(JoinReply::Remembered { joined: true, .. }) => accept += 1,
+                Some(JoinReply::Refused(_)) => refuse += 1,
+                None if self.hosts[other.0 as usize - 1].retired => lost += 1,
+                Some(JoinReply::Remembered { joined: false, .. } | JoinReply::CannotTell)
+                | None => return false,
+            }
+        }
+        let is_founder = member < self.plan.settings.members as usize;
+        let quorum = majority(accept + refuse + lost + usize::from(is_founder));
+        let is_open = accept < quorum && accept + lost >= quorum;
+        self.phase != Phase::Safety && refuse > 0 && is_open
     }
 
     fn tell_newcomer(&mut self, member: usize, input: Input) -> Result<(), Violation> {

@@ -10,6 +10,7 @@
 
 use quorate_core::store::{Left, Store};
 
+use super::liveness::Phase;
 use super::{Name, World};
 use crate::counters::Counter;
 use crate::plan::{Actor, Moment};
@@ -30,6 +31,7 @@ impl World {
         if running.store.has_to_archive() {
             let visited = running.store.archive(budget);
             self.counters.add(Counter::ChangesArchived, visited as u64);
+            self.allow_for_pause(visited);
             self.wake_sweeper(member);
         }
         let Some(running) = self.hosts[member].running() else { return };
@@ -43,6 +45,7 @@ impl World {
         self.trace.event(self.now, format_args!("{} removes {gone} rows", Name(member)));
         self.counters.count(Counter::SweepSteps);
         self.counters.add(Counter::RowsRemoved, gone as u64);
+        self.allow_for_pause(gone);
         match swept.left {
             Left::Nothing => {}
             Left::More => self.wake_sweeper(member),
@@ -53,5 +56,15 @@ impl World {
         }
         self.wake_after(member, Actor::Storage, self.plan.settings.store_every);
         self.moment(member, Moment::Sweeps);
+    }
+
+    /// A plan can make steps so small that a long history takes half a minute. So the pause of a step that has `done`
+    /// something is no part of the time in which a cluster must come to rest.
+    fn allow_for_pause(&mut self, done: usize) {
+        if let Phase::Settling(deadline) = &mut self.phase
+            && done > 0
+        {
+            *deadline += self.plan.settings.sweep_pause;
+        }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   a question without an answer    is repeated, but not all the time
-//!   a snapshot                      is not begun again and again for the same member
+//!   a snapshot                      is not begun again and again for the same member, unless the log outgrows it
 //!   a cluster at peace              heartbeats, and what its calls and entries need
 //!                                   no entry of the leader's own that says the same again
 //!                                   nothing for members that were removed
@@ -17,18 +17,18 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use prost::Message as _;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
-use quorate_core::raft::{Envelope, Message, RoleKind};
+use quorate_core::raft::{Envelope, Message, RETENTION_BYTES, RoleKind};
 use quorate_core::request::requester_of;
 use quorate_core::snap::Order;
 use quorate_core::types::{NodeId, Term};
 use quorate_core::wal::Write;
 
+use super::boot::setting_or;
 use super::liveness::Phase;
 use super::{Name, World};
 use crate::clock::{MILLI, Micros, TICK};
 use crate::fate::fold;
 use crate::oracle::Turn;
-use crate::plan::Actor;
 use crate::verdict::{Invariant, Violation};
 
 /// The same question may be asked so many times,
@@ -45,10 +45,12 @@ const MESSAGES: u64 = 100;
 /// What members have done.
 #[derive(Debug, Default)]
 pub struct Thrift {
-    /// Questions by their bytes.
-    asked: HashMap<u64, Asked>,
-    /// Snapshots by process of the sender and receiver: when the first was begun, and how many since.
-    begun: BTreeMap<(usize, u64, NodeId), (Micros, u64)>,
+    /// Questions by the process that asks, and their bytes.
+    asked: HashMap<(u64, u64), Asked>,
+    /// Snapshots by process of the sender, and receiver.
+    begun: BTreeMap<(usize, u64, NodeId), Begun>,
+    /// For each member, the size of the last command that it has written at each index.
+    sizes: BTreeMap<usize, Vec<usize>>,
     peace: Option<AtPeace>,
     calls: u64,
 }
@@ -61,6 +63,17 @@ struct Asked {
     times: u64,
     /// Of these, so many at the last time.
     together: u64,
+}
+
+/// The snapshots that a process has begun for one member.
+#[derive(Debug, Default)]
+struct Begun {
+    first: Micros,
+    /// Those that do not follow one which the log has outgrown (retention R2).
+    times: u64,
+    /// What was applied when the last one began, and the bytes that were sent of it.
+    applied: usize,
+    sent: u64,
 }
 
 /// What has happened since the cluster is at peace.
@@ -108,7 +121,7 @@ impl World {
         let every = if is_short { self.plan.settings.election / 2 } else { REPEAT_EVERY };
         let now = self.now;
         let new = || Asked { first: now, ..Asked::default() };
-        let asked = self.thrift.asked.entry(digest).or_insert_with(new);
+        let asked = self.thrift.asked.entry((self.hosts[member].boots, digest)).or_insert_with(new);
         if asked.times > 0 && asked.last == now {
             asked.together += 1;
         } else {
@@ -163,13 +176,18 @@ impl World {
         self.thrift.calls + self.oracle.committed()
     }
 
-    /// A leader that is at peace repeats none of its own entries.
+    /// A member writes to its log. A leader that is at peace repeats none of its own entries.
     pub(super) fn check_own_entries(
         &mut self,
         member: usize,
         write: &Write,
         turn: &Turn,
     ) -> Result<(), Violation> {
+        let sizes = self.thrift.sizes.entry(member).or_default();
+        for entry in &write.entries {
+            sizes.resize(entry.index.0 as usize, 0);
+            sizes.push(entry.command.len());
+        }
         let calls = self.thrift.calls;
         let Some(peace) = &mut self.thrift.peace else { return Ok(()) };
         if peace.calls < calls {
@@ -201,26 +219,32 @@ impl World {
         &mut self,
         member: usize,
         orders: &[Order],
+        turn: &Turn,
     ) -> Result<(), Violation> {
+        let retention = setting_or(self.plan.settings.retention, RETENTION_BYTES);
+        let applied = turn.after.applied.0 as usize;
         for order in orders {
-            let Order::Capture { to, offset: 0, .. } = order else { continue };
-            if self.is_at_peace() && self.hosts[to.0 as usize - 1].process.is_none() {
+            let Order::Capture { to, offset, .. } = *order else { continue };
+            let (now, receiver) = (self.now, &self.hosts[to.0 as usize - 1]);
+            if offset == 0 && self.is_at_peace() && receiver.process.is_none() {
                 let what = format!("{} begins a snapshot for {to}, which is down", Name(member));
                 return Violation::of(Invariant::Thrift, what);
             }
-            // Nothing of it is made, and the log may outgrow what is kept for it again and again.
-            if self.hosts[member].is_stalled(Actor::Snapshotter) {
+            let key = (member, self.hosts[member].boots, to);
+            let new = || Begun { first: now, applied, ..Begun::default() };
+            let begun = self.thrift.begun.entry(key).or_insert_with(new);
+            let sent = std::mem::replace(&mut begun.sent, offset);
+            if offset > 0 {
                 continue;
             }
-            let key = (member, self.hosts[member].boots, *to);
-            let starts = self.hosts[to.0 as usize - 1].boots;
-            let (first, begun) = self.thrift.begun.entry(key).or_insert((self.now, 0));
-            *begun += 1;
-            let most = SNAPSHOTS + starts + (self.now - *first) / self.plan.settings.election;
-            if *begun > most {
-                let span = self.now - *first;
+            let before = std::mem::replace(&mut begun.applied, applied);
+            let sizes = self.thrift.sizes.get(&member).into_iter().flatten();
+            let grown: usize = sizes.take(applied + 1).skip(before + 1).sum();
+            begun.times += u64::from(grown <= retention.max(sent as usize));
+            let (times, span) = (begun.times, now - begun.first);
+            if times > SNAPSHOTS + receiver.boots + span / self.plan.settings.election {
                 let what =
-                    format!("{} begins snapshot {begun} for {to} in {span} us", Name(member));
+                    format!("{} begins snapshot {times} for {to} in {span} us", Name(member));
                 return Violation::of(Invariant::Thrift, what);
             }
         }

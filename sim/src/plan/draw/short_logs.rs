@@ -25,7 +25,11 @@ impl Draw {
         if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
-        (self.settings.discard, self.settings.tail, self.settings.retention) = (2, 0, 1);
+        (self.settings.discard, self.settings.tail) = (2, 0);
+        // Nobody can catch up under load if the log outgrows each snapshot (retention R2).
+        if self.settings.catch_up == 0 {
+            self.settings.retention = 1;
+        }
         let election = self.settings.election;
         let mut at = SECOND;
         while at < self.settings.duration {
