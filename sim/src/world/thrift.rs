@@ -39,8 +39,6 @@ const REPEAT_EVERY: Micros = 300 * MILLI;
 const HELD: u64 = 16;
 /// So many snapshots may be begun for a member, besides one for each start of it and each election timeout.
 const SNAPSHOTS: u64 = 8;
-/// The end of a lease is proposed again after 3 s (LE-4). The first one may have waited for its round.
-const END_AGAIN: Micros = 2500 * MILLI;
 /// Messages that a cluster at peace may send without a reason.
 const MESSAGES: u64 = 100;
 
@@ -85,8 +83,7 @@ struct AtPeace {
     sent: u64,
     /// Calls and entries before.
     work: u64,
-    /// The leader's own entries, and when it wrote them.
-    own_entries: BTreeMap<(Term, u64), Micros>,
+    own_entries: BTreeSet<(Term, u64)>,
     /// Calls before the last of these: a lease that was renewed since has a checkpoint like its last one.
     calls: u64,
     /// The parts of snapshots, and what says that they are kept, by their bytes.
@@ -156,7 +153,7 @@ impl World {
             since,
             sent: 0,
             work,
-            own_entries: BTreeMap::new(),
+            own_entries: BTreeSet::new(),
             calls: 0,
             parts: BTreeSet::new(),
         });
@@ -203,13 +200,13 @@ impl World {
             .filter(|entry| !entry.command.is_empty() && requester_of(&entry.command).is_none());
         for entry in own.filter(|_| turn.after.role == RoleKind::Leader) {
             let own = (entry.term, fold(&entry.command));
-            let before = peace.own_entries.insert(own, self.now);
+            let is_new = peace.own_entries.insert(own);
             if makes_checkpoints_void(&entry.command) {
                 // A call from before may have waited until now. The next checkpoint may be like the last.
-                peace.own_entries = BTreeMap::from([(own, self.now)]);
+                peace.own_entries = BTreeSet::from([own]);
             }
-            if before.is_some_and(|then| !is_end_again(&entry.command, self.now - then)) {
-                let command = action(&entry.command);
+            if !is_new {
+                let command = Command::decode(entry.command.clone()).map(|command| command.action);
                 let what = format!("{} writes {entry} once more: {command:?}", Name(member));
                 return Violation::of(Invariant::Thrift, what);
             }
@@ -271,17 +268,9 @@ impl World {
     }
 }
 
-/// Whether this ends a lease that a slow disk has kept alive since the last such entry, so long ago.
-fn is_end_again(command: &[u8], since: Micros) -> bool {
-    since >= END_AGAIN && matches!(action(command), Some(Action::LeaseEnd(_)))
-}
-
-fn action(command: &[u8]) -> Option<Action> {
-    Command::decode(command).ok()?.action
-}
-
 /// Whether a leader wrote this because leases were renewed.
 fn makes_checkpoints_void(command: &[u8]) -> bool {
-    let Some(Action::LeaseCheckpoint(checkpoint)) = action(command) else { return false };
+    let action = Command::decode(command).ok().and_then(|command| command.action);
+    let Some(Action::LeaseCheckpoint(checkpoint)) = action else { return false };
     checkpoint.leases.iter().all(|lease| lease.remaining.is_none())
 }
