@@ -197,8 +197,9 @@ impl ServerStreamingService<Bytes> for Many {
             let (metadata, _, message) = request.into_parts();
             let message = inside(&proxy, message)?;
             let opening = proxy.upstream.server_streaming(&path, &metadata, message);
-            let answers = proxy.until_stop(opening).await?;
-            let stopping = ENDLESS.contains(&path.path()).then(|| Arc::clone(&proxy));
+            let endless = ENDLESS.contains(&path.path());
+            let answers = if endless { proxy.until_stop(opening).await } else { opening.await }?;
+            let stopping = endless.then(|| Arc::clone(&proxy));
             Ok(answers.map(|answers| {
                 let translated = Box::pin(answers.map(move |answer| outside(&proxy, answer?)));
                 match stopping {

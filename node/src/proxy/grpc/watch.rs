@@ -11,7 +11,7 @@
 //! opened again (core's `Reopening`).
 
 use std::collections::HashMap;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
@@ -158,8 +158,9 @@ async fn serve(proxy: Arc<Proxy>, line: Line, mut inbox: UnboundedReceiver<FromC
         member: None,
         out: Vec::new(),
         counted: 0,
-        proxy,
+        proxy: Arc::clone(&proxy),
     };
+    let mut stop = pin!(proxy.stop());
     loop {
         tokio::select! {
             event = inbox.recv() => {
@@ -172,7 +173,7 @@ async fn serve(proxy: Arc<Proxy>, line: Line, mut inbox: UnboundedReceiver<FromC
                 }
             }
             said = next(task.member.as_mut()) => task.hear_member(said),
-            status = task.proxy.stop() => {
+            status = &mut stop => {
                 // Streams that were only just opened are told, too.
                 inbox.close();
                 task.hear_all(&mut inbox);
