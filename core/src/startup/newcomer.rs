@@ -154,6 +154,12 @@ impl Newcomer {
         out.extend(self.verdict.map(Output::Decided));
     }
 
+    /// How many others that have joined let it in.
+    #[must_use]
+    pub fn quorum(&self) -> usize {
+        self.quorum
+    }
+
     /// The other members, with the newest answer of each.
     pub fn answers(&self) -> impl Iterator<Item = (NodeId, Option<JoinReply>)> + '_ {
         self.others.iter().map(|(id, other)| (*id, other.answer))

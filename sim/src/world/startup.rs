@@ -191,8 +191,7 @@ impl World {
                 | None => return false,
             }
         }
-        let is_founder = member < self.plan.settings.members as usize;
-        let quorum = majority(accept + refuse + lost + usize::from(is_founder));
+        let quorum = asking.1.quorum();
         let is_open = accept < quorum && accept + lost >= quorum;
         self.phase != Phase::Safety && refuse > 0 && is_open
     }

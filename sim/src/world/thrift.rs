@@ -176,6 +176,15 @@ impl World {
         self.thrift.calls + self.oracle.committed()
     }
 
+    /// A member writes to its log: the sizes of its entries tell when it outgrows a snapshot.
+    pub(super) fn note_entry_sizes(&mut self, member: usize, write: &Write) {
+        let sizes = self.thrift.sizes.entry(member).or_default();
+        for entry in &write.entries {
+            sizes.resize(entry.index.0 as usize, 0);
+            sizes.push(entry.command.len());
+        }
+    }
+
     /// A member writes to its log. A leader that is at peace repeats none of its own entries.
     pub(super) fn check_own_entries(
         &mut self,
@@ -183,11 +192,6 @@ impl World {
         write: &Write,
         turn: &Turn,
     ) -> Result<(), Violation> {
-        let sizes = self.thrift.sizes.entry(member).or_default();
-        for entry in &write.entries {
-            sizes.resize(entry.index.0 as usize, 0);
-            sizes.push(entry.command.len());
-        }
         let calls = self.thrift.calls;
         let Some(peace) = &mut self.thrift.peace else { return Ok(()) };
         if peace.calls < calls {
