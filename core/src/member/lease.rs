@@ -314,7 +314,7 @@ impl Member {
     /// applied.
     fn act_on(&mut self, batch: Batch) {
         for id in batch.over {
-            if let Some(end) = self.leases.clocks.end_of(id, self.now) {
+            if let Some(end) = self.leases.clocks.end_of(id) {
                 self.propose_own(self.by_id_alone(Action::LeaseEnd(end)));
             }
         }

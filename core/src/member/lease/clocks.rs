@@ -2,12 +2,12 @@
 //!
 //! ```text
 //!   every member   changes in the store --> spans: id -> granted TTL, remaining
-//!   the primary    promote --> clocks: id -> deadline     ends         ordered by next check
+//!   the primary    promote --> clocks: id -> deadline     ends         ordered by deadline
 //!                                 ^  renew moves it       checkpoints  ordered by time
 //! ```
-//! A lease is found to be over when its deadline has passed, and again every 3 s while the entry
-//! that ends it is under way. Both queues are ordered, so the cost of a check depends on the leases
-//! that are due and not on all that exist.
+//! A lease is found to be over when its deadline has passed. Its end is proposed once: a leader's
+//! own entry is committed unless it is deposed, and then its clocks are gone. Both queues are
+//! ordered, so the cost of a check depends on the leases that are due and not on all that exist.
 //!
 //! Without more, a long lease would begin anew at every change of leader, and could live for ever.
 //! So the leader records from time to time, in the log, how much is left of it (a checkpoint). A
@@ -15,8 +15,8 @@
 //! use it: see `renew`.
 //!
 //! Invariants:
-//! - C1. While this member is primary, every lease has a clock, one place in `ends`, and at most
-//!   one in `checkpoints`.
+//! - C1. While this member is primary, every lease has a clock, one place in `ends` until it is
+//!   found to be over, and at most one in `checkpoints`.
 //! - C2. A deadline never moves backwards.
 //! - C3. A lease whose deadline has passed is not renewed.
 //!
@@ -35,8 +35,6 @@ use crate::types::{LeaseId, LeaseLife, Seconds, Term, Ticks};
 const CHECK_INTERVAL: Ticks = Ticks::from_millis(500);
 /// Leases that one check finds to be over, at most: 1000 a second (LE-4).
 const ENDS_PER_CHECK: usize = 500;
-/// If a lease that is over has not ended after this, its end is proposed again (LE-4).
-const END_AGAIN: Ticks = Ticks::from_millis(3000);
 /// Leases in one entry with checkpoints, at most.
 const CHECKPOINTS_PER_CHECK: usize = 1000;
 /// Leases that may end in one tick after a change of leader: 800 a second (LE-7).
@@ -57,7 +55,7 @@ pub struct Clocks {
 struct Primary {
     term: Term,
     clocks: BTreeMap<LeaseId, Clock>,
-    /// When to end which lease, or to propose its end again.
+    /// When to end which lease.
     ends: BTreeSet<(Ticks, LeaseId)>,
     /// When to write a checkpoint of which lease.
     checkpoints: BTreeSet<(Ticks, LeaseId)>,
@@ -67,8 +65,7 @@ struct Primary {
 #[derive(Clone, Debug)]
 struct Clock {
     deadline: Ticks,
-    /// Its place in `ends`.
-    ends_at: Ticks,
+    stage: Stage,
     /// Its place in `checkpoints`.
     checkpoint: Option<Ticks>,
     /// Whether the newest entry about what is left of it is a checkpoint, and not one that makes a
@@ -76,6 +73,17 @@ struct Clock {
     shortened: bool,
     /// Checkpoints of it, and entries that make one void, that are proposed and not applied.
     under_way: u32,
+}
+
+/// How near a lease is to its end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Stage {
+    /// Its deadline is in `ends`.
+    Running,
+    /// It was found to be over, and waits for a quorum to confirm the leader.
+    Over,
+    /// The entry that ends it is in the log.
+    Ending,
 }
 
 /// The result of an attempt to renew a lease.
@@ -188,7 +196,8 @@ impl Clocks {
         while due.over.len() < ENDS_PER_CHECK
             && let Some((_, id)) = primary.ends.first().copied().filter(|(at, _)| *at <= now)
         {
-            primary.schedule_check(id, Ticks(now.0 + END_AGAIN.0));
+            primary.ends.pop_first();
+            primary.clock(id).stage = Stage::Over;
             due.over.push(id);
         }
         let once = planted!(self.planted, Bug::CheckpointOnce);
@@ -208,13 +217,14 @@ impl Clocks {
         due
     }
 
-    /// The entry that ends a lease which is over; none if it is gone. Its id may have been granted
-    /// again while the quorum confirmed the leader: that is another lease, with a deadline of its
-    /// own.
-    pub fn end_of(&self, id: LeaseId, now: Ticks) -> Option<LeaseEnd> {
-        let clock = self.primary.as_ref().and_then(|primary| primary.clocks.get(&id))?;
-        let over = self.spans.get(&id).filter(|_| clock.deadline <= now);
-        over.map(|span| LeaseEnd { id: id.0, since: span.since.0 })
+    /// The entry that ends a lease which was found to be over, once; none if it is gone. Its id may
+    /// have been granted again while the quorum confirmed the leader: that is another lease, with a
+    /// deadline of its own.
+    pub fn end_of(&mut self, id: LeaseId) -> Option<LeaseEnd> {
+        let clock = self.primary.as_mut()?.clocks.get_mut(&id)?;
+        let span = self.spans.get(&id).filter(|_| clock.stage == Stage::Over)?;
+        clock.stage = Stage::Ending;
+        Some(LeaseEnd { id: id.0, since: span.since.0 })
     }
 
     /// Renews a lease. If a checkpoint that shortens it is in force or under way, an entry must
@@ -264,19 +274,19 @@ impl Primary {
     }
 
     fn start(&mut self, id: LeaseId, deadline: Ticks, now: Ticks, interval: Ticks) {
-        let ends_at = deadline;
-        let clock = Clock { deadline, ends_at, checkpoint: None, shortened: false, under_way: 0 };
+        let stage = Stage::Running;
+        let clock = Clock { deadline, stage, checkpoint: None, shortened: false, under_way: 0 };
         let before = self.clocks.insert(id, clock);
         assert!(before.is_none(), "C1: lease {id} has two clocks");
-        self.ends.insert((ends_at, id));
+        self.ends.insert((deadline, id));
         let next = self.next_checkpoint(id, now, interval);
         self.plan_checkpoint(id, next);
     }
 
     fn stop(&mut self, id: LeaseId) {
         let clock = self.clocks.remove(&id).expect("C1: a lease without a clock");
-        let queued = self.ends.remove(&(clock.ends_at, id));
-        assert!(queued, "C1: lease {id} is not in `ends`");
+        let queued = self.ends.remove(&(clock.deadline, id));
+        assert_eq!(queued, clock.stage == Stage::Running, "C1: lease {id} and `ends`");
         if let Some(at) = clock.checkpoint {
             self.checkpoints.remove(&(at, id));
         }
@@ -289,14 +299,10 @@ impl Primary {
     fn move_deadline(&mut self, id: LeaseId, deadline: Ticks) {
         let clock = self.clock(id);
         assert!(clock.deadline <= deadline, "C2: lease {id}");
-        clock.deadline = deadline;
-        self.schedule_check(id, deadline);
-    }
-
-    fn schedule_check(&mut self, id: LeaseId, ends_at: Ticks) {
-        let before = core::mem::replace(&mut self.clock(id).ends_at, ends_at);
-        let queued = self.ends.remove(&(before, id)) && self.ends.insert((ends_at, id));
-        assert!(queued, "C1: lease {id} is not once in `ends`");
+        let before = core::mem::replace(&mut clock.deadline, deadline);
+        clock.stage = Stage::Running;
+        self.ends.remove(&(before, id));
+        self.ends.insert((deadline, id));
     }
 
     /// A checkpoint of a lease, or an entry that makes one void, was applied.

@@ -45,9 +45,21 @@ fn a_lease_is_found_to_be_over_within_half_a_second_and_never_before() {
         let deadline = ttl.unsigned_abs() * SECOND;
         assert!((deadline..=deadline + 50).contains(&found[0].0), "{ttl}: {found:?}");
         assert_eq!(found[0].1.over, [LeaseId(7)]);
-        // It is found again every 3 s, as long as it is there.
-        assert!(found.windows(2).all(|pair| pair[1].0 - pair[0].0 == 300), "{found:?}");
+        assert_eq!(found.len(), 1, "once, however long its end takes: {found:?}");
     }
+}
+
+/// Two rounds may name one id: it was granted again, and is over again, while the first one waited.
+#[test]
+fn the_end_of_a_lease_is_proposed_once_and_only_when_it_was_found_to_be_over() {
+    let mut clocks = clocks(&[granted(7, 2, None)]);
+    assert_eq!(checks(&mut clocks, 0, 2 * SECOND).len(), 1);
+    clocks.learn(&Fact::LeaseRevoked(LeaseId(7)), Ticks(2 * SECOND));
+    clocks.learn(&granted(7, 2, None), Ticks(2 * SECOND));
+    assert_eq!(clocks.end_of(LeaseId(7)), None);
+    assert_eq!(checks(&mut clocks, 2 * SECOND, 4 * SECOND).len(), 1);
+    assert!(clocks.end_of(LeaseId(7)).is_some());
+    assert_eq!(clocks.end_of(LeaseId(7)), None);
 }
 
 #[test]
