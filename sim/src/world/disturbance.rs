@@ -112,6 +112,7 @@ impl World {
             }
             Stage::Back if matches!(self.plan.settings.disturbance, 3 | 5) => {
                 self.network.cut(&links_around(self.hosts.len(), &[leader], Direction::In), true);
+                self.hinder_calls(MOMENT);
                 (Stage::Muted, leader)
             }
             Stage::Back if self.plan.settings.disturbance == 2 => {

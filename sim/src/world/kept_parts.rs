@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use quorate_core::actors::Round;
 use quorate_core::member::Input;
 use quorate_core::raft::{Envelope, Message};
-use quorate_core::snap::{Chunk, Order, OutgoingId};
+use quorate_core::snap::{Chunk, Kept, Order, OutgoingId};
 use quorate_core::types::{NodeId, Term};
 
 use super::{Name, World};
@@ -77,6 +77,9 @@ impl World {
 
     /// Consensus is about to handle these inputs.
     pub(super) fn note_parts(&mut self, member: usize, inputs: &[Input]) -> Result<(), Violation> {
+        if inputs.iter().any(|input| matches!(input, Input::Kept { kept: Kept::Refused, .. })) {
+            self.patience[member].note_refusal();
+        }
         let Some((envelope, outgoing, chunk)) = inputs.iter().filter_map(part).next_back() else {
             return Ok(());
         };

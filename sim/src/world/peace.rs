@@ -45,6 +45,8 @@ pub struct Peace {
     unsettled: Micros,
     /// When somebody last asked another member to lead.
     handover: Option<Micros>,
+    /// Until when a hand-over or a lost message may hold calls up.
+    hindered: Option<Micros>,
     /// Calls that must succeed.
     calls: BTreeMap<u32, JudgedCall>,
 }
@@ -98,6 +100,12 @@ impl World {
     /// The leader is asked to let another member lead, whether that can or not.
     pub(super) fn note_handover(&mut self) {
         self.peace.handover = Some(self.now);
+        self.hinder_calls(self.plan.settings.election); // Then it is given up (thesis §3.10).
+    }
+
+    /// Something is in the way of calls for so long. They must succeed, and may take their time.
+    pub(super) fn hinder_calls(&mut self, span: Micros) {
+        self.peace.hindered = self.peace.hindered.max(Some(self.now + span));
     }
 
     /// A turn of consensus is over.
@@ -144,7 +152,8 @@ impl World {
         let Some(call) = self.peace.calls.remove(&number) else { return };
         let Err(Failure::Unavailable(why)) = told else {
             let new_files = self.promptness.new_files_since(&call.new_files, self.now);
-            return self.promptness.note(call.kind, self.now - call.since, new_files);
+            let kind = call.kind.filter(|_| self.peace.hindered.is_none_or(|to| to < call.since));
+            return self.promptness.note(kind, self.now - call.since, new_files);
         };
         let handed_over = self.peace.handover.is_some_and(|at| at + SETTLED >= call.since);
         let excused = match why {
