@@ -7,7 +7,7 @@
 #   KEY_SIZE VAL_SIZE   20 and 256 bytes            BASE_PORT     25000
 #   QUORATE=<path>      this program instead of a built one; it is also the load generator
 #   SUBJECT=<path>      the server under test, if it is not $QUORATE (etcd: how fair is the script?)
-#   ONLY=loads|guarded|watch|large|catch-up   some parts of it (several: ONLY="watch large")
+#   ONLY=loads|guarded|watch|values|large|catch-up   some parts of it (several: ONLY="watch large")
 #
 # What is fair here:
 # - Both run with their defaults, so both wait for the disk before they acknowledge.
@@ -28,7 +28,7 @@ SUBJECT=${SUBJECT:-$QUORATE}
 BASE_PORT=${BASE_PORT:-25000}
 KEY_SIZE=${KEY_SIZE:-20}
 VAL_SIZE=${VAL_SIZE:-256}
-ONLY=${ONLY:-loads guarded watch large catch-up}
+ONLY=${ONLY:-loads guarded watch values large catch-up}
 CTL=("$QUORATE" ctl)
 if [[ -n ${QUICK:-} ]]; then
   ROUNDS=${ROUNDS:-1} CLIENTS=(1 64) KEYS=10000 SCALE=1 MILLION=100000 MANY=20000 WINDOW=2
@@ -159,6 +159,14 @@ guarded() {
   record load "$store" 1 "${puts[@]}" --endpoints "$TARGET" "${user[@]}" "${alone[@]}" --title "put of a user"
   stop_cluster
   EXTRA=()
+}
+
+# One turn of puts of large values: 1.5 GB at most, which the quota of both stores allows.
+values() {
+  begin "$2"
+  record load "$1" 1 put --val-size 500000 --endpoints "$TARGET" --key-space-size 100 \
+    --clients 16 --conns 4 --total $((750 * SCALE * SCALE)) --title "put of 500 kB"
+  stop_cluster
 }
 
 floor() {
@@ -311,6 +319,15 @@ if [[ $ONLY == *watch* ]]; then
         progress "round $round of $ROUNDS, $MEMBERS member(s), watchers and leases: $store"
         listeners "$store" "$(server "$store")"
       done
+    done
+  done
+fi
+if [[ $ONLY == *values* ]]; then
+  MEMBERS=1
+  for round in $(seq "$ROUNDS"); do
+    for store in quorate etcd; do
+      progress "round $round of $ROUNDS, large values: $store"
+      values "$store" "$(server "$store")"
     done
   done
 fi
