@@ -48,8 +48,8 @@ pub struct Bounds {
 
 impl Default for Bounds {
     fn default() -> Self {
-        // The store looks every 0.5 s and repeats after 3 s; an election takes 1 s; the rest is to
-        // spare.
+        // A store looks every 0.5 s, and etcd repeats after 3 s; an election takes 1 s; the rest is
+        // to spare.
         Self { fast: 0, slow: 0, step: Micros(20_000), end: Micros(10_000_000) }
     }
 }

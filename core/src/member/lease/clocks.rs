@@ -300,8 +300,9 @@ impl Primary {
         let clock = self.clock(id);
         assert!(clock.deadline <= deadline, "C2: lease {id}");
         let before = core::mem::replace(&mut clock.deadline, deadline);
-        clock.stage = Stage::Running;
-        self.ends.remove(&(before, id));
+        clock.stage = Stage::Running; // It was, unless a planted bug breaks C3.
+        let queued = self.ends.remove(&(before, id));
+        assert!(queued || cfg!(planted), "C1: lease {id} is not in `ends`");
         self.ends.insert((deadline, id));
     }
 

@@ -123,13 +123,8 @@ fn many_leases_that_would_end_at_once_are_spread_out() {
     let mut clocks = clocks(&facts);
     let found = checks(&mut clocks, 0, 100 * SECOND);
     assert!(found[0].0 >= 60 * SECOND, "{}", found[0].0);
-    let mut seen = 0;
     for (now, due) in &found {
-        // Those that are found a second time are not new.
-        let fresh = due.over.len().min(10_000 - seen);
-        seen += fresh;
-        assert!(due.over.len() <= 500, "{now}: {}", due.over.len());
+        assert!(due.over.len() <= 500 && *now < 75 * SECOND, "{now}: {}", due.over.len());
     }
-    let first_round = &found[..found.iter().position(|(now, _)| *now >= 75 * SECOND).unwrap()];
-    assert!(first_round.iter().map(|(_, due)| due.over.len()).sum::<usize>() >= 10_000);
+    assert_eq!(found.iter().map(|(_, due)| due.over.len()).sum::<usize>(), 10_000);
 }
