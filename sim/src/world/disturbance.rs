@@ -112,7 +112,6 @@ impl World {
             }
             Stage::Back if matches!(self.plan.settings.disturbance, 3 | 5) => {
                 self.network.cut(&links_around(self.hosts.len(), &[leader], Direction::In), true);
-                self.hinder_calls(MOMENT);
                 (Stage::Muted, leader)
             }
             Stage::Back if self.plan.settings.disturbance == 2 => {
@@ -157,6 +156,9 @@ impl World {
             next,
             Stage::Leading(_) | Stage::Chosen | Stage::Lost | Stage::Muted | Stage::Unheeded
         ) {
+            // A hand-over is given up after an election timeout (thesis §3.10).
+            let election = self.plan.settings.election;
+            self.hinder_calls(if next == Stage::Muted { MOMENT } else { election });
             for client in self.clients.all_probers() {
                 self.write_on(client);
                 self.schedule_after(1, Event::Ask { client });

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use quorate_core::actors::Round;
 use quorate_core::member::Input;
 use quorate_core::raft::{Envelope, Message};
-use quorate_core::snap::{Chunk, Kept, Order, OutgoingId};
+use quorate_core::snap::{Chunk, Order, OutgoingId};
 use quorate_core::types::{NodeId, Term};
 
 use super::{Name, World};
@@ -55,7 +55,8 @@ impl Part {
 }
 
 impl World {
-    /// Consensus has done a round. A member without its store turns to the next one only after silence.
+    /// Consensus has done a round. A member without its store turns to the next one only after silence,
+    /// or when it refuses a leader's snapshot.
     pub(super) fn check_arrival(&mut self, member: usize, round: &Round) -> Result<(), Violation> {
         let (least, patience) = (self.election_timeout().0, &mut self.patience[member]);
         if round.orders.iter().any(|order| matches!(order, Order::Keep(_))) {
@@ -63,8 +64,10 @@ impl World {
             return Ok(());
         }
         let asks = |envelope: &Envelope| matches!(envelope.message, Message::AskState { .. });
+        let refuses = |it: &Envelope| matches!(it.message, Message::SnapshotRefused { .. });
         let gives_up = round.orders.iter().any(|order| matches!(order, Order::Forget(_)))
-            && round.sends.iter().any(asks);
+            && round.sends.iter().any(asks)
+            && !round.sends.iter().any(refuses);
         match patience.since_part().filter(|ticks| gives_up && *ticks < least) {
             None => Ok(()),
             Some(ticks) => {
@@ -77,9 +80,6 @@ impl World {
 
     /// Consensus is about to handle these inputs.
     pub(super) fn note_parts(&mut self, member: usize, inputs: &[Input]) -> Result<(), Violation> {
-        if inputs.iter().any(|input| matches!(input, Input::Kept { kept: Kept::Refused, .. })) {
-            self.patience[member].note_refusal();
-        }
         let Some((envelope, outgoing, chunk)) = inputs.iter().filter_map(part).next_back() else {
             return Ok(());
         };

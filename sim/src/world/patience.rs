@@ -37,11 +37,6 @@ impl Patience {
         self.part = Some(self.now);
     }
 
-    /// A part was damaged: no more of that snapshot is awaited.
-    pub fn note_refusal(&mut self) {
-        self.part = None;
-    }
-
     /// The ticks since it last took a part.
     pub fn since_part(&self) -> Option<u64> {
         self.part.map(|at| self.now - at)

@@ -45,7 +45,7 @@ pub struct Peace {
     unsettled: Micros,
     /// When somebody last asked another member to lead.
     handover: Option<Micros>,
-    /// Until when a hand-over or a lost message may hold calls up.
+    /// Until when a disturbance may hold calls up.
     hindered: Option<Micros>,
     /// Calls that must succeed.
     calls: BTreeMap<u32, JudgedCall>,
@@ -100,12 +100,11 @@ impl World {
     /// The leader is asked to let another member lead, whether that can or not.
     pub(super) fn note_handover(&mut self) {
         self.peace.handover = Some(self.now);
-        self.hinder_calls(self.plan.settings.election); // Then it is given up (thesis §3.10).
     }
 
     /// Something is in the way of calls for so long. They must succeed, and may take their time.
     pub(super) fn hinder_calls(&mut self, span: Micros) {
-        self.peace.hindered = self.peace.hindered.max(Some(self.now + span));
+        self.peace.hindered = Some(self.now + span);
     }
 
     /// A turn of consensus is over.
