@@ -430,7 +430,7 @@ impl Oracle {
             let before = self.voters.last_committed().clone();
             let Some(counts) = self.voters.note(entry) else { continue };
             let mut new = counts.all().filter(|node| !before.counts(*node));
-            let missing = new.find(|node| self.members[index_of(*node)].durable.last() == Index(0));
+            let missing = new.find(|node| !self.members[index_of(*node)].holds_any(entry.term));
             if let Some(node) = missing {
                 let what = format!("{entry} counts n{node}, which holds nothing");
                 return Violation::of(Invariant::Membership, what);

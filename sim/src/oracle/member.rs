@@ -156,6 +156,12 @@ impl MemberModel {
         self.lost.iter().chain([&self.durable]).any(|log_model| log_model.covers(index, term))
     }
 
+    /// Whether the leader of a term may know it to hold entries: it does, or has lost them under that leader.
+    pub fn holds_any(&self, term: Term) -> bool {
+        let lost = self.lost.iter().filter(|log_model| log_model.hard.term >= term);
+        lost.chain([&self.durable]).any(|log_model| log_model.last() > Index(0))
+    }
+
     /// The term of the entry before those of a write. The same write may let the log begin again
     /// after a snapshot, and then this is the last entry of the snapshot.
     pub fn term_before(&self, change: &LogWrite) -> Option<Term> {

@@ -12,13 +12,13 @@ use quorate_core::types::LeaseCounts;
 
 use super::*;
 
-/// Three members, and the last write of each.
-struct Cluster(Oracle, [u64; 3]);
+/// Three members, a machine in reserve, and the last write of each.
+struct Cluster(Oracle, [u64; 4]);
 
 impl Cluster {
     fn new() -> Self {
         let hard = HardState { term: Term(1), vote: None };
-        Self(Oracle::new((3, 4), hard, &founding()), [0; 3])
+        Self(Oracle::new((3, 4), hard, &founding()), [0; 4])
     }
 
     /// A member asks for a write, and it becomes durable.
@@ -362,6 +362,19 @@ fn who_holds_nothing_cannot_count() {
     cluster.elect(0, 2).unwrap();
     let entries = [entry(2, 2, "first"), change(3, 2, &[1, 2, 3, 4], &[1, 2, 3])];
     breaks(cluster.write(0, 2, 1, &entries), Invariant::Membership);
+}
+
+#[test]
+fn a_leader_cannot_know_that_who_has_caught_up_with_it_has_lost_its_data() {
+    for (followed, is_good) in [(2, true), (1, false)] {
+        let mut cluster = Cluster::new();
+        cluster.elect(0, 2).unwrap();
+        cluster.write(3, followed, 0, &[founding()]).unwrap();
+        cluster.0.on_loss(3, LogModel::default());
+        let entries = [entry(2, 2, "first"), change(3, 2, &[1, 2, 3, 4], &[1, 2, 3])];
+        let checked = cluster.write(0, 2, 1, &entries);
+        if is_good { checked.unwrap() } else { breaks(checked, Invariant::Membership) }
+    }
 }
 
 /// While nobody can know that its removal is committed, it may be the only one who holds that entry.
