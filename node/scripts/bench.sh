@@ -291,6 +291,16 @@ mkdir -p bench-data
 
 server() { if [[ $1 == etcd ]]; then echo "$ETCD"; else echo "$SUBJECT"; fi; }
 progress() { printf '%4d s  %s\n' "$SECONDS" "$*" >&2; }
+# Runs the function $1 for both stores in turns, round after round. $2 says what it measures.
+in_turns() {
+  local round store
+  for round in $(seq "$ROUNDS"); do
+    for store in quorate etcd; do
+      progress "round $round of $ROUNDS, $2: $store"
+      "$1" "$store" "$(server "$store")"
+    done
+  done
+}
 if [[ $ONLY == *loads* ]]; then
   for round in $(seq "$ROUNDS"); do
     progress "round $round of $ROUNDS: the echo"
@@ -305,12 +315,7 @@ if [[ $ONLY == *loads* ]]; then
   done
 fi
 if [[ $ONLY == *guarded* ]]; then
-  for round in $(seq "$ROUNDS"); do
-    for store in quorate etcd; do
-      progress "round $round of $ROUNDS, TLS and users: $store"
-      guarded "$store" "$(server "$store")"
-    done
-  done
+  in_turns guarded "TLS and users"
 fi
 if [[ $ONLY == *watch* ]]; then
   for round in $(seq "$ROUNDS"); do
@@ -324,12 +329,7 @@ if [[ $ONLY == *watch* ]]; then
 fi
 if [[ $ONLY == *values* ]]; then
   MEMBERS=1
-  for round in $(seq "$ROUNDS"); do
-    for store in quorate etcd; do
-      progress "round $round of $ROUNDS, large values: $store"
-      values "$store" "$(server "$store")"
-    done
-  done
+  in_turns values "large values"
 fi
 if [[ $ONLY == *large* ]]; then
   for store in quorate etcd; do
@@ -339,12 +339,7 @@ if [[ $ONLY == *large* ]]; then
   done
 fi
 if [[ $ONLY == *catch-up* ]]; then
-  for round in $(seq "$ROUNDS"); do
-    for store in quorate etcd; do
-      progress "round $round of $ROUNDS, catching up a member: $store"
-      catch_up "$store" "$(server "$store")"
-    done
-  done
+  in_turns catch_up "catching up a member"
 fi
 progress "done; raw figures in $RESULTS"
 
