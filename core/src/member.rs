@@ -66,8 +66,8 @@ use versions::Versions;
 const MAX_UNAPPLIED: u64 = 5000;
 /// Back-pressure: bytes that wait for a quorum.
 const MAX_UNCOMMITTED_BYTES: u64 = 256 << 20;
-/// A request to the leader that stays without an answer is repeated after this (semantics KV-21:
-/// 500 ms).
+/// A request to the leader that stays without an answer is repeated after this; one for a read index
+/// sooner at first (semantics KV-21).
 const ASK_AGAIN: Ticks = Ticks::from_millis(500);
 
 /// The config of a member: its identity, its timing, its limits.
@@ -185,7 +185,7 @@ impl Member {
             deadlines: VecDeque::new(),
             unsent: VecDeque::new(),
             repetitions: Repetitions::default(),
-            reads: Reads::new(planted),
+            reads: Reads::new(config.heartbeat, planted),
             leases,
             moves: Moves::default(),
             membership: Membership::default(),
@@ -311,7 +311,7 @@ impl Member {
             self.give_up(n);
         }
         self.forward_again();
-        self.reads.repeat_if_older(self.now, ASK_AGAIN);
+        self.reads.repeat_late(self.now);
         self.repeat_lease_questions();
         self.end_farewells();
         self.look_at_releases();

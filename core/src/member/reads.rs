@@ -5,11 +5,13 @@
 //!                                  | leader changed: given up
 //! ```
 //! Reads that arrive while a round is under way wait for the next one: the index of this round may
-//! have been noted before they arrived.
+//! have been noted before they arrived. So one lost question holds up all reads of the member, and is
+//! repeated sooner than other requests: after two heartbeats, then after twice as long each time.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use super::ASK_AGAIN;
 use crate::planted;
 use crate::planted::Bug;
 use crate::types::{Index, Ticks};
@@ -22,14 +24,17 @@ pub struct Reads {
     asked: Vec<u64>,
     /// When the request for the open round was last sent; none if it must be sent (again).
     sent: Option<Ticks>,
+    /// After how long it is sent again, and after how long the first time.
+    pause: Ticks,
+    first_pause: Ticks,
     ready: BTreeMap<Index, Vec<u64>>,
     planted: Option<Bug>,
 }
 
 impl Reads {
-    /// No reads.
-    pub fn new(planted: Option<Bug>) -> Self {
-        Self { planted, ..Self::default() }
+    /// No reads, in a cluster with this time between two heartbeats.
+    pub fn new(heartbeat: Ticks, planted: Option<Bug>) -> Self {
+        Self { first_pause: doubled(heartbeat), planted, ..Self::default() }
     }
 
     /// A read arrives.
@@ -55,14 +60,17 @@ impl Reads {
         if self.begins_round() {
             self.round += 1;
             self.asked = core::mem::take(&mut self.waiting);
+            self.pause = self.first_pause;
         }
         self.sent = Some(now);
         Some(self.round)
     }
 
-    /// A request without an answer for `timeout` is repeated.
-    pub fn repeat_if_older(&mut self, now: Ticks, timeout: Ticks) {
-        self.sent = self.sent.filter(|sent| now.0 - sent.0 < timeout.0);
+    /// A request that has been without an answer for too long is repeated.
+    pub fn repeat_late(&mut self, now: Ticks) {
+        if self.sent.take_if(|sent| now.0 - sent.0 >= self.pause.0).is_some() {
+            self.pause = doubled(self.pause);
+        }
     }
 
     /// The read index of `round`. That of an earlier round is ignored (M3).
@@ -114,4 +122,9 @@ impl Reads {
         }
         found
     }
+}
+
+/// Twice a pause, but no longer than other requests wait.
+fn doubled(pause: Ticks) -> Ticks {
+    Ticks(2 * pause.0).min(ASK_AGAIN)
 }

@@ -35,6 +35,8 @@ use crate::verdict::{Invariant, Violation};
 const REPEATS: u64 = 4;
 /// and once more each time that this is over. Clocks may be fast.
 const REPEAT_EVERY: Micros = 300 * MILLI;
+/// A question for a read index is repeated sooner at first (KV-21): so many times, with the shortest heartbeat.
+const EARLY_REPEATS: u64 = 3;
 /// Questions wait until their term is durable, and leave together: at most so many.
 const HELD: u64 = 16;
 /// So many snapshots may be begun for a member, besides one for each start of it and each election timeout.
@@ -119,6 +121,8 @@ impl World {
         // A state is asked for again after each election timeout.
         let is_short = matches!(envelope.message, Message::AskState { .. });
         let every = if is_short { self.plan.settings.election / 2 } else { REPEAT_EVERY };
+        let is_read = matches!(envelope.message, Message::AskReadIndex { .. });
+        let repeats = if is_read { REPEATS + EARLY_REPEATS } else { REPEATS };
         let now = self.now;
         let new = || Asked { first: now, ..Asked::default() };
         let asked = self.thrift.asked.entry((self.hosts[member].boots, digest)).or_insert_with(new);
@@ -129,7 +133,7 @@ impl World {
             asked.times += 1;
         }
         let span = now - asked.first;
-        if asked.times <= REPEATS + span / every && asked.together <= HELD {
+        if asked.times <= repeats + span / every && asked.together <= HELD {
             return Ok(());
         }
         let what = format!("{envelope} leaves {} times in {span} us", asked.times);
