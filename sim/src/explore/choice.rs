@@ -1,11 +1,12 @@
-//! Which seed comes next: of many, the one whose plan has most of what was seldom run.
+//! Which seed comes next: of several, the one whose plan is most unlike those that were run.
 //!
 //! ```text
 //!   seeds --draw--> members change + a snapshot is lost + ..     each pair has been run 0, 3, 40 times ..
-//!                   users + history goes by itself + ..          sum of 1 / (1 + times): the highest is run
+//!                   users + history goes by itself + ..          mean of 1 / (1 + times): the highest is run
 //!                   ..
 //! ```
 //! A seed leaves most kinds of things out, so two rare ones seldom meet, and bugs that need both are found late.
+//! By the sum instead of the mean, plans with the most faults would win, whose clusters get hardly anything done.
 //! To draw a plan costs a thousandth of running it. Nothing is joined here that seeds would not join: plans that
 //! are put together from parts of others find less.
 //!
@@ -65,7 +66,9 @@ impl Choice {
             .iter()
             .enumerate()
             .flat_map(|(place, one)| parts[place..].iter().map(|other| self.times[*one][*other]));
-        pairs.map(|times| 1.0 / f64::from(1 + times)).sum()
+        let (sum, count) = pairs
+            .fold((0.0, 0), |(sum, count), times| (sum + 1.0 / f64::from(1 + times), count + 1));
+        sum / f64::from(count.max(1))
     }
 }
 

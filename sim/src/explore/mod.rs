@@ -1,8 +1,8 @@
-//! Guided search: dense plans that put rare things together are run first, and plans that reached something rare
-//! are kept and varied.
+//! Guided search: busy plans that put rare things together are run first. Plans that reached something rare
+//! are kept, and varied once new ones reach nothing new.
 //!
 //! ```text
-//!   many dense plans ---> the one with the rarest parts --+
+//!   some busy plans ----> the one with the rarest parts --+
 //!                                                         +--> run --> what it reached --+
 //!   a kept plan --vary-----------------------------------+      |                       |
 //!        ^                                                       +--> a finding          |
@@ -36,10 +36,10 @@ use choice::Choice;
 use corpus::Corpus;
 use features::reach;
 
-/// One in so many plans is a kept one that is varied.
+/// One in so many plans is a kept one that is varied, unless the last batch has reached something new.
 const VARIED: u64 = 4;
 /// From so many seeds the next one is chosen.
-const SEEDS_EACH: u64 = 100;
+const SEEDS_EACH: u64 = 10;
 /// So many plans are made before anything is learned from them, so that several can run at once (X1).
 const BATCH: u64 = 8;
 /// The seeds of plans are below this one, so that they are easy to read.
@@ -52,6 +52,8 @@ pub struct Search {
     choice: Choice,
     corpus: Corpus,
     runs: u64,
+    /// Whether the last batch has reached nothing new.
+    is_stuck: bool,
 }
 
 /// A plan that breaks an invariant.
@@ -68,7 +70,7 @@ impl Search {
     #[must_use]
     pub fn new(seed: u64, planted: Option<Bug>) -> Self {
         let (choice, corpus) = (Choice::default(), Corpus::default());
-        Self { random: Random::new(seed), planted, choice, corpus, runs: 0 }
+        Self { random: Random::new(seed), planted, choice, corpus, runs: 0, is_stuck: false }
     }
 
     /// Runs plans until one fails, or the budget is spent. `each` is called after every run.
@@ -89,12 +91,13 @@ impl Search {
             };
             let mut results = Vec::new();
             in_order(&plans, threads, work, |result| results.push(result));
+            self.is_stuck = true;
             for (plan, (outcome, reached)) in plans.into_iter().zip(results) {
                 self.runs += 1;
                 if let Err(violation) = outcome.verdict {
                     return Some(Finding { plan, violation });
                 }
-                self.corpus.add(plan, &reached);
+                self.is_stuck &= self.corpus.add(plan, &reached) == 0;
             }
         }
         None
@@ -102,14 +105,15 @@ impl Search {
 
     /// The plan that is to be run next.
     pub fn next_plan(&mut self) -> Plan {
-        let Self { random, planted, choice, corpus, .. } = self;
-        if random.below(VARIED) == 0
+        let Self { random, planted, choice, corpus, is_stuck, .. } = self;
+        if *is_stuck
+            && random.below(VARIED) == 0
             && let Some(plan) = corpus.pick(random)
         {
             return vary::vary(plan.clone(), random.below(SEEDS), random);
         }
         let seeds = (0..SEEDS_EACH).map(|_| random.below(SEEDS));
-        let chosen = choice.pick(seeds.map(|seed| Plan::dense(seed).for_hunting(*planted)));
+        let chosen = choice.pick(seeds.map(|seed| Plan::busy(seed).for_hunting(*planted)));
         chosen.expect("there are seeds to choose from")
     }
 

@@ -91,6 +91,31 @@ enum Profile {
     Patient,
 }
 
+impl Profile {
+    /// Each with its share of a hundred seeds, and of a hundred busy plans. Leases and snapshots go wrong
+    /// in the most ways, so these get the most of them.
+    const SHARES: [(Self, u64, u64); 9] = [
+        (Self::Swarm, 28, 10),
+        (Self::Leases, 7, 17),
+        (Self::Behind, 8, 25),
+        (Self::Durable, 17, 8),
+        (Self::Leaders, 13, 8),
+        (Self::Stale, 14, 8),
+        (Self::FigureEight, 4, 8),
+        (Self::Rush, 4, 8),
+        (Self::Patient, 5, 8),
+    ];
+
+    fn draw(random: &mut Random, density: Density) -> Self {
+        let (roll, mut below) = (random.below(100), 0);
+        let drawn = Self::SHARES.into_iter().find(|(_, of_seeds, of_busy)| {
+            below += density.if_busy(of_busy, of_seeds);
+            roll < below
+        });
+        drawn.expect("the shares add up to a hundred").0
+    }
+}
+
 /// A plan that is being drawn.
 struct Draw {
     density: Density,
@@ -103,17 +128,7 @@ struct Draw {
 /// The plan of a seed.
 pub(super) fn draw(seed: u64, density: Density) -> Plan {
     let mut random = Random::new(seed);
-    let profile = match random.below(100) {
-        0..28 => Profile::Swarm,
-        28..35 => Profile::Leases,
-        35..43 => Profile::Behind,
-        43..60 => Profile::Durable,
-        60..73 => Profile::Leaders,
-        73..87 => Profile::Stale,
-        87..91 => Profile::FigureEight,
-        91..95 => Profile::Rush,
-        _ => Profile::Patient,
-    };
+    let profile = Profile::draw(&mut random, density);
     let settings = Settings { seed, ..Settings::default() };
     let mut draw = Draw { density, random, profile, settings, faults: Vec::new() };
     draw.settings();
@@ -189,7 +204,7 @@ impl Draw {
         self.settings = Settings {
             seed,
             members,
-            duration: duration * SECOND,
+            duration: duration * self.density.if_busy(2, 1) * SECOND,
             heartbeat,
             election: heartbeat * self.between(6, 10),
             latency,
@@ -248,7 +263,7 @@ impl Draw {
             | Profile::Leaders
             | Profile::Stale
             | Profile::Behind
-            | Profile::FigureEight => 20,
+            | Profile::FigureEight => self.density.if_busy(50, 20),
             Profile::Leases => 100,
             Profile::Rush => 250,
             Profile::Patient => 10,

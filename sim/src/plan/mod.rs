@@ -355,4 +355,10 @@ impl Plan {
     pub fn dense(seed: u64) -> Self {
         draw::draw(seed, draw::Density::Dense)
     }
+
+    /// A long plan, in which the cluster has much to do and gets most of it done. The guided search draws these.
+    #[must_use]
+    pub fn busy(seed: u64) -> Self {
+        draw::draw(seed, draw::Density::Busy)
+    }
 }

@@ -3,26 +3,42 @@
 use std::time::Duration;
 
 use quorate_core::random::Random;
-use quorate_sim::Plan;
+use quorate_sim::counters::Counter;
 use quorate_sim::explore::choice::Choice;
 use quorate_sim::explore::{Search, vary};
 use quorate_sim::shrink::Budget;
+use quorate_sim::{Engine, Outcome, Plan, run};
 
 fn budget(runs: u64) -> Budget {
     Budget { runs, time: Duration::MAX }
 }
 
+/// Runs so many plans in one batch, and says whether they have reached something new.
+fn gets_further(search: &mut Search, runs: u64, threads: usize) -> bool {
+    let (reached, before) = (search.corpus().reached(), search.runs());
+    let found = search.run(budget(runs), threads, &|| {});
+    assert!(found.is_none() && search.runs() == before + runs, "{found:?}");
+    search.corpus().reached() > reached
+}
+
+fn next_plans(search: &mut Search) -> Vec<Plan> {
+    (0..20).map(|_| search.next_plan()).collect()
+}
+
 #[test]
-fn a_seed_decides_the_search_on_any_number_of_threads() {
+fn a_seed_decides_a_search_that_varies_plans_once_it_is_stuck() {
+    let is_varied = |plan: &Plan| *plan != Plan::busy(plan.settings.seed);
     let next = |seed, threads| {
         let mut search = Search::new(seed, None);
-        let found = search.run(budget(20), threads, &|| {});
-        assert!(found.is_none() && search.runs() == 20, "{found:?}");
-        let plans: Vec<Plan> = (0..8).map(|_| search.next_plan()).collect();
+        assert!(gets_further(&mut search, 8, threads));
+        assert!(!next_plans(&mut search).iter().any(is_varied));
+        while gets_further(&mut search, 1, threads) {}
+        let plans = next_plans(&mut search);
+        assert!(plans.iter().any(is_varied));
         (search.corpus().reached(), plans)
     };
     assert_eq!(next(1, 1), next(1, 3));
-    assert_ne!(next(1, 1), next(2, 1));
+    assert_ne!(Search::new(1, None).next_plan(), Search::new(2, None).next_plan());
 }
 
 #[test]
@@ -30,25 +46,32 @@ fn varied_plans_read_back_from_their_text() {
     let mut random = Random::new(1);
     let mut plan = Plan::draw(1);
     for seed in 1000..1500 {
-        let old = if seed % 10 == 0 { Plan::draw(seed - 1000) } else { plan };
+        let old = if seed % 10 == 0 { Plan::busy(seed - 1000) } else { plan };
         plan = vary::vary(old.clone(), seed, &mut random);
         assert!(plan != old && plan.to_string().parse() == Ok(plan.clone()), "seed {seed}:\n{old}");
     }
 }
 
 #[test]
-fn rare_things_come_together_in_the_plans_that_are_chosen() {
-    let has_both = |plan: &Plan| plan.settings.users > 0 && plan.settings.reserve > 0;
-    let drawn = (0..1000).filter(|seed| has_both(&Plan::draw(*seed))).count();
+fn a_plan_that_was_run_is_not_chosen_before_a_new_one() {
     let mut choice = Choice::default();
-    let next = |n: u64| choice.pick((50 * n..50 * (n + 1)).map(Plan::draw));
-    let chosen = (0..20).filter_map(next).filter(has_both).count();
-    // One plan in fifty is chosen. At random, as many of them would have both as of all.
-    let (of_all, of_chosen) = (drawn * 20, chosen * 1000);
-    assert!(
-        of_chosen >= 5 * of_all,
-        "{drawn} of 1000 have both, and {chosen} of 20 that were chosen"
-    );
+    for seed in 0..20 {
+        let (old, new) = (Plan::busy(2 * seed), Plan::busy(2 * seed + 1));
+        for _ in 0..20 {
+            choice.pick([old.clone()].into_iter());
+        }
+        assert!(choice.pick([old, new.clone()].into_iter()) == Some(new), "seed {seed}");
+    }
+}
+
+#[test]
+fn plans_are_not_chosen_for_their_many_faults() {
+    let faults = |plan: Plan| plan.faults.len();
+    let drawn = (0..1000).map(Plan::dense).map(faults).sum::<usize>() / 1000;
+    let mut choice = Choice::default();
+    let next = |n: u64| choice.pick((50 * n..50 * (n + 1)).map(Plan::dense));
+    let chosen = (0..20).filter_map(next).map(faults).sum::<usize>() / 20;
+    assert!(2 * chosen < 3 * drawn, "{chosen} faults in a chosen plan, {drawn} in any");
 }
 
 #[test]
@@ -62,6 +85,20 @@ fn rare_things_come_together_in_dense_plans() {
     let usual = (0..1000).filter(|seed| !dense.contains(seed)).map(Plan::draw).filter(has_all);
     let (usual, dense) = (usual.count(), (0..1000).map(Plan::dense).filter(has_all).count());
     assert!(dense > 50 && dense > 10 * usual, "{dense} dense plans have all three, {usual} others");
+}
+
+#[test]
+fn fewer_calls_are_answered_among_the_faults_of_dense_plans_than_in_busy_ones() {
+    let percent_answered = |draw: fn(u64) -> Plan| {
+        let each = (0..20).map(|seed| {
+            let Outcome { verdict, counters, .. } = run(draw(seed), Engine::Raw, None, None);
+            assert_eq!(verdict, Ok(()), "seed {seed}");
+            100 * counters.get(Counter::Answered) / counters.get(Counter::Calls)
+        });
+        each.sum::<u64>() / 20
+    };
+    let (busy, dense) = (percent_answered(Plan::busy), percent_answered(Plan::dense));
+    assert!(busy > dense, "{busy} % in busy plans, {dense} % in dense ones");
 }
 
 #[cfg(planted)]

@@ -19,7 +19,7 @@ use crate::clock::MILLI;
 use crate::fate::Fate;
 use crate::plan::{FaultKind, Moment, Target, Trigger, Who};
 
-/// One run in so many simulates connections.
+/// One run in so many simulates connections, and twice as many busy ones.
 const SHARE: u64 = 4;
 /// Of these, in so many of a million each member has a dead address.
 const DEAD_ADDRESSES: u32 = 300_000;
@@ -29,7 +29,8 @@ impl Draw {
     pub(super) fn connections(&mut self) {
         let own = Random::new(Fate::new(self.settings.seed, "connections").number());
         let others = std::mem::replace(&mut self.random, own);
-        if self.settings.members > 1 && self.random.below(SHARE) == 0 {
+        let share = self.density.if_busy(SHARE / 2, SHARE);
+        if self.settings.members > 1 && self.random.below(share) == 0 {
             self.settings.connections = 1;
             if self.chance(30) {
                 self.settings.undialled = u64::from(self.member());

@@ -25,7 +25,7 @@ impl Draw {
     /// Adds many keys to a few plans.
     pub(super) fn many_keys(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "many-keys");
-        if !fate.happens(self.density.of(SHARE)) {
+        if !fate.happens(self.density.of_harmless(SHARE)) {
             return;
         }
         // One writes while the other one reads page by page.

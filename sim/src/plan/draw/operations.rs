@@ -35,40 +35,44 @@ impl Draw {
         if fate.named("quota").happens(self.density.of(QUOTAS)) {
             self.settings.quota = 1000 + fate.named("bytes").below(10_000);
         }
-        if fate.named("retention").happens(self.density.of(RETENTIONS)) {
+        if fate.named("retention").happens(self.density.of_harmless(RETENTIONS)) {
             self.settings.history_kept = (200 + fate.named("time").below(2000)) * MILLI;
         }
-        if fate.named("comparison").happens(self.density.of(COMPARISONS)) {
+        if fate.named("comparison").happens(self.density.of_harmless(COMPARISONS)) {
             self.settings.comparison = (100 + fate.named("interval").below(2000)) * MILLI;
         }
-        if fate.named("hiccups").happens(self.density.of(HICCUPS)) {
+        if fate.named("hiccups").happens(self.density.of_harmless(HICCUPS)) {
             self.settings.hiccups = [500, 2000, 10_000][fate.named("rate").below(3) as usize];
         }
         self.settings.field_reads = [0, 8, 8, 30][fate.named("field reads").below(4) as usize];
-        if fate.named("read pause").happens(self.density.of(READ_PAUSES)) {
+        if fate.named("read pause").happens(self.density.of_harmless(READ_PAUSES)) {
             self.settings.read_pause = (1 + fate.named("pause").below(15)) * MILLI;
             self.settings.field_reads = 3;
         }
-        if fate.named("forwards").happens(self.density.of(FORWARDS)) {
+        if fate.named("forwards").happens(self.density.of_harmless(FORWARDS)) {
             self.settings.forwards = 1 + fate.named("remembered").below(8);
         }
         // Where clients ask much, followers could not keep up.
-        let is_busy = matches!(self.profile, Profile::Rush | Profile::Leases);
-        if !is_busy
+        let asks_much = matches!(self.profile, Profile::Rush | Profile::Leases);
+        if !asks_much
             && self.settings.window == 0
-            && fate.named("window").happens(self.density.of(WINDOWS))
+            && fate.named("window").happens(self.density.of_harmless(WINDOWS))
         {
             let bytes = fate.named("bytes under way").below(3);
             self.settings.window = [100, 300, 1000][bytes as usize];
         }
         self.settings.oddities = 1;
-        self.settings.backups = fate.named("backups").happens(self.density.of(BACKUPS)).into();
+        self.settings.backups =
+            fate.named("backups").happens(self.density.of_harmless(BACKUPS)).into();
         // The first release stops at an entry about versions, or about keys of API version 2.
-        if self.settings.former == 0 && fate.named("versions").happens(self.density.of(VERSIONS)) {
+        if self.settings.former == 0
+            && fate.named("versions").happens(self.density.of_harmless(VERSIONS))
+        {
             self.settings.versions = (300 + fate.named("downgrades").below(1500)) * MILLI;
         }
         if self.settings.former == 0 {
-            self.settings.v2_keys = fate.named("v2").happens(self.density.of(V2_KEYS)).into();
+            self.settings.v2_keys =
+                fate.named("v2").happens(self.density.of_harmless(V2_KEYS)).into();
         }
     }
 }

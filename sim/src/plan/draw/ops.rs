@@ -1,4 +1,4 @@
-//! What the clients of a run ask. Each run leaves most kinds of requests out.
+//! What the clients of a run ask. Most runs leave most kinds of requests out.
 //!
 //! Not here: transactions (`txn.rs`), leases (`lease.rs`), watches (`watch.rs`).
 
@@ -64,7 +64,8 @@ impl Draw {
     fn workload(&mut self) -> Workload {
         let keys = self.between(2, 10) as u8;
         let long = self.profile == Profile::Durable || self.chance(25);
-        let share = self.pick(&[0, 40, 70]);
+        let drawn = self.pick(&[0, 40, 70]);
+        let share = self.density.if_busy(70, drawn);
         let mut kinds: Vec<Kind> = KINDS.into_iter().filter(|_| self.chance(share)).collect();
         if self.profile == Profile::Leases {
             kinds = vec![Kind::Lease];

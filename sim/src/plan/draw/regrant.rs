@@ -29,11 +29,11 @@ impl Draw {
     /// Adds it to some plans. No other client uses these leases.
     pub(super) fn regrant(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "regrant");
-        if fate.happens(self.density.of(SHARE)) {
+        if fate.happens(self.density.of_harmless(SHARE)) {
             self.grant_again(fate, (Lease::Id(400), 1), ops);
         }
         let fate = Fate::new(self.settings.seed, "regrant at a checkpoint");
-        if fate.happens(self.density.of(CHECKPOINTS)) {
+        if fate.happens(self.density.of_harmless(CHECKPOINTS)) {
             self.settings.checkpoint = SECOND;
             self.grant_again(fate, (Lease::Id(401), 5), ops);
         }
