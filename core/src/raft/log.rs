@@ -19,6 +19,7 @@
 //! - L4. Only what the store was handed, as entries or as a snapshot, is discarded.
 //! - L5. In force is the newest configuration in the log, committed or not (thesis §4.1). If its
 //!   entry is replaced, the one before it is in force again.
+//! - L6. Only applied entries lose their commands, and nobody gets a copy of such an entry.
 //!
 //! Not here: who may append, and when an entry is committed (`replication.rs`).
 
@@ -43,6 +44,8 @@ pub struct Log {
     ends: VecDeque<u64>,
     /// The same count at the base.
     start: u64,
+    /// The commands up to this entry are on the disk alone (L6).
+    unloaded: Index,
     committed: Index,
     durable: Index,
     /// Writes under way: a write's number and the last index that it makes durable.
@@ -72,6 +75,7 @@ impl Log {
             entries: VecDeque::with_capacity(entries.len()),
             ends: VecDeque::with_capacity(entries.len()),
             start: 0,
+            unloaded: Index(0),
             committed: applied.index,
             durable: base.index,
             writing: VecDeque::new(),
@@ -105,6 +109,12 @@ impl Log {
     #[must_use]
     pub fn base(&self) -> LogId {
         self.base
+    }
+
+    /// The entry behind which the log can be sent: the base, or the last one without its command.
+    #[must_use]
+    pub fn memory_base(&self) -> Index {
+        self.base.index.max(self.unloaded)
     }
 
     /// The last entry that a quorum holds, as far as this node knows.
@@ -204,6 +214,7 @@ impl Log {
     #[must_use]
     pub fn slice(&self, first: Index, max_bytes: usize) -> Vec<Entry> {
         let Some(at) = self.position(first) else { return Vec::new() };
+        assert!(first > self.unloaded, "L6: the command of {first} is not in memory");
         let mut bytes = 0;
         let within = |entry: &&Entry| {
             let fits = bytes == 0 || bytes + entry.command.len() <= max_bytes;
@@ -282,6 +293,17 @@ impl Log {
     /// Whether entries could go to the store that have not.
     pub fn has_applicable(&self) -> bool {
         self.applying < self.committed.min(self.durable)
+    }
+
+    /// Frees the commands up to `index`. Their entries stay in the log, and count with their bytes.
+    pub fn unload(&mut self, index: Index) {
+        assert!(index <= self.applying, "L6: {index} was not handed to the store");
+        let (base, from) = (self.base.index.0, self.memory_base().0);
+        if from < index.0 {
+            let entries = self.entries.range_mut((from - base) as usize..(index.0 - base) as usize);
+            entries.for_each(|entry| entry.command = Bytes::new());
+            self.unloaded = index;
+        }
     }
 
     /// Forgets the entries up to `index`. Returns the new base.

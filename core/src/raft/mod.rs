@@ -109,12 +109,18 @@ pub struct Bounds {
     pub in_flight: usize,
     /// How often a part of a snapshot is sent again before the snapshot is given up.
     pub repeats: u64,
+    /// Applied entries that every peer holds, and whose commands are in memory.
+    pub loaded: u64,
 }
 
 impl Bounds {
     /// Those of a real member.
-    pub const REAL: Self =
-        Self { applying: 8192, in_flight: progress::MAX_IN_FLIGHT, repeats: outgoing::REPEATS };
+    pub const REAL: Self = Self {
+        applying: 8192,
+        in_flight: progress::MAX_IN_FLIGHT,
+        repeats: outgoing::REPEATS,
+        loaded: retention::LOADED,
+    };
 }
 
 /// What a node is in its term. Backers and peers exist only while they can matter.

@@ -247,7 +247,7 @@ impl Raft {
         let Role::Leader(leadership) = &mut self.role else { return };
         let Some(peer) = leadership.peers.get_mut(&to) else { return };
         let fed = matches!(peer.feed(), Feed::Snapshot(_));
-        let gone = self.log.term_at(peer.next.prev()).is_none();
+        let gone = peer.next.prev() < self.log.memory_base();
         if ready && peer.recent && gone && !fed && !peer.is_paused() {
             let outgoing = OutgoingSnapshot::new(id, applied, self.bounds.repeats);
             let outgoing = outgoing.with_planted(self.config.planted);

@@ -185,8 +185,8 @@ impl Progress {
         self.check();
     }
 
-    /// The peer holds everything up to `matched`. The leader's log begins behind `base`: a peer
-    /// that holds that entry needs no snapshot, whether it installed this one or not.
+    /// The peer holds everything up to `matched`. The leader can send entries behind `base`: a
+    /// peer that holds that entry needs no snapshot, whether it installed this one or not.
     pub fn accepted(&mut self, matched: Index, base: Index) {
         if matched > self.matched {
             self.silent = Ticks(0);

@@ -111,7 +111,7 @@ impl Raft {
 
     pub(super) fn on_append_accepted(&mut self, from: NodeId, matched: Index) {
         assert!(!self.leads() || matched <= self.log.last().index, "{from} holds unknown entries");
-        let base = self.log.base().index;
+        let base = self.log.memory_base();
         if let Role::Leader(leadership) = &mut self.role
             && let Some(peer) = leadership.peers.get_mut(&from)
         {
@@ -306,7 +306,9 @@ impl Raft {
             return None;
         }
         let prev_index = peer.next.prev();
-        // None: the peer needs entries that were discarded, and so a snapshot.
+        if prev_index < self.log.memory_base() {
+            return None; // The peer needs a snapshot.
+        }
         let prev = LogId { index: prev_index, term: self.log.term_at(prev_index)? };
         let most = if probing { MAX_PROBE_BYTES } else { MAX_APPEND_BYTES };
         let entries = self.log.slice(peer.next, most.min(self.config.window));

@@ -18,6 +18,10 @@
 //! There is a limit: once these entries are larger than the state, it is cheaper to send the state
 //! again. A peer that falls behind by more gets a new snapshot.
 //!
+//! The store's durable copy lags by seconds, and the log on the disk must wait for it. The log in memory
+//! need not: commands that are applied and that every peer holds are freed at once, but for the last
+//! [`LOADED`]. A peer that is added or loses entries gets a snapshot in their place.
+//!
 //! Invariants:
 //! - R1. Only entries that the store's durable copy and this node's log hold durably are discarded.
 //! - R2. Entries that a peer needs to catch up stay, as long as those kept for it alone have at
@@ -33,6 +37,9 @@ use crate::types::{Index, LogId};
 /// Bytes of the log that may stay for a peer that catches up, in a real member; a larger snapshot
 /// allows more.
 pub const RETENTION_BYTES: usize = 64 << 20;
+
+/// Applied entries whose commands stay in memory though every peer holds them, in a real member.
+pub const LOADED: u64 = 1000;
 
 /// Bytes of the tail, at most.
 const TAIL_BYTES: u64 = 64 << 20;
@@ -50,14 +57,18 @@ pub struct Needed {
 
 impl Raft {
     /// Discards the head of the log: what every voter holds, and of the rest all but the tail and
-    /// what peers that catch up need. Returns the new base, if it moved.
+    /// what peers that catch up need. What must stay on the disk may leave the memory. Returns the new
+    /// base, if it moved.
     pub(super) fn discard(&mut self) -> Option<LogId> {
         let tail = Index(self.applied.0.saturating_sub(self.config.kept_tail));
         let tail = tail.max(self.log.tail(self.applied, TAIL_BYTES));
         let safe = self.stored.min(self.log.applying()).min(self.log.durable());
         let dispensable = self.settled.max(tail).min(safe);
         let needed = self.needed(tail, dispensable);
-        let to = needed.map_or(dispensable, |needed| needed.min(dispensable));
+        let unneeded = |to: Index| needed.map_or(to, |needed| needed.min(to));
+        let old = Index(self.applied.0.saturating_sub(self.bounds.loaded));
+        self.log.unload(unneeded(self.settled.min(old)));
+        let to = unneeded(dispensable);
         let base = self.log.base().index;
         let is_worth_it = to.0.saturating_sub(base.0) >= self.config.discard_batch.max(1)
             || self.log.bytes_between(base, to) >= GAIN_BYTES;

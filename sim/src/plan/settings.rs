@@ -56,6 +56,9 @@ settings! {
     discard "discard" Number,
     /// Applied entries that stay in the log for followers that are behind.
     tail "tail" Number,
+    /// Applied entries that all members hold, and whose commands stay in memory; 0: as many as in a real
+    /// member.
+    loaded "loaded" Number,
     /// Bytes of entries that may be in flight to a follower; 0: as many as in a real member.
     window "window" Number,
     /// Appends that may be in flight to a follower; 0: as many as in a real member.

@@ -1,11 +1,13 @@
 //! What a member waits for the store with: only then a driver must hand in at once that something
 //! was applied.
 
+use bytes::Bytes;
 use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::PutRequest;
 use quorate_core::member::{Input, Output};
+use quorate_core::raft::Bounds;
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
-use quorate_core::types::Ticks;
+use quorate_core::types::{Index, Ticks};
 
 use super::alone::{Alone, id};
 
@@ -48,6 +50,24 @@ fn few_entries_are_discarded_too_if_they_are_large() {
     let discarded = |puts: [bool; 20]| puts.iter().filter(|discarded| **discarded).count();
     assert_eq!(discarded([(); 20].map(|()| put(100))), 0, "20 entries are not worth a write");
     assert_eq!(discarded([(); 20].map(|()| put(1 << 20))), 1, "16 MiB are");
+}
+
+#[test]
+fn an_old_command_is_freed_before_the_store_is_durable() {
+    let mut alone = Alone::new(1);
+    alone.pass(1000);
+    let mut put = || {
+        let put = PutRequest { key: "key".into(), ..Default::default() };
+        let put = alone.call(|id| request::put(id, put, MAX_REQUEST_BYTES).unwrap());
+        let Input::Request(_, Request::Propose(command)) = &put else { panic!("{put:?}") };
+        let command = command.clone();
+        alone.run([put]);
+        command
+    };
+    let commands: Vec<_> = (0..Bounds::REAL.loaded + 10).map(|_| put()).collect();
+    let (old, recent) = commands.split_at(10);
+    assert!(old.iter().all(Bytes::is_unique) && !recent.iter().any(Bytes::is_unique));
+    assert_eq!(alone.member.view().base.index, Index(0), "a crash would need them");
 }
 
 /// A disk that stands still does not fill the memory.

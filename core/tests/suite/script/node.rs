@@ -25,7 +25,7 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::{Refusal, Response};
 use quorate_core::member::{Config, Input, Member, Output};
-use quorate_core::raft::{self, Entry, Envelope, View};
+use quorate_core::raft::{self, Bounds, Entry, Envelope, View};
 use quorate_core::request::{self, Answer, MAX_REQUEST_BYTES, Request};
 use quorate_core::router::{WaitLimits, Waiters};
 use quorate_core::store::{Held, Row, Step, Store};
@@ -146,6 +146,10 @@ impl Node {
                 }
             }
             "store" => self.keep_store(),
+            "loaded" => {
+                let bounds = Bounds { loaded: number(words.next()?)?, ..Bounds::REAL };
+                self.member = self.member.clone().with_bounds(bounds);
+            }
             "move" => {
                 let to = words.next()? == "to";
                 let target = words.node().filter(|_| to).ok_or("move n1 to which node?")?;
