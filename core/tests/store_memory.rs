@@ -87,8 +87,8 @@ pub fn measure(pairs: u64) {
     measure_replaced(100_000);
 }
 
-/// Holds replaced pairs to taking 200 bytes less once they are only on the disk: their key stays, and what is
-/// known of the row.
+/// Holds replaced pairs to taking 270 bytes less once they are only on the disk: what is known of the row stays,
+/// and one key for all pairs that had it.
 fn measure_replaced(changes: u64) {
     let keys = 100;
     let mut node = support::Node::new();
@@ -101,7 +101,7 @@ fn measure_replaced(changes: u64) {
     let before = REQUESTED.load(Ordering::Relaxed);
     while node.store.archive(1000) > 0 {}
     let freed = (before - REQUESTED.load(Ordering::Relaxed)) as u64 / changes;
-    assert!(freed >= 200, "{freed} bytes less a pair of 276");
+    assert!(freed >= 270, "{freed} bytes less a pair of 276");
 }
 
 #[test]

@@ -21,7 +21,6 @@
 //! Not here: the durable copy itself (the driver).
 
 use alloc::borrow::Cow;
-use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::{self, Vec};
 use core::fmt;
@@ -59,8 +58,8 @@ pub struct Recent {
 /// What is left in memory of an archived pair.
 #[derive(Clone, Debug)]
 pub struct Archived {
-    /// Its key.
-    pub key: Box<[u8]>,
+    /// Its key, shared with the archived pair that it has replaced.
+    pub key: Arc<[u8]>,
     /// The length of its record.
     pub len: usize,
     /// The hash of its row.
@@ -131,13 +130,14 @@ impl KeySpace {
             }
             let history = self.index.get(stored.key()).expect("M3: a record has a history");
             let itself = planted!(self.planted, Bug::NewestArchived).then_some(at);
-            replaced.extend(itself.or(history.at(at.main - 1)));
+            let pair = itself.or(history.at(at.main - 1));
+            replaced.extend(pair.map(|pair| (pair, history.at(pair.main - 1))));
             visited += 1;
             archiving.next = Revision { sub: at.sub + 1, ..at };
             archiving.changes -= 1;
             archiving.bytes -= stored.len() as u64;
         }
-        replaced.into_iter().for_each(|at| self.records.archive(at, &hash));
+        replaced.into_iter().for_each(|(at, before)| self.records.archive(at, before, &hash));
         visited
     }
 

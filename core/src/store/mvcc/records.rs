@@ -15,6 +15,7 @@
 //! Not here: the revisions of a key (`key_index.rs`), which records are archived (`archive.rs`).
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -88,14 +89,25 @@ impl Records {
         }
     }
 
-    /// Keeps no more of a pair than its key and the hash of its row.
-    pub fn archive(&mut self, at: Revision, hash: impl Fn(Revision, &Record) -> u64) {
+    /// Keeps no more of a pair than its key and the hash of its row. `before` is the pair that it has
+    /// replaced.
+    pub fn archive(
+        &mut self,
+        at: Revision,
+        before: Option<Revision>,
+        hash: impl Fn(Revision, &Record) -> u64,
+    ) {
+        let shared = before.and_then(|before| match self.get(before) {
+            Stored::Held(_) => None,
+            Stored::Archived(archived) => Some(Arc::clone(&archived.key)),
+        });
         let page = self.page(at);
         let page = &mut self.pages[page];
         let place = page.place(at).unwrap_or_else(|| panic!("R1: there is no record {at}"));
         let stored = &mut page.slots[place].stored;
         if let Stored::Held(record) = stored {
-            let (key, len) = (record.key().into(), record.as_ref().len());
+            let key = shared.unwrap_or_else(|| record.key().into());
+            let len = record.as_ref().len();
             *stored = Stored::Archived(Box::new(Archived { key, len, hash: hash(at, record) }));
         }
     }
