@@ -56,6 +56,8 @@ const VERSION: u8 = b'v';
 const V2_NODE: u8 = b'w';
 const V2_EVENT: u8 = b'x';
 const TOMBSTONE: u8 = b't';
+/// The length of the most frequent key, that of a pair.
+const PAIR_KEY_LEN: usize = 17;
 
 /// The smallest key that a record could have. Only keys of records begin with it.
 pub const FIRST_RECORD: [u8; 1] = [RECORD];
@@ -148,7 +150,8 @@ impl Row {
 impl<'a> RowKey<'a> {
     /// Encodes it for the table.
     pub fn encode(self) -> Bytes {
-        let mut key = Vec::with_capacity(18);
+        // A full vector becomes `Bytes` without a second allocation.
+        let mut key = Vec::with_capacity(PAIR_KEY_LEN);
         match self {
             Self::Position => key.push(POSITION),
             Self::Members => key.push(MEMBERS),
@@ -185,7 +188,10 @@ impl<'a> RowKey<'a> {
                 key.extend_from_slice(&u64::from(at.sub).to_be_bytes());
                 match kind {
                     Kind::Put => {}
-                    Kind::Tombstone => key.push(TOMBSTONE),
+                    Kind::Tombstone => {
+                        key.reserve_exact(1);
+                        key.push(TOMBSTONE);
+                    }
                 }
             }
         }
