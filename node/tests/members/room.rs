@@ -8,7 +8,7 @@ use tonic::Code;
 
 use crate::common::cluster::{assert_equal, start_all};
 use crate::common::session::{Session, compare};
-use crate::common::{Server, ended, http_get, quorate, wait};
+use crate::common::{Server, ended, files, http_get, quorate, wait};
 
 const FULL: &str = "etcdserver: mvcc: database space exceeded";
 
@@ -148,6 +148,9 @@ async fn history_goes_by_itself_and_its_room_comes_back() {
     });
     assert!(total > 1 << 20, "{total} bytes are less than the pair that is kept");
     member.kill();
+    let tables = files(&member.data.join("member/store/keyspaces"));
+    let on_disk: u64 = tables.keys().map(|path| path.metadata().unwrap().len()).sum();
+    assert!(on_disk < 4 << 20, "the files have {on_disk} bytes, the tables {total}");
     member.run();
     let kept = member.client().await.get("key").await.unwrap();
     assert_eq!(kept.map(|kept| kept.len()), Some(1 << 20));

@@ -177,6 +177,11 @@ impl Storage {
         Ok(table.finish()?)
     }
 
+    /// Bytes of the rows that are in no table yet.
+    pub fn bytes_in_memory(&self) -> u64 {
+        self.database.write_buffer_size()
+    }
+
     /// Begins to write to a table what is in fjall's memory.
     pub fn flush(&self) -> Result<(), StorageError> {
         Ok(self.rows.rotate_memtable().map(drop)?)

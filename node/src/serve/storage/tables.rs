@@ -3,10 +3,14 @@
 //! A changed or removed row stays in its table until fjall merges that with others, which it does as it
 //! sees fit. Defragmentation merges all of them. The member goes on meanwhile, and a crash at any
 //! moment leaves the former tables or the new ones: fjall replaces its list of tables at once.
+//!
+//! fjall keeps its former lists for readers of the past, until it next begins a table from its journal.
+//! They hold the files of merged tables, and the memory of rows that are in a table by now. Every reader
+//! here takes the newest list, so the former ones are released early.
 
 use std::sync::{Mutex, PoisonError};
 
-use fjall::Keyspace;
+use fjall::{AbstractTree, Keyspace, SeqNo};
 
 use super::StorageError;
 
@@ -33,6 +37,14 @@ impl Tables {
         self.rows.rotate_memtable_and_wait()?;
         let before = self.bytes();
         self.rows.major_compact()?;
+        self.release_former()?;
         Ok((before, self.bytes()))
+    }
+
+    /// Frees the files and the memory that only former lists of tables refer to. A read that is under way
+    /// keeps what it needs.
+    pub fn release_former(&self) -> Result<(), StorageError> {
+        let mut lists = self.rows.tree.get_version_history_lock();
+        Ok(lists.maintenance(self.rows.path(), SeqNo::MAX).map_err(fjall::Error::from)?)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A write to fjall waits while fjall's own worker thread is behind. If that has ended, for example
 //! because the disk is full, the write waits for ever and reports nothing. The monitor finds that
-//! out and ends the process.
+//! out and ends the process. It also frees what that worker has replaced (`tables.rs`).
 //!
 //! Not here: the database (`mod.rs`), when rows are handed over (`serve/threads/apply.rs`).
 
@@ -20,7 +20,7 @@ use quorate_core::snap::file_name;
 use quorate_core::store::Batch;
 use quorate_core::types::{Index, LogId};
 
-use super::{History, Storage, StorageError};
+use super::{History, Storage, StorageError, Tables};
 use crate::serve::Member;
 use crate::serve::observe::logging::die;
 use crate::serve::queues::inbox::Inbox;
@@ -29,6 +29,9 @@ use crate::serve::threads::apply::Work;
 /// How many rows may be in fjall's memory before it writes them to a table. Each takes 200 bytes there
 /// besides its own, and what the store archives stays in memory until then.
 const MEMORY_ROWS: usize = 25_000;
+/// The rows that fjall replays from its journal are a second copy of the store's. From so many bytes on, they
+/// are worth a table.
+const REPLAYED_BYTES: u64 = 1 << 20;
 /// How often the monitor checks fjall.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk without room for so many bytes counts as full.
@@ -67,6 +70,9 @@ impl StorageThread {
     pub fn run(mut self) {
         let monitor = self.monitor();
         self.renew();
+        if self.storage.bytes_in_memory() >= REPLAYED_BYTES {
+            self.flush();
+        }
         self.let_go();
         while let Ok(task) = self.tasks.recv() {
             match task {
@@ -99,9 +105,13 @@ impl StorageThread {
         self.note(revision);
         self.sync(applied, removed);
         if self.unflushed >= MEMORY_ROWS {
-            self.unflushed = 0;
-            self.storage.flush().unwrap_or_else(|error| give_up(&self.storage.path, &error));
+            self.flush();
         }
+    }
+
+    fn flush(&mut self) {
+        self.unflushed = 0;
+        self.storage.flush().unwrap_or_else(|error| give_up(&self.storage.path, &error));
     }
 
     /// Tells the store that it has all rows up to this revision.
@@ -139,8 +149,9 @@ impl StorageThread {
     fn monitor(&self) -> Monitor {
         let (end, ended) = channel();
         let (path, database) = (self.storage.path.clone(), self.storage.database.clone());
+        let tables = self.storage.tables();
         let builder = std::thread::Builder::new().name("engine".to_owned());
-        let thread = builder.spawn(move || check_engine(&path, &database, &ended));
+        let thread = builder.spawn(move || check_engine(&path, &database, &tables, &ended));
         let thread = thread.unwrap_or_else(|error| give_up(&self.storage.path, &error.into()));
         Monitor { end, thread }
     }
@@ -160,11 +171,12 @@ impl Monitor {
     }
 }
 
-fn check_engine(path: &Path, database: &Database, ended: &Receiver<()>) {
+fn check_engine(path: &Path, database: &Database, tables: &Tables, ended: &Receiver<()>) {
     while ended.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         if let Err(error) = database.persist(PersistMode::Buffer) {
             give_up(path, &error.into());
         }
+        tables.release_former().unwrap_or_else(|error| give_up(path, &error));
     }
 }
 

@@ -21,12 +21,14 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
 use quorate_core::random::Random;
+use quorate_core::store::Row;
 use quorate_core::types::Index;
 use tempfile::TempDir;
 
 use self::writer::{Progress, Writer, store_at};
-use super::{Recovery, journal};
+use super::{Recovery, Storage, journal};
 
 const PAGE: usize = 4096;
 
@@ -192,6 +194,24 @@ fn the_newest_journal_is_written_anew() {
     journal::rewrite_newest(&writer.store()).unwrap();
     assert_eq!(before, fs::read(&path).unwrap());
     assert!(path.metadata().unwrap().modified().unwrap() > long_ago, "nothing was written");
+}
+
+#[test]
+fn a_row_leaves_the_memory_once_it_is_in_a_table() {
+    let directory = scratch();
+    let storage = Storage::open(directory.path()).unwrap();
+    let value = Bytes::from(vec![1; 1000]);
+    storage.write(vec![Row { key: "key".into(), value: Some(value.clone()) }]).unwrap();
+    assert!(storage.bytes_in_memory() > 1000 && !value.is_unique());
+    storage.rows.rotate_memtable_and_wait().unwrap();
+    // fjall's worker may still hold it for a moment.
+    let is_freed = (0..1000).any(|_| {
+        std::thread::sleep(Duration::from_millis(10));
+        storage.tables().release_former().unwrap();
+        value.is_unique()
+    });
+    assert!(is_freed);
+    assert_eq!(storage.rows.get("key").unwrap().as_deref(), Some(&*value));
 }
 
 /// If a process is killed while it creates the database, the next one starts with an empty one. Nor
