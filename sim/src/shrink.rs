@@ -174,20 +174,29 @@ struct Shrinker<'a> {
 
 impl Shrinker<'_> {
     fn rounds(&mut self) {
+        // First what makes runs long, so that the rest is faster.
+        let steps: [fn(&mut Self); 10] = [
+            Self::drop_unasked,
+            Self::drop_members,
+            Self::drop_faults,
+            Self::drop_clients,
+            Self::drop_lock_clients,
+            Self::drop_ops,
+            Self::renumber_clients,
+            Self::shorten,
+            Self::simplify_settings,
+            Self::simplify_words,
+        ];
         loop {
             let accepted = self.accepted;
-            self.drop_unasked();
-            // First what makes runs long, so that the rest is faster.
-            self.drop_members();
-            self.drop_faults();
-            self.drop_clients();
-            self.drop_lock_clients();
-            self.drop_ops();
-            self.renumber_clients();
-            self.shorten();
-            self.simplify_settings();
-            self.simplify_words();
-            if self.accepted == accepted || self.is_spent() {
+            for step in steps {
+                // Only to make the candidates of a long plan takes minutes.
+                if self.is_spent() {
+                    return;
+                }
+                step(self);
+            }
+            if self.accepted == accepted {
                 return;
             }
         }
@@ -196,9 +205,11 @@ impl Shrinker<'_> {
     /// Runs a candidate, if it can be run. It replaces the plan if it still fails. Returns whether it
     /// did.
     fn attempt(&mut self, candidate: Plan) -> bool {
-        let text = candidate.to_string();
-        let fresh = candidate != self.plan && self.tried.insert(fold(text.as_bytes()));
-        if !fresh || self.is_spent() || candidate.check().is_err() {
+        if self.is_spent() || candidate == self.plan {
+            return false;
+        }
+        let fresh = self.tried.insert(fold(candidate.to_string().as_bytes()));
+        if !fresh || candidate.check().is_err() {
             return false;
         }
         self.runs += 1;

@@ -64,7 +64,9 @@ impl Shrinker<'_> {
 
     fn simplify_line(&mut self, at: usize) {
         let mut place = 0;
-        while let Some(words) = self.line(at) {
+        while !self.is_spent()
+            && let Some(words) = self.line(at)
+        {
             let (fixed, setting) = match words[0].as_str() {
                 "fault" | "op" => (2, false), // W1.
                 name if FIXED.contains(&name) => return,
