@@ -356,7 +356,7 @@ impl Plan {
         draw::draw(seed, draw::Density::Dense)
     }
 
-    /// A long plan, in which the cluster has much to do and gets most of it done. The guided search draws these.
+    /// A long plan with many requests, and fewer faults at once than a dense one. The guided search draws these.
     #[must_use]
     pub fn busy(seed: u64) -> Self {
         draw::draw(seed, draw::Density::Busy)

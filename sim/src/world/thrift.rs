@@ -108,21 +108,7 @@ impl World {
         if self.thrift.peace.is_some() || self.phase != Phase::Safety {
             self.count_message(member, envelope, digest)?;
         }
-        let asks = matches!(
-            envelope.message,
-            Message::Forward { .. }
-                | Message::AskReadIndex { .. }
-                | Message::AskLeases { .. }
-                | Message::AskState { .. }
-        );
-        if !asks {
-            return Ok(());
-        }
-        // A state is asked for again after each election timeout.
-        let is_short = matches!(envelope.message, Message::AskState { .. });
-        let every = if is_short { self.plan.settings.election / 2 } else { REPEAT_EVERY };
-        let is_read = matches!(envelope.message, Message::AskReadIndex { .. });
-        let repeats = if is_read { REPEATS + EARLY_REPEATS } else { REPEATS };
+        let Some((repeats, every)) = self.budget_of(&envelope.message) else { return Ok(()) };
         let now = self.now;
         let new = || Asked { first: now, ..Asked::default() };
         let asked = self.thrift.asked.entry((self.hosts[member].boots, digest)).or_insert_with(new);
@@ -138,6 +124,34 @@ impl World {
         }
         let what = format!("{envelope} leaves {} times in {span} us", asked.times);
         Violation::of(Invariant::Thrift, what)
+    }
+
+    /// How often a question may be asked, and after which time once more; none for other messages.
+    fn budget_of(&self, message: &Message) -> Option<(u64, Micros)> {
+        match message {
+            Message::Forward { .. } | Message::AskLeases { .. } => Some((REPEATS, REPEAT_EVERY)),
+            Message::AskReadIndex { .. } => Some((REPEATS + EARLY_REPEATS, REPEAT_EVERY)),
+            // A state is asked for again after each election timeout.
+            Message::AskState { .. } => Some((REPEATS, self.plan.settings.election / 2)),
+            Message::RequestPreVote { .. }
+            | Message::PreVote { .. }
+            | Message::RequestVote { .. }
+            | Message::Vote { .. }
+            | Message::Append { .. }
+            | Message::AppendAccepted { .. }
+            | Message::AppendRejected { .. }
+            | Message::Heartbeat { .. }
+            | Message::HeartbeatEcho { .. }
+            | Message::Returned { .. }
+            | Message::ReadIndex { .. }
+            | Message::TellLeases { .. }
+            | Message::Snapshot { .. }
+            | Message::SnapshotKept { .. }
+            | Message::SnapshotRefused { .. }
+            | Message::State { .. }
+            | Message::StateKept { .. }
+            | Message::TimeoutNow => None,
+        }
     }
 
     fn count_message(
