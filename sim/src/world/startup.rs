@@ -186,9 +186,12 @@ impl World {
             match answer {
                 Some(JoinReply::Remembered { joined: true, .. }) => accept += 1,
                 Some(JoinReply::Refused(_)) => refuse += 1,
-                None if self.hosts[other.0 as usize - 1].retired => lost += 1,
+                // One that has gone may have answered before it had joined itself.
                 Some(JoinReply::Remembered { joined: false, .. } | JoinReply::CannotTell)
-                | None => return false,
+                | None => match self.hosts[other.0 as usize - 1].retired {
+                    true => lost += 1,
+                    false => return false,
+                },
             }
         }
         let quorum = asking.1.quorum();
