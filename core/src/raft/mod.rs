@@ -100,7 +100,7 @@ use crate::snap::{IncomingId, OutgoingId};
 use crate::types::{HardState, Index, LeaseCounts, LogId, NodeId, Term, Ticks};
 use crate::wal::{Receipt, Write};
 
-/// How much is under way at a time, at most.
+/// How much is under way, or in memory, at a time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bounds {
     /// Committed entries handed to the store and not applied yet.
@@ -109,7 +109,7 @@ pub struct Bounds {
     pub in_flight: usize,
     /// How often a part of a snapshot is sent again before the snapshot is given up.
     pub repeats: u64,
-    /// Applied entries that every peer holds, and whose commands are in memory.
+    /// Applied entries that every peer holds, and whose commands stay in memory.
     pub loaded: u64,
 }
 
@@ -249,7 +249,7 @@ impl Raft {
         raft
     }
 
-    /// Lets less be under way at a time than in a real member.
+    /// Sets other bounds than those of a real member.
     pub fn set_bounds(&mut self, bounds: Bounds) {
         self.bounds = bounds;
     }

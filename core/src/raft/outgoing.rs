@@ -1,7 +1,7 @@
 //! A snapshot on its way to one peer (Raft paper §7, figure 13).
 //!
-//! A peer that needs discarded entries gets the state that they led to. From then on the leader
-//! keeps its log behind the snapshot, so that the peer can go on from there with ordinary appends
+//! A peer that needs discarded entries, or freed commands, gets the state that they led to. From then on the
+//! leader keeps its log behind the snapshot, so that the peer can go on from there with ordinary appends
 //! (`retention.rs`).
 //!
 //! ```text

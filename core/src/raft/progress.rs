@@ -59,7 +59,7 @@ pub enum Feed {
     },
     /// Its log matches up to `matched`: appends follow each other without waiting.
     Replicate,
-    /// The next entry that it needs is gone from the leader's log: it gets the state instead.
+    /// The next entry that it needs is gone from the leader's memory: it gets the state instead.
     Snapshot(OutgoingSnapshot),
 }
 

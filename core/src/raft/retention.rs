@@ -20,7 +20,7 @@
 //!
 //! The store's durable copy lags by seconds, and the log on the disk must wait for it. The log in memory
 //! need not: commands that are applied and that every peer holds are freed at once, but for the last
-//! [`LOADED`]. A peer that is added or loses entries gets a snapshot in their place.
+//! [`LOADED`] of them. A peer that is added, or loses more entries than that, gets a snapshot.
 //!
 //! Invariants:
 //! - R1. Only entries that the store's durable copy and this node's log hold durably are discarded.
@@ -66,8 +66,8 @@ impl Raft {
         let dispensable = self.settled.max(tail).min(safe);
         let needed = self.needed(tail, dispensable);
         let unneeded = |to: Index| needed.map_or(to, |needed| needed.min(to));
-        let old = Index(self.applied.0.saturating_sub(self.bounds.loaded));
-        self.log.unload(unneeded(self.settled.min(old)));
+        let everywhere = self.settled.min(self.applied);
+        self.log.unload(unneeded(Index(everywhere.0.saturating_sub(self.bounds.loaded))));
         let to = unneeded(dispensable);
         let base = self.log.base().index;
         let is_worth_it = to.0.saturating_sub(base.0) >= self.config.discard_batch.max(1)

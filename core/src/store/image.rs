@@ -24,7 +24,7 @@ use crate::types::LogId;
 
 /// Rows that fill a batch. Small ones take more memory than their bytes.
 const FULL_ROWS: usize = 25_000;
-/// Bytes that fill one. The log keeps their commands in memory until they are written.
+/// Bytes that fill one. The log may keep their commands in memory until they are written.
 const FULL_BYTES: usize = 32 << 20;
 
 /// Rows that are applied and not yet handed to the disk.
