@@ -41,7 +41,9 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use fjall::compaction::Leveled;
-use fjall::{Database, DatabaseBuilder, Keyspace, KeyspaceCreateOptions, PersistMode};
+use fjall::{
+    AbstractTree, Database, DatabaseBuilder, Keyspace, KeyspaceCreateOptions, PersistMode,
+};
 use quorate_core::store::{Refill, RefillStep, Row, Store};
 use quorate_core::types::ClusterId;
 
@@ -133,6 +135,8 @@ impl Storage {
         match step {
             RefillStep::Write(rows) => self.write(rows),
             RefillStep::Clear => {
+                // `clear` alone leaves the files of the tables until the next start.
+                self.rows.tree.drop_range::<&[u8], _>(..).map_err(fjall::Error::from)?;
                 self.rows.clear()?;
                 self.cleared = journal::list(&self.path)?.pop();
                 Ok(())
@@ -177,8 +181,8 @@ impl Storage {
         Ok(table.finish()?)
     }
 
-    /// Bytes of the rows that are in no table yet.
-    pub fn bytes_in_memory(&self) -> u64 {
+    /// Bytes of the rows that fjall has replayed from its journals, if nothing was written since.
+    pub fn replayed_bytes(&self) -> u64 {
         self.database.write_buffer_size()
     }
 

@@ -5,8 +5,12 @@
 //! moment leaves the former tables or the new ones: fjall replaces its list of tables at once.
 //!
 //! fjall keeps its former lists for readers of the past, until it next begins a table from its journal.
-//! They hold the files of merged tables, and the memory of rows that are in a table by now. Every reader
-//! here takes the newest list, so the former ones are released early.
+//! They hold the files of merged tables, and the memory of rows that are in a table by now. So they are
+//! released early.
+//!
+//! Invariants:
+//! - L1. An open database is read with `get` and `range` alone, which take the newest list. `iter`, `len` and
+//!   fjall's snapshots may ask for one that was released.
 
 use std::sync::{Mutex, PoisonError};
 

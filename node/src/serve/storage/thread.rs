@@ -19,6 +19,7 @@ use quorate_core::member::Input;
 use quorate_core::snap::file_name;
 use quorate_core::store::Batch;
 use quorate_core::types::{Index, LogId};
+use rustix::fs::statvfs;
 
 use super::{History, Storage, StorageError, Tables};
 use crate::serve::Member;
@@ -32,6 +33,8 @@ const MEMORY_ROWS: usize = 25_000;
 /// The rows that fjall replays from its journal are a second copy of the store's. From so many bytes on, they
 /// are worth a table.
 const REPLAYED_BYTES: u64 = 1 << 20;
+/// A start writes that table only to a disk with so much room: the member may have ended on a full one.
+const ROOM: u64 = 256 << 20;
 /// How often the monitor checks fjall.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk without room for so many bytes counts as full.
@@ -70,7 +73,7 @@ impl StorageThread {
     pub fn run(mut self) {
         let monitor = self.monitor();
         self.renew();
-        if self.storage.bytes_in_memory() >= REPLAYED_BYTES {
+        if self.storage.replayed_bytes() >= REPLAYED_BYTES && has_room(&self.storage.path) {
             self.flush();
         }
         self.let_go();
@@ -191,6 +194,10 @@ fn give_up(path: &Path, error: &StorageError) -> ! {
          wrong; what it has promised is in the log, and it can start again once the disk is well",
         path.display()
     ))
+}
+
+fn has_room(path: &Path) -> bool {
+    statvfs(path).is_ok_and(|disk| disk.f_frsize * disk.f_bavail >= ROOM)
 }
 
 /// Writes a file and removes it, to see whether the disk is full.

@@ -23,7 +23,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use quorate_core::random::Random;
-use quorate_core::store::Row;
+use quorate_core::store::{RefillStep, Row};
 use quorate_core::types::Index;
 use tempfile::TempDir;
 
@@ -202,7 +202,7 @@ fn a_row_leaves_the_memory_once_it_is_in_a_table() {
     let storage = Storage::open(directory.path()).unwrap();
     let value = Bytes::from(vec![1; 1000]);
     storage.write(vec![Row { key: "key".into(), value: Some(value.clone()) }]).unwrap();
-    assert!(storage.bytes_in_memory() > 1000 && !value.is_unique());
+    assert!(!value.is_unique());
     storage.rows.rotate_memtable_and_wait().unwrap();
     // fjall's worker may still hold it for a moment.
     let is_freed = (0..1000).any(|_| {
@@ -212,6 +212,19 @@ fn a_row_leaves_the_memory_once_it_is_in_a_table() {
     });
     assert!(is_freed);
     assert_eq!(storage.rows.get("key").unwrap().as_deref(), Some(&*value));
+}
+
+#[test]
+fn the_tables_that_a_snapshot_replaces_leave_the_disk() {
+    let directory = scratch();
+    let mut storage = Storage::open(directory.path()).unwrap();
+    let row = Row { key: "key".into(), value: Some("value".into()) };
+    storage.write_table(vec![row]).unwrap();
+    let tables = storage.rows.path().join("tables");
+    assert_eq!(fs::read_dir(&tables).unwrap().count(), 1);
+    storage.step(RefillStep::Clear).unwrap();
+    storage.tables().release_former().unwrap();
+    assert_eq!(fs::read_dir(&tables).unwrap().count(), 0);
 }
 
 /// If a process is killed while it creates the database, the next one starts with an empty one. Nor
