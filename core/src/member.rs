@@ -247,7 +247,9 @@ impl Member {
             self.process_leases();
             self.steer_membership();
             self.raft.flush(out);
-            for (reader, index) in self.raft.take_confirmed() {
+            let confirmed = self.raft.take_confirmed();
+            let round_is_due = !confirmed.is_empty() && self.raft.has_readers();
+            for (reader, index) in confirmed {
                 match reader {
                     Reader::Own { round } => self.reads.answered(round, index),
                     Reader::Leases { round } => self.leases.confirmed(round, index),
@@ -255,7 +257,7 @@ impl Member {
                 }
             }
             let again = self.learn_of_handed(&out[first..]);
-            let more = again || self.reads.wants_to_ask() || self.has_lease_work();
+            let more = again || round_is_due || self.reads.wants_to_ask() || self.has_lease_work();
             if !more || self.raft.leader().is_none() {
                 break;
             }

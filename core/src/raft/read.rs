@@ -118,9 +118,18 @@ impl Raft {
         self.log.committed() >= leadership.first && are_quorum() // D1
     }
 
-    /// Confirms the round under way if a quorum echoed it, and starts the next one.
+    /// Whether this leader has readers that are not confirmed.
+    #[must_use]
+    pub fn has_readers(&self) -> bool {
+        matches!(&self.role, Role::Leader(leadership) if leadership.rounds.open() > 0)
+    }
+
+    /// Confirms the round under way if a quorum echoed it, and starts the next one. But first the member
+    /// takes its own readers: their successors have waited for them, and would miss that round.
     pub(super) fn confirm_reads(&mut self) {
-        while let Some(confirmed) = self.next_confirmed() {
+        while self.confirmed.is_empty()
+            && let Some(confirmed) = self.next_confirmed()
+        {
             confirmed.into_iter().for_each(|(reader, index)| self.confirm(reader, index));
         }
     }
