@@ -33,6 +33,8 @@ use crate::verdict::{Invariant, Violation};
 
 /// Messages from before may still arrive for this long.
 const SETTLED: Micros = 2 * SECOND;
+/// So many parts of a snapshot take seconds, a tick or two each. Only plans make parts small enough for that.
+const MANY_PARTS: u64 = 200;
 
 /// What must stay as it is.
 #[derive(Debug, Default)]
@@ -60,6 +62,8 @@ struct JudgedCall {
     new_files: BTreeMap<usize, Micros>,
     writes: bool,
     kind: Option<&'static str>,
+    /// Parts of one snapshot that its member has taken meanwhile.
+    parts: u64,
 }
 
 impl World {
@@ -135,7 +139,7 @@ impl World {
             self.peace.has_agreed |= !is_calm || self.agrees_on_leader();
             let kind = kind(request).filter(|_| self.peace.has_agreed);
             let new_files = self.promptness.new_files(since);
-            let call = JudgedCall { member, since, new_files, writes, kind };
+            let call = JudgedCall { member, since, new_files, writes, kind, parts: 0 };
             self.peace.calls.insert(number, call);
             self.counters.count(Counter::JudgedCalls);
         }
@@ -144,6 +148,12 @@ impl World {
     /// What becomes of the calls under way at a member need not be known.
     pub(super) fn spare_calls(&mut self, member: usize) {
         self.peace.calls.retain(|_, call| call.member != member);
+    }
+
+    /// A member takes the part of a snapshot that begins at `offset`.
+    pub(super) fn note_snapshot_part(&mut self, member: usize, offset: u64) {
+        let calls = self.peace.calls.values_mut().filter(|call| call.member == member);
+        calls.for_each(|call| call.parts = if offset == 0 { 1 } else { call.parts + 1 });
     }
 
     /// A member answers a client's call.
@@ -160,6 +170,10 @@ impl World {
             Unavailable::LeaderChanged => handed_over,
             // Writes that a snapshot has overtaken wait on (KV-38), in a room that a plan makes small.
             Unavailable::TooManyRequests => self.disturbance.is_some(),
+            // It has waited for a long snapshot. Once that is installed, the call is spared anyway.
+            Unavailable::Timeout | Unavailable::TimeoutLeaderLost if call.parts >= MANY_PARTS => {
+                true
+            }
             _ if handed_over && call.writes => why.surely_without_effect(),
             _ => false,
         };

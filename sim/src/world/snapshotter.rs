@@ -239,6 +239,7 @@ impl World {
                     let (unkept, damage) = snapshots.snapshotter.keep(&piece, &mut ops);
                     snapshots.unkept = Some(unkept);
                     let whole = snapshots.follows(&piece);
+                    self.note_snapshot_part(member, piece.chunk.offset);
                     if let Some(damage) = damage {
                         let line = format!("{} refuses {}: {damage}", Name(member), piece.chunk);
                         self.trace.event(self.now, format_args!("{line}"));
