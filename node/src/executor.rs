@@ -9,7 +9,8 @@
 //! the requests that have come, and one writes all responses that are ready.
 //!
 //! A connection takes a second processor only when it needs one. A request with much work to do becomes a task
-//! of its own ([`leave_connection`]), and so do new requests in a turn that has lasted `SLICE`.
+//! of its own ([`leave_connection`]). New requests in a turn that has lasted `SLICE` get one for a while. Those that
+//! go on, as streams do, return: in a task of its own, a keep-alive takes twice the system calls.
 //!
 //! Invariants:
 //! - No request is polled in a turn that has lasted `SLICE`: the connection reads and writes, and other tasks run.
@@ -36,6 +37,8 @@ const SLICE: Duration = Duration::from_millis(1);
 const PASSES: usize = 4;
 /// How often requests that wake each other are polled before the connection is.
 const ROUNDS: usize = 8;
+/// How often a request is polled in the task that a long turn has given it. Small calls are done by then.
+const POLLS_AWAY: usize = 16;
 
 /// Bits of [`Signals`]: the connection was woken, a request was, the task is in a turn.
 const CONNECTION: u8 = 1;
@@ -57,6 +60,10 @@ enum Polled {
     Other,
     Connection(Writes),
     Request {
+        leaves: bool,
+    },
+    /// A request in the task that a long turn has given it.
+    Away {
         leaves: bool,
     },
 }
@@ -97,7 +104,7 @@ async fn run_in_slices<T>(connection: impl Future<Output = T>, slice: Duration) 
 pub fn spawn(future: impl Future<Output = ()> + Send + 'static) {
     match POLLED.get() {
         Polled::Other => drop(tokio::spawn(future)),
-        Polled::Connection(_) | Polled::Request { .. } => {
+        Polled::Connection(_) | Polled::Request { .. } | Polled::Away { .. } => {
             let request = Request { future: Some(Box::pin(future)), has_begun: false };
             SPAWNED.with_borrow_mut(|spawned| spawned.push(request));
         }
@@ -106,10 +113,17 @@ pub fn spawn(future: impl Future<Output = ()> + Send + 'static) {
 
 /// Lets other tasks run. A request goes on in a task of its own afterwards.
 pub async fn leave_connection() {
-    if let Polled::Request { .. } = POLLED.get() {
-        POLLED.set(Polled::Request { leaves: true });
-    }
+    leave_at_next_wait();
     tokio::task::yield_now().await;
+}
+
+/// The present request goes on in a task of its own, if this poll does not end it.
+pub fn leave_at_next_wait() {
+    match POLLED.get() {
+        Polled::Request { .. } => POLLED.set(Polled::Request { leaves: true }),
+        Polled::Away { .. } => POLLED.set(Polled::Away { leaves: true }),
+        Polled::Other | Polled::Connection(_) => {}
+    }
 }
 
 /// Lets the other requests of the present connection run first, if they can run now.
@@ -135,17 +149,12 @@ pub fn defer_write() -> bool {
     may
 }
 
+type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
+
 struct Request {
     /// None when it has left.
-    future: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    future: Option<Work>,
     has_begun: bool,
-}
-
-impl Request {
-    fn leave(&mut self) -> Poll<()> {
-        drop(self.future.take().map(tokio::spawn));
-        Poll::Ready(())
-    }
 }
 
 impl Future for Request {
@@ -153,8 +162,7 @@ impl Future for Request {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         match (is_turn_over(), std::mem::replace(&mut self.has_begun, true)) {
-            (true, false) => return self.leave(),
-            // It may be a stream, which would stay away for good because of one busy moment.
+            (true, false) => self.future = self.future.take().map(send_away),
             (true, true) => {
                 context.waker().wake_by_ref();
                 return Poll::Pending;
@@ -165,10 +173,35 @@ impl Future for Request {
         let (polled, after) =
             polling(Polled::Request { leaves: false }, || future.as_mut().poll(context));
         if polled.is_pending() && after == (Polled::Request { leaves: true }) {
-            return self.leave();
+            drop(self.future.take().map(tokio::spawn));
+            return Poll::Ready(());
         }
         polled
     }
+}
+
+/// Runs a request in a task of its own until it ends, leaves, spawns something, or has been polled `POLLS_AWAY`
+/// times. The result stays in its place, and hands the connection what is left to do then.
+fn send_away(future: Work) -> Work {
+    let (mut future, mut polls) = (Some(future), 0);
+    let away = tokio::spawn(poll_fn(move |context| {
+        let poll = || drop(future.take_if(|it| it.as_mut().poll(context).is_ready()));
+        if polling(Polled::Away { leaves: false }, poll).1 == (Polled::Away { leaves: true }) {
+            drop(future.take().map(tokio::spawn));
+        }
+        polls += 1;
+        let mut left = SPAWNED.take();
+        if future.is_some() && left.is_empty() && polls < POLLS_AWAY {
+            return Poll::Pending;
+        }
+        left.extend(future.take().map(|it| Request { future: Some(it), has_begun: true }));
+        Poll::Ready(left)
+    }));
+    Box::pin(async {
+        // An error: the runtime is shutting down.
+        let left = away.await.unwrap_or_default();
+        SPAWNED.with_borrow_mut(|spawned| spawned.extend(left));
+    })
 }
 
 fn is_turn_over() -> bool {
@@ -287,7 +320,7 @@ impl Task {
         match (polled, after) {
             (Poll::Ready(output), _) => ControlFlow::Break(output),
             (Poll::Pending, Polled::Connection(writes)) => ControlFlow::Continue(writes),
-            (Poll::Pending, Polled::Other | Polled::Request { .. }) => {
+            (Poll::Pending, Polled::Other | Polled::Request { .. } | Polled::Away { .. }) => {
                 unreachable!("a connection was polled, and {after:?} is noted")
             }
         }

@@ -8,7 +8,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio::task::{Id, id};
 
-use super::{TURN_ENDS, after_other_requests, defer_write, leave_connection, run_in_slices, spawn};
+use super::{
+    POLLS_AWAY, TURN_ENDS, after_other_requests, defer_write, leave_connection, run_in_slices,
+    spawn,
+};
 
 /// Runs a connection whose turns do not end by the clock, however busy the machine is.
 fn run<T>(connection: impl Future<Output = T>) -> impl Future<Output = T> {
@@ -129,6 +132,60 @@ async fn when_the_time_is_up_new_requests_leave_and_the_others_wait_for_the_conn
     let place = |what| order.iter().position(|(it, _)| *it == what).unwrap();
     assert_ne!(order[place("new")].1, own);
     assert!(place("connection") < place("old"), "{order:?}");
+}
+
+/// The task of a connection, and the one that its request tells. That request comes in a turn that has lasted long.
+async fn after_a_long_turn<F: Future<Output = ()> + Send + 'static>(
+    request: impl FnOnce(oneshot::Sender<Id>) -> F + Send + 'static,
+) -> (Id, Id) {
+    let connection = async {
+        let (tell, told) = oneshot::channel();
+        spawn(request(tell));
+        TURN_ENDS.set(Some(Instant::now()));
+        (id(), told.await.unwrap())
+    };
+    tokio::spawn(run(connection)).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_call_that_a_long_turn_has_sent_away_ends_there_and_a_stream_returns() {
+    for (waits, returns) in [(0, false), (POLLS_AWAY - 1, false), (POLLS_AWAY, true)] {
+        let (connection, request) = after_a_long_turn(async move |tell| {
+            for _ in 0..waits {
+                tokio::task::yield_now().await;
+            }
+            tell.send(id()).unwrap();
+        })
+        .await;
+        assert_eq!(connection == request, returns, "after {waits} waits");
+    }
+}
+
+#[tokio::test]
+async fn a_request_that_leaves_while_it_is_away_does_not_return() {
+    let (connection, request) = after_a_long_turn(async |tell| {
+        leave_connection().await;
+        for _ in 0..POLLS_AWAY {
+            tokio::task::yield_now().await;
+        }
+        tell.send(id()).unwrap();
+    })
+    .await;
+    assert_ne!(connection, request);
+}
+
+#[tokio::test]
+async fn what_a_request_spawns_while_it_is_away_runs_in_the_task_of_its_connection() {
+    for goes_on in [false, true] {
+        let (connection, spawned) = after_a_long_turn(async move |tell| {
+            spawn(async { tell.send(id()).unwrap() });
+            if goes_on {
+                pending::<()>().await;
+            }
+        })
+        .await;
+        assert_eq!(connection, spawned);
+    }
 }
 
 #[tokio::test]

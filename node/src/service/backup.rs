@@ -17,6 +17,7 @@ use tokio::time::{Sleep, sleep};
 use tokio_stream::Stream;
 use tonic::Status;
 
+use crate::executor;
 use crate::serve::Member;
 
 /// Bytes of records that are read while the store is locked once.
@@ -82,6 +83,7 @@ impl Stream for BackupStream {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<SnapshotResponse, Status>>> {
+        executor::leave_at_next_wait(); // Its steps would hold up the other calls of its connection.
         loop {
             if let Some(pause) = &mut self.pause {
                 ready!(pause.as_mut().poll(context));
