@@ -27,6 +27,7 @@ use tonic::{Status, Streaming};
 
 use crate::executor;
 use crate::serve::observe::metrics::calls::StreamKind;
+use crate::serve::threads::consensus::DueRound;
 use crate::serve::{Member, Renewal};
 use crate::service::{LeaderWatch, status};
 
@@ -69,16 +70,16 @@ async fn serve(
     let mut lost = pin!(leader.lost());
     let mut stopped = pin!(member.waiters.stopped());
     while open || !stream.is_idle() {
+        let mut due = DueRound::default();
         while stream.has_question() {
             let revision = member.store().revision();
             let Some(lease) = stream.question(revision) else { break };
             member.permit_renewal(client, lease).await.map_err(status)?;
             let (renewal, round) = member.renew(lease).map_err(status)?;
             asked.push_back((lease, renewal));
-            if !stream.has_question() {
-                round.run().await;
-            }
+            due.join(round);
         }
+        due.run().await;
         tokio::select! {
             // What happens only once is looked for when there is nothing else.
             biased;

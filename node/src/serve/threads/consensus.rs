@@ -102,6 +102,7 @@ pub fn stand_in(member: &Member, driver: &Mutex<Driver>, thread: Sleeper<'_, Inp
 /// The round that a client's request has made due, if the consensus thread sleeps through it. Dropped, it wakes
 /// that thread.
 #[must_use]
+#[derive(Default)]
 pub struct DueRound<'a>(Option<&'a Member>);
 
 impl<'a> DueRound<'a> {
@@ -109,6 +110,11 @@ impl<'a> DueRound<'a> {
     pub fn offer(member: &'a Member, input: Input) -> Result<Self, Refused> {
         let urgency = Urgency::of(&input);
         Ok(Self(member.inbox.offer_quietly(input, urgency)?.then_some(member)))
+    }
+
+    /// Takes over the round of another request: one round serves both.
+    pub fn join(&mut self, mut other: Self) {
+        self.0 = other.0.take().or(self.0);
     }
 
     /// Does the round when the requests that came together with this one have joined it, unless somebody else
