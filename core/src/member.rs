@@ -285,6 +285,7 @@ impl Member {
         let (asked, to_answer, parked) = self.leases.open();
         let own = [
             ("requests", self.pending.len()),
+            ("deadlines of requests", self.deadlines.len()),
             ("proposals", self.unsent.len()),
             ("forwards that wait for a change of leader", self.held.len()),
             ("reads", self.reads.open()),
@@ -306,8 +307,9 @@ impl Member {
     fn on_tick(&mut self, ticks: Ticks) {
         self.now.0 += ticks.0;
         self.raft.tick(ticks);
+        // Deadlines of answered requests go early: those of a whole timeout would take megabytes.
         while let Some(&(deadline, n)) = self.deadlines.front()
-            && deadline <= self.now
+            && (deadline <= self.now || !self.pending.contains_key(&n))
         {
             self.deadlines.pop_front();
             self.give_up(n);

@@ -70,6 +70,17 @@ fn an_old_command_is_freed_before_the_store_is_durable() {
     assert_eq!(alone.member.view().base.index, Index(0), "a crash would need them");
 }
 
+#[test]
+fn an_answered_request_leaves_nothing_behind_after_the_next_tick() {
+    let mut alone = Alone::new(1);
+    alone.pass(1000);
+    let read = alone.call(|_| Request::Read);
+    alone.run([read]);
+    assert_eq!(alone.told, [Output::Readable(id(1))]);
+    alone.pass(1);
+    assert_eq!(alone.member.under_way().next(), None);
+}
+
 /// A disk that stands still does not fill the memory.
 #[test]
 fn only_so_many_bytes_wait_for_the_disk() {
