@@ -102,7 +102,9 @@ impl Image {
     /// Takes all waiting rows as one batch (I1). All rows of `store` must have been pushed.
     pub fn take(&mut self, store: &Store) -> Vec<Batch> {
         let (position, large) = (store.position(), self.is_large());
-        let mut rows = core::mem::take(&mut self.rows);
+        // A large batch is mostly followed by another one. Growing to that would leave as much memory behind.
+        let room = if large { self.rows.len() + self.rows.len() / 8 } else { 0 };
+        let mut rows = core::mem::replace(&mut self.rows, Vec::with_capacity(room));
         rows.push(position.encode());
         (self.bytes, self.commands) = (0, 0);
         let Position { applied, removed, revision, .. } = position;
