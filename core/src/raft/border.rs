@@ -1,9 +1,12 @@
-//! The interface of a node: its config, what it starts from, its outputs, its status.
+//! The interface of a node: its config and bounds, what it starts from, its outputs, its status.
 
 use alloc::vec::Vec;
 use core::fmt;
 
 use super::Envelope;
+use super::outgoing::REPEATS;
+use super::progress::MAX_IN_FLIGHT;
+use super::retention::LOADED;
 use crate::entry::{Entry, Group};
 use crate::planted::Bug;
 use crate::quorum::Configuration;
@@ -33,6 +36,25 @@ pub struct Config {
     pub seed: u64,
     /// The bug that is planted, if any.
     pub planted: Option<Bug>,
+}
+
+/// How much is under way, or in memory, at a time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Bounds {
+    /// Committed entries handed to the store and not applied yet.
+    pub applying: u64,
+    /// Appends to one peer.
+    pub in_flight: usize,
+    /// How often a part of a snapshot is sent again before the snapshot is given up.
+    pub repeats: u64,
+    /// Applied entries that every peer holds, and whose commands stay in memory.
+    pub loaded: u64,
+}
+
+impl Bounds {
+    /// Those of a real member.
+    pub const REAL: Self =
+        Self { applying: 8192, in_flight: MAX_IN_FLIGHT, repeats: REPEATS, loaded: LOADED };
 }
 
 /// What a restart read back.

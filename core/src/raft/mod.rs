@@ -75,7 +75,7 @@ mod retention;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-pub use border::{Config, Output, RoleKind, Start, View};
+pub use border::{Bounds, Config, Output, RoleKind, Start, View};
 pub use codec::{CodecError, MAX_CHUNK_BYTES};
 use handover::Handover;
 use install::{Arrival, IncomingSnapshot};
@@ -99,29 +99,6 @@ use crate::random::Random;
 use crate::snap::{IncomingId, OutgoingId};
 use crate::types::{HardState, Index, LeaseCounts, LogId, NodeId, Term, Ticks};
 use crate::wal::{Receipt, Write};
-
-/// How much is under way, or in memory, at a time.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Bounds {
-    /// Committed entries handed to the store and not applied yet.
-    pub applying: u64,
-    /// Appends to one peer.
-    pub in_flight: usize,
-    /// How often a part of a snapshot is sent again before the snapshot is given up.
-    pub repeats: u64,
-    /// Applied entries that every peer holds, and whose commands stay in memory.
-    pub loaded: u64,
-}
-
-impl Bounds {
-    /// Those of a real member.
-    pub const REAL: Self = Self {
-        applying: 8192,
-        in_flight: progress::MAX_IN_FLIGHT,
-        repeats: outgoing::REPEATS,
-        loaded: retention::LOADED,
-    };
-}
 
 /// What a node is in its term. Backers and peers exist only while they can matter.
 #[derive(Clone, Debug)]
@@ -454,7 +431,7 @@ impl Raft {
 
     fn flush_write<O: From<Output>>(&mut self, out: &mut Vec<O>) {
         let reset = self.must_reset();
-        let discard = if reset { None } else { self.discard() };
+        let discard = if reset { None } else { self.trim_log() };
         let term = self.hard != self.written;
         if !term && !self.log.has_unwritten() && discard.is_none() && !reset {
             return;

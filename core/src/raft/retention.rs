@@ -59,7 +59,7 @@ impl Raft {
     /// Discards the head of the log: what every voter holds, and of the rest all but the tail and
     /// what peers that catch up need. What must stay on the disk may leave the memory. Returns the new
     /// base, if it moved.
-    pub(super) fn discard(&mut self) -> Option<LogId> {
+    pub(super) fn trim_log(&mut self) -> Option<LogId> {
         let tail = Index(self.applied.0.saturating_sub(self.config.kept_tail));
         let tail = tail.max(self.log.tail(self.applied, TAIL_BYTES));
         let safe = self.stored.min(self.log.applying()).min(self.log.durable());
