@@ -92,6 +92,11 @@ impl Space {
         *self.lock()
     }
 
+    /// The free bytes of the fullest disk that the member writes to, at the last look.
+    pub fn free_on_disk(&self) -> u64 {
+        self.disks.seen.1.load(Ordering::Relaxed)
+    }
+
     /// Notes what is left now.
     pub fn note(&self, store: &Store) {
         let files = self.files.load(Ordering::Relaxed);

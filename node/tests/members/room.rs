@@ -155,3 +155,22 @@ async fn history_goes_by_itself_and_its_room_comes_back() {
     let kept = member.client().await.get("key").await.unwrap();
     assert_eq!(kept.map(|kept| kept.len()), Some(1 << 20));
 }
+
+/// Else they would stay in fjall's memory, beside the store's own copy.
+#[tokio::test]
+async fn a_start_writes_to_a_table_the_many_rows_that_it_finds_in_the_journal() {
+    let mut member = Server::single();
+    member.run();
+    let client = member.client().await;
+    for key in ["a", "b"] {
+        client.put(key, &"x".repeat(1 << 20)).await.unwrap();
+    }
+    drop(client);
+    assert!(member.stop("TERM").success());
+    let keyspaces = member.data.join("member/store/keyspaces");
+    let bytes = || files(&keyspaces).keys().flat_map(|it| it.metadata()).map(|it| it.len()).sum();
+    let before: u64 = bytes();
+    assert!(before < 1 << 20, "the rows are in a table already");
+    member.run();
+    wait("a table of these rows", || (bytes() > 2 << 20).then_some(()));
+}

@@ -19,7 +19,6 @@ use quorate_core::member::Input;
 use quorate_core::snap::file_name;
 use quorate_core::store::Batch;
 use quorate_core::types::{Index, LogId};
-use rustix::fs::statvfs;
 
 use super::{History, Storage, StorageError, Tables};
 use crate::serve::Member;
@@ -73,7 +72,9 @@ impl StorageThread {
     pub fn run(mut self) {
         let monitor = self.monitor();
         self.renew();
-        if self.storage.replayed_bytes() >= REPLAYED_BYTES && has_room(&self.storage.path) {
+        if self.storage.replayed_bytes() >= REPLAYED_BYTES
+            && self.member.space.free_on_disk() >= ROOM
+        {
             self.flush();
         }
         self.let_go();
@@ -194,10 +195,6 @@ fn give_up(path: &Path, error: &StorageError) -> ! {
          wrong; what it has promised is in the log, and it can start again once the disk is well",
         path.display()
     ))
-}
-
-fn has_room(path: &Path) -> bool {
-    statvfs(path).is_ok_and(|disk| disk.f_frsize * disk.f_bavail >= ROOM)
 }
 
 /// Writes a file and removes it, to see whether the disk is full.
