@@ -10,7 +10,7 @@
 //!
 //! Invariants:
 //! - L1. An open database is read with `get` and `range` alone, which take the newest list. `iter`, `len` and
-//!   fjall's snapshots may ask for one that was released.
+//!   fjall's snapshots may ask for one that was released, so `clippy.toml` forbids them.
 
 use std::sync::{Mutex, PoisonError};
 

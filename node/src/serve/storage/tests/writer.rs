@@ -291,7 +291,7 @@ fn resume(root: &Path, storage: &mut Storage) -> Store {
 /// The rows as fjall itself shows them.
 fn load(storage: &Storage) -> Store {
     let mut loader = Loader::new();
-    for guard in storage.rows.iter() {
+    for guard in storage.rows.range::<&[u8], _>(..) {
         let (key, value) = guard.into_inner().unwrap();
         loader.row(&key, &value).unwrap();
     }
