@@ -61,6 +61,17 @@ fn shrinking_repeats_itself() {
 }
 
 #[test]
+fn shrinking_ends_with_its_budget_and_says_that_more_may_go() {
+    let keeps = |plan: &Plan| Some(run(plan.clone(), Engine::Raw, None, None));
+    let few_runs = Budget { runs: 2, ..BUDGET };
+    let no_time = Budget { time: Duration::ZERO, ..BUDGET };
+    for (budget, runs) in [(few_runs, 2), (no_time, 0)] {
+        let shrunk = shrink_while(Plan::draw(1), budget, &mut { keeps }, &mut |_, _| {}).unwrap().0;
+        assert_eq!((shrunk.runs, shrunk.complete), (runs, false));
+    }
+}
+
+#[test]
 fn a_plan_that_holds_is_not_shrunk() {
     assert!(shrink(Plan::draw(1), None, BUDGET, &mut |_, _| {}).is_none());
 }
