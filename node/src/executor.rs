@@ -27,6 +27,7 @@ use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::task::AtomicWaker;
 use tokio::task::unconstrained;
@@ -59,13 +60,12 @@ enum Polled {
     /// Nothing that [`run`] knows.
     Other,
     Connection(Writes),
-    Request {
-        leaves: bool,
-    },
+    /// A request in the task of its connection.
+    Request,
     /// A request in the task that a long turn has given it.
-    Away {
-        leaves: bool,
-    },
+    Away,
+    /// Either of these, which goes on in a task of its own.
+    Leaving,
 }
 
 /// What becomes of the bytes that a connection writes.
@@ -104,7 +104,7 @@ async fn run_in_slices<T>(connection: impl Future<Output = T>, slice: Duration) 
 pub fn spawn(future: impl Future<Output = ()> + Send + 'static) {
     match POLLED.get() {
         Polled::Other => drop(tokio::spawn(future)),
-        Polled::Connection(_) | Polled::Request { .. } | Polled::Away { .. } => {
+        Polled::Connection(_) | Polled::Request | Polled::Away | Polled::Leaving => {
             let request = Request { future: Some(Box::pin(future)), has_begun: false };
             SPAWNED.with_borrow_mut(|spawned| spawned.push(request));
         }
@@ -120,15 +120,14 @@ pub async fn leave_connection() {
 /// The present request goes on in a task of its own, if this poll does not end it.
 pub fn leave_at_next_wait() {
     match POLLED.get() {
-        Polled::Request { .. } => POLLED.set(Polled::Request { leaves: true }),
-        Polled::Away { .. } => POLLED.set(Polled::Away { leaves: true }),
-        Polled::Other | Polled::Connection(_) => {}
+        Polled::Request | Polled::Away => POLLED.set(Polled::Leaving),
+        Polled::Other | Polled::Connection(_) | Polled::Leaving => {}
     }
 }
 
 /// Lets the other requests of the present connection run first, if they can run now.
 pub async fn after_other_requests() {
-    let mut has_yielded = !matches!(POLLED.get(), Polled::Request { .. });
+    let mut has_yielded = POLLED.get() != Polled::Request;
     poll_fn(|context| {
         if std::mem::replace(&mut has_yielded, true) {
             return Poll::Ready(());
@@ -149,10 +148,10 @@ pub fn defer_write() -> bool {
     may
 }
 
-type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Work = BoxFuture<'static, ()>;
 
 struct Request {
-    /// None when it has left.
+    /// None when it has ended or left.
     future: Option<Work>,
     has_begun: bool,
 }
@@ -169,14 +168,19 @@ impl Future for Request {
             }
             (false, _) => {}
         }
-        let Some(future) = &mut self.future else { return Poll::Ready(()) };
-        let (polled, after) =
-            polling(Polled::Request { leaves: false }, || future.as_mut().poll(context));
-        if polled.is_pending() && after == (Polled::Request { leaves: true }) {
-            drop(self.future.take().map(tokio::spawn));
-            return Poll::Ready(());
+        poll_request(Polled::Request, &mut self.future, context);
+        if self.future.is_some() { Poll::Pending } else { Poll::Ready(()) }
+    }
+}
+
+/// Polls a request, and takes it out of its place if it ends or leaves.
+fn poll_request(what: Polled, request: &mut Option<Work>, context: &mut Context<'_>) {
+    let Some(future) = request else { return };
+    match polling(what, || future.as_mut().poll(context)) {
+        (Poll::Ready(()), _) => *request = None,
+        (Poll::Pending, Polled::Leaving) => drop(request.take().map(tokio::spawn)),
+        (Poll::Pending, Polled::Other | Polled::Connection(_) | Polled::Request | Polled::Away) => {
         }
-        polled
     }
 }
 
@@ -185,10 +189,7 @@ impl Future for Request {
 fn send_away(future: Work) -> Work {
     let (mut future, mut polls) = (Some(future), 0);
     let away = tokio::spawn(poll_fn(move |context| {
-        let poll = || drop(future.take_if(|it| it.as_mut().poll(context).is_ready()));
-        if polling(Polled::Away { leaves: false }, poll).1 == (Polled::Away { leaves: true }) {
-            drop(future.take().map(tokio::spawn));
-        }
+        poll_request(Polled::Away, &mut future, context);
         polls += 1;
         let mut left = SPAWNED.take();
         if future.is_some() && left.is_empty() && polls < POLLS_AWAY {
@@ -320,7 +321,7 @@ impl Task {
         match (polled, after) {
             (Poll::Ready(output), _) => ControlFlow::Break(output),
             (Poll::Pending, Polled::Connection(writes)) => ControlFlow::Continue(writes),
-            (Poll::Pending, Polled::Other | Polled::Request { .. } | Polled::Away { .. }) => {
+            (Poll::Pending, Polled::Other | Polled::Request | Polled::Away | Polled::Leaving) => {
                 unreachable!("a connection was polled, and {after:?} is noted")
             }
         }

@@ -94,7 +94,7 @@ impl Space {
 
     /// The free bytes of the fullest disk that the member writes to, at the last look.
     pub fn free_on_disk(&self) -> u64 {
-        self.disks.seen.1.load(Ordering::Relaxed)
+        self.disks.free.load(Ordering::Relaxed)
     }
 
     /// Notes what is left now.
@@ -143,8 +143,10 @@ impl Space {
 /// The file systems that a member writes to, as they were at the last look.
 struct Disks {
     directories: Vec<PathBuf>,
-    /// Size and free bytes of the one with the least room.
-    seen: (AtomicU64, AtomicU64),
+    /// Bytes of the one with the least room.
+    size: AtomicU64,
+    /// Its free bytes.
+    free: AtomicU64,
     begin: Instant,
     /// When that was, in milliseconds since then.
     last: AtomicU64,
@@ -152,8 +154,8 @@ struct Disks {
 
 impl Disks {
     fn new(directories: Vec<PathBuf>) -> Self {
-        let (seen, last) = ((u64::MAX.into(), u64::MAX.into()), AtomicU64::new(0));
-        let disks = Self { directories, seen, begin: Instant::now(), last };
+        let (size, free, last) = Default::default();
+        let disks = Self { directories, size, free, begin: Instant::now(), last };
         disks.measure();
         disks
     }
@@ -168,16 +170,15 @@ impl Disks {
         let disks = self.directories.iter().filter_map(|directory| statvfs(directory).ok());
         let room = disks.map(|disk| (disk.f_frsize * disk.f_bavail, disk.f_frsize * disk.f_blocks));
         let (free, size) = room.min().unwrap_or((u64::MAX, u64::MAX));
-        self.seen.0.store(size, Ordering::Relaxed);
-        self.seen.1.store(free, Ordering::Relaxed);
+        self.size.store(size, Ordering::Relaxed);
+        self.free.store(free, Ordering::Relaxed);
     }
 
     fn limit(&self, room: Room) -> Room {
         if self.now().saturating_sub(self.last.load(Ordering::Relaxed)) >= LOOK {
             self.measure();
         }
-        let (size, free) = (&self.seen.0, &self.seen.1);
-        room.on_disk(size.load(Ordering::Relaxed), free.load(Ordering::Relaxed))
+        room.on_disk(self.size.load(Ordering::Relaxed), self.free.load(Ordering::Relaxed))
     }
 }
 
