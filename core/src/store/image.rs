@@ -22,8 +22,11 @@ use crate::planted;
 use crate::planted::Bug;
 use crate::types::LogId;
 
-/// Rows that fill a batch. Small ones take more memory than their bytes.
-const FULL_ROWS: usize = 25_000;
+/// Rows that fill a batch, at least and at most. Small ones take more memory than their bytes.
+const FULL_ROWS: (usize, usize) = (10_000, 25_000);
+/// Between these, it is so many times fewer than the store has. What a batch replaces stays in memory until it is
+/// written, which shows beside a small store. Merging batches into the table takes the longer, the larger that is.
+const BATCHES: u64 = 16;
 /// Bytes that fill one. The log may keep their commands in memory until they are written.
 const FULL_BYTES: usize = 32 << 20;
 
@@ -35,6 +38,8 @@ pub struct Image {
     /// Bytes of the commands that were applied since the last batch. They may have changed nothing, and so have
     /// no rows, but the log keeps them until then.
     commands: usize,
+    /// Rows that fill the next batch.
+    full_rows: usize,
     /// The position of the last batch (I1).
     last: Option<Position>,
     planted: Option<Bug>,
@@ -56,11 +61,27 @@ pub struct Batch {
     pub large: bool,
 }
 
+impl Store {
+    /// How many of its rows fill a batch.
+    #[must_use]
+    pub fn batch_rows(&self) -> usize {
+        let rows = usize::try_from(self.tally.rows / BATCHES).unwrap_or(usize::MAX);
+        rows.clamp(FULL_ROWS.0, FULL_ROWS.1)
+    }
+}
+
 impl Image {
     /// No rows.
     #[must_use]
     pub fn new(planted: Option<Bug>) -> Self {
-        Self { rows: Vec::new(), bytes: 0, commands: 0, last: None, planted }
+        Self {
+            rows: Vec::new(),
+            bytes: 0,
+            commands: 0,
+            full_rows: FULL_ROWS.0,
+            last: None,
+            planted,
+        }
     }
 
     /// Adds the rows of an applied entry, or of a step of removal.
@@ -96,15 +117,17 @@ impl Image {
     }
 
     fn is_large(&self) -> bool {
-        self.bytes >= FULL_BYTES || self.rows.len() >= FULL_ROWS
+        self.bytes >= FULL_BYTES || self.rows.len() >= self.full_rows
     }
 
     /// Takes all waiting rows as one batch (I1). All rows of `store` must have been pushed.
     pub fn take(&mut self, store: &Store) -> Vec<Batch> {
         let (position, large) = (store.position(), self.is_large());
+        self.full_rows = store.batch_rows();
         // A large batch is mostly followed by another one. Growing to that would leave as much memory behind.
-        let room = if large { self.rows.len() + self.rows.len() / 8 } else { 0 };
-        let mut rows = core::mem::replace(&mut self.rows, Vec::with_capacity(room));
+        let expected = if large { self.rows.len().min(self.full_rows) } else { 0 };
+        let mut rows =
+            core::mem::replace(&mut self.rows, Vec::with_capacity(expected + expected / 8));
         rows.push(position.encode());
         (self.bytes, self.commands) = (0, 0);
         let Position { applied, removed, revision, .. } = position;

@@ -106,6 +106,23 @@ fn an_image_gathers_until_it_is_taken() {
 }
 
 #[test]
+fn batches_grow_with_the_store() {
+    let (mut store, mut image) = (Store::new(), Image::new(None));
+    let mut sizes = Vec::new();
+    for index in 1..=460_000 {
+        image.push(store.apply(&[entry(index, Some(Action::Put(put("a", ""))))]).rows);
+        if image.is_full() {
+            let batch = image.take(&store).remove(0);
+            assert!(batch.large);
+            sizes.push(batch.rows.len() - 1);
+        }
+    }
+    assert_eq!(sizes[..17], [10_000; 17]);
+    assert_eq!(sizes[17], 170_000 / 16);
+    assert!(sizes.is_sorted() && sizes.last() == Some(&25_000), "{sizes:?}");
+}
+
+#[test]
 fn no_row_at_all_is_an_empty_store() {
     assert_equal(&Loader::new().finish().unwrap(), &Store::new());
     let mut loader = Loader::new();

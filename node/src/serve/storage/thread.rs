@@ -26,9 +26,6 @@ use crate::serve::observe::logging::die;
 use crate::serve::queues::inbox::Inbox;
 use crate::serve::threads::apply::Work;
 
-/// How many rows may be in fjall's memory before it writes them to a table. Each takes 200 bytes there
-/// besides its own, and what the store archives stays in memory until then.
-const MEMORY_ROWS: usize = 25_000;
 /// The rows that fjall replays from its journal are a second copy of the store's. From so many bytes on, they
 /// are worth a table.
 const REPLAYED_BYTES: u64 = 1 << 20;
@@ -108,7 +105,9 @@ impl StorageThread {
         self.member.metrics.disk.store_writes.observe(begin.elapsed());
         self.note(revision);
         self.sync(applied, removed);
-        if self.unflushed >= MEMORY_ROWS {
+        // In fjall's memory a row takes 200 bytes besides its own, and keeps what the store has archived.
+        let most = self.member.store().batch_rows();
+        if self.unflushed >= most {
             self.flush();
         }
     }
