@@ -11,6 +11,7 @@ endif
 SEED ?= 1
 SEEDS ?= 1..1000
 ENGINE ?= madsim
+WORKSPACE = --workspace $(if $(FEATURES),--features $(FEATURES))
 
 # A run with a planted bug (BUG=name) needs the build that holds the bugs.
 PLANTED = RUSTFLAGS="$(RUSTFLAGS) --cfg madsim --cfg planted" CARGO_TARGET_DIR=target-planted
@@ -31,14 +32,14 @@ play: ## a cluster in the browser, to learn Raft with (PORT=8000; ONCE=1: only b
 	@sim/play/play.sh
 
 test: ## run all tests, the simulated clusters among them (FEATURES=package/feature)
-	cargo test --workspace $(if $(FEATURES),--features $(FEATURES))
+	cargo test $(WORKSPACE)
 
-check: ## read only: format, lints, docs and what they point to, and that the core needs no std
+check: ## read only: format, lints, docs and what they point to, and that the core needs no std (FEATURES as above)
 	@docs/check.sh
 	cargo fmt --all --check
-	cargo clippy --workspace --all-targets --locked -- -D warnings
+	cargo clippy $(WORKSPACE) --all-targets --locked -- -D warnings
 	RUSTDOCFLAGS="$(RUSTDOCFLAGS) --cfg madsim -D warnings -A rustdoc::private_intra_doc_links" \
-	  cargo doc --workspace --no-deps --locked --document-private-items
+	  cargo doc $(WORKSPACE) --no-deps --locked --document-private-items
 	@! grep -rnE --include='*.rs' --exclude=tests.rs '(^|[^[:alnum:]_:])(std::|extern crate std)' core/src \
 	  || { echo 'core/ must do without std: use core or alloc' >&2; false; }
 	@grep -q '^#!\[no_std\]' core/src/lib.rs

@@ -259,6 +259,7 @@ impl Route {
     /// Reads the store, one page at most, or only checks the caller. `find` looks a token up.
     /// `view` is asked while the store does not change: what the store has applied is committed in any
     /// later view.
+    #[inline(never)] // `make counts` finds it by its name.
     pub fn look(
         &mut self,
         store: &Store,
