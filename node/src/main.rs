@@ -64,17 +64,33 @@ fn main() -> ExitCode {
         Some((program, rest)) => (program.as_os_str(), rest),
         None => (OsStr::new("quorate"), [].as_slice()),
     };
+    match tool(program, rest) {
+        Some((run, rest)) => {
+            serve::allocator::allow_huge_pages(true);
+            run(rest)
+        }
+        None => serve::run(rest),
+    }
+}
+
+/// Runs a program with its command line.
+type Run = fn(&[OsString]) -> ExitCode;
+
+/// What the name of the program or its first word asks for, and its command line; none: the server.
+fn tool<'a>(program: &OsStr, line: &'a [OsString]) -> Option<(Run, &'a [OsString])> {
     match Path::new(program).file_name().and_then(OsStr::to_str) {
-        Some("etcdctl") => return ctl::run(rest),
-        Some("etcdutl") => return utl::run(rest),
+        Some("etcdctl") => return Some((ctl::run, line)),
+        Some("etcdutl") => return Some((utl::run, line)),
         Some(_) | None => {}
     }
-    match rest.split_first() {
-        Some((word, rest)) if word == "ctl" => ctl::run(rest),
-        Some((word, rest)) if word == "utl" => utl::run(rest),
-        Some((word, rest)) if word == "bench" => bench::run(rest),
-        Some((word, rest)) if word == "gateway" => proxy::gateway(rest),
-        Some((word, rest)) if word == "grpc-proxy" => proxy::grpc_proxy(rest),
-        _ => serve::run(rest),
-    }
+    let (word, rest) = line.split_first()?;
+    let run = match word.to_str()? {
+        "ctl" => ctl::run,
+        "utl" => utl::run,
+        "bench" => bench::run,
+        "gateway" => proxy::gateway,
+        "grpc-proxy" => proxy::grpc_proxy,
+        _ => return None,
+    };
+    Some((run, rest))
 }

@@ -9,11 +9,11 @@
 //!
 //! Not here: what the threads do (`threads/`), how a member is loaded and joins (`start/`).
 
+pub mod allocator;
 mod compaction;
 mod comparison;
 pub mod config;
 mod disk;
-mod huge_pages;
 mod member;
 pub mod observe;
 pub mod queues;
@@ -94,7 +94,7 @@ fn serve(config: &Config) -> Result<(), String> {
     abort_on_panic();
     start::announce::configuration(config);
     start::descriptors::raise()?;
-    huge_pages::follow(0);
+    allocator::return_freed_memory()?;
     for remark in &config.remarks {
         match remark.is_warning {
             true => tracing::warn!("{}", remark.text),

@@ -18,8 +18,8 @@ use quorate_core::types::NodeId;
 use rustix::fs::statvfs;
 use tokio::sync::watch;
 
+use crate::serve::allocator;
 use crate::serve::config;
-use crate::serve::huge_pages;
 use crate::serve::observe::metrics::Metrics;
 use crate::serve::storage::{StorageError, Tables};
 
@@ -53,7 +53,7 @@ impl Space {
     ) -> Self {
         let given = config.quota;
         let files = tables.bytes();
-        huge_pages::follow(store.size_in_use());
+        allocator::choose_pages(store.size_in_use());
         let quota = quota(given, store, files);
         if given.is_none() && quota.is_none() {
             tracing::warn!(
@@ -114,7 +114,7 @@ impl Space {
         self.files.store(self.tables.bytes(), Ordering::Relaxed);
         self.disks.measure();
         self.note(store);
-        huge_pages::follow(store.size_in_use());
+        allocator::choose_pages(store.size_in_use());
     }
 
     /// Gives room back to the file system.

@@ -1,5 +1,5 @@
 //! Clients that would fill the member's memory, one kind at a time. It must stay below a bound, live,
-//! and answer others meanwhile.
+//! and answer others meanwhile. Afterwards it gives the memory back.
 //!
 //! Not here: what clients take beside memory (`greedy.rs`), the limits themselves (`limits.rs`).
 
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tokio::task::JoinHandle;
 
 use crate::common::raw::{Connection, Stream};
-use crate::common::{Client, SOON, Server, http_post, try_http_get};
+use crate::common::{Client, SOON, Server, http_post, try_http_get, wait};
 use crate::users::Caller;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
@@ -84,6 +84,25 @@ async fn hundreds_of_large_requests_at_once_take_turns() {
     // On a slow machine, the last ones have waited too long.
     assert!(refused < 250, "{refused}");
     trial.end();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_rests_gives_back_what_a_burst_has_taken() {
+    let mut member = Server::single();
+    member.run();
+    assert_eq!(member.huge_memory(), 0, "not even from before `main`");
+    let before = member.own_memory();
+    let mut connection = Connection::open(&member.client_url).await;
+    let part = Bytes::from(vec![7; LARGE]);
+    let mut streams = Vec::new();
+    for _ in 0..20 {
+        let mut stream = connection.stream("KV/Put").await;
+        stream.begin(LARGE + 1000, &part);
+        streams.push(stream);
+    }
+    let burst = wait("the burst", || Some(member.own_memory()).filter(|now| *now > before + 20));
+    drop((streams, connection));
+    wait("its memory", || (member.own_memory() < before.midpoint(burst)).then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -215,10 +215,24 @@ impl Server {
 
     /// The most memory that its process has had since it began, in MiB.
     pub fn peak_memory(&self) -> u64 {
+        self.memory("status", "VmHWM:")
+    }
+
+    /// The memory that its process has now, but for the program itself, in MiB.
+    pub fn own_memory(&self) -> u64 {
+        self.memory("status", "RssAnon:")
+    }
+
+    /// How much of that is in huge pages.
+    pub fn huge_memory(&self) -> u64 {
+        self.memory("smaps_rollup", "AnonHugePages:")
+    }
+
+    fn memory(&self, file: &str, field: &str) -> u64 {
         let id = self.process.as_ref().expect("it does not run").id();
-        let status = fs::read_to_string(format!("/proc/{id}/status")).unwrap();
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-        peak.trim().trim_end_matches(" kB").parse::<u64>().unwrap() / 1024
+        let status = fs::read_to_string(format!("/proc/{id}/{file}")).unwrap();
+        let size = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
+        size.trim().trim_end_matches(" kB").parse::<u64>().unwrap() / 1024
     }
 
     /// `kill -9`.

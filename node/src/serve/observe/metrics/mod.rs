@@ -23,7 +23,7 @@ mod disk;
 mod histogram;
 pub mod page;
 pub mod peers;
-mod process;
+pub mod process;
 pub mod proxy;
 mod server;
 mod store;

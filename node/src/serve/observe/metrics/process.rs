@@ -34,11 +34,7 @@ const HERTZ: u64 = 100;
 impl Process {
     /// Reads them.
     pub fn read() -> Self {
-        let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-        // The second field is the name in brackets and may hold blanks; count behind it.
-        let fields: Vec<&str> =
-            stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-        let number = |field: usize| fields.get(field - 3).and_then(|text| text.parse().ok());
+        let number = stat();
         let ticks = number(14).unwrap_or(0) + number(15).unwrap_or(0);
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
@@ -77,6 +73,18 @@ impl Process {
         let help = "Bytes sent by the network namespace of the process.";
         page.counter("process_network_transmit_bytes_total", help, sent);
     }
+}
+
+/// How often the kernel has given the process a page of memory; none without `/proc`.
+pub fn page_faults() -> Option<u64> {
+    stat()(10)
+}
+
+/// The numbers in `/proc/self/stat`, by their place in proc(5).
+fn stat() -> impl Fn(usize) -> Option<u64> {
+    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    // The second field is the name in brackets and may hold blanks; count behind it.
+    move |field| stat.rsplit(')').next()?.split_whitespace().nth(field - 3)?.parse().ok()
 }
 
 fn labelled(text: &str, label: &str) -> u64 {
