@@ -34,6 +34,7 @@ mod listener;
 mod messages;
 mod peer;
 mod ports;
+mod procfs;
 mod proxy;
 mod received;
 mod rpc;

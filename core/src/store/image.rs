@@ -22,8 +22,10 @@ use crate::planted;
 use crate::planted::Bug;
 use crate::types::LogId;
 
-/// Rows that fill a batch, at least and at most. Small ones take more memory than their bytes.
-const FULL_ROWS: (usize, usize) = (10_000, 25_000);
+/// Rows that fill a batch, at least. Small ones take more memory than their bytes.
+const FEWEST_ROWS: usize = 10_000;
+/// The same at most.
+const MOST_ROWS: usize = 25_000;
 /// Between these, it is so many times fewer than the store has. What a batch replaces stays in memory until it is
 /// written, which shows beside a small store. Merging batches into the table takes the longer, the larger that is.
 const BATCHES: u64 = 16;
@@ -66,7 +68,7 @@ impl Store {
     #[must_use]
     pub fn batch_rows(&self) -> usize {
         let rows = usize::try_from(self.tally.rows / BATCHES).unwrap_or(usize::MAX);
-        rows.clamp(FULL_ROWS.0, FULL_ROWS.1)
+        rows.clamp(FEWEST_ROWS, MOST_ROWS)
     }
 }
 
@@ -78,7 +80,7 @@ impl Image {
             rows: Vec::new(),
             bytes: 0,
             commands: 0,
-            full_rows: FULL_ROWS.0,
+            full_rows: FEWEST_ROWS,
             last: None,
             planted,
         }

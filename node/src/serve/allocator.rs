@@ -27,6 +27,7 @@ use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t, mi_thread_init};
 use rustix::thread::disable_transparent_huge_pages;
 
 use crate::serve::observe::metrics::process::page_faults;
+use crate::serve::threads::spawn;
 
 /// A store of so many bytes is large.
 const LARGE: u64 = 512 << 20;
@@ -72,8 +73,7 @@ pub fn choose_pages(store: u64) {
 
 /// Starts the thread that has freed memory returned. It ends with the process.
 pub fn return_freed_memory() -> Result<(), String> {
-    let started = thread::Builder::new().name("allocator".to_owned()).spawn(run);
-    started.map(drop).map_err(|error| format!("cannot start threads: {error}"))
+    spawn("allocator", run).map(drop)
 }
 
 fn run() {

@@ -25,6 +25,7 @@ use crate::serve::Member;
 use crate::serve::observe::logging::die;
 use crate::serve::queues::inbox::Inbox;
 use crate::serve::threads::apply::Work;
+use crate::serve::threads::spawn;
 
 /// The rows that fjall replays from its journal are a second copy of the store's. From so many bytes on, they
 /// are worth a table.
@@ -153,9 +154,8 @@ impl StorageThread {
         let (end, ended) = channel();
         let (path, database) = (self.storage.path.clone(), self.storage.database.clone());
         let tables = self.storage.tables();
-        let builder = std::thread::Builder::new().name("engine".to_owned());
-        let thread = builder.spawn(move || check_engine(&path, &database, &tables, &ended));
-        let thread = thread.unwrap_or_else(|error| give_up(&self.storage.path, &error.into()));
+        let thread = spawn("engine", move || check_engine(&path, &database, &tables, &ended));
+        let thread = thread.unwrap_or_else(|error| die(error));
         Monitor { end, thread }
     }
 }

@@ -12,6 +12,7 @@ use quorate_core::wal::{FileOp, Preallocated, Preallocation};
 
 use crate::serve::disk::Disk;
 use crate::serve::observe::logging::die;
+use crate::serve::threads::spawn;
 
 /// The log's side of the thread.
 #[derive(Debug)]
@@ -33,9 +34,7 @@ impl Preallocator {
                 }
             }
         };
-        let builder = std::thread::Builder::new().name("preallocate".to_owned());
-        let spawned = builder.spawn(work);
-        spawned.map_err(|error| format!("cannot start the preallocate thread: {error}"))?;
+        spawn("preallocate", work)?;
         Ok(Self { orders, results })
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::page::Page;
 #[cfg(all(debug_assertions, not(test)))]
 use crate::allocations;
+use crate::procfs::{HERTZ, cpu, field, number_behind};
 
 /// The figures of one moment.
 #[derive(Debug, Default)]
@@ -28,25 +29,21 @@ pub struct Process {
     pub network: [u64; 2],
 }
 
-/// The unit of times in `/proc`: USER_HZ, which is 100 on every Linux that exists.
-const HERTZ: u64 = 100;
-
 impl Process {
     /// Reads them.
     pub fn read() -> Self {
-        let number = stat();
-        let ticks = number(14).unwrap_or(0) + number(15).unwrap_or(0);
+        let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
         Self {
-            cpu: Duration::from_millis(ticks * 1000 / HERTZ),
+            cpu: cpu(&stat).unwrap_or_default(),
             resident: labelled(&status, "VmRSS:") * 1024,
             virtual_memory: labelled(&status, "VmSize:") * 1024,
             open_files: fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as u64),
             max_files: labelled(&limits, "Max open files"),
             max_virtual_memory: number_behind(&limits, "Max address space"),
             network: network(),
-            start_seconds: boot_time() + number(22).unwrap_or(0) / HERTZ,
+            start_seconds: boot_time() + field(&stat, 22).unwrap_or(0) / HERTZ,
         }
     }
 
@@ -77,23 +74,11 @@ impl Process {
 
 /// How often the kernel has given the process a page of memory; none without `/proc`.
 pub fn page_faults() -> Option<u64> {
-    stat()(10)
-}
-
-/// The numbers in `/proc/self/stat`, by their place in proc(5).
-fn stat() -> impl Fn(usize) -> Option<u64> {
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The second field is the name in brackets and may hold blanks; count behind it.
-    move |field| stat.rsplit(')').next()?.split_whitespace().nth(field - 3)?.parse().ok()
+    field(&fs::read_to_string("/proc/self/stat").ok()?, 10)
 }
 
 fn labelled(text: &str, label: &str) -> u64 {
     number_behind(text, label).unwrap_or(0)
-}
-
-fn number_behind(text: &str, label: &str) -> Option<u64> {
-    let line = text.lines().find_map(|line| line.strip_prefix(label));
-    line.and_then(|rest| rest.split_whitespace().next()?.parse().ok())
 }
 
 /// The columns `InOctets` and `OutOctets` of a table whose rows are heads and values in turn.

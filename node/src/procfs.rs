@@ -1,0 +1,37 @@
+//! Reads the texts in which `/proc` tells of a process: see proc(5).
+//!
+//! Not here: which process it is, and what is made of a figure that is missing.
+
+use std::time::Duration;
+
+/// The unit of times: USER_HZ, which is 100 on every Linux that exists.
+pub const HERTZ: u64 = 100;
+
+/// The number at this place of `stat`, counted from 1.
+pub fn field(stat: &str, place: usize) -> Option<u64> {
+    // The second field is the program's name in brackets, which may itself hold blanks and brackets.
+    let (_, fields) = stat.rsplit_once(')')?;
+    fields.split_whitespace().nth(place.checked_sub(3)?)?.parse().ok()
+}
+
+/// The CPU time of all threads by `stat`, in the kernel and outside.
+pub fn cpu(stat: &str) -> Option<Duration> {
+    Some(Duration::from_millis((field(stat, 14)? + field(stat, 15)?) * 1000 / HERTZ))
+}
+
+/// The first number of the line that begins with `label`.
+pub fn number_behind(text: &str, label: &str) -> Option<u64> {
+    let rest = text.lines().find_map(|line| line.strip_prefix(label))?;
+    rest.split_whitespace().next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_name_may_hold_brackets_and_blanks() {
+        let stat = "7 (a) b (c) S 1 7 7 0 -1 4194304 1 2 3 4 150 50 9 9 20 0 8 0 5 6 7";
+        assert_eq!(cpu(stat), Some(Duration::from_secs(2)));
+    }
+}
