@@ -24,7 +24,7 @@ use std::time::Duration;
 use std::{env, thread};
 
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t, mi_thread_init};
-use rustix::thread::disable_transparent_huge_pages;
+use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 
 use crate::serve::observe::metrics::process::page_faults;
 use crate::serve::threads::spawn;
@@ -43,16 +43,19 @@ const MANY_FAULTS: u64 = 5000;
 /// For so many looks after that, freed memory is kept.
 const KEEPING: u32 = 40;
 
-/// Whether huge pages are allowed. They are when a process is made.
+/// Whether huge pages are allowed.
 static HUGE_PAGES: AtomicBool = AtomicBool::new(true);
+/// Whether whoever started this process has forbidden them. Then they stay so.
+static INHERITS_BAN: AtomicBool = AtomicBool::new(false);
 
 /// Forbids them before `main`: what the runtime allocates until then would take two for good.
-// SAFETY: the loader calls what is in this section, with arguments that may be ignored. This needs nothing but a
-// system call.
+// SAFETY: the loader calls what is in this section, with arguments that may be ignored. This needs nothing but
+// system calls.
 #[unsafe(link_section = ".init_array")]
 #[used]
 static BEFORE_MAIN: extern "C" fn() = {
     extern "C" fn forbid() {
+        INHERITS_BAN.store(transparent_huge_pages_are_disabled() == Ok(true), Ordering::Relaxed);
         allow_huge_pages(false);
     }
     forbid
@@ -60,7 +63,9 @@ static BEFORE_MAIN: extern "C" fn() = {
 
 /// Allows or forbids huge pages for what is allocated from now on, also by processes that this one starts.
 pub fn allow_huge_pages(allowed: bool) {
-    if HUGE_PAGES.swap(allowed, Ordering::Relaxed) != allowed {
+    let is_banned = INHERITS_BAN.load(Ordering::Relaxed);
+    let allowed = allowed && !is_banned;
+    if HUGE_PAGES.swap(allowed, Ordering::Relaxed) != allowed && !is_banned {
         // An error: this kernel has none.
         let _ = disable_transparent_huge_pages(!allowed);
     }

@@ -2,7 +2,10 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
+
+use rustix::thread::disable_transparent_huge_pages;
 
 use crate::common::etcd::Etcd;
 use crate::common::secured::Secured;
@@ -175,6 +178,25 @@ fn nobody_counts_while_another_does() {
             }
         });
         assert_eq!(fs::read_to_string(&file).unwrap(), "30\n");
+    }
+}
+
+#[test]
+fn the_program_of_a_lock_inherits_whether_huge_pages_are_forbidden() {
+    let mut server = Server::single();
+    server.run();
+    let ctl = [&QUORATE[..], &["--endpoints", &server.client_url, "lock", "a", "--"]].concat();
+    for is_forbidden in [false, true] {
+        let shown = |before: &[&str]| {
+            let line = [before, &["grep", "THP_enabled", "/proc/self/status"]].concat();
+            let mut command = Command::new(line[0]);
+            // SAFETY: between fork and exec, this makes one system call.
+            unsafe { command.pre_exec(move || Ok(disable_transparent_huge_pages(is_forbidden)?)) };
+            let output = command.args(&line[1..]).stdin(Stdio::null()).output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8(output.stdout).unwrap()
+        };
+        assert_eq!(shown(&ctl), shown(&[]), "forbidden: {is_forbidden}");
     }
 }
 
