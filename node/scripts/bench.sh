@@ -218,13 +218,15 @@ backup() {
     "$(awk "BEGIN {print ($end - $begin) / 1e9}")" >>"$RESULTS"
 }
 
-# Puts while one client reads every key again and again.
+# Puts at a steady pace: alone, and while one client reads every key again and again.
 beside() {
+  local puts=(record load "$1" 1 put --val-size "$VAL_SIZE" --endpoints "$TARGET" --key-space-size "$MILLION"
+    --clients 16 --conns 4 --rate 1000 --total 10000)
+  "${puts[@]}" --title "put among $MILLION"
   "$QUORATE" bench range --everything --endpoints "$TARGET" --total 1000000 >/dev/null 2>&1 &
   local reader=$!
   pause 1
-  record load "$1" 1 put --val-size "$VAL_SIZE" --endpoints "$TARGET" --key-space-size "$MILLION" \
-    --clients 16 --conns 4 --rate 1000 --total 10000 --title "put beside range of $MILLION"
+  "${puts[@]}" --title "put beside range of $MILLION"
   kill "$reader" 2>/dev/null || true
   wait "$reader" 2>/dev/null || true
 }

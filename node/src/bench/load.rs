@@ -173,7 +173,7 @@ async fn client(run: Arc<RunState>, mut connection: Connection, number: u64) -> 
             return tally;
         }
         let since = pace::due(run.start, run.plan.rate, ticket).await;
-        match connection.call(requests.frame(ticket)).await {
+        match connection.call_keeping(requests.frame(ticket), plan.kind.needed_bytes()).await {
             Ok(answer) => {
                 tally.answered(since.elapsed());
                 match plan.kind.found(answer) {

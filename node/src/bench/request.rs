@@ -79,6 +79,17 @@ impl Kind {
         }
     }
 
+    /// How much of an answer [`Kind::found`] needs. The memory for a whole key space would cost more than to
+    /// serve it.
+    pub fn needed_bytes(self) -> usize {
+        match self {
+            Self::Everything => 1 << 10,
+            Self::Put { .. } | Self::Range { .. } | Self::Txn { .. } | Self::Grant { .. } => {
+                usize::MAX
+            }
+        }
+    }
+
     /// Whether the answer holds what was asked for. `None`: it cannot be decoded.
     pub fn found(self, answer: Bytes) -> Option<bool> {
         match self {

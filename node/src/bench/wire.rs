@@ -67,23 +67,32 @@ impl Connection {
     }
 
     /// Sends one frame (prefix and message) and waits for the message that answers it.
-    pub async fn call(&mut self, frame: Bytes) -> Result<Bytes, Failure> {
+    pub fn call(&mut self, frame: Bytes) -> impl Future<Output = Result<Bytes, Failure>> {
+        self.call_keeping(frame, usize::MAX)
+    }
+
+    /// The same. What comes after `bytes` of the answer were received is counted and dropped.
+    pub async fn call_keeping(&mut self, frame: Bytes, bytes: usize) -> Result<Bytes, Failure> {
         poll_fn(|cx| self.requests.poll_ready(cx)).await?;
         let (answer, mut body) = self.requests.send_request(self.head.clone(), false)?;
         body.send_data(frame, true)?;
         let (head, mut body) = answer.await?.into_parts();
-        let mut message = Chunks::default();
+        let (mut message, mut received) = (Chunks::default(), 0);
         while let Some(chunk) = body.data().await {
             let chunk = chunk?;
             body.flow_control().release_capacity(chunk.len())?;
-            message.push(chunk);
+            let is_kept = received < bytes;
+            received += chunk.len();
+            if is_kept {
+                message.push(chunk);
+            }
         }
         match body.trailers().await? {
             Some(trailers) => accepted(&trailers)?,
             // An answer without a body has its status among the headers.
             None => accepted(&head.headers)?,
         }
-        unwrapped(message.take())
+        unwrapped(message.take(), received)
     }
 
     /// Opens a stream in both directions.
@@ -253,14 +262,15 @@ fn plain(mut encoded: &[u8]) -> String {
     String::from_utf8_lossy(&plain).into_owned()
 }
 
-fn unwrapped(mut message: Bytes) -> Result<Bytes, Failure> {
+/// Takes the prefix off what was kept of so many bytes.
+fn unwrapped(mut message: Bytes, received: usize) -> Result<Bytes, Failure> {
     if message.len() < PREFIX {
         return Err(Failure::Refused("an answer without a message".to_owned()));
     }
     if message.get_u8() != 0 {
         return Err(Failure::Refused("an answer that is compressed".to_owned()));
     }
-    if message.get_u32() as usize != message.len() {
+    if message.get_u32() as usize != received - PREFIX {
         return Err(Failure::Refused("an answer of the wrong length".to_owned()));
     }
     Ok(message)
