@@ -10,9 +10,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use quorate_core::actors::{self, INBOX_BYTES, LastCalls, Load, Urgency};
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::api::{Failure, Header, Method, Subject, TokenId, Unavailable};
@@ -103,6 +104,8 @@ pub struct Member {
     limits: Limits,
     /// Bounds the messages of other members that wait in the inbox.
     received: Mutex<actors::Inbox>,
+    /// Not the standard library's lock: a long read would take that again for page after page, before the apply
+    /// thread has woken up.
     store: RwLock<Store>,
     /// Answers to physical compactions: they wait until what was removed is gone from the disk,
     /// too.
@@ -173,17 +176,17 @@ impl Member {
 
     /// The store, for a short look.
     pub fn store(&self) -> RwLockReadGuard<'_, Store> {
-        self.store.read().unwrap_or_else(PoisonError::into_inner)
+        self.store.read()
     }
 
     /// The store, for whoever applies entries.
     pub fn store_mut(&self) -> RwLockWriteGuard<'_, Store> {
-        self.store.write().unwrap_or_else(PoisonError::into_inner)
+        self.store.write()
     }
 
     /// The same, if nobody has it at this moment.
     pub fn try_store_mut(&self) -> Option<RwLockWriteGuard<'_, Store>> {
-        self.store.try_write().ok()
+        self.store.try_write()
     }
 
     /// Drives consensus until the member stops.
@@ -494,5 +497,28 @@ impl Member {
     ) -> Result<DueRound<'_>, Unavailable> {
         let input = Input::Request(pending.id(), request);
         DueRound::offer(self, input).map_err(|_| Unavailable::TooManyRequests)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::RwLock;
+
+    #[test]
+    fn a_writer_that_waits_comes_before_the_next_page_of_a_read() {
+        let store = RwLock::new(0);
+        for written in 1..=100 {
+            thread::scope(|scope| {
+                let page = store.read();
+                scope.spawn(|| *store.write() = written);
+                while store.try_read().is_some() {
+                    thread::yield_now();
+                }
+                drop(page);
+                assert_eq!(*store.read(), written);
+            });
+        }
     }
 }

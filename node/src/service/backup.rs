@@ -24,8 +24,7 @@ use crate::serve::Member;
 const STEP: usize = 512 << 10;
 /// The same while they are only counted, which takes a few milliseconds.
 const COUNTED: usize = 8 << 20;
-/// Between two steps that send nothing. Without it, this task would take the store's lock again before
-/// the apply thread, which waits for it, could.
+/// Between two steps that send nothing. Its thread serves other connections meanwhile.
 const PAUSE: Duration = Duration::from_millis(1);
 /// Bytes in a message. **Departure**: etcd sends 32 KiB. Both ends have less to do with larger ones.
 const PIECE: usize = 256 << 10;

@@ -22,9 +22,10 @@
 //! Not here: what an entry does to the store, what is removed, and how a batch becomes durable.
 
 use std::sync::mpsc::SyncSender;
-use std::sync::{Arc, Mutex, PoisonError, RwLockWriteGuard, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::RwLockWriteGuard;
 use quorate_core::actors::{self, Urgency, are_brief};
 use quorate_core::member::Input;
 use quorate_core::raft::{Entry, RoleKind};

@@ -235,7 +235,7 @@ impl Parts {
             apply: spawn("apply", move || apply::run(&apply))?,
             wal: spawn("wal", move || wal.run())?,
             hub: spawn("hub", move || hub.run())?,
-            snapshotter: spawn("courier", move || snapshotter.run())?,
+            snapshotter: spawn("snapshots", move || snapshotter.run())?,
             consensus: spawn("consensus", move || member.run_consensus(driver))?,
         })
     }
