@@ -20,7 +20,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
-use quorate_core::store::{Image, Loader, Step, Store};
+use quorate_core::store::{Image, InParts, Loader, Step, Store};
 use support::{all, delete, entry, one, read, read_in_steps};
 
 const KEYS: u64 = 1_000_000;
@@ -94,10 +94,10 @@ fn main() {
         loop {
             match store.find(&all(), cursor.take(), 1000).unwrap() {
                 Step::More(more) => cursor = Some(more),
-                Step::Done(found) => {
+                Step::Done(mut found) => {
                     let header = ResponseHeader::default();
                     bytes.reserve(found.encoded_len(Some(header)));
-                    found.encode(Some(header), &mut bytes);
+                    found.take_part(Some(header), usize::MAX, &mut bytes);
                     return bytes.len();
                 }
             }

@@ -118,7 +118,8 @@ fn operation(request: Op) -> RequestOp {
 /// What a transaction answered. The router gives no other answer to one.
 pub fn txn(response: Response) -> TxnResponse {
     match response {
-        Response::Applied(Applied::Txn(txn)) | Response::Txn(txn) => txn,
+        Response::Applied(Applied::Txn(txn)) => txn,
+        Response::Txn(found) => found.response(),
         other => panic!("a transaction got the answer {other:?}"),
     }
 }

@@ -111,7 +111,7 @@ impl Reading {
                 }
             },
             Self::Txn(txn, cursor) => match store.read_txn(txn, cursor.take(), page)? {
-                TxnStep::Done(response) => Response::Txn(response),
+                TxnStep::Done(found) => Response::Txn(found),
                 TxnStep::More(next) => return Ok(keep(cursor, next)),
             },
             Self::Hash(cursor) => match store.hash_stored(cursor.take(), page)? {

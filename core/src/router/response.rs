@@ -8,10 +8,10 @@ use crate::api::etcdserverpb::{
     AlarmResponse, AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse,
     AuthUserGetResponse, AuthUserListResponse, HashKvResponse, HashResponse,
     LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseTimeToLiveResponse, MemberListResponse,
-    ResponseHeader, StatusResponse, TxnResponse,
+    ResponseHeader, StatusResponse,
 };
 use crate::api::{Header, Login, Response as Applied, Subject, V2Answer};
-use crate::store::Found;
+use crate::store::{Found, FoundTxn};
 
 /// The successful result of a call.
 #[derive(Clone, PartialEq, Debug)]
@@ -21,7 +21,7 @@ pub enum Response {
     /// What a range found.
     Range(Found),
     /// What a transaction that only reads found.
-    Txn(TxnResponse),
+    Txn(FoundTxn),
     /// A lease was renewed, or does not exist.
     KeepAlive(LeaseKeepAliveResponse),
     /// The remaining time of a lease.
@@ -75,7 +75,7 @@ impl Response {
         match self {
             Self::Applied(Applied::Put(put)) => Some(&mut put.header),
             Self::Applied(Applied::DeleteRange(delete)) => Some(&mut delete.header),
-            Self::Applied(Applied::Txn(txn)) | Self::Txn(txn) => Some(&mut txn.header),
+            Self::Applied(Applied::Txn(txn)) => Some(&mut txn.header),
             Self::Applied(Applied::Compact(compact)) => Some(&mut compact.header),
             Self::Applied(Applied::LeaseGrant(grant)) => Some(&mut grant.header),
             Self::Applied(Applied::LeaseRevoke(revoke)) => Some(&mut revoke.header),
@@ -87,6 +87,7 @@ impl Response {
                 | Applied::Members { header, .. },
             )
             | Self::LoggedIn(header, _) => Some(header),
+            Self::Txn(found) => Some(&mut found.header),
             Self::KeepAlive(renewed) => Some(&mut renewed.header),
             Self::TimeToLive(left) => Some(&mut left.header),
             Self::Leases(leases) => Some(&mut leases.header),

@@ -74,8 +74,8 @@ pub use self::image::{Batch, Image};
 pub use self::lease::Span;
 pub use self::load::Loader;
 pub use self::mvcc::{
-    Archive, Cursor, Events, Found, Freeze, HashCursor, HashStep, Kind, KvHash, Left, Recent,
-    Record, Revision, Step, StreamCursor, StreamStep, TxnCursor, TxnStep, Written,
+    Archive, Cursor, Events, Found, FoundTxn, Freeze, HashCursor, HashStep, InParts, Kind, KvHash,
+    Left, Recent, Record, Revision, Step, StreamCursor, StreamStep, TxnCursor, TxnStep, Written,
 };
 pub use self::operation::Operation;
 pub use self::refill::{Refill, RefillStep, position_key, position_of};
@@ -263,7 +263,7 @@ impl Store {
         keys: bool,
     ) -> LeaseTimeToLiveResponse {
         let life = life.filter(|_| self.leases.exists(lease));
-        let keys = self.keys_of(lease).filter(|_| keys && life.is_some());
+        let keys = (keys && life.is_some()).then(|| self.keys_of(lease)).into_iter().flatten();
         LeaseTimeToLiveResponse {
             header: self.header(),
             id: lease.0,

@@ -17,7 +17,7 @@ use quorate_core::router::{
     Admission, Call, Caller, Limits, MemberState, Next, Request, Response, Room, Route, WaitLimits,
     Waiters,
 };
-use quorate_core::store::Store;
+use quorate_core::store::{InParts, Store};
 use quorate_core::types::{
     Index, LeaseCounts, LeaseId, LeaseLife, LogId, NodeId, RequestId, Seconds, Term,
 };

@@ -53,7 +53,8 @@ fn put(_: &Member, response: RouterResponse) -> Result<Response<Body>, Status> {
 
 fn txn(_: &Member, response: RouterResponse) -> Result<Response<Body>, Status> {
     match response {
-        RouterResponse::Applied(Applied::Txn(txn)) | RouterResponse::Txn(txn) => respond(&txn),
+        RouterResponse::Applied(Applied::Txn(txn)) => respond(&txn),
+        RouterResponse::Txn(found) => range::respond_with(found.header, found),
         other => unexpected("transaction", &other),
     }
 }

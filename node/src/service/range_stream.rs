@@ -20,6 +20,7 @@ use hyper::body::{Body as HttpBody, Frame};
 use quorate_core::router::{
     Call, Next, Request as RouterRequest, Response as RouterResponse, Route,
 };
+use quorate_core::store::InParts;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;

@@ -14,6 +14,7 @@ use crate::common::raw::{Connection, Stream};
 use crate::common::{Client, SOON, Server, http_post, try_http_get, wait};
 use crate::users::Caller;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::response_op::Response as Told;
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::*;
 
@@ -158,15 +159,26 @@ async fn large_answers_that_are_never_read_take_little() {
     let range = RangeRequest { key: "r".into(), range_end: "s".into(), ..Default::default() };
     let mut connection = Connection::open(&trial.member.client_url).await;
     let mut streams = Vec::new();
-    for n in 0..200 {
-        let method = if n % 2 == 0 { "KV/Range" } else { "KV/RangeStream" };
+    let success = vec![RequestOp { request: Some(Op::RequestRange(range.clone())) }; 2];
+    let txn = TxnRequest { success, ..Default::default() };
+    for method in ["KV/Range", "KV/RangeStream", "KV/Txn"].repeat(70) {
         let mut stream = connection.stream(method).await;
-        stream.send(&range);
+        match method {
+            "KV/Txn" => stream.send(&txn),
+            _ => stream.send(&range),
+        }
         stream.finish();
         streams.push(stream);
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(trial.client.range(range).await.unwrap().kvs.len(), 40);
+    let read = trial.client.range(range).await.unwrap();
+    assert_eq!(read.kvs.len(), 40);
+    let answer = trial.client.kv.clone().txn(txn).await.unwrap().into_inner();
+    assert_eq!(answer.responses.len(), 2);
+    for part in answer.responses {
+        let Some(Told::ResponseRange(part)) = part.response else { panic!("no range") };
+        assert!(part.kvs == read.kvs, "the transaction has read something else");
+    }
     trial.end();
 }
 

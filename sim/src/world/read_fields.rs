@@ -15,7 +15,7 @@ pub(super) mod compares;
 use std::cmp::Ordering;
 
 use bytes::Bytes;
-use prost::Message as _;
+use prost::Message;
 use quorate_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::response_op::Response as Answered;
@@ -25,7 +25,7 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::{Failure, Refusal};
 use quorate_core::router::{Call, Caller, Request, Response};
-use quorate_core::store::{Found, Step};
+use quorate_core::store::{InParts, Step};
 
 use super::calls::CallOrigin;
 use super::clients::key_name;
@@ -82,11 +82,13 @@ impl World {
         };
         let (found, revision) = match told {
             Ok(Response::Range(found)) => {
-                check_encoded(&found);
-                (found.response(), found.revision())
+                let (response, revision) = (found.response(), found.revision());
+                check_encoded(found, response.header, &response);
+                (response, revision)
             }
-            Ok(Response::Txn(txn)) => {
-                let revision = txn.header.as_ref().map_or(0, |header| header.revision);
+            Ok(Response::Txn(found)) => {
+                let (txn, revision) = (found.response(), found.revision());
+                check_encoded(found, txn.header, &txn);
                 self.judge_compares(member, &compares, (revision, txn.succeeded));
                 let first = txn.responses.into_iter().next().and_then(|it| it.response);
                 let Some(Answered::ResponseRange(found)) = first else { return };
@@ -143,14 +145,21 @@ impl World {
     }
 }
 
-/// A member copies the records of an answer. A client must get the message that they stand for.
-fn check_encoded(found: &Found) {
-    let response = found.response();
-    let header = || Some(ResponseHeader { revision: found.revision(), ..Default::default() });
-    let mut bytes = Vec::with_capacity(found.encoded_len(header()));
-    found.encode(header(), &mut bytes);
-    assert_eq!((bytes.len(), found.pairs()), (found.encoded_len(header()), response.kvs.len()));
-    assert_eq!(RangeResponse::decode(&*bytes), Ok(response), "a client reads another answer");
+/// A member copies the records of an answer, in parts. A client must get the message that they stand for.
+fn check_encoded(
+    mut found: impl InParts,
+    mut header: Option<ResponseHeader>,
+    response: &impl Message,
+) {
+    /// A few pairs.
+    const PART: usize = 64;
+    let (length, mut bytes) = (found.encoded_len(header), Vec::new());
+    while !found.take_part(header.take(), PART, &mut bytes) {}
+    assert_eq!(
+        (length, bytes),
+        (response.encoded_len(), response.encode_to_vec()),
+        "a client reads another answer"
+    );
 }
 
 fn draw(fate: Fate, newest: i64) -> RangeRequest {

@@ -6,11 +6,12 @@
 //!                             a record, byte for byte (`record.rs`)
 //! ```
 //! A record is an encoded pair, so nothing is decoded or encoded again for an answer. The result
-//! itself holds only a reference to each record.
+//! itself holds only a reference to each record, and gives it up when it is encoded. To drop a million of them at
+//! the end would hold up a thread for a tenth of a second.
 //!
 //! Not here: which pairs are found (`range.rs`).
 
-use alloc::vec::Vec;
+use alloc::collections::VecDeque;
 
 use bytes::BufMut;
 use prost::Message;
@@ -22,82 +23,62 @@ use crate::api::etcdserverpb::{RangeResponse, ResponseHeader};
 /// The tag of a pair in an answer: field 2, a message.
 const PAIR: u8 = 0x12;
 
+/// An answer with pairs, which is encoded a part at a time.
+pub trait InParts {
+    /// The revision that its header shows.
+    fn revision(&self) -> i64;
+
+    /// How many pairs there are in it.
+    fn pairs(&self) -> usize;
+
+    /// The length of the encoded answer with this header. Of the pages of a stream, only the last one
+    /// has a header.
+    fn encoded_len(&self, header: Option<ResponseHeader>) -> usize;
+
+    /// Appends the next part of the encoded answer, and gives up its pairs: about `most` bytes of them, but at
+    /// least one. The header is given for the first part alone. Returns whether it was the last one.
+    ///
+    /// Together, the parts are byte for byte what any protobuf library writes.
+    fn take_part(
+        &mut self,
+        header: Option<ResponseHeader>,
+        most: usize,
+        out: &mut impl BufMut,
+    ) -> bool;
+}
+
 /// The result of a range read.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Found {
     /// The revision that was current when the read began.
     pub(super) revision: i64,
     /// The pairs, in the order of the answer.
-    pub(super) pairs: Vec<Record>,
+    pub(super) pairs: Pairs,
     /// Whether there are more than the limit.
     pub(super) more: bool,
     /// The number of keys in the range, whatever the limit is.
     pub(super) count: i64,
 }
 
+/// Records in the order of an answer.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Pairs {
+    records: VecDeque<Record>,
+    /// What they take in the encoded answer.
+    bytes: usize,
+}
+
 impl Found {
-    /// The revision that the header of the answer shows.
-    #[must_use]
-    pub fn revision(&self) -> i64 {
-        self.revision
-    }
-
-    /// How many pairs there are in the answer.
-    #[must_use]
-    pub fn pairs(&self) -> usize {
-        self.pairs.len()
-    }
-
     /// The answer as a message. Its header holds the revision only.
     #[must_use]
     pub fn response(&self) -> RangeResponse {
-        let header = ResponseHeader { revision: self.revision, ..Default::default() };
-        let kvs = self.pairs.iter().map(Record::key_value).collect();
-        RangeResponse { header: Some(header), kvs, more: self.more, count: self.count }
+        let kvs = self.pairs.records.iter().map(Record::key_value).collect();
+        RangeResponse { header: self.short_header(), kvs, more: self.more, count: self.count }
     }
 
-    /// The length of the encoded answer with this header. Of the pages of a stream, only the last one
-    /// has a header.
-    #[must_use]
-    pub fn encoded_len(&self, header: Option<ResponseHeader>) -> usize {
-        let (front, back) = self.frame(header);
-        let pairs = self.pairs.iter().map(encoded_pair_len).sum::<usize>();
-        front.encoded_len() + pairs + back.encoded_len()
-    }
-
-    /// Appends the encoded answer, byte for byte as any protobuf library writes it.
-    pub fn encode(&self, header: Option<ResponseHeader>, out: &mut impl BufMut) {
-        let rest = self.encode_part(header, 0, usize::MAX, out);
-        assert!(rest.is_none(), "a part without limit ends early");
-    }
-
-    /// Appends the part of the encoded answer that begins with pair `from`, counted from 0, and has at
-    /// most `most` bytes of pairs, but at least one pair. Returns the pair with which the next part
-    /// begins; none after the last one.
-    pub fn encode_part(
-        &self,
-        header: Option<ResponseHeader>,
-        from: usize,
-        most: usize,
-        out: &mut impl BufMut,
-    ) -> Option<usize> {
-        let (front, back) = self.frame(header);
-        if from == 0 {
-            front.encode_raw(out);
-        }
-        let mut room = most;
-        for (at, record) in self.pairs.iter().enumerate().skip(from) {
-            let size = encoded_pair_len(record);
-            if size > room && at > from {
-                return Some(at);
-            }
-            room = room.saturating_sub(size);
-            out.put_u8(PAIR);
-            encode_varint(record.as_ref().len() as u64, out);
-            out.put_slice(record.as_ref());
-        }
-        back.encode_raw(out);
-        None
+    /// A header that holds the revision only.
+    pub(super) fn short_header(&self) -> Option<ResponseHeader> {
+        Some(ResponseHeader { revision: self.revision, ..Default::default() })
     }
 
     /// The fields before the pairs, and those behind them.
@@ -108,8 +89,82 @@ impl Found {
     }
 }
 
-/// The bytes of a pair in an answer: its tag, its length, and the record.
+impl InParts for Found {
+    fn revision(&self) -> i64 {
+        self.revision
+    }
+
+    fn pairs(&self) -> usize {
+        self.pairs.len()
+    }
+
+    fn encoded_len(&self, header: Option<ResponseHeader>) -> usize {
+        let (front, back) = self.frame(header);
+        front.encoded_len() + self.pairs.bytes + back.encoded_len()
+    }
+
+    fn take_part(
+        &mut self,
+        header: Option<ResponseHeader>,
+        most: usize,
+        out: &mut impl BufMut,
+    ) -> bool {
+        let (front, back) = self.frame(header);
+        front.encode_raw(out);
+        let mut room = most;
+        while let Some(record) = self.pairs.pop_front() {
+            room = room.saturating_sub(encoded_pair_len(&record));
+            out.put_u8(PAIR);
+            encode_varint(record.as_ref().len() as u64, out);
+            out.put_slice(record.as_ref());
+            if self.pairs.records.front().is_some_and(|next| encoded_pair_len(next) > room) {
+                return false;
+            }
+        }
+        back.encode_raw(out);
+        true
+    }
+}
+
+impl Pairs {
+    /// None, with room for so many.
+    pub fn with_capacity(pairs: usize) -> Self {
+        Self { records: VecDeque::with_capacity(pairs), bytes: 0 }
+    }
+
+    /// How many there are.
+    pub fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    /// The last one.
+    pub fn last(&self) -> Option<&Record> {
+        self.records.back()
+    }
+
+    /// Adds one behind the others.
+    pub fn push_back(&mut self, record: Record) {
+        self.bytes += encoded_pair_len(&record);
+        self.records.push_back(record);
+    }
+
+    /// Adds one before the others.
+    pub fn push_front(&mut self, record: Record) {
+        self.bytes += encoded_pair_len(&record);
+        self.records.push_front(record);
+    }
+
+    fn pop_front(&mut self) -> Option<Record> {
+        self.records.pop_front().inspect(|record| self.bytes -= encoded_pair_len(record))
+    }
+}
+
+/// The bytes of a pair in an answer.
 fn encoded_pair_len(record: &Record) -> usize {
-    let len = record.as_ref().len();
-    1 + encoded_len_varint(len as u64) + len
+    field_len(record.as_ref().len())
+}
+
+/// The bytes of a field that holds a message of `length`: its tag, that length, and the message.
+pub(super) fn field_len(length: usize) -> usize {
+    1 + encoded_len_varint(length as u64) + length
 }

@@ -3,8 +3,9 @@
 //! ```text
 //!  request --> Plan     keys, revision, filters, order, limit as types
 //!                |
-//!   walk the index at one revision --> filter --> collect --> sort --> limit --> answer
-//!   |<------------- one step: at most `budget` keys ------->|
+//!   walk the index at one revision --> filter --> collect ------------------------------> answer
+//!                                        +------> sorter, up to the limit --> collect --> answer
+//!   |<----- one step: at most `budget` keys ---->|                        |<- as many ->|
 //!                        Cursor carries it to the next step
 //! ```
 //! The first step fixes the revision, and all later ones read at the same, whatever is written in
@@ -16,17 +17,19 @@
 //! - G2. `count` is the number of keys at that revision, whatever limit and filters say (KV-12).
 //! - G3. A compaction between two steps does not end a read: its cursor pins what it reads.
 //!
-//! Not here: when the store is recent enough for a linearizable read (`raft/read.rs`).
+//! Not here: when the store is recent enough for a linearizable read (`raft/read.rs`); the order of pairs
+//! (`sorter.rs`).
 
 use alloc::vec::Vec;
-use core::cmp::Ordering;
+use core::mem;
 
-use super::found::Found;
+use super::found::{Found, Pairs};
 use super::history::History;
 use super::pins::Pin;
-use super::record::{Record, View};
+use super::record::Record;
+use super::sorter::{Order, Sorter};
 use super::{KeySpace, Window};
-use crate::api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use crate::api::etcdserverpb::range_request::SortOrder;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::api::{KeyRange, Refusal};
 use crate::planted;
@@ -49,8 +52,8 @@ pub struct Cursor {
     at: i64,
     /// The revision that was current when the read began.
     current: i64,
-    /// The first key not read yet; none at the beginning.
-    next: Option<Vec<u8>>,
+    /// The first key not read yet.
+    next: NextKey,
     /// Keeps what is not read yet from being removed.
     pin: Option<Pin>,
     /// How many keys were counted so far.
@@ -59,25 +62,32 @@ pub struct Cursor {
     counted: bool,
     /// How many pairs passed the filters.
     matched: usize,
-    /// Those of them that the answer may need.
-    pairs: Vec<Record>,
+    /// Those of them whose place in the answer is not known yet.
+    sorter: Sorter,
+    /// Those whose place is known.
+    pairs: Pairs,
+}
+
+#[derive(Debug)]
+enum NextKey {
+    First,
+    At(Vec<u8>),
+    /// All were read that matter.
+    Done,
 }
 
 /// A decoded request.
 struct Plan<'a> {
     keys: KeyRange<'a>,
-    limit: Option<usize>,
+    /// The most pairs in the answer.
+    limit: usize,
     /// None leaves the pairs in key order.
-    sort: Option<(SortTarget, Direction)>,
+    sort: Option<Order>,
+    /// Whether a pair may be left out for its revisions.
+    filters: bool,
     /// Whether the answer consists of the first pairs in key order that match.
     takes_first: bool,
     request: &'a RangeRequest,
-}
-
-#[derive(Clone, Copy)]
-enum Direction {
-    Up,
-    Down,
 }
 
 impl<T> Step<T> {
@@ -122,7 +132,7 @@ impl KeySpace {
         Ok(self.find_in(request, window, cursor, budget)?.map(|found| found.response()))
     }
 
-    fn find_in(
+    pub(super) fn find_in(
         &self,
         request: &RangeRequest,
         window: Window,
@@ -142,7 +152,12 @@ impl KeySpace {
         if !self.removal.keeps(cursor.at) {
             return Err(Refusal::Compacted); // The store was replaced between two steps.
         }
-        if self.advance(&plan, &mut cursor, budget) {
+        cursor.next = match mem::replace(&mut cursor.next, NextKey::Done) {
+            NextKey::First => self.walk(&plan, plan.keys, &mut cursor, budget),
+            NextKey::At(key) => self.walk(&plan, plan.keys.going_on_at(&key), &mut cursor, budget),
+            NextKey::Done => NextKey::Done,
+        };
+        if matches!(cursor.next, NextKey::Done) && cursor.collect_sorted(&plan, budget) {
             return Ok(Step::Done(cursor.answer(&plan)));
         }
         cursor.pin.get_or_insert_with(|| self.pin());
@@ -153,27 +168,42 @@ impl KeySpace {
     fn open(&self, plan: &Plan<'_>, window: Window) -> Result<Cursor, Refusal> {
         let at = window.pick(plan.request.revision)?;
         // The index knows how many keys of a range exist now. For a single key, that saves nothing.
-        let counted = at == self.revision() && !matches!(plan.keys, KeyRange::One(_));
-        let count = if counted { self.index.count(plan.keys) } else { 0 };
-        let (next, pin, pairs) = (None, None, Vec::new());
-        Ok(Cursor { at, current: window.newest, next, pin, count, counted, matched: 0, pairs })
+        let is_range = !matches!(plan.keys, KeyRange::One(_));
+        let counted = at == self.revision() && is_range;
+        let now = if is_range { self.index.count(plan.keys) } else { 0 };
+        // Room is made at once where it can be guessed: growing would copy all pairs in one step.
+        let room = if plan.filters || plan.request.count_only { 0 } else { now.min(plan.limit) };
+        Ok(Cursor {
+            at,
+            current: window.newest,
+            next: NextKey::First,
+            pin: None,
+            count: if counted { now } else { 0 },
+            counted,
+            matched: 0,
+            sorter: Sorter::with_capacity(plan.sort.map_or(0, |_| room)),
+            pairs: Pairs::with_capacity(room),
+        })
     }
 
-    /// Executes one step. Returns whether it was the last one.
-    fn advance(&self, plan: &Plan<'_>, cursor: &mut Cursor, budget: &mut usize) -> bool {
-        let next = cursor.next.take();
-        let keys = next.as_deref().map_or(plan.keys, |next| plan.keys.going_on_at(next));
+    /// Visits these keys as far as the budget goes. Returns where the next step begins.
+    fn walk(
+        &self,
+        plan: &Plan<'_>,
+        keys: KeyRange<'_>,
+        cursor: &mut Cursor,
+        budget: &mut usize,
+    ) -> NextKey {
         let mut walk = self.index.walk(keys);
         for history in walk.by_ref().take(*budget) {
             if cursor.is_complete(plan) {
-                return true;
+                return NextKey::Done;
             }
             self.visit(plan, cursor, history);
             *budget -= 1;
         }
         let left = walk.next().filter(|_| !cursor.is_complete(plan));
-        cursor.next = left.map(|history| self.key_of(history).to_vec());
-        cursor.next.is_none()
+        left.map_or(NextKey::Done, |history| NextKey::At(self.key_of(history).to_vec()))
     }
 
     fn visit(&self, plan: &Plan<'_>, cursor: &mut Cursor, history: &History) {
@@ -185,11 +215,16 @@ impl KeySpace {
             return;
         }
         let record = self.record(at);
-        if plan.accepts(&record.view()) {
-            cursor.matched += 1;
-            let whole = !plan.request.keys_only || plan.sorts_by_value();
-            cursor.pairs.push(if whole { record.into_owned() } else { record.without_value() });
-            plan.prune(&mut cursor.pairs);
+        if plan.filters && !plan.accepts(&record) {
+            return;
+        }
+        cursor.matched += 1;
+        let whole = !plan.request.keys_only || plan.sorts_by_value();
+        let record = if whole { record.into_owned() } else { record.without_value() };
+        match plan.sort {
+            Some(order) => cursor.sorter.add(record, order, plan.limit),
+            None if cursor.matched <= plan.limit => cursor.pairs.push_back(record),
+            None => {}
         }
     }
 }
@@ -198,24 +233,28 @@ impl Cursor {
     /// Whether no later pair can change the answer. One pair above the limit is needed, to know
     /// that there are more.
     fn has_enough(&self, plan: &Plan<'_>) -> bool {
-        let full = plan.limit.is_some_and(|limit| self.matched > limit);
-        plan.request.count_only || (plan.takes_first && full)
+        plan.request.count_only || (plan.takes_first && self.matched > plan.limit)
     }
 
     fn is_complete(&self, plan: &Plan<'_>) -> bool {
         self.counted && self.has_enough(plan)
     }
 
-    fn answer(self, plan: &Plan<'_>) -> Found {
-        let mut pairs = self.pairs;
-        plan.sort(&mut pairs);
-        let limit = plan.limit.unwrap_or(usize::MAX);
-        pairs.truncate(limit);
-        if plan.request.keys_only && plan.sorts_by_value() {
-            pairs.iter_mut().for_each(|pair| *pair = pair.without_value());
+    /// Moves pairs from the sorter to the answer, as far as the budget goes. Returns whether all are there.
+    fn collect_sorted(&mut self, plan: &Plan<'_>, budget: &mut usize) -> bool {
+        let drops_values = plan.request.keys_only && plan.sorts_by_value();
+        while *budget > 0
+            && let Some(record) = self.sorter.take_last()
+        {
+            self.pairs.push_front(if drops_values { record.without_value() } else { record });
+            *budget -= 1;
         }
+        self.sorter.is_empty()
+    }
+
+    fn answer(self, plan: &Plan<'_>) -> Found {
         let count = i64::try_from(self.count).expect("keys fit in memory");
-        Found { revision: self.current, pairs, more: self.matched > limit, count }
+        Found { revision: self.current, pairs: self.pairs, more: self.matched > plan.limit, count }
     }
 }
 
@@ -223,72 +262,33 @@ impl<'a> Plan<'a> {
     /// The request was checked.
     fn new(request: &'a RangeRequest) -> Self {
         let order = request.sort_order();
-        let sort = sorting(request.sort_target(), order);
+        let sort = Order::new(request.sort_target(), order);
+        let filters = has_revision_filters(request);
+        let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
         // As in etcd, if there is a sort target but no order, the limit is applied before sorting:
         // the first pairs by key are taken, one more than the limit, and only those are sorted.
-        let takes_first =
-            sort.is_none() || (order == SortOrder::None && !has_revision_filters(request));
+        let takes_first = sort.is_none() || (order == SortOrder::None && !filters);
         Self {
             keys: KeyRange::new(&request.key, &request.range_end),
-            limit: usize::try_from(request.limit).ok().filter(|limit| *limit > 0),
+            limit: limit.unwrap_or(usize::MAX),
             sort,
+            filters,
             takes_first,
             request,
         }
     }
 
     /// The revision filters (KV-13); a bound of zero is not set.
-    fn accepts(&self, view: &View<'_>) -> bool {
+    fn accepts(&self, record: &Record) -> bool {
         let inside = |min: i64, revision: i64, max: i64| {
             (min == 0 || min <= revision) && (max == 0 || revision <= max)
         };
-        let request = self.request;
+        let (request, view) = (self.request, record.view());
         inside(request.min_mod_revision, view.modified, request.max_mod_revision)
             && inside(request.min_create_revision, view.create, request.max_create_revision)
     }
 
     fn sorts_by_value(&self) -> bool {
-        matches!(self.sort, Some((SortTarget::Value, _)))
-    }
-
-    /// From time to time, drops the pairs that cannot be in a sorted answer, to save memory.
-    fn prune(&self, pairs: &mut Vec<Record>) {
-        let Some(limit) = self.limit.filter(|_| !self.takes_first) else { return };
-        if pairs.len() / 2 > limit.max(64) {
-            self.sort(pairs);
-            pairs.truncate(limit);
-        }
-    }
-
-    /// Sorts pairs. They came in key order and the sort is stable, so equal ones stay in key order,
-    /// and every member gives the same answer.
-    fn sort(&self, pairs: &mut [Record]) {
-        let Some((target, direction)) = self.sort else { return };
-        pairs.sort_by(|a, b| {
-            let (a, b) = (a.view(), b.view());
-            match direction {
-                Direction::Up => compare(target, &a, &b),
-                Direction::Down => compare(target, &b, &a),
-            }
-        });
-    }
-}
-
-/// How to sort; none if the pairs stay in key order (KV-14).
-fn sorting(target: SortTarget, order: SortOrder) -> Option<(SortTarget, Direction)> {
-    match (target, order) {
-        (SortTarget::Key, SortOrder::None | SortOrder::Ascend) => None,
-        (_, SortOrder::None | SortOrder::Ascend) => Some((target, Direction::Up)),
-        (_, SortOrder::Descend) => Some((target, Direction::Down)),
-    }
-}
-
-fn compare(target: SortTarget, a: &View<'_>, b: &View<'_>) -> Ordering {
-    match target {
-        SortTarget::Key => a.key.cmp(b.key),
-        SortTarget::Version => a.version.cmp(&b.version),
-        SortTarget::Create => a.create.cmp(&b.create),
-        SortTarget::Mod => a.modified.cmp(&b.modified),
-        SortTarget::Value => a.value.cmp(b.value),
+        self.sort.is_some_and(Order::is_by_value)
     }
 }

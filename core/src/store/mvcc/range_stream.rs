@@ -18,9 +18,8 @@
 use alloc::vec::Vec;
 
 use super::KeySpace;
-use super::found::Found;
+use super::found::{Found, Pairs};
 use super::history::History;
-use super::record::Record;
 use crate::api::etcdserverpb::RangeRequest;
 use crate::api::{KeyRange, Refusal};
 use crate::planted;
@@ -75,7 +74,7 @@ impl KeySpace {
         window.pick(cursor.at)?; // It may have been compacted since.
         let pairs = self.next_page(request, &mut cursor, budget);
         let is_last = cursor.next.is_none();
-        if !is_last && pairs.is_empty() {
+        if !is_last && pairs.last().is_none() {
             return Ok(StreamStep::More(cursor));
         }
         if is_last {
@@ -94,17 +93,12 @@ impl KeySpace {
 
     /// Reads pairs until there are enough of them for a page or for the client, and counts the keys
     /// behind its limit. The cursor has no next key when all were visited or counted.
-    fn next_page(
-        &self,
-        request: &RangeRequest,
-        cursor: &mut StreamCursor,
-        budget: usize,
-    ) -> Vec<Record> {
+    fn next_page(&self, request: &RangeRequest, cursor: &mut StreamCursor, budget: usize) -> Pairs {
         let start = cursor.next.take();
         let all = KeyRange::new(&request.key, &request.range_end);
         let keys = start.as_deref().map_or(all, |next| all.going_on_at(next));
         let mut walk = self.index.walk(keys);
-        let (mut pairs, mut bytes, mut left) = (Vec::new(), 0, budget);
+        let (mut pairs, mut bytes, mut left) = (Pairs::default(), 0, budget);
         while left > 0 && bytes < PAGE && cursor.sent < wanted(request) {
             let Some(history) = walk.next() else { break };
             left -= 1;
@@ -113,7 +107,7 @@ impl KeySpace {
             let record =
                 if request.keys_only { record.without_value() } else { record.into_owned() };
             bytes += record.as_ref().len();
-            pairs.push(record);
+            pairs.push_back(record);
             cursor.sent += 1;
         }
         let has_enough = cursor.sent >= wanted(request);

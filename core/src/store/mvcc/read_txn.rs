@@ -12,21 +12,20 @@
 use alloc::vec::Vec;
 
 use super::compare::Compared;
+use super::found::Found;
+use super::found_txn::FoundTxn;
 use super::pins::Pin;
 use super::range::{Cursor, Step};
 use super::{KeySpace, Window};
 use crate::api::Refusal;
 use crate::api::etcdserverpb::request_op::Request as Op;
-use crate::api::etcdserverpb::response_op::Response as OpResponse;
-use crate::api::etcdserverpb::{
-    RangeRequest, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
-};
+use crate::api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 
 /// The result of a step of a transaction that only reads.
 #[derive(Debug)]
 pub enum TxnStep {
-    /// The answer. Its headers hold the revision only.
-    Done(TxnResponse),
+    /// The answer.
+    Done(FoundTxn),
     /// There is more to read: pass this to the next call, with the same request.
     More(TxnCursor),
 }
@@ -44,7 +43,7 @@ enum Stage {
     /// How many compares hold, and the progress of the next one.
     Comparing(usize, Compared),
     /// Whether the compares succeeded, the answers so far, and the cursor of the next range.
-    Reading(bool, Vec<ResponseOp>, Option<Cursor>),
+    Reading(bool, Vec<Found>, Option<Cursor>),
 }
 
 impl KeySpace {
@@ -73,7 +72,8 @@ impl KeySpace {
                 Stage::Reading(succeeded, answers, range) => {
                     let list = list(txn, succeeded);
                     if answers.len() == list.len() {
-                        return Ok(TxnStep::Done(answer(cursor.window, succeeded, answers)));
+                        let found = FoundTxn::new(cursor.window.newest, succeeded, answers);
+                        return Ok(TxnStep::Done(found));
                     }
                     let (answers, range) =
                         self.go_on_reading(list, cursor.window, answers, range, &mut budget)?;
@@ -116,15 +116,15 @@ impl KeySpace {
         &self,
         list: &[RequestOp],
         window: Window,
-        mut answers: Vec<ResponseOp>,
+        mut answers: Vec<Found>,
         cursor: Option<Cursor>,
         budget: &mut usize,
-    ) -> Result<(Vec<ResponseOp>, Option<Cursor>), Refusal> {
+    ) -> Result<(Vec<Found>, Option<Cursor>), Refusal> {
         let range = range_of(&list[answers.len()]);
-        match self.range_in(range, window, cursor, budget)? {
+        match self.find_in(range, window, cursor, budget)? {
             Step::More(cursor) => Ok((answers, Some(cursor))),
-            Step::Done(response) => {
-                answers.push(ResponseOp { response: Some(OpResponse::ResponseRange(response)) });
+            Step::Done(found) => {
+                answers.push(found);
                 Ok((answers, None))
             }
         }
@@ -142,9 +142,4 @@ fn range_of(operation: &RequestOp) -> &RangeRequest {
             panic!("a transaction that may write goes through the log")
         }
     }
-}
-
-fn answer(window: Window, succeeded: bool, responses: Vec<ResponseOp>) -> TxnResponse {
-    let header = Some(ResponseHeader { revision: window.newest, ..Default::default() });
-    TxnResponse { header, succeeded, responses }
 }

@@ -6,7 +6,7 @@ use quorate_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_core::api::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Refusal, Response};
-use quorate_core::store::{Step, Store};
+use quorate_core::store::{InParts, Step, Store};
 use quorate_core::types::{Index, LogId, Term};
 
 use crate::store::support::{
@@ -223,6 +223,41 @@ fn kv_14_a_target_without_an_order_sorts_the_first_pairs_by_key() {
     assert_eq!((keys(&response).concat(), response.more), ("cb".into(), true));
     let filtered = node.range(&RangeRequest { min_mod_revision: 1, ..request });
     assert_eq!((keys(&filtered).concat(), filtered.more), ("dc".into(), true));
+}
+
+#[test]
+fn kv_14_values_that_begin_alike_sort_by_their_rest_and_equal_ones_by_key() {
+    let values = ["1234567b", "1234567", "", "1234567a", "\0", "1234567b", "123456", "ä"];
+    let keys_and_values: Vec<_> = "a b c d e f g h".split(' ').zip(values).collect();
+    let node = with(&keys_and_values);
+    for (order, whole) in [(SortOrder::Ascend, "cegbdafh"), (SortOrder::Descend, "hafdbgec")] {
+        for limit in 1..=whole.len() {
+            let request = RangeRequest { limit: limit as i64, ..sorted(SortTarget::Value, order) };
+            assert_eq!(keys(&node.range(&request)).concat(), whole[..limit]);
+        }
+    }
+}
+
+#[test]
+fn no_step_sorts_more_pairs_than_its_budget() {
+    let mut node = Node::new();
+    (0..100).for_each(|n| _ = node.put(&format!("k{n:02}"), ""));
+    let request = sorted(SortTarget::Mod, SortOrder::Descend);
+    let (mut cursor, mut steps) = (None, 1);
+    while let Step::More(more) = node.store.find(&request, cursor, 10).unwrap() {
+        (cursor, steps) = (Some(more), steps + 1);
+    }
+    assert_eq!(steps, 20, "ten that read, and ten that put the pairs into their places");
+}
+
+#[test]
+fn an_answer_gives_up_the_pairs_of_each_part_that_is_encoded() {
+    let node = with(&[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4")]);
+    let Ok(Step::Done(mut found)) = node.store.find(&all(), None, 10) else { panic!("one step") };
+    let (pair, mut bytes) = (2 + found.response().kvs[0].encoded_len(), Vec::new());
+    let parts =
+        [0, 2 * pair, pair].map(|most| (found.take_part(None, most, &mut bytes), found.pairs()));
+    assert_eq!(parts, [(false, 3), (false, 1), (true, 0)]);
 }
 
 #[test]

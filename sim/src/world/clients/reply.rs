@@ -52,7 +52,7 @@ impl Reply {
         match told {
             ApiResponse::Applied(response) => Self::applied(response),
             ApiResponse::Range(found) => Self::Range(found.response()),
-            ApiResponse::Txn(txn) => Self::Txn(txn),
+            ApiResponse::Txn(found) => Self::Txn(found.response()),
             ApiResponse::KeepAlive(renewed) => Self::KeepAlive(renewed),
             ApiResponse::TimeToLive(left) => Self::TimeToLive(left),
             ApiResponse::Leases(leases) => Self::Leases(leases),

@@ -20,7 +20,9 @@ use quorate_core::api::{Refusal, Response};
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::request::Answer;
-use quorate_core::store::{Batch, Damage, Effects, Image, Left, Loader, Row, Step, Store, TxnStep};
+use quorate_core::store::{
+    Batch, Damage, Effects, Image, InParts, Left, Loader, Row, Step, Store, TxnStep,
+};
 use quorate_core::types::{Index, NodeId, RequestId, Term};
 
 /// The durable table: what the disk holds after some batches.
@@ -201,10 +203,16 @@ pub fn read_in_steps(
 pub fn check_encoding(store: &Store, request: &RangeRequest, response: &RangeResponse) {
     let Ok(Step::Done(found)) = store.find(request, None, usize::MAX) else { panic!("one step") };
     let header = ResponseHeader { revision: found.revision(), member_id: 7, ..Default::default() };
-    let mut bytes = Vec::new();
-    found.encode(Some(header), &mut bytes);
     let wanted = RangeResponse { header: Some(header), ..response.clone() };
-    assert_eq!((bytes.len(), bytes), (found.encoded_len(Some(header)), wanted.encode_to_vec()));
+    assert_eq!(encode(found, Some(header), usize::MAX), wanted.encode_to_vec());
+}
+
+/// All parts of an answer, which must be as long as it has said.
+fn encode(mut found: impl InParts, mut header: Option<ResponseHeader>, most: usize) -> Vec<u8> {
+    let (length, mut bytes) = (found.encoded_len(header), Vec::new());
+    while !found.take_part(header.take(), most, &mut bytes) {}
+    assert_eq!(bytes.len(), length);
+    bytes
 }
 
 pub fn read_txn(
@@ -215,7 +223,13 @@ pub fn read_txn(
     let mut cursor = None;
     loop {
         match store.read_txn(request, cursor, budget)? {
-            TxnStep::Done(response) => return Ok(response),
+            TxnStep::Done(found) => {
+                let response = found.response();
+                for most in [0, 40, usize::MAX] {
+                    assert_eq!(encode(found.clone(), found.header, most), response.encode_to_vec());
+                }
+                return Ok(response);
+            }
             TxnStep::More(more) => cursor = Some(more),
         }
     }

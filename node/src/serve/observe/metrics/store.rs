@@ -86,7 +86,10 @@ impl KeySpace {
     pub fn count_read(&self, told: &RouterResponse) {
         match told {
             RouterResponse::Range(_) => self.ranges.add(1),
-            RouterResponse::Txn(done) => self.count_txn(done),
+            RouterResponse::Txn(found) => {
+                self.ranges.add(found.ranges() as u64);
+                self.txns.add(u64::from(found.ranges() > 1));
+            }
             RouterResponse::Applied(_)
             | RouterResponse::KeepAlive(_)
             | RouterResponse::TimeToLive(_)
@@ -131,7 +134,7 @@ impl KeySpace {
     }
 
     /// Counts what a transaction did, on all its levels.
-    pub fn count_txn(&self, txn: &TxnResponse) {
+    fn count_txn(&self, txn: &TxnResponse) {
         if self.count_operations(txn) > 1 {
             self.txns.add(1);
         }

@@ -26,6 +26,7 @@ use quorate_core::api::wire::Command;
 use quorate_core::api::{Failure, METHODS, Method, Response as Applied};
 use quorate_core::raft::Entry;
 use quorate_core::router::Response;
+use quorate_core::store::InParts;
 use time::OffsetDateTime;
 
 pub use self::summary::Summary;
@@ -297,8 +298,8 @@ fn describe(outcome: &Result<Response, Failure>) -> String {
             let size = found.encoded_len(Some(ResponseHeader::default()));
             format!("range_response_count:{} size:{size}", found.pairs())
         }
-        Ok(Response::Txn(txn)) => {
-            format!("responses:{} size:{}", txn.responses.len(), txn.encoded_len())
+        Ok(Response::Txn(found)) => {
+            format!("responses:{} size:{}", found.ranges(), found.encoded_len(found.header))
         }
         Ok(_) => String::new(),
         Err(failure) => failure.status().1.to_string(),
@@ -311,9 +312,8 @@ fn measure(outcome: &Result<Response, Failure>) -> Option<(usize, usize)> {
         Ok(Response::Range(found)) => {
             Some((found.pairs(), found.encoded_len(Some(ResponseHeader::default()))))
         }
-        Ok(Response::Txn(txn) | Response::Applied(Applied::Txn(txn))) => {
-            Some((0, txn.encoded_len()))
-        }
+        Ok(Response::Txn(found)) => Some((found.pairs(), found.encoded_len(found.header))),
+        Ok(Response::Applied(Applied::Txn(txn))) => Some((0, txn.encoded_len())),
         Ok(Response::Applied(Applied::Put(put))) => Some((0, put.encoded_len())),
         Ok(Response::Applied(Applied::DeleteRange(delete))) => {
             Some((usize::try_from(delete.deleted).unwrap_or(0), delete.encoded_len()))

@@ -1,0 +1,115 @@
+//! The result of a transaction that only reads, as the results of its ranges.
+//!
+//! ```text
+//!   TxnResponse   1: header | 2: succeeded | 3: operation | 3: operation | ...
+//!                                               |
+//!                                               1: a range, whose header holds the revision only (`found.rs`)
+//! ```
+//! So a large range costs no more inside a transaction than outside.
+//!
+//! Not here: what is read (`read_txn.rs`).
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::mem;
+
+use bytes::BufMut;
+use prost::Message;
+use prost::encoding::encode_varint;
+
+use super::found::{Found, InParts, field_len};
+use crate::api::etcdserverpb::response_op::Response as OpResponse;
+use crate::api::etcdserverpb::{ResponseHeader, ResponseOp, TxnResponse};
+
+/// The tag of an operation in an answer: field 3, a message.
+const OPERATION: u8 = 0x1a;
+/// The tag of a range in an operation: field 1, a message.
+const RANGE: u8 = 0x0a;
+
+/// The result of a transaction that only reads.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct FoundTxn {
+    /// It holds the revision only, until the router completes it.
+    pub header: Option<ResponseHeader>,
+    succeeded: bool,
+    ranges: VecDeque<Found>,
+    /// Whether a part of the first range was taken.
+    is_within_range: bool,
+}
+
+impl FoundTxn {
+    pub(super) fn new(revision: i64, succeeded: bool, ranges: Vec<Found>) -> Self {
+        let header = Some(ResponseHeader { revision, ..Default::default() });
+        Self { header, succeeded, ranges: ranges.into(), is_within_range: false }
+    }
+
+    /// How many ranges there are in the answer.
+    #[must_use]
+    pub fn ranges(&self) -> usize {
+        self.ranges.len()
+    }
+
+    /// The answer as a message.
+    #[must_use]
+    pub fn response(&self) -> TxnResponse {
+        let operation = |range: &Found| ResponseOp {
+            response: Some(OpResponse::ResponseRange(range.response())),
+        };
+        let responses = self.ranges.iter().map(operation).collect();
+        TxnResponse { responses, ..self.front(self.header) }
+    }
+
+    /// The fields before the operations.
+    fn front(&self, header: Option<ResponseHeader>) -> TxnResponse {
+        TxnResponse { header, succeeded: self.succeeded, responses: Vec::new() }
+    }
+}
+
+impl InParts for FoundTxn {
+    fn revision(&self) -> i64 {
+        self.header.map_or(0, |header| header.revision)
+    }
+
+    fn pairs(&self) -> usize {
+        self.ranges.iter().map(Found::pairs).sum()
+    }
+
+    fn encoded_len(&self, header: Option<ResponseHeader>) -> usize {
+        let operation =
+            |range: &Found| field_len(field_len(range.encoded_len(range.short_header())));
+        self.front(header).encoded_len() + self.ranges.iter().map(operation).sum::<usize>()
+    }
+
+    fn take_part(
+        &mut self,
+        header: Option<ResponseHeader>,
+        most: usize,
+        out: &mut impl BufMut,
+    ) -> bool {
+        if header.is_some() {
+            self.front(header).encode_raw(out);
+        }
+        let mut room = most;
+        while let Some(range) = self.ranges.front_mut() {
+            let begins = !mem::replace(&mut self.is_within_range, true);
+            let header = range.short_header().filter(|_| begins);
+            let length = range.encoded_len(header);
+            if begins {
+                out.put_u8(OPERATION);
+                encode_varint(field_len(length) as u64, out);
+                out.put_u8(RANGE);
+                encode_varint(length as u64, out);
+            }
+            if !range.take_part(header, room, out) {
+                return false;
+            }
+            self.ranges.pop_front();
+            self.is_within_range = false;
+            room = room.saturating_sub(length);
+            if room == 0 {
+                break;
+            }
+        }
+        self.ranges.is_empty()
+    }
+}
