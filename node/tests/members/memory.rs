@@ -161,7 +161,7 @@ async fn large_answers_that_are_never_read_take_little() {
     let mut streams = Vec::new();
     let success = vec![RequestOp { request: Some(Op::RequestRange(range.clone())) }; 2];
     let txn = TxnRequest { success, ..Default::default() };
-    for method in ["KV/Range", "KV/RangeStream", "KV/Txn"].repeat(70) {
+    for method in ["KV/Range", "KV/RangeStream", "KV/Txn"].repeat(100) {
         let mut stream = connection.stream(method).await;
         match method {
             "KV/Txn" => stream.send(&txn),

@@ -83,6 +83,7 @@ impl World {
         let (found, revision) = match told {
             Ok(Response::Range(found)) => {
                 let (response, revision) = (found.response(), found.revision());
+                assert_eq!(found.pairs(), response.kvs.len());
                 check_encoded(found, response.header, &response);
                 (response, revision)
             }
