@@ -16,7 +16,7 @@ mod v2;
 pub use method::{METHODS, Method, Right};
 pub use range::KeyRange;
 pub use refusal::{Code, Failure, Refusal, Unavailable};
-pub use response::{Header, Response};
+pub use response::{Header, Response, field_len, short_header};
 pub use subject::{Credentials, Login, Subject, TokenId};
 pub use v2::{V2Answer, V2Reason, V2Refusal};
 

@@ -1,8 +1,10 @@
 //! The result of an applied command, which is equal on every member, and the response header, which
-//! is not.
+//! is not. Also what a part of an answer takes when it is encoded by hand.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+
+use prost::encoding::encoded_len_varint;
 
 use crate::api::V2Answer;
 use crate::api::etcdserverpb::{
@@ -83,4 +85,16 @@ impl Header {
         let revision = header.as_ref().map_or(0, |header| header.revision);
         *header = Some(self.at(revision));
     }
+}
+
+/// A header that holds only a revision, for [`Header::complete`].
+#[must_use]
+pub fn short_header(revision: i64) -> Option<ResponseHeader> {
+    Some(ResponseHeader { revision, ..Default::default() })
+}
+
+/// The bytes of a field with a number below 16 that holds `length` bytes: its tag, that length, and those bytes.
+#[must_use]
+pub fn field_len(length: usize) -> usize {
+    1 + encoded_len_varint(length as u64) + length
 }

@@ -12,11 +12,11 @@ use super::{Response, V2Get, V2Wait};
 use crate::api::etcdserverpb::downgrade_request::DowngradeAction;
 use crate::api::etcdserverpb::{
     AlarmResponse, DowngradeRequest, HashKvResponse, HashResponse, LeaseLeasesResponse,
-    LeaseStatus, LeaseTimeToLiveRequest, MemberListResponse, RangeRequest, ResponseHeader,
-    StatusResponse, TxnRequest,
+    LeaseStatus, LeaseTimeToLiveRequest, MemberListResponse, RangeRequest, StatusResponse,
+    TxnRequest,
 };
 use crate::api::wire::command::Action;
-use crate::api::{Method, Refusal, Response as Applied, Subject, Unavailable, wire};
+use crate::api::{Method, Refusal, Response as Applied, Subject, Unavailable, short_header, wire};
 use crate::raft::View;
 use crate::store::{
     Cursor, HashCursor, HashStep, KvHash, Step, Store, StreamCursor, StreamStep, Target, TxnCursor,
@@ -97,7 +97,7 @@ impl Reading {
         view: impl FnOnce() -> View,
         page: usize,
     ) -> Result<Option<Stage>, Refusal> {
-        let header = at(store.revision());
+        let header = short_header(store.revision());
         Ok(Some(Stage::Done(match self {
             Self::Range(range, cursor) => match store.find(range, cursor.take(), page)? {
                 Step::Done(found) => Response::Range(found),
@@ -116,14 +116,14 @@ impl Reading {
             },
             Self::Hash(cursor) => match store.hash_stored(cursor.take(), page)? {
                 HashStep::Done(KvHash { hash, current, .. }) => {
-                    Response::Hash(HashResponse { header: at(current), hash })
+                    Response::Hash(HashResponse { header: short_header(current), hash })
                 }
                 HashStep::More(next) => return Ok(keep(cursor, next)),
             },
             Self::HashKv(revision, cursor) => {
                 match store.hash_kv(*revision, cursor.take(), page)? {
                     HashStep::Done(found) => Response::HashKv(HashKvResponse {
-                        header: at(found.current),
+                        header: short_header(found.current),
                         hash: found.hash,
                         compact_revision: found.compacted,
                         hash_revision: found.revision,
@@ -142,7 +142,7 @@ impl Reading {
             Self::Members => {
                 // Responses of the cluster service carry no revision (CL-4).
                 let members = store.members().to_vec();
-                Response::Members(MemberListResponse { header: at(0), members })
+                Response::Members(MemberListResponse { header: short_header(0), members })
             }
             Self::Status => Response::Status(status(store, &view())),
             Self::Alarms(kind) => {
@@ -179,11 +179,6 @@ fn keep<T>(cursor: &mut Option<T>, next: T) -> Option<Stage> {
     None
 }
 
-/// A header that holds only a revision.
-pub(super) fn at(revision: i64) -> Option<ResponseHeader> {
-    Some(ResponseHeader { revision, ..Default::default() })
-}
-
 /// What the log must say for a call about downgrades; nothing if it only asks, or if there is nothing to
 /// cancel (MA-10).
 fn downgrade(store: &Store, ask: &DowngradeRequest) -> Result<Option<wire::Downgrade>, Refusal> {
@@ -205,7 +200,7 @@ fn status(store: &Store, view: &View) -> StatusResponse {
     let alarms = alarms
         .map(|alarm| format!("memberID:{} alarm:{} ", alarm.member_id, alarm_name(alarm.alarm)));
     StatusResponse {
-        header: at(store.revision()),
+        header: short_header(store.revision()),
         db_size: signed(store.size()),
         db_size_in_use: signed(store.size_in_use()),
         leader: view.leader.map_or(0, |leader| leader.0),

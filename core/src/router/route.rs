@@ -30,7 +30,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::access::Access;
-use super::reading::{Reading, at};
+use super::reading::Reading;
 use super::{Call, Caller, Limits, Request, Response, Room};
 use crate::api::etcdserverpb::{
     AlarmMember, AlarmType, LeaseKeepAliveResponse, LeaseTimeToLiveRequest, RangeRequest,
@@ -39,7 +39,7 @@ use crate::api::etcdserverpb::{
 use crate::api::wire::auth_command::Change;
 use crate::api::wire::command::Action;
 use crate::api::wire::{self, AuthCommand};
-use crate::api::{Failure, Login, Method, Refusal, TokenId};
+use crate::api::{Failure, Login, Method, Refusal, TokenId, short_header};
 use crate::raft::View;
 use crate::request::{
     self, Request as Question, TxnKind, check_range, check_streamed_range, check_txn,
@@ -456,5 +456,5 @@ fn confirmed(reading: Reading, local: bool) -> Stage {
 /// The TTL of a lease that does not exist is 0 (LE-9).
 fn renewed(lease: LeaseId, revision: i64, life: Option<LeaseLife>) -> LeaseKeepAliveResponse {
     let ttl = life.map_or(0, |life| life.granted.0);
-    LeaseKeepAliveResponse { header: at(revision), id: lease.0, ttl }
+    LeaseKeepAliveResponse { header: short_header(revision), id: lease.0, ttl }
 }

@@ -35,7 +35,7 @@ use crate::api::etcdserverpb::{
 };
 use crate::api::wire::command::Action;
 use crate::api::wire::{Caller, Command, Configuration, Publish, V2Action};
-use crate::api::{KeyRange, Login, Refusal, Response, Subject, TokenId};
+use crate::api::{KeyRange, Login, Refusal, Response, Subject, TokenId, short_header};
 use crate::digest::Digest;
 use crate::entry::Entry;
 use crate::planted;
@@ -317,7 +317,7 @@ impl Store {
     }
 
     pub(super) fn header(&self) -> Option<ResponseHeader> {
-        Some(ResponseHeader { revision: self.revision(), ..Default::default() })
+        short_header(self.revision())
     }
 }
 

@@ -24,6 +24,7 @@ use prost::encoding::{encode_varint, encoded_len_varint};
 
 use super::message::Events;
 use super::request::Filter;
+use crate::api::field_len;
 use crate::planted;
 use crate::planted::Bug;
 use crate::store::{Kind, Record, Written};
@@ -150,7 +151,7 @@ fn encode(change: &Written, before: Option<&Record>) -> Bytes {
     };
     let before = before.map(Pair::Stored);
     let inside = delete.len() + pair.field_len() + before.as_ref().map_or(0, Pair::field_len);
-    let mut out = Vec::with_capacity(1 + encoded_len_varint(inside as u64) + inside);
+    let mut out = Vec::with_capacity(field_len(inside));
     out.push(EVENT);
     encode_varint(inside as u64, &mut out);
     out.extend_from_slice(delete);
@@ -175,13 +176,13 @@ impl Pair<'_> {
             Self::Stored(record) => record.as_ref().len(),
             Self::Deleted(key, main) => {
                 let number = encoded_len_varint(main.cast_unsigned());
-                1 + encoded_len_varint(key.len() as u64) + key.len() + 1 + number
+                field_len(key.len()) + 1 + number
             }
         }
     }
 
     fn field_len(&self) -> usize {
-        1 + encoded_len_varint(self.len() as u64) + self.len()
+        field_len(self.len())
     }
 
     fn write(&self, tag: u8, out: &mut Vec<u8>) {

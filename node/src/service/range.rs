@@ -11,8 +11,9 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use http::Response;
-use prost::encoding::{encode_varint, encoded_len_varint};
+use prost::encoding::encode_varint;
 use quorate_core::api::etcdserverpb::ResponseHeader;
+use quorate_core::api::field_len;
 use quorate_core::router::Response as RouterResponse;
 use quorate_core::store::{Found, InParts};
 use tokio::runtime::Handle;
@@ -82,8 +83,7 @@ impl<F: Answer> PairsMessage<F> {
     /// A page of a streamed range. Only the last one has a header.
     pub fn of_stream(found: F, header: Option<ResponseHeader>) -> Result<Self, Status> {
         let answer = found.encoded_len(header);
-        let length = 1 + encoded_len_varint(answer as u64) + answer;
-        Self::of_length(found, header, answer, length)
+        Self::of_length(found, header, answer, field_len(answer))
     }
 
     fn of_length(

@@ -15,10 +15,11 @@ use alloc::collections::VecDeque;
 
 use bytes::BufMut;
 use prost::Message;
-use prost::encoding::{encode_varint, encoded_len_varint};
+use prost::encoding::encode_varint;
 
 use super::record::Record;
 use crate::api::etcdserverpb::{RangeResponse, ResponseHeader};
+use crate::api::{field_len, short_header};
 
 /// The tag of a pair in an answer: field 2, a message.
 const PAIR: u8 = 0x12;
@@ -73,12 +74,8 @@ impl Found {
     #[must_use]
     pub fn response(&self) -> RangeResponse {
         let kvs = self.pairs.records.iter().map(Record::key_value).collect();
-        RangeResponse { header: self.short_header(), kvs, more: self.more, count: self.count }
-    }
-
-    /// A header that holds the revision only.
-    pub(super) fn short_header(&self) -> Option<ResponseHeader> {
-        Some(ResponseHeader { revision: self.revision, ..Default::default() })
+        let header = short_header(self.revision);
+        RangeResponse { header, kvs, more: self.more, count: self.count }
     }
 
     /// The fields before the pairs, and those behind them.
@@ -137,6 +134,11 @@ impl Pairs {
         self.records.len()
     }
 
+    /// What they take in the encoded answer.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// The last one.
     pub fn last(&self) -> Option<&Record> {
         self.records.back()
@@ -162,9 +164,4 @@ impl Pairs {
 /// The bytes of a pair in an answer.
 fn encoded_pair_len(record: &Record) -> usize {
     field_len(record.as_ref().len())
-}
-
-/// The bytes of a field that holds a message of `length`: its tag, that length, and the message.
-pub(super) fn field_len(length: usize) -> usize {
-    1 + encoded_len_varint(length as u64) + length
 }

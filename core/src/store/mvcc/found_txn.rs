@@ -17,9 +17,10 @@ use bytes::BufMut;
 use prost::Message;
 use prost::encoding::encode_varint;
 
-use super::found::{Found, InParts, field_len};
+use super::found::{Found, InParts};
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{ResponseHeader, ResponseOp, TxnResponse};
+use crate::api::{field_len, short_header};
 
 /// The tag of an operation in an answer: field 3, a message.
 const OPERATION: u8 = 0x1a;
@@ -39,7 +40,7 @@ pub struct FoundTxn {
 
 impl FoundTxn {
     pub(super) fn new(revision: i64, succeeded: bool, ranges: Vec<Found>) -> Self {
-        let header = Some(ResponseHeader { revision, ..Default::default() });
+        let header = short_header(revision);
         Self { header, succeeded, ranges: ranges.into(), is_within_range: false }
     }
 
@@ -76,7 +77,7 @@ impl InParts for FoundTxn {
 
     fn encoded_len(&self, header: Option<ResponseHeader>) -> usize {
         let operation =
-            |range: &Found| field_len(field_len(range.encoded_len(range.short_header())));
+            |range: &Found| field_len(field_len(range.encoded_len(short_header(range.revision))));
         self.front(header).encoded_len() + self.ranges.iter().map(operation).sum::<usize>()
     }
 
@@ -92,7 +93,7 @@ impl InParts for FoundTxn {
         let mut room = most;
         while let Some(range) = self.ranges.front_mut() {
             let begins = !mem::replace(&mut self.is_within_range, true);
-            let header = range.short_header().filter(|_| begins);
+            let header = short_header(range.revision).filter(|_| begins);
             let length = range.encoded_len(header);
             if begins {
                 out.put_u8(OPERATION);

@@ -98,15 +98,14 @@ impl KeySpace {
         let all = KeyRange::new(&request.key, &request.range_end);
         let keys = start.as_deref().map_or(all, |next| all.going_on_at(next));
         let mut walk = self.index.walk(keys);
-        let (mut pairs, mut bytes, mut left) = (Pairs::default(), 0, budget);
-        while left > 0 && bytes < PAGE && cursor.sent < wanted(request) {
+        let (mut pairs, mut left) = (Pairs::default(), budget);
+        while left > 0 && pairs.bytes() < PAGE && cursor.sent < wanted(request) {
             let Some(history) = walk.next() else { break };
             left -= 1;
             let Some(at) = history.at(cursor.at) else { continue };
             let record = self.record(at);
             let record =
                 if request.keys_only { record.without_value() } else { record.into_owned() };
-            bytes += record.as_ref().len();
             pairs.push_back(record);
             cursor.sent += 1;
         }
