@@ -369,17 +369,6 @@ impl Store {
         self.space.events(from, to, budget)
     }
 
-    /// As [`Store::events`], but may begin and end inside a main revision, and so never returns
-    /// more than `budget` changes.
-    pub fn events_in_parts(
-        &self,
-        from: Revision,
-        to: i64,
-        budget: usize,
-    ) -> Result<Events, Refusal> {
-        self.space.events_in_parts(from, to, budget)
-    }
-
     /// How many reads and copies are under way that take several steps.
     #[must_use]
     pub fn readers(&self) -> usize {

@@ -32,38 +32,16 @@ impl KeySpace {
     /// The changes of all main revisions in `from..=to`, never a part of one. Ends with the
     /// revision in which it reaches `budget` changes.
     pub fn events(&self, from: i64, to: i64, budget: usize) -> Result<Events, Refusal> {
-        let from = Revision { main: from, sub: 0 };
-        self.changes(from, to, |count, last, at| count >= budget && last.main < at.main)
-    }
-
-    /// The same, but may begin and end inside a main revision.
-    pub fn events_in_parts(
-        &self,
-        from: Revision,
-        to: i64,
-        budget: usize,
-    ) -> Result<Events, Refusal> {
-        assert!(budget > 0, "a step needs a budget");
-        self.changes(from, to, |count, _, _| count >= budget)
-    }
-
-    /// Stops before the first change for which `enough` is true, given the number of changes so
-    /// far, the last of them, and that change.
-    fn changes(
-        &self,
-        from: Revision,
-        to: i64,
-        enough: impl Fn(usize, Revision, Revision) -> bool,
-    ) -> Result<Events, Refusal> {
-        if from.main < self.compacted() {
+        if from < self.compacted() {
             return Err(Refusal::Compacted);
         }
         let (mut changes, mut reader): (Vec<Written>, _) = (Vec::new(), self.reader());
-        for (at, stored) in self.records.since(from) {
+        for (at, stored) in self.records.since(Revision { main: from, sub: 0 }) {
             if at.main > to {
                 break;
             }
-            if changes.last().is_some_and(|last| enough(changes.len(), last.at, at)) {
+            if changes.len() >= budget && changes.last().is_some_and(|last| last.at.main < at.main)
+            {
                 return Ok(Events { changes, next: Some(at) });
             }
             changes.push(self.as_written(at, reader.load(at, stored).into_owned()));

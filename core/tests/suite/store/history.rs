@@ -265,15 +265,6 @@ fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
     }
     let wanted: Vec<_> = model.past.iter().filter(|it| (from..=to).contains(&it.0)).collect();
     assert_eq!(told.len(), wanted.len());
-    let mut next = Some(Revision { main: from, sub: 0 });
-    let mut in_parts = Vec::new();
-    while let Some(start) = next {
-        let step = store.events_in_parts(start, to, budget).unwrap();
-        assert!(step.changes.len() <= budget);
-        in_parts.extend(step.changes);
-        next = step.next;
-    }
-    assert_eq!(in_parts, told);
     for (told, (main, sub, key, pair)) in told.iter().zip(wanted) {
         assert_eq!((told.at.main, u64::from(told.at.sub)), (*main, *sub));
         assert_eq!(told.record.key(), key.as_ref());
