@@ -30,6 +30,7 @@ mod bugs;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::ops::Bound;
 
 use bytes::Bytes;
 
@@ -90,6 +91,12 @@ impl Leases {
     /// The keys of a lease in order; none if there is no such lease.
     pub fn keys(&self, id: LeaseId) -> impl Iterator<Item = &[u8]> {
         self.table.get(&id).into_iter().flat_map(|lease| lease.keys.iter().map(|key| &**key))
+    }
+
+    /// The first key of a lease that is not before `from`.
+    pub fn first_key_from(&self, id: LeaseId, from: &[u8]) -> Option<&[u8]> {
+        let keys = &self.table.get(&id)?.keys;
+        keys.range::<[u8], _>((Bound::Included(from), Bound::Unbounded)).next().map(|key| &**key)
     }
 
     /// Adds a lease.

@@ -54,14 +54,32 @@ impl KeySet {
             KeyRange::One(key) | KeyRange::From(key) => (key, None),
             KeyRange::Span(first, end) => (first, Some(end)),
         };
-        let at = self.intervals.partition_point(|(start, _)| start.as_slice() <= first);
-        let Some((_, last)) = at.checked_sub(1).map(|at| &self.intervals[at]) else { return false };
-        match (range, last) {
-            (_, None) => true,
-            (KeyRange::One(key), Some(last)) => key < last.as_slice(),
-            (KeyRange::Span(..), Some(last)) => end.is_some_and(|end| end <= last.as_slice()),
-            (KeyRange::From(_), Some(_)) => false,
+        match (range, self.end_around(first)) {
+            (_, None) | (KeyRange::From(_), Some(Some(_))) => false,
+            (_, Some(None)) | (KeyRange::One(_), Some(Some(_))) => true,
+            (KeyRange::Span(..), Some(Some(last))) => end.is_some_and(|end| end <= last.as_slice()),
         }
+    }
+
+    /// Whether all keys of a sorted collection are in the set. `first_from` finds the first of them that is not
+    /// before a key. It is asked once for each interval that they are in, however many they are.
+    pub fn covers_all<'a>(&self, mut first_from: impl FnMut(&[u8]) -> Option<&'a [u8]>) -> bool {
+        let mut from: &[u8] = &[];
+        while let Some(key) = first_from(from) {
+            match self.end_around(key) {
+                Some(Some(end)) => from = end,
+                Some(None) => return true,
+                None => return false,
+            }
+        }
+        true
+    }
+
+    /// The end of the interval that a key is in, if there is one.
+    fn end_around(&self, key: &[u8]) -> Option<&End> {
+        let behind = self.intervals.partition_point(|(first, _)| first.as_slice() <= key);
+        let (_, end) = &self.intervals[behind.checked_sub(1)?];
+        end.as_deref().is_none_or(|end| key < end).then_some(end)
     }
 }
 

@@ -13,6 +13,7 @@
 //!
 //! Not here: which call needs which right (`api/method.rs`).
 
+use super::key_set::KeySet;
 use super::{Auth, ROOT, Rights, User};
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::{
@@ -140,18 +141,17 @@ impl Store {
             Target::Put(put) => self.permits_put(rights, put),
             Target::Delete(delete) => self.permits_delete(rights, delete),
             Target::Txn(txn) => self.permits_txn(rights, txn),
-            Target::Lease(lease) => {
-                self.keys_of(lease).all(|key| rights.write.covers(KeyRange::One(key)))
-            }
-            Target::KeysOfLease(lease) => {
-                self.keys_of(lease).all(|key| rights.read.covers(KeyRange::One(key)))
-            }
-            Target::Leases => self.leases().all(|(lease, _)| {
-                self.keys_of(lease).all(|key| rights.read.covers(KeyRange::One(key)))
-            }),
+            Target::Lease(lease) => self.is_within(lease, &rights.write),
+            Target::KeysOfLease(lease) => self.is_within(lease, &rights.read),
+            Target::Leases => self.leases().all(|(lease, _)| self.is_within(lease, &rights.read)),
             Target::Nothing => true,
             Target::User(_) | Target::Role(_) => false,
         }
+    }
+
+    /// Whether all keys of a lease are among these.
+    fn is_within(&self, lease: LeaseId, keys: &KeySet) -> bool {
+        keys.covers_all(|from| self.leases.first_key_from(lease, from))
     }
 
     fn permits_put(&self, rights: &Rights, put: &PutRequest) -> bool {

@@ -70,3 +70,33 @@ fn a_set_covers_what_its_ranges_cover_together() {
         assert_eq!(set.covers(KeyRange::new(&asked, &until)), wanted, "seed {seed}: {set:?}");
     }
 }
+
+/// Whether a set covers these keys, which are in order, and how many of them it has looked for.
+fn covers_all(set: &KeySet, keys: &[Vec<u8>]) -> (bool, usize) {
+    let mut looks = 0;
+    let covers = set.covers_all(|from| {
+        looks += 1;
+        keys.iter().map(Vec::as_slice).find(|key| *key >= from)
+    });
+    (covers, looks)
+}
+
+#[test]
+fn keys_are_covered_together_if_each_one_is() {
+    let letters = ["a", "b", "b\0", "bb", "c", "d", "e", "f", "g"];
+    for set in [set(&[]), set(&[("b", ""), ("c", "e")]), set(&[("a", "b"), ("f", "\0")])] {
+        for choice in 0..1 << letters.len() {
+            let chosen = letters.iter().enumerate().filter(|(at, _)| choice >> at & 1 == 1);
+            let keys: Vec<Vec<u8>> = chosen.map(|(_, key)| key.as_bytes().to_vec()).collect();
+            let each = keys.iter().all(|key| set.covers(KeyRange::One(key)));
+            assert_eq!(covers_all(&set, &keys).0, each, "{keys:?} in {set:?}");
+        }
+    }
+}
+
+#[test]
+fn many_keys_take_one_look_for_each_interval() {
+    let under = |prefix: u8| (0..=255).map(move |last| [prefix, last].to_vec());
+    let keys: Vec<Vec<u8>> = under(b'a').chain(under(b'x')).collect();
+    assert_eq!(covers_all(&set(&[("a", "b"), ("k", "l"), ("x", "y")]), &keys), (true, 3));
+}
