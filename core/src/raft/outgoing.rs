@@ -246,6 +246,7 @@ impl Raft {
         let (applied, id) = (self.applied, OutgoingId(self.last_outgoing.0 + 1));
         let Role::Leader(leadership) = &mut self.role else { return };
         let Some(peer) = leadership.peers.get_mut(&to) else { return };
+        peer.skip_to(self.log.memory_base());
         let fed = matches!(peer.feed(), Feed::Snapshot(_));
         let gone = peer.next.prev() < self.log.memory_base();
         if ready && peer.recent && gone && !fed && !peer.is_paused() {

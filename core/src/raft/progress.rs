@@ -1,7 +1,7 @@
 //! The leader's view of one peer: what it holds, and how it is fed (Raft paper §5.3).
 //!
 //! ```text
-//!              accepted                     rejected, or no reply in time
+//!              accepted                rejected, no reply in time, or not heard
 //!   Probe ----------------> Replicate ------------------------------------> Probe
 //!   one append at a time,    a bounded number of appends under way,
 //!   repeated by heartbeat    `next` runs ahead of `matched`
@@ -10,6 +10,8 @@
 //!                                                          |
 //!                                                          +--- given up --> Probe
 //! ```
+//! A peer that may hold the entry at which the log begins is probed there, before it gets a snapshot.
+//!
 //! A peer that has installed a snapshot is catching up until the ordinary tail of the log is enough
 //! for it (`retention.rs`).
 //!
@@ -84,6 +86,8 @@ pub struct Progress {
     /// The last snapshot that it took over.
     pub snapshot: Option<OutgoingId>,
     feed: Feed,
+    /// The last entry that it was sent without waiting, unless it has said that it lacks that.
+    pipelined: Index,
     /// Bytes of the snapshot that it installed, while it catches up behind that.
     catching_up: Option<u64>,
     window: Window,
@@ -112,6 +116,7 @@ impl Progress {
             is_cut_off: false,
             snapshot: None,
             feed: Feed::Probe { waiting: false },
+            pipelined: Index(0),
             catching_up: None,
             window,
             flight: VecDeque::new(),
@@ -125,6 +130,14 @@ impl Progress {
     /// It was heard.
     pub fn hear(&mut self) {
         (self.recent, self.has_answered, self.is_cut_off) = (true, true, false);
+    }
+
+    /// It was not heard for an election timeout: whatever is under way to it is taken for lost.
+    pub fn fall_silent(&mut self) {
+        self.give_up_snapshot();
+        if matches!(self.feed, Feed::Replicate) {
+            self.probe(self.matched.next());
+        }
     }
 
     /// There is no connection to it any more.
@@ -167,6 +180,15 @@ impl Progress {
         }
     }
 
+    /// The leader can send entries behind `base` only. A peer that was sent that entry may hold it, for answers get
+    /// lost, too: it is probed there. Probes do not count for that, so a log that moves on ends it.
+    pub fn skip_to(&mut self, base: Index) {
+        let is_probed = matches!(self.feed, Feed::Probe { .. });
+        if is_probed && self.next <= base && base <= self.pipelined {
+            self.probe(base.next());
+        }
+    }
+
     /// An append with entries up to `last` (and `bytes` of commands) is on its way.
     pub fn sent(&mut self, last: Index, bytes: usize) {
         match &mut self.feed {
@@ -178,6 +200,7 @@ impl Progress {
                 self.flight.push_back((last, bytes));
                 self.flight_bytes += bytes;
                 self.next = last.next();
+                self.pipelined = self.pipelined.max(last);
             }
             Feed::Replicate => {}
             Feed::Snapshot(_) => panic!("an append left for a peer that gets a snapshot"),
@@ -222,6 +245,7 @@ impl Progress {
         };
         if !stale {
             self.probe(next);
+            self.pipelined = self.pipelined.min(self.next.prev());
         }
         !stale
     }

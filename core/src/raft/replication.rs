@@ -63,7 +63,7 @@ impl Raft {
             peer.heard = peer.recent;
             peer.recent &= !forgets;
             if !peer.heard {
-                peer.give_up_snapshot();
+                peer.fall_silent();
             }
         }
         let (own, peers) = (self.config.id, &leadership.peers);

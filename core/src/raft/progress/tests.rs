@@ -1,4 +1,4 @@
-//! How long a peer that refuses snapshots waits for the next one.
+//! How long a peer that refuses snapshots waits for the next one, and where one is probed that may need none.
 
 use alloc::vec::Vec;
 
@@ -37,4 +37,19 @@ fn a_peer_that_accepted_something_begins_with_the_shortest_pause() {
     assert_eq!([refuse(&mut peer, 1), refuse(&mut peer, 2)], [10, 20]);
     peer.accepted(Index(100), Index(100));
     assert_eq!(refuse(&mut peer, 3), 10);
+}
+
+#[test]
+fn a_peer_is_probed_at_the_base_until_that_has_passed_what_it_was_sent_without_waiting() {
+    let mut peer = Progress::new(Index(1), WINDOW);
+    peer.accepted(Index(2), Index(0));
+    peer.sent(Index(6), 100);
+    peer.fall_silent();
+    let next_at = |base| {
+        peer.skip_to(Index(base));
+        let next = peer.next.0;
+        peer.sent(Index(base + 10), 100);
+        next
+    };
+    assert_eq!([2, 3, 6, 7].map(next_at), [3, 4, 7, 7]);
 }
