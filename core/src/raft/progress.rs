@@ -10,7 +10,8 @@
 //!                                                          |
 //!                                                          +--- given up --> Probe
 //! ```
-//! A peer that may hold the entry at which the log begins is probed there, before it gets a snapshot.
+//! A peer that may hold the entry at which the log begins is probed there before it gets a snapshot, and until
+//! it accepts or rejects that.
 //!
 //! A peer that has installed a snapshot is catching up until the ordinary tail of the log is enough
 //! for it (`retention.rs`).
@@ -86,8 +87,8 @@ pub struct Progress {
     /// The last snapshot that it took over.
     pub snapshot: Option<OutgoingId>,
     feed: Feed,
-    /// The last entry that it was sent without waiting, unless it has said that it lacks that.
-    pipelined: Index,
+    /// How far its log may go, by what it was sent and what it has rejected.
+    offered: Index,
     /// Bytes of the snapshot that it installed, while it catches up behind that.
     catching_up: Option<u64>,
     window: Window,
@@ -116,7 +117,7 @@ impl Progress {
             is_cut_off: false,
             snapshot: None,
             feed: Feed::Probe { waiting: false },
-            pipelined: Index(0),
+            offered: Index(0),
             catching_up: None,
             window,
             flight: VecDeque::new(),
@@ -181,16 +182,19 @@ impl Progress {
     }
 
     /// The leader can send entries behind `base` only. A peer that was sent that entry may hold it, for answers get
-    /// lost, too: it is probed there. Probes do not count for that, so a log that moves on ends it.
+    /// lost, too: it is probed there. What such a probe brings does not count, so a log that moves on ends it.
     pub fn skip_to(&mut self, base: Index) {
         let is_probed = matches!(self.feed, Feed::Probe { .. });
-        if is_probed && self.next <= base && base <= self.pipelined {
+        if is_probed && self.next <= base && base <= self.offered {
             self.probe(base.next());
         }
     }
 
     /// An append with entries up to `last` (and `bytes` of commands) is on its way.
     pub fn sent(&mut self, last: Index, bytes: usize) {
+        if matches!(self.feed, Feed::Replicate) || self.next == self.matched.next() {
+            self.offered = self.offered.max(last);
+        }
         match &mut self.feed {
             Feed::Probe { waiting } => {
                 *waiting = true;
@@ -200,7 +204,6 @@ impl Progress {
                 self.flight.push_back((last, bytes));
                 self.flight_bytes += bytes;
                 self.next = last.next();
-                self.pipelined = self.pipelined.max(last);
             }
             Feed::Replicate => {}
             Feed::Snapshot(_) => panic!("an append left for a peer that gets a snapshot"),
@@ -209,7 +212,8 @@ impl Progress {
     }
 
     /// The peer holds everything up to `matched`. The leader can send entries behind `base`: a
-    /// peer that holds that entry needs no snapshot, whether it installed this one or not.
+    /// peer that holds that entry needs no snapshot, whether it installed this one or not. Of one that
+    /// is probed there, an acceptance of less is late, and no answer to that.
     pub fn accepted(&mut self, matched: Index, base: Index) {
         if matched > self.matched {
             self.silent = Ticks(0);
@@ -218,7 +222,7 @@ impl Progress {
         self.matched = self.matched.max(matched);
         self.next = self.next.max(self.matched.next());
         match &self.feed {
-            Feed::Snapshot(_) if self.matched < base => {}
+            Feed::Probe { .. } | Feed::Snapshot(_) if self.matched < base => {}
             Feed::Snapshot(outgoing) => {
                 self.snapshot = outgoing.arrived(self.matched);
                 self.catching_up = Some(outgoing.needed().sent);
@@ -245,7 +249,7 @@ impl Progress {
         };
         if !stale {
             self.probe(next);
-            self.pipelined = self.pipelined.min(self.next.prev());
+            self.offered = self.offered.min(self.next.prev());
         }
         !stale
     }

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::{LONGEST_PAUSE, Progress, Window};
+use super::{Feed, LONGEST_PAUSE, Progress, Window};
 use crate::raft::outgoing::OutgoingSnapshot;
 use crate::snap::OutgoingId;
 use crate::types::{Index, Ticks};
@@ -39,17 +39,32 @@ fn a_peer_that_accepted_something_begins_with_the_shortest_pause() {
     assert_eq!(refuse(&mut peer, 3), 10);
 }
 
-#[test]
-fn a_peer_is_probed_at_the_base_until_that_has_passed_what_it_was_sent_without_waiting() {
+/// A peer that holds entry 2, and has not answered for the entries up to 6.
+fn silent() -> Progress {
     let mut peer = Progress::new(Index(1), WINDOW);
     peer.accepted(Index(2), Index(0));
-    peer.sent(Index(6), 100);
+    peer.sent(Index(4), 100);
     peer.fall_silent();
+    peer.sent(Index(6), 100);
+    peer
+}
+
+#[test]
+fn a_peer_is_probed_at_the_base_until_that_has_passed_what_it_was_offered() {
+    let mut peer = silent();
     let next_at = |base| {
         peer.skip_to(Index(base));
         let next = peer.next.0;
         peer.sent(Index(base + 10), 100);
         next
     };
-    assert_eq!([2, 3, 6, 7].map(next_at), [3, 4, 7, 7]);
+    assert_eq!([3, 6, 7].map(next_at), [4, 7, 7]);
+}
+
+#[test]
+fn a_late_acceptance_does_not_end_the_probes_at_the_base() {
+    let mut peer = silent();
+    peer.skip_to(Index(6));
+    peer.accepted(Index(4), Index(6));
+    assert_eq!((peer.feed(), peer.next), (&Feed::Probe { waiting: false }, Index(7)));
 }
