@@ -19,8 +19,7 @@
 //! Not here: the keys (`key_index.rs`), the written pairs (`record.rs`).
 
 use alloc::boxed::Box;
-use alloc::vec;
-use alloc::vec::Vec;
+use alloc::collections::VecDeque;
 
 use super::Revision;
 
@@ -38,9 +37,9 @@ pub struct Change {
 pub enum History {
     /// The common case, without an allocation.
     One(Change),
-    /// Boxed: otherwise every history would be as large as a vector.
-    #[expect(clippy::box_collection, reason = "16 bytes instead of 24 for every key")]
-    Many(Box<Vec<Change>>),
+    /// Compaction takes them from the front one by one. Boxed: otherwise every history would be as large as a queue.
+    #[expect(clippy::box_collection, reason = "16 bytes instead of 32 for every key")]
+    Many(Box<VecDeque<Change>>),
 }
 
 #[cfg(target_pointer_width = "64")]
@@ -80,14 +79,14 @@ impl History {
         assert!(change.main > last.main, "H1: {} after {}", change.at(), last.at());
         assert!(!(change.tombstone && last.tombstone), "H2: {} deletes nothing", change.at());
         match self {
-            Self::One(first) => *self = Self::Many(Box::new(vec![*first, change])),
-            Self::Many(changes) => changes.push(change),
+            Self::One(first) => *self = Self::Many(Box::new([*first, change].into())),
+            Self::Many(changes) => changes.push_back(change),
         }
     }
 
     /// The newest change.
     pub fn last(&self) -> Change {
-        *self.changes().last().expect("a history has a change")
+        self.get(self.len() - 1)
     }
 
     /// The revision of the present pair, if the key exists.
@@ -97,39 +96,78 @@ impl History {
 
     /// The revision of the pair at a main revision, if the key existed then.
     pub fn at(&self, main: i64) -> Option<Revision> {
-        let changes = self.changes();
-        let later = changes.partition_point(|change| change.main <= main);
-        changes[..later].last().and_then(Change::exists)
+        let later = self.count_while(|change| change.main <= main);
+        self.get(later.checked_sub(1)?).exists()
     }
 
     /// The changes before the main revision of `at`, oldest first; with `itself`, also the one in
     /// it.
     pub fn until(&self, at: Revision, itself: bool) -> impl Iterator<Item = Revision> {
-        let changes = self.changes();
-        let before = changes
-            .partition_point(|change| change.main < at.main || (itself && change.main == at.main));
-        changes[..before].iter().map(Change::at)
+        let before =
+            self.count_while(|change| change.main < at.main || (itself && change.main == at.main));
+        (0..before).map(|place| self.get(place).at())
     }
 
     /// Drops the oldest changes. Returns whether any is left; if not, the history must be removed.
     pub fn forget(&mut self, oldest: usize) -> bool {
-        let left = self.changes().len() - oldest;
-        if let Self::Many(changes) = self {
-            match *changes.as_slice() {
-                [.., last] if left == 1 => *self = Self::One(last),
-                _ => {
-                    changes.drain(..oldest);
-                    changes.shrink_to(2 * left);
+        let left = self.len() - oldest;
+        match self {
+            Self::One(_) => {}
+            Self::Many(_) if left == 1 => *self = Self::One(self.last()),
+            Self::Many(changes) => {
+                changes.drain(..oldest);
+                // Not each time: that moves all which are left.
+                if changes.capacity() > 3 * left {
+                    changes.shrink_to(left + left / 2);
                 }
             }
         }
         left > 0
     }
 
-    fn changes(&self) -> &[Change] {
+    fn len(&self) -> usize {
         match self {
-            Self::One(change) => core::slice::from_ref(change),
-            Self::Many(changes) => changes,
+            Self::One(_) => 1,
+            Self::Many(changes) => changes.len(),
         }
+    }
+
+    fn get(&self, place: usize) -> Change {
+        match self {
+            Self::One(change) => *change,
+            Self::Many(changes) => changes[place],
+        }
+    }
+
+    /// How many changes there are before the first one that is not `early`.
+    fn count_while(&self, early: impl Fn(&Change) -> bool) -> usize {
+        match self {
+            Self::One(change) => usize::from(early(change)),
+            Self::Many(changes) => changes.partition_point(early),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_changes_that_stay_are_seldom_moved_while_older_ones_go() {
+        let put = |main| Change::put(Revision { main, sub: 0 });
+        let mut history = History::One(put(1));
+        (2..=4096).for_each(|main| history.push(put(main)));
+        let newest = |history: &History| match history {
+            History::One(change) => core::ptr::from_ref(change),
+            History::Many(changes) => core::ptr::from_ref(&changes[changes.len() - 1]),
+        };
+        let mut moves = 0;
+        for gone in 1..4096 {
+            let before = newest(&history);
+            assert!(history.forget(1));
+            moves += usize::from(newest(&history) != before);
+            assert_eq!((history.at(gone), history.at(gone + 1)), (None, Some(put(gone + 1).at())));
+        }
+        assert!(moves <= 12, "{moves} moves");
     }
 }
