@@ -10,7 +10,8 @@
 //! A child holds the keys at or above its separator and below the next one; separators are as short
 //! as possible. Every node has the number of keys below it that exist. So the count of a range,
 //! which every answer to a range request has (KV-12), costs a visit to a few nodes and not to every
-//! key.
+//! key. By the same numbers, a walk over the present keys passes by nodes whose keys are all deleted: locks and
+//! queues leave many of those until the next compaction.
 //!
 //! Invariants:
 //! - K1. The first separator of an inner node is the one that its parent has for it; the first one
@@ -52,6 +53,8 @@ enum Below {
 #[derive(Debug)]
 pub struct Walk<'a> {
     range: KeyRange<'a>,
+    /// Whether it may leave out keys that are deleted now.
+    is_of_present: bool,
     histories: slice::Iter<'a, History>,
     /// The children of each inner node on the path that are not visited yet, the root first.
     path: Vec<slice::Iter<'a, Node>>,
@@ -99,15 +102,16 @@ impl KeyIndex {
         if range.is_empty() { 0 } else { self.root.count(range) }
     }
 
-    /// The histories of all keys in a range, in key order.
-    pub fn walk<'a>(&'a self, range: KeyRange<'a>) -> Walk<'a> {
+    /// The histories of the keys in a range, in key order. A walk that `is_of_present` leaves out most of those
+    /// that are deleted now.
+    pub fn walk<'a>(&'a self, range: KeyRange<'a>, is_of_present: bool) -> Walk<'a> {
         let (mut histories, mut path): (&[History], _) = (&[], Vec::new());
         match range {
             KeyRange::One(key) => histories = self.get(key).map_or(&[], slice::from_ref),
             KeyRange::Span(..) if range.is_empty() => {}
             KeyRange::Span(..) | KeyRange::From(_) => path.push(slice::from_ref(&self.root).iter()),
         }
-        Walk { range, histories: histories.iter(), path }
+        Walk { range, is_of_present, histories: histories.iter(), path }
     }
 }
 
@@ -124,6 +128,7 @@ impl<'a> Iterator for Walk<'a> {
                 continue;
             };
             match &node.below {
+                Below::Leaf(_) | Below::Inner(_) if self.is_of_present && node.live == 0 => {}
                 Below::Leaf(page) => self.histories = keys_in(page, self.range).iter(),
                 Below::Inner(page) => self.path.push(children_in(page, self.range).iter()),
             }

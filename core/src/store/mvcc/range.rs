@@ -194,7 +194,7 @@ impl KeySpace {
         cursor: &mut Cursor,
         budget: &mut usize,
     ) -> NextKey {
-        let mut walk = self.index.walk(keys);
+        let mut walk = self.walk_at(keys, cursor.at);
         for history in walk.by_ref().take(*budget) {
             if cursor.is_complete(plan) {
                 return NextKey::Done;

@@ -50,7 +50,21 @@ fn a_tree_shrinks_with_its_keys() {
                 assert_eq!(index.live(), keys.len());
             }
         }
-        assert_eq!(index.walk(KeyRange::From(&[])).count(), model.len());
+        assert_eq!(index.walk(KeyRange::From(&[]), false).count(), model.len());
         assert!(model.keys().all(|key| index.get(key).is_some()), "all that stay are found");
     }
+}
+
+#[test]
+fn a_walk_over_the_present_keys_passes_by_most_deleted_ones() {
+    let mut index = KeyIndex::new();
+    let at = |main| Revision { main, sub: 0 };
+    let keys = || (0..50_000u32).map(|key| (key, key.to_be_bytes()));
+    keys().for_each(|(_, key)| _ = index.change(&key, Change::put(at(2))));
+    let deleted = keys().filter(|(number, _)| ![7, 31_000, 49_999].contains(number));
+    deleted.for_each(|(_, key)| _ = index.change(&key, Change::delete(at(3))));
+    let walk = |is_of_present| index.walk(KeyRange::From(&[]), is_of_present);
+    assert_eq!(walk(true).filter_map(History::live).count(), 3);
+    assert!(walk(true).count() < 500, "{} keys were visited", walk(true).count());
+    assert_eq!(walk(false).count(), 50_000);
 }
