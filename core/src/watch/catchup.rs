@@ -4,7 +4,7 @@
 //!   revision    5 .. 40      41 .. 90                          published
 //!   unsynced    w1 w7        w3                  w2                |
 //!               |------- one fetch: 5..=60 -----|                  |
-//!               w1, w7 from 5, w3 from 41: all go on to 61         |
+//!               w1, w7 from 5, w3 from 41: all are swept, from 61  |
 //!   sweep       ----------------------------------------> ceiling -+
 //! ```
 //! A sweep goes through the unsynced watchers from the lowest next revision up. What one fetch
@@ -12,13 +12,17 @@
 //! published when it began, and the next one begins with the lowest again. So every sweep serves
 //! every watcher, however far behind some of them are, and however fast new events come.
 //!
-//! A watcher whose stream is full becomes lagging, and is unsynced again when its client has read.
-//! A watcher whose next revision is compacted is canceled (WA-7).
+//! A watcher that was served once goes along with the sweep. Its next revision is the sweep's *front*, and like a synced
+//! one it is visited only for an event. So the work is that of the history plus that of the watchers, not their product.
+//! If more watchers need a piece than one step takes, it is read again, and the front waits for them.
+//!
+//! A watcher whose stream is full becomes lagging (`lagging.rs`). One whose next revision is compacted is canceled (WA-7).
 //!
 //! Invariants:
 //! - C1. At most one fetch is in progress.
 //! - C2. A fetch never asks for a revision that is not published: a watcher that needs one is not
 //!   unsynced (T1).
+//! - C3. While watchers are swept, a fetch begins at the front or ends before it.
 //!
 //! Not here: the history itself (`store/mvcc`).
 
@@ -27,10 +31,10 @@ use alloc::vec::Vec;
 
 use super::events::{Batch, Lists};
 use super::group::Group;
-use super::index::InterestId;
+use super::index::{Hit, Index};
 use super::message::Message;
 use super::synced::{check_batch, keys};
-use super::{Fetch, Hub, Past, StreamId, WatchOutput, WatcherId};
+use super::{Fetch, Hub, Past, WatchOutput, WatcherId};
 use crate::api::etcdserverpb::WatchResponse;
 use crate::planted;
 use crate::planted::Bug;
@@ -40,6 +44,8 @@ use crate::planted::Bug;
 pub struct Sweep {
     /// The next watcher to serve is the first one at or after this.
     at: (i64, WatcherId),
+    /// The next revision of the swept watchers, if there are any.
+    front: i64,
     /// The last revision of the sweep.
     ceiling: i64,
     /// Whether a fetch is in progress (C1).
@@ -50,36 +56,42 @@ const BOTTOM: (i64, WatcherId) = (0, WatcherId(0));
 
 impl Default for Sweep {
     fn default() -> Self {
-        Self { at: BOTTOM, ceiling: 0, fetching: false }
+        Self { at: BOTTOM, front: 0, ceiling: 0, fetching: false }
     }
 }
 
-/// An unsynced watcher, and the next revision that it needs.
-type Unsynced = (WatcherId, i64);
+/// Watchers, and the next revision that each one needs.
+type Needs = BTreeMap<WatcherId, i64>;
 
 impl Hub {
+    /// The next revision of the swept watchers; none if there are none.
+    pub(super) fn front(&self) -> Option<i64> {
+        (self.swept.len() > 0).then_some(self.sweep.front)
+    }
+
     /// Requests the next piece of history, if a watcher needs one.
     pub(super) fn fetch(&mut self) {
-        if self.sweep.fetching || self.unsynced.is_empty() {
+        if self.sweep.fetching {
             return;
         }
+        self.resume_next();
+        let (Sweep { ceiling, .. }, front) = (self.sweep, self.front());
         let ahead = self.unsynced.range(self.sweep.at..).next();
-        let Sweep { ceiling, .. } = self.sweep;
         let ahead = ahead.filter(|(next, _)| *next <= ceiling).copied();
-        let at =
-            ahead.or_else(|| self.unsynced.first().copied()).expect("there is an unsynced watcher");
+        let ahead = ahead.into_iter().chain(front.map(|front| (front, BOTTOM.1))).min();
+        let Some(at) = ahead.or_else(|| self.unsynced.first().copied()) else { return };
         if ahead.is_none() {
             self.sweep.ceiling = self.published;
         }
         self.sweep.at = at;
         self.sweep.fetching = true;
-        let (from, to, budget) = (at.0, self.published, self.settings.fetch);
-        self.out.push(WatchOutput::Fetch(Fetch { from, to, budget }));
+        let to = front.filter(|front| at.0 < *front).map_or(self.published, |front| front - 1);
+        self.out.push(WatchOutput::Fetch(Fetch { from: at.0, to, budget: self.settings.fetch }));
     }
 
     /// Sends a piece of history to the watchers that need it.
     pub(super) fn on_history(&mut self, past: &Past) {
-        let Past { from, changes, to } = past;
+        let (Past { from, changes, to }, next) = (past, past.to + 1);
         assert!(
             self.sweep.fetching && self.sweep.at.0 == *from,
             "C1: a history from {from} was not requested"
@@ -87,35 +99,65 @@ impl Hub {
         assert!(*to <= self.published, "C2: {to} is not published");
         check_batch(changes, *from, *to);
         self.sweep.fetching = false;
-        let served = self.next_unsynced(*to);
         let mut batch = Batch::new(changes, self.settings.planted);
-        let mut hits = self.unsynced_index.hits(keys(changes));
-        for (interest, watchers) in served {
-            let hits = hits.remove(&interest).unwrap_or_default();
-            let mut lists = Lists::new(&hits, self.message_limit());
-            for (id, from) in watchers {
-                let filter = self.filter_in_the_past(self.watchers[&id].filter);
-                let pieces = lists.pieces(&mut batch, from, filter);
-                let missed = self.deliver(id, pieces);
-                let cut = planted!(self.settings.planted, Bug::StarvedWatcherSkips);
-                self.regroup(id, missed.filter(|_| !cut).unwrap_or(to + 1));
+        let needs = self.next_unsynced(*to);
+        if self.front().is_none_or(|front| front == *from) {
+            let hits = self.swept.hits(keys(changes));
+            self.tell_past(&mut batch, hits, |_| *from);
+            self.sweep.front = next;
+        }
+        assert!(next <= self.sweep.front, "C3: {from}..={to} passes the front");
+        let mut index = Index::default();
+        needs.keys().for_each(|id| _ = index.insert(&self.watchers[id].keys, *id));
+        self.tell_past(&mut batch, index.hits(keys(changes)), |id| needs[&id]);
+        let goes_on = self.sweep.front <= self.sweep.ceiling;
+        for id in needs.into_keys() {
+            match self.watchers[&id].group() {
+                Group::Unsynced(_) if goes_on && next == self.sweep.front => self.sweep_along(id),
+                Group::Unsynced(_) => self.regroup(id, next),
+                Group::Lagging(_) | Group::Synced(_) | Group::Future(_) | Group::Swept(_) => {}
             }
+        }
+        if !goes_on {
+            self.release_swept();
         }
         self.end_compacted();
     }
 
-    /// The watchers for one step, by interest: those whose next revision is at most `to`, up to the
-    /// limit of watchers in a step. The sweep goes on behind them.
-    fn next_unsynced(&mut self, to: i64) -> BTreeMap<InterestId, Vec<Unsynced>> {
-        let mut served: BTreeMap<InterestId, Vec<Unsynced>> = BTreeMap::new();
-        let mut waiting = self.unsynced.range(self.sweep.at..(to + 1, BOTTOM.1));
-        for (next, id) in waiting.by_ref().take(self.settings.watchers_per_step) {
-            if let Group::Unsynced(_, interest) = self.watchers[id].group() {
-                served.entry(interest).or_default().push((*id, *next));
+    /// Sends watchers their events of a batch. Those whose streams have no room for them become lagging.
+    fn tell_past(
+        &mut self,
+        batch: &mut Batch<'_>,
+        hits: Vec<Hit>,
+        from: impl Fn(WatcherId) -> i64,
+    ) {
+        for Hit { places, members } in hits {
+            let mut lists = Lists::new(&places, self.message_limit());
+            for id in members {
+                let filter = self.filter_in_the_past(self.watchers[&id].filter);
+                let missed = self.deliver(id, lists.pieces(batch, from(id), filter));
+                let cut = planted!(self.settings.planted, Bug::StarvedWatcherSkips);
+                if let Some(missed) = missed.filter(|_| !cut) {
+                    self.regroup(id, missed);
+                }
             }
         }
+    }
+
+    /// The unsynced watchers for one step: those whose next revision is at most `to`, up to the
+    /// limit of watchers in a step. The sweep goes on behind them.
+    fn next_unsynced(&mut self, to: i64) -> Needs {
+        let mut waiting = self.unsynced.range(self.sweep.at..(to + 1, BOTTOM.1));
+        let served = waiting.by_ref().take(self.settings.watchers_per_step);
+        let served = served.map(|(next, id)| (*id, *next)).collect();
         self.sweep.at = waiting.next().copied().unwrap_or((to + 1, BOTTOM.1));
         served
+    }
+
+    /// Each swept watcher goes on by itself, from the front.
+    fn release_swept(&mut self) {
+        let swept: Vec<WatcherId> = self.swept.all().collect();
+        swept.into_iter().for_each(|id| self.regroup(id, self.sweep.front));
     }
 
     /// The requested history is compacted.
@@ -139,6 +181,9 @@ impl Hub {
     pub(super) fn end_compacted(&mut self) {
         let too_many = i64::from(planted!(self.settings.planted, Bug::WatchEndsAtMark));
         let compacted = self.compacted + too_many;
+        if self.sweep.front < compacted {
+            self.release_swept();
+        }
         loop {
             let behind = [&self.unsynced, &self.lagging].map(|group| group.first().copied());
             let lowest = behind.into_iter().flatten().min();
@@ -176,21 +221,5 @@ impl Hub {
         seen.into_iter().for_each(|id| self.regroup(id, next));
         self.regroup_future();
         self.compact(compacted);
-    }
-
-    /// A client has read: its lagging watchers go on when there is room.
-    pub(super) fn on_drained(&mut self, id: StreamId, bytes: usize) {
-        let limit = self.queue_limit();
-        let Some(stream) = self.streams.get_mut(&id) else { return };
-        stream.drain(bytes);
-        if stream.lagging == 0 || !stream.has_room(limit) {
-            return;
-        }
-        let watchers: Vec<WatcherId> = stream.watchers.values().copied().collect();
-        for watcher in watchers {
-            if let Group::Lagging(next) = self.watchers[&watcher].group() {
-                self.regroup(watcher, next);
-            }
-        }
     }
 }

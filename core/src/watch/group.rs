@@ -2,17 +2,16 @@
 //!
 //! ```text
 //!   next revision       <= published              = published + 1      > published + 1
-//!   group               unsynced, or              synced               future
+//!   group               unsynced or swept, or     synced               future
 //!                       lagging if its stream is full
 //! ```
-//! The group of a watcher follows from its next revision and its stream. Every change goes through
-//! `regroup`, so the sets of the hub, the indexes and the counts of the streams always agree (T1).
+//! The group of a watcher follows from its next revision and its stream, unless it goes along with a sweep. Every
+//! change goes through this file, so the sets of the hub, the indexes and the counts of the streams always agree (T1).
 //!
 //! Not here: when the next revision of a watcher changes (`synced.rs`, `catchup.rs`).
 
 use super::index::InterestId;
 use super::request::{CreateRequest, Filter, Keys};
-use super::stream::Stream;
 use super::{Hub, StreamId, WatchId, WatcherId};
 use crate::planted;
 use crate::planted::Bug;
@@ -47,8 +46,10 @@ pub enum Group {
     Synced(InterestId),
     /// Waits until its first revision is published.
     Future(i64),
-    /// Catches up from the history.
-    Unsynced(i64, InterestId),
+    /// Waits for its turn to catch up from the history.
+    Unsynced(i64),
+    /// Gets each piece of the history as the sweep reads it.
+    Swept(InterestId),
     /// Waits until its client has read.
     Lagging(i64),
 }
@@ -87,6 +88,7 @@ impl Hub {
     pub(super) fn add_watcher(&mut self, id: WatcherId, watcher: Watcher, next: i64) {
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
         stream.watchers.insert(watcher.name, id);
+        stream.latest_start = stream.latest_start.max(watcher.start);
         self.watchers.insert(id, watcher);
         self.join(id, next);
     }
@@ -97,6 +99,13 @@ impl Hub {
         self.join(id, next);
     }
 
+    /// Lets a watcher go along with the sweep, whose front is its next revision.
+    pub(super) fn sweep_along(&mut self, id: WatcherId) {
+        self.leave(id);
+        let interest = self.swept.insert(&self.watchers[&id].keys, id);
+        self.enter(id, Group::Swept(interest));
+    }
+
     /// Removes a watcher. Its stream does not have it any more.
     pub(super) fn remove_watcher(&mut self, id: WatcherId) {
         self.leave(id);
@@ -104,56 +113,49 @@ impl Hub {
     }
 
     fn join(&mut self, id: WatcherId, next: i64) {
-        let limit = self.queue_limit();
-        let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
-        let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
+        let watcher = &self.watchers[&id];
         let early = planted!(self.settings.planted, Bug::FutureWatchHearsEarly);
         let group = if next == self.published + 1 || (early && next > self.published) {
             Group::Synced(self.synced.insert(&watcher.keys, id))
         } else if next > self.published {
             self.future.insert((next, id));
             Group::Future(next)
-        } else if stream.is_full(limit) {
+        } else if self.streams[&watcher.stream].is_full(self.queue_limit()) {
             self.lagging.insert((next, id));
             Group::Lagging(next)
         } else {
             self.unsynced.insert((next, id));
-            Group::Unsynced(next, self.unsynced_index.insert(&watcher.keys, id))
+            Group::Unsynced(next)
         };
-        count(stream, group, |number| *number += 1);
+        self.enter(id, group);
+    }
+
+    /// Tells a watcher and its stream of the group that has taken it.
+    fn enter(&mut self, id: WatcherId, group: Group) {
+        let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
         let before = watcher.group.replace(group);
         assert!(before.is_none(), "T1: {id:?} is in {before:?} already");
+        let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
+        stream.behind += usize::from(!matches!(group, Group::Synced(_)));
+        if let Group::Lagging(next) = group {
+            stream.lagging.insert((next, id));
+        }
     }
 
     fn leave(&mut self, id: WatcherId) {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
         let group = watcher.group.take().expect("T1: a watcher is in a group");
+        let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
         let there = match group {
-            Group::Synced(interest) => {
-                self.synced.remove(interest, id);
-                true
-            }
+            Group::Synced(interest) => self.synced.remove(interest, id),
+            Group::Swept(interest) => self.swept.remove(interest, id),
             Group::Future(next) => self.future.remove(&(next, id)),
-            Group::Unsynced(next, interest) => {
-                self.unsynced_index.remove(interest, id);
-                self.unsynced.remove(&(next, id))
+            Group::Unsynced(next) => self.unsynced.remove(&(next, id)),
+            Group::Lagging(next) => {
+                self.lagging.remove(&(next, id)) && stream.lagging.remove(&(next, id))
             }
-            Group::Lagging(next) => self.lagging.remove(&(next, id)),
         };
         assert!(there, "T1: {id:?} is not in {group:?}");
-        if let Some(stream) = self.streams.get_mut(&watcher.stream) {
-            count(stream, group, |number| *number -= 1);
-        }
-    }
-}
-
-fn count(stream: &mut Stream, group: Group, change: impl Fn(&mut usize)) {
-    match group {
-        Group::Synced(_) => {}
-        Group::Future(_) | Group::Unsynced(..) => change(&mut stream.behind),
-        Group::Lagging(_) => {
-            change(&mut stream.behind);
-            change(&mut stream.lagging);
-        }
+        stream.behind -= usize::from(!matches!(group, Group::Synced(_)));
     }
 }

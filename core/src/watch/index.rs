@@ -40,6 +40,14 @@ struct Interest {
     members: BTreeSet<WatcherId>,
 }
 
+/// An interest in some keys of a list.
+pub struct Hit {
+    /// The places of these keys in the list, rising.
+    pub places: Vec<usize>,
+    /// Its watchers, in the order of their creation.
+    pub members: Vec<WatcherId>,
+}
+
 impl Index {
     /// Adds a watcher.
     pub fn insert(&mut self, keys: &Keys, watcher: WatcherId) -> InterestId {
@@ -55,14 +63,13 @@ impl Index {
         id
     }
 
-    /// Removes a watcher.
-    pub fn remove(&mut self, id: InterestId, watcher: WatcherId) {
+    /// Removes a watcher. Returns whether it was there.
+    pub fn remove(&mut self, id: InterestId, watcher: WatcherId) -> bool {
         let interest = self.interests.get_mut(&id).expect("X1: the interest is known");
         let there = interest.members.remove(&watcher);
-        assert!(there, "X1: {watcher:?} is not there");
-        self.watchers -= 1;
+        self.watchers -= usize::from(there);
         if !interest.members.is_empty() {
-            return;
+            return there;
         }
         match &interest.keys {
             Keys::One(key) => drop(self.exact.remove(key)),
@@ -70,6 +77,7 @@ impl Index {
         }
         self.interests.remove(&id);
         assert!(self.interests.len() <= self.watchers, "X1: an interest without a watcher");
+        there
     }
 
     /// How many watchers there are.
@@ -77,26 +85,24 @@ impl Index {
         self.watchers
     }
 
-    /// The watchers of an interest, in the order of their creation.
-    pub fn members(&self, id: InterestId) -> impl Iterator<Item = WatcherId> {
-        self.interests[&id].members.iter().copied()
+    /// All watchers.
+    pub fn all(&self) -> impl Iterator<Item = WatcherId> {
+        self.interests.values().flat_map(|interest| &interest.members).copied()
     }
 
-    /// For each interest that has some of these keys, their places in `keys`, rising.
-    pub fn hits<'a>(
-        &self,
-        keys: impl Iterator<Item = &'a [u8]>,
-    ) -> BTreeMap<InterestId, Vec<usize>> {
-        let mut hits: BTreeMap<InterestId, Vec<usize>> = BTreeMap::new();
+    /// The interests that have some of these keys.
+    pub fn hits<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) -> Vec<Hit> {
         if self.interests.is_empty() {
-            return hits;
+            return Vec::new();
         }
+        let mut hits: BTreeMap<InterestId, Vec<usize>> = BTreeMap::new();
         for (place, key) in keys.enumerate() {
             let mut hit = |id: InterestId| hits.entry(id).or_default().push(place);
             self.exact.get(key).into_iter().for_each(|id| hit(*id));
             self.intervals.containing(key, &mut hit);
         }
-        hits
+        let members = |id| self.interests[&id].members.iter().copied().collect();
+        hits.into_iter().map(|(id, places)| Hit { places, members: members(id) }).collect()
     }
 
     fn add_interest(&mut self, keys: &Keys) -> InterestId {

@@ -6,15 +6,17 @@
 //!            |      v         Published: new events, in order
 //!            +--> synced      has got everything that was published ---+
 //!            |      ^                                                  | its stream is full
+//!            |    swept       gets each piece of the history --------->|
+//!            |      ^                                                  |
 //!            |      |         Fetch, History: bounded, in turns        v
-//!            +--> unsynced    catches up from the history -------> lagging
+//!            +--> unsynced    waits for its first piece ---------> lagging
 //!                   ^                                                  |
 //!                   +-------- Drained: its client has read ------------+
 //! ```
 //! Synced watchers get the events of each batch as it is published. All others only have a next
 //! revision, and no events wait for them: those that begin in the past, those whose client reads
 //! too slowly, and all of them after a snapshot was installed. They catch up from the history of
-//! the store, in bounded steps that many share, until they are synced. If the revision that they
+//! the store, in bounded steps that all share (a *sweep*), until they are synced. If the revision that they
 //! need is compacted, they are canceled.
 //!
 //! Invariants:
@@ -27,9 +29,10 @@
 //! - T4. Events go only to a stream whose queue is below its limit. So for a client that does not
 //!   read, at most the limit and one message are kept, and a revision for each watcher. Its
 //!   requests are still answered, but only a limited number of them: then the stream ends.
+//! - T5. One step handles at most one batch, or one bounded piece of the history. It visits the watchers that get an
+//!   event of it. Only an installed snapshot and the end of a sweep visit all of a group.
 //! - T6. A watcher gets no change that was applied after its client had lost the right to read its
 //!   keys.
-//! - T5. One step handles at most one batch, or one bounded piece of the history.
 //!
 //! Not here: the history itself (`Store::events`); sockets.
 
@@ -40,6 +43,7 @@ mod group;
 mod index;
 mod input;
 mod intervals;
+mod lagging;
 mod message;
 mod progress;
 mod request;
@@ -47,7 +51,7 @@ mod rights;
 mod stream;
 mod synced;
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -92,7 +96,7 @@ pub struct Settings {
     pub fragment: usize,
     /// About how many changes are read from the history in one step.
     pub fetch: usize,
-    /// How many watchers catch up in one step.
+    /// How many unsynced watchers get their turn in one step.
     pub watchers_per_step: usize,
     /// Time between two rounds of progress messages. Up to a tenth of it is added at random
     /// (WA-15).
@@ -140,8 +144,10 @@ pub struct Hub {
     future: BTreeSet<(i64, WatcherId)>,
     unsynced: BTreeSet<(i64, WatcherId)>,
     lagging: BTreeSet<(i64, WatcherId)>,
-    /// The unsynced watchers by their keys.
-    unsynced_index: Index,
+    /// Streams whose lagging watchers may go on, in turns.
+    resuming: VecDeque<StreamId>,
+    /// The watchers that go along with the sweep.
+    swept: Index,
     sweep: Sweep,
     /// Streams whose next round of progress messages is due.
     rounds: BTreeSet<(Ticks, StreamId)>,
@@ -180,7 +186,8 @@ impl Hub {
             future: BTreeSet::new(),
             unsynced: BTreeSet::new(),
             lagging: BTreeSet::new(),
-            unsynced_index: Index::default(),
+            resuming: VecDeque::new(),
+            swept: Index::default(),
             sweep: Sweep::default(),
             rounds: BTreeSet::new(),
             out: Vec::new(),
@@ -232,7 +239,7 @@ impl Hub {
     /// How many streams and watchers there are.
     #[must_use]
     pub fn counts(&self) -> WatchCounts {
-        let slow = self.unsynced.len() + self.lagging.len();
+        let slow = self.unsynced.len() + self.swept.len() + self.lagging.len();
         WatchCounts { streams: self.streams.len(), watchers: self.watchers.len(), slow }
     }
 
@@ -380,12 +387,9 @@ impl Hub {
 
     fn check_invariants(&self) {
         let waiting = self.future.len() + self.unsynced.len() + self.lagging.len();
-        assert_eq!(self.synced.len() + waiting, self.watchers.len(), "T1: each in one group");
-        assert_eq!(
-            self.unsynced_index.len(),
-            self.unsynced.len(),
-            "T1: unsynced watchers are indexed"
-        );
+        let grouped = self.synced.len() + self.swept.len() + waiting;
+        assert_eq!(grouped, self.watchers.len(), "T1: each in one group");
+        assert!(self.front() <= Some(self.published), "T1: the sweep is ahead of the history");
         let soonest = self.future.first().map_or(i64::MAX, |(next, _)| *next);
         assert!(soonest > self.published + 1, "T1: revision {soonest} is not ahead");
         for behind in [&self.unsynced, &self.lagging] {

@@ -41,8 +41,11 @@ impl Hub {
         if stream.is_full(self.queue_limit()) {
             return;
         }
-        let mut begun = stream.watchers.values().filter_map(|id| self.watchers.get(id));
-        let mut in_sync = stream.behind == 0 && begun.all(|it| it.has_begun(self.published));
+        let have_begun = || {
+            stream.latest_start <= Some(self.published)
+                || stream.watchers.values().all(|id| self.watchers[id].has_begun(self.published))
+        };
+        let mut in_sync = stream.behind == 0 && have_begun();
         let mut revision = self.published;
         if planted!(self.settings.planted, Bug::ProgressOvertakesEvents) {
             (in_sync, revision) = (true, self.now.max(self.published));

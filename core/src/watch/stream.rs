@@ -11,9 +11,9 @@
 //! Invariants:
 //! - Q1. An id belongs to one watcher of the stream, and the hub never chooses one twice (WA-3).
 //!
-//! Not here: watchers of a full stream (`catchup.rs`).
+//! Not here: watchers of a full stream (`lagging.rs`).
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::request::Refused;
 use super::{WatchId, WatcherId};
@@ -29,8 +29,12 @@ pub struct Stream {
     pub(super) next: i64,
     /// How many of the watchers are not synced.
     pub behind: usize,
-    /// How many of the watchers are lagging.
-    pub lagging: usize,
+    /// The watchers that are lagging, by the next revision that they need.
+    pub lagging: BTreeSet<(i64, WatcherId)>,
+    /// Whether it waits for its turn to let those go on.
+    pub is_resuming: bool,
+    /// The highest start revision that any of its watchers has ever asked for.
+    pub latest_start: Option<i64>,
     /// Bytes that were sent and not read.
     queued: usize,
     /// How many requests came since the stream is full.

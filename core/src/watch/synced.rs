@@ -8,12 +8,11 @@
 //! Only watchers that get an event are visited. The others stay synced without being touched,
 //! because that is defined by `published` (T1).
 //!
-//! Not here: lagging watchers (`catchup.rs`).
-
-use alloc::vec::Vec;
+//! Not here: lagging watchers (`lagging.rs`).
 
 use super::events::{Batch, Lists, Piece};
 use super::group::Watcher;
+use super::index::Hit;
 use super::message::{Events, Message};
 use super::{Hub, StreamId, WatcherId};
 use crate::api::etcdserverpb::WatchResponse;
@@ -30,9 +29,8 @@ impl Hub {
         self.published = revision;
         let planted = self.settings.planted;
         let mut batch = Batch::new(changes, planted);
-        for (interest, hits) in self.synced.hits(keys(changes)) {
-            let members: Vec<WatcherId> = self.synced.members(interest).collect();
-            let mut lists = Lists::new(&hits, self.message_limit());
+        for Hit { places, members } in self.synced.hits(keys(changes)) {
+            let mut lists = Lists::new(&places, self.message_limit());
             for id in members {
                 let pieces = lists.pieces(&mut batch, first, self.watchers[&id].filter);
                 if let Some(missed) = self.deliver(id, pieces) {

@@ -3,6 +3,7 @@
 //! It is the store's side of the hub and the judge's truth at once. The real store is held against
 //! the same promises in its own tests; here its past may be whatever a test wants.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
@@ -23,6 +24,8 @@ pub enum Op {
 pub struct Ledger {
     pub changes: Vec<Written>,
     pub mark: i64,
+    /// How many pieces of history the hub has asked for.
+    pub reads: Cell<usize>,
     pairs: BTreeMap<&'static str, KeyValue>,
 }
 
@@ -101,6 +104,7 @@ impl StoreAccess for Ledger {
     fn read(&self, fetch: Fetch) -> WatchInput {
         let Fetch { from, to, budget } = fetch;
         assert!(from <= to && to <= self.current(), "no history: {fetch:?}");
+        self.reads.update(|reads| reads + 1);
         if from < self.mark {
             return WatchInput::Compacted(self.mark);
         }

@@ -3,8 +3,8 @@
 //! `ledger.rs` is a history that knows what it should be told; `rig.rs` puts a hub beside it, with
 //! clients that read when they like; `judge.rs` checks each message as a client would, knowing the
 //! truth. `model.rs` runs all of it at random, `rules.rs` one rule at a time, `store.rs` with the
-//! real store, `backlog.rs` a hub that falls behind, `planted.rs` the bugs of the past (in a
-//! planted build).
+//! real store, `backlog.rs` a hub that falls behind, `work.rs` how often it reads the history,
+//! `planted.rs` the bugs of the past (in a planted build).
 
 mod backlog;
 mod judge;
@@ -15,3 +15,4 @@ mod planted;
 mod rig;
 mod rules;
 mod store;
+mod work;

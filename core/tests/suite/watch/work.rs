@@ -1,0 +1,73 @@
+//! How often the hub reads the history: the work is that of watchers plus history, not their product.
+
+use quorate_core::watch::Settings;
+
+use super::ledger::Op;
+use super::rig::{Rig, SETTINGS, watch, watch_from};
+
+const WATCHERS: usize = 300;
+/// The steps that it takes to give each of them a turn.
+const TURNS: usize = WATCHERS / SETTINGS.watchers_per_step;
+const REVISIONS: usize = 500;
+
+/// Watchers of a quiet key, which a snapshot has left behind all revisions.
+fn left_behind() -> Rig {
+    let mut rig = Rig::new(Settings { queue: usize::MAX, ..SETTINGS });
+    rig.open(1);
+    (0..WATCHERS).for_each(|_| rig.create(1, watch("quiet", "")));
+    (0..REVISIONS).for_each(|_| rig.transact(&[Op::Put("busy", "v".into())]));
+    rig.transact(&[Op::Put("quiet", "v".into())]);
+    rig.install();
+    rig
+}
+
+#[test]
+fn many_watchers_far_behind_share_one_pass_through_the_history() {
+    let mut rig = left_behind();
+    rig.settle();
+    let reads = rig.ledger.reads.get();
+    assert!(reads <= TURNS + REVISIONS / SETTINGS.fetch + 1, "{reads} reads");
+}
+
+#[test]
+fn a_compaction_ends_swept_watchers_only_if_it_passes_the_front() {
+    for (mark, left) in [(50, WATCHERS), (400, 0)] {
+        let mut rig = left_behind();
+        (0..TURNS + 20).for_each(|_| rig.catch_up());
+        rig.ledger.mark = mark;
+        rig.settle();
+        assert_eq!(rig.watching.hub().counts().watchers, left, "compacted at {mark}");
+    }
+}
+
+#[test]
+fn a_watcher_behind_the_sweep_is_served_by_the_next_one() {
+    let mut rig = left_behind();
+    (0..TURNS + 20).for_each(|_| rig.catch_up());
+    rig.open(2);
+    rig.create(2, watch_from("busy", "", 2));
+    let told = rig.read_all(2);
+    assert!(told.last().is_some_and(|last| last.ends_with("501 put busy=v")), "{:?}", told.last());
+    rig.settle();
+}
+
+#[test]
+fn a_small_queue_for_many_watchers_does_not_stir_all_of_them_each_time_it_is_read() {
+    let mut rig = Rig::planted(None);
+    rig.open(1);
+    for _ in 0..WATCHERS {
+        rig.create(1, watch("a", ""));
+        rig.read_all(1);
+    }
+    rig.put("a", "for all");
+    while rig.watching.hub().counts().slow > 0 {
+        if rig.more {
+            rig.catch_up();
+        } else {
+            rig.read(1).expect("watchers wait only for a client that has something to read");
+        }
+    }
+    rig.settle();
+    let reads = rig.ledger.reads.get();
+    assert!(reads <= 2 * TURNS, "{reads} reads");
+}
