@@ -126,7 +126,7 @@ impl Clocks {
             Fact::LeaseGranted(id, span) => {
                 self.spans.insert(id, span);
                 if let Some(primary) = &mut self.primary {
-                    primary.start(id, after(now, span.ttl), now, self.interval);
+                    primary.start(id, Clock::new(after(now, span.ttl), now, self.interval));
                 }
             }
             Fact::LeaseRevoked(id) | Fact::LeaseExpired(id) => {
@@ -159,21 +159,14 @@ impl Clocks {
         let left = |span: &Span| if in_full { span.ttl } else { span.left() };
         let grace = if planted!(self.planted, Bug::LeaderWithoutGrace) { 0 } else { grace.0 };
         let start = Ticks(now.0 + grace);
-        let deadlines = self.spans.iter().map(|(id, span)| (after(start, left(span)), *id));
-        let mut deadlines: Vec<(Ticks, LeaseId)> = deadlines.collect();
-        deadlines.sort_unstable();
-        let mut primary = Primary::new(term, now);
-        let mut last = (Ticks(0), 0);
-        for (deadline, id) in deadlines {
-            let full = last.1 == ENDS_PER_TICK;
-            let free = Ticks(last.0.0 + u64::from(full));
-            let deadline = deadline.max(free);
-            last = if deadline == last.0 { (deadline, last.1 + 1) } else { (deadline, 1) };
-            primary.start(id, deadline, now, self.interval);
-            let shortened = self.spans.get(&id).is_some_and(|span| span.remaining.is_some());
-            primary.clock(id).shortened = shortened;
-        }
-        self.primary = Some(primary);
+        let mut deadlines: Vec<Ticks> =
+            self.spans.values().map(|span| after(start, left(span))).collect();
+        spread(&mut deadlines);
+        let clocks = self.spans.iter().zip(deadlines).map(|((id, span), deadline)| {
+            let shortened = span.remaining.is_some();
+            (*id, Clock { shortened, ..Clock::new(deadline, now, self.interval) })
+        });
+        self.primary = Some(Primary::new(term, now, clocks.collect()));
     }
 
     /// This member is no longer primary.
@@ -209,7 +202,8 @@ impl Clocks {
             if planted!(self.planted, Bug::CheckpointRoundedDown) {
                 left = left.map(|seconds| (seconds - 1).max(1));
             }
-            let next = if once { None } else { primary.next_checkpoint(id, now, self.interval) };
+            let next = next_checkpoint(primary.clock(id).deadline, now, self.interval);
+            let next = next.filter(|_| !once);
             primary.plan_checkpoint(id, next);
             let remaining = LeaseRemaining { id: id.0, since: span.since.0, remaining: left };
             due.checkpoints.extend(left.is_some().then_some(remaining));
@@ -247,8 +241,7 @@ impl Clocks {
         }
         let deadline = clock.deadline.max(after(now, span.ttl));
         primary.move_deadline(id, deadline);
-        let next = primary.next_checkpoint(id, now, self.interval);
-        primary.plan_checkpoint(id, next);
+        primary.plan_checkpoint(id, next_checkpoint(deadline, now, self.interval));
         Renewal::Renewed(LeaseLife { granted: span.ttl, left: span.ttl })
     }
 
@@ -268,19 +261,19 @@ impl Clocks {
 }
 
 impl Primary {
-    fn new(term: Term, now: Ticks) -> Self {
-        let (clocks, ends, checkpoints) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+    /// Each table is built at once: no heartbeat leaves meanwhile, and there may be a million leases.
+    fn new(term: Term, now: Ticks, clocks: BTreeMap<LeaseId, Clock>) -> Self {
+        let ends = clocks.iter().map(|(id, clock)| (clock.deadline, *id)).collect();
+        let checkpoints = clocks.iter().filter_map(|(id, clock)| Some((clock.checkpoint?, *id)));
+        let checkpoints = checkpoints.collect();
         Self { term, clocks, ends, checkpoints, next_check: now }
     }
 
-    fn start(&mut self, id: LeaseId, deadline: Ticks, now: Ticks, interval: Ticks) {
-        let stage = Stage::Running;
-        let clock = Clock { deadline, stage, checkpoint: None, shortened: false, under_way: 0 };
+    fn start(&mut self, id: LeaseId, clock: Clock) {
+        self.ends.insert((clock.deadline, id));
+        self.checkpoints.extend(clock.checkpoint.map(|at| (at, id)));
         let before = self.clocks.insert(id, clock);
         assert!(before.is_none(), "C1: lease {id} has two clocks");
-        self.ends.insert((deadline, id));
-        let next = self.next_checkpoint(id, now, interval);
-        self.plan_checkpoint(id, next);
     }
 
     fn stop(&mut self, id: LeaseId) {
@@ -324,18 +317,37 @@ impl Primary {
         Some(left.cast_signed().min(ttl.0))
     }
 
-    /// When to write the next checkpoint of a lease, if enough is left of it.
-    fn next_checkpoint(&mut self, id: LeaseId, now: Ticks, interval: Ticks) -> Option<Ticks> {
-        let left = ticks_left(self.clock(id).deadline, now);
-        (left > interval.0).then_some(Ticks(now.0 + interval.0))
-    }
-
     fn plan_checkpoint(&mut self, id: LeaseId, next: Option<Ticks>) {
         let before = core::mem::replace(&mut self.clock(id).checkpoint, next);
         if let Some(at) = before {
             self.checkpoints.remove(&(at, id));
         }
         self.checkpoints.extend(next.map(|at| (at, id)));
+    }
+}
+
+impl Clock {
+    fn new(deadline: Ticks, now: Ticks, interval: Ticks) -> Self {
+        let checkpoint = next_checkpoint(deadline, now, interval);
+        Self { deadline, stage: Stage::Running, checkpoint, shortened: false, under_way: 0 }
+    }
+}
+
+/// When to write the next checkpoint of a lease, if enough is left of it.
+fn next_checkpoint(deadline: Ticks, now: Ticks, interval: Ticks) -> Option<Ticks> {
+    (ticks_left(deadline, now) > interval.0).then_some(Ticks(now.0 + interval.0))
+}
+
+/// Postpones deadlines until no tick has more than `ENDS_PER_TICK`.
+fn spread(deadlines: &mut [Ticks]) {
+    let mut in_order: Vec<(Ticks, usize)> = deadlines.iter().copied().zip(0..).collect();
+    in_order.sort_unstable();
+    let mut last = (Ticks(0), 0);
+    for (deadline, place) in in_order {
+        let full = last.1 == ENDS_PER_TICK;
+        let deadline = deadline.max(Ticks(last.0.0 + u64::from(full)));
+        last = if deadline == last.0 { (deadline, last.1 + 1) } else { (deadline, 1) };
+        deadlines[place] = deadline;
     }
 }
 
