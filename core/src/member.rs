@@ -112,7 +112,7 @@ pub struct Member {
     now: Ticks,
     pending: BTreeMap<u64, Pending>,
     deadlines: VecDeque<(Ticks, u64)>,
-    unsent: VecDeque<(u64, Bytes)>,
+    unsent: BTreeMap<u64, Bytes>,
     repetitions: Repetitions,
     reads: Reads,
     leases: Leases,
@@ -183,7 +183,7 @@ impl Member {
             now: Ticks(0),
             pending: BTreeMap::new(),
             deadlines: VecDeque::new(),
-            unsent: VecDeque::new(),
+            unsent: BTreeMap::new(),
             repetitions: Repetitions::default(),
             reads: Reads::new(config.heartbeat, planted),
             leases,
@@ -317,6 +317,7 @@ impl Member {
         self.forward_again();
         self.reads.repeat_late(self.now);
         self.repeat_lease_questions();
+        self.leases.give_up_calls(self.now, self.timeout);
         self.end_farewells();
         self.look_at_releases();
     }
@@ -353,9 +354,12 @@ impl Member {
         if !matches!(request, Request::CatchUp) {
             self.deadlines.push_back((Ticks(self.now.0 + self.timeout.0), id.n));
         }
-        self.pending.insert(id.n, Pending::new(self.changes));
+        self.pending.insert(
+            id.n,
+            Pending::new(self.changes, matches!(request, Request::Read | Request::CatchUp)),
+        );
         match request {
-            Request::Propose(command) => self.unsent.push_back((id.n, command)),
+            Request::Propose(command) => _ = self.unsent.insert(id.n, command),
             Request::Read => self.reads.arrived(id.n),
             Request::CatchUp => self.on_catch_up(id.n),
             Request::KeepAlive(lease) => self.leases.arrived(id.n, lease, true),
@@ -455,12 +459,17 @@ impl Member {
     /// M2: the request has timed out.
     fn give_up(&mut self, n: u64) {
         let Some(pending) = self.pending.remove(&n) else { return };
-        let read = self.reads.forget(n);
+        if pending.is_read {
+            self.reads.forget(n);
+        }
+        if !planted!(self.planted, Bug::TimedOutCommandKept) {
+            self.unsent.remove(&n);
+        }
         let why = if self.leases.forget(n) {
             self.raft.leader().map_or(Unavailable::NoLeader, |_| Unavailable::Timeout) // LE-10
         } else if self.moves.forget(n) {
             Unavailable::HandoverTimeout
-        } else if !read && pending.proposed.is_none() {
+        } else if !pending.is_read && pending.proposed.is_none() {
             Unavailable::NeverProposed
         } else if pending.proposed.is_some() && pending.changes != self.changes {
             Unavailable::TimeoutLeaderLost

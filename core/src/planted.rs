@@ -642,6 +642,9 @@ bugs! {
     /// Who deletes a range and asks for its pairs needs the right to read only its first key. Semantics AU-6. Caught
     /// by: rights.
     DeleteShowsUnchecked = "delete-shows-unchecked",
+    /// The command of a write that has timed out is kept until there is a leader again. Takes: no leader for longer than
+    /// a write waits. Caught by: nothing is kept without a reason.
+    TimedOutCommandKept = "timed-out-command-kept",
 }
 
 impl fmt::Display for Bug {

@@ -68,7 +68,7 @@ impl Member {
         if pending.proposed == Some(term) && is_sound(&command) {
             pending.withdraw();
             self.ended_term = self.ended_term.max(term);
-            self.unsent.push_back((n, command));
+            self.unsent.insert(n, command);
         }
     }
 

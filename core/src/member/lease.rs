@@ -74,6 +74,9 @@ use crate::raft::{LeaseAnswer, LeaseQuestion, Message, Reader};
 use crate::store::Fact;
 use crate::types::{Index, LeaseCounts, LeaseId, LeaseLife, NodeId, Term, Ticks};
 
+/// Answers in one message, at most: a store that has lagged leaves more than a message can take.
+const ANSWERS_PER_MESSAGE: usize = 16_384;
+
 /// What a member knows and does about leases.
 #[derive(Clone, Debug)]
 pub struct Leases {
@@ -123,6 +126,11 @@ impl Leases {
     /// Forgets a call that has timed out. Returns whether it waited here.
     pub fn forget(&mut self, n: u64) -> bool {
         self.calls.forget(n)
+    }
+
+    /// As the leader, forgets the questions of calls that have timed out while its store lags.
+    pub fn give_up_calls(&mut self, now: Ticks, timeout: Ticks) {
+        self.rounds.give_up(now, timeout);
     }
 
     /// Leases that this member renewed and ended as their leader.
@@ -220,7 +228,7 @@ impl Member {
         }
         for LeaseQuestion { n, lease, renew } in questions.iter().copied() {
             let caller = Caller::Peer { node: from, boot, n };
-            self.leases.rounds.call(Call { caller, lease, renew });
+            self.leases.rounds.call(Call { caller, lease, renew, came: self.now });
         }
     }
 
@@ -254,7 +262,12 @@ impl Member {
             }
             Fact::LeaseRemaining(lease, _) => {
                 for caller in self.leases.parked.remove(lease).unwrap_or_default() {
-                    self.leases.rounds.call(Call { caller, lease: *lease, renew: true });
+                    self.leases.rounds.call(Call {
+                        caller,
+                        lease: *lease,
+                        renew: true,
+                        came: self.now,
+                    });
                 }
             }
             Fact::LeaseGranted(..)
@@ -306,7 +319,7 @@ impl Member {
             return self.raft.send(leader, Message::AskLeases { boot, questions });
         }
         for LeaseQuestion { n, lease, renew } in questions {
-            self.leases.rounds.call(Call { caller: Caller::Own(n), lease, renew });
+            self.leases.rounds.call(Call { caller: Caller::Own(n), lease, renew, came: self.now });
         }
     }
 
@@ -318,18 +331,14 @@ impl Member {
                 self.propose_own(self.by_id_alone(Action::LeaseEnd(end)));
             }
         }
-        let late = self.now.0 - batch.began.0 > self.leases.election.0;
-        for call in batch.calls {
-            if late {
-                self.leases.rounds.call(call);
-            } else {
-                self.act_on_call(call);
-            }
+        if self.now.0 - batch.began.0 > self.leases.election.0 {
+            return self.leases.rounds.call_again(batch.calls, self.now, self.timeout);
         }
+        batch.calls.into_iter().for_each(|call| self.act_on_call(call));
     }
 
     fn act_on_call(&mut self, call: Call) {
-        let Call { caller, lease, renew } = call;
+        let Call { caller, lease, renew, .. } = call;
         if !renew {
             let life = self.leases.clocks.life(lease, self.now);
             return self.tell(caller, life);
@@ -372,7 +381,9 @@ impl Member {
     fn tell_peers(&mut self) {
         let index = self.raft.applied_index();
         while let Some(((node, boot), answers)) = self.leases.answers.pop_first() {
-            self.raft.send(node, Message::TellLeases { boot, index, answers });
+            for answers in answers.chunks(ANSWERS_PER_MESSAGE).map(<[_]>::to_vec) {
+                self.raft.send(node, Message::TellLeases { boot, index, answers });
+            }
         }
     }
 

@@ -62,12 +62,14 @@ pub struct Pending {
     pause: Ticks,
     /// How many changes of leader this member had seen when the request came.
     pub changes: u64,
+    /// Whether it waits among the reads.
+    pub is_read: bool,
 }
 
 impl Pending {
     /// One that has just come.
-    pub fn new(changes: u64) -> Self {
-        Self { proposed: None, command: None, sent: Ticks(0), pause: ASK_AGAIN, changes }
+    pub fn new(changes: u64, is_read: bool) -> Self {
+        Self { proposed: None, command: None, sent: Ticks(0), pause: ASK_AGAIN, changes, is_read }
     }
 
     /// It is certainly in no log, and goes back to those that wait.
@@ -103,7 +105,7 @@ impl Member {
         let term = self.raft.term();
         let waits = self.raft.is_handing_over() || term <= self.ended_term;
         let Some(leader) = self.raft.leader().filter(|_| !waits) else { return };
-        while let Some((n, command)) = self.unsent.pop_front() {
+        while let Some((n, command)) = self.unsent.pop_first() {
             let Some(pending) = self.pending.get_mut(&n) else { continue };
             pending.propose(term, command.clone(), self.now);
             if leader == self.raft.id() {
@@ -182,7 +184,7 @@ impl Member {
                 && let Some(command) = pending.command.take()
             {
                 pending.withdraw();
-                self.unsent.push_back((*n, command));
+                self.unsent.insert(*n, command);
             }
         }
     }

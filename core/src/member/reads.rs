@@ -8,7 +8,7 @@
 //! have been noted before they arrived. So one lost question holds up all reads of the member, and is
 //! repeated sooner than other requests: after two heartbeats, then after twice as long each time.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use super::ASK_AGAIN;
@@ -16,18 +16,18 @@ use crate::planted;
 use crate::planted::Bug;
 use crate::types::{Index, Ticks};
 
-/// Reads by their request number.
+/// Reads by their request number, each list in the order of their arrival.
 #[derive(Clone, Debug, Default)]
 pub struct Reads {
     round: u64,
-    waiting: Vec<u64>,
-    asked: Vec<u64>,
+    waiting: VecDeque<u64>,
+    asked: VecDeque<u64>,
     /// When the request for the open round was last sent; none if it must be sent (again).
     sent: Option<Ticks>,
     /// After how long it is sent again, and after how long the first time.
     pause: Ticks,
     first_pause: Ticks,
-    ready: BTreeMap<Index, Vec<u64>>,
+    ready: BTreeMap<Index, VecDeque<u64>>,
     planted: Option<Bug>,
 }
 
@@ -39,7 +39,7 @@ impl Reads {
 
     /// A read arrives.
     pub fn arrived(&mut self, n: u64) {
-        self.waiting.push(n);
+        self.waiting.push_back(n);
     }
 
     /// Whether a request for a read index should leave.
@@ -83,7 +83,7 @@ impl Reads {
     }
 
     /// The leader changed: returns the reads of the open round, which fail.
-    pub fn leader_changed(&mut self) -> Vec<u64> {
+    pub fn leader_changed(&mut self) -> VecDeque<u64> {
         self.sent = None;
         self.round += u64::from(!self.asked.is_empty()); // A late answer matches no round.
         core::mem::take(&mut self.asked)
@@ -95,14 +95,16 @@ impl Reads {
         while let Some(first) = self.ready.first_entry()
             && *first.key() <= applied
         {
-            readable.append(&mut first.remove());
+            readable.extend(first.remove());
         }
         readable
     }
 
     /// How many reads wait.
     pub fn open(&self) -> usize {
-        self.waiting.len() + self.asked.len() + self.ready.values().map(Vec::len).sum::<usize>()
+        self.waiting.len()
+            + self.asked.len()
+            + self.ready.values().map(VecDeque::len).sum::<usize>()
     }
 
     /// Whether a read waits for the store to catch up.
@@ -110,17 +112,17 @@ impl Reads {
         !self.ready.is_empty()
     }
 
-    /// Forgets a read that has timed out. Returns whether it waited here.
-    pub fn forget(&mut self, n: u64) -> bool {
-        let before = self.waiting.len() + self.asked.len();
-        self.waiting.retain(|other| *other != n);
-        self.asked.retain(|other| *other != n);
-        let mut found = before != self.waiting.len() + self.asked.len();
-        for ready in self.ready.values_mut() {
-            found |= ready.contains(&n);
-            ready.retain(|other| *other != n);
+    /// Forgets a read that has timed out. It is among the oldest, so the search is short however many wait.
+    pub fn forget(&mut self, n: u64) {
+        let take = |reads: &mut VecDeque<u64>| {
+            reads.iter().position(|other| *other == n).and_then(|at| reads.remove(at)).is_some()
+        };
+        _ = self.ready.values_mut().chain([&mut self.asked, &mut self.waiting]).any(take);
+        while let Some(first) = self.ready.first_entry()
+            && first.get().is_empty()
+        {
+            first.remove();
         }
-        found
     }
 }
 

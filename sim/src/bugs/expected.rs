@@ -173,6 +173,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::CommitBeyondMatch => &[StateMachineSafety],
         Bug::CampaignsWithoutEntries => &[LeaderCompleteness],
         Bug::DeleteShowsUnchecked => &[Rights],
+        Bug::TimedOutCommandKept => &[NothingKept],
         Bug::KeptPartToldOnce => &[Promptness],
         Bug::UntoldLockStays => &[NothingLeft],
         Bug::FormerLeaderAsked => &[Promptness, CallsSucceed],

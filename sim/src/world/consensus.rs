@@ -124,6 +124,7 @@ impl World {
         self.pass_hub_time(member, ticks);
         if ticks > 0 {
             self.check_lease_questions(member)?;
+            self.check_proposals(member)?;
             self.pass_link_time(member, ticks);
         }
         // Most ticks change nothing.

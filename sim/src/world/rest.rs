@@ -6,7 +6,8 @@
 //!                 a loss of power now, and the member comes back as it is
 //! ```
 //! What is left when nobody waits for anything will never be used. One such thing does no harm, but each
-//! fault leaves another one. So a run ends only when all of it is gone.
+//! fault leaves another one. So a run ends only when all of it is gone. A member without a leader is not at rest, but
+//! may stay so for long: it keeps no command whose client has had its answer.
 //!
 //! Not here: whether the stores are equal (`liveness.rs`), which files of a log are needed (`spare_files.rs`).
 
@@ -49,6 +50,20 @@ impl World {
         }
         let spare = spare_files(&host.data.log, self.layout());
         (spare > 0).then_some(("spare files of its log", spare))
+    }
+
+    /// A member without a leader has no more commands to propose than requests.
+    pub(super) fn check_proposals(&mut self, member: usize) -> Result<(), Violation> {
+        let leaderless = self.hosts[member].running().filter(|it| it.view.leader.is_none());
+        let Some(running) = leaderless else { return Ok(()) };
+        let commands = running.consensus.under_way().find(|(what, _)| *what == "proposals");
+        let (commands, requests) = (commands.map_or(0, |(_, count)| count), running.view.pending);
+        if commands > requests {
+            let what =
+                format!("{} keeps {commands} commands for {requests} requests", Name(member));
+            return Err(Violation { invariant: Invariant::NothingKept, what });
+        }
+        Ok(())
     }
 
     /// A start has removed the remains of a torn batch: another one must find none.

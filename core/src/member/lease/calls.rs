@@ -120,11 +120,10 @@ impl Calls {
     /// Forgets a call that has timed out. Returns whether it waited here.
     pub fn forget(&mut self, n: u64) -> bool {
         let mut found = self.open.remove(&n).is_some();
-        for early in self.early.values_mut() {
-            let before = early.len();
-            early.retain(|(other, _)| *other != n);
-            found |= early.len() < before;
-        }
+        self.early.retain(|_, early| {
+            found |= early.extract_if(.., |(other, _)| *other == n).count() > 0;
+            !early.is_empty()
+        });
         found
     }
 }

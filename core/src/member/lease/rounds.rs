@@ -6,10 +6,12 @@
 //! ```
 //! A round is one of `raft/read.rs`. It is confirmed when a quorum has answered this leader after
 //! the round began, and so after everything in it arrived. Its work is done when its index is
-//! applied.
+//! applied. While the store lags, other members go on repeating their questions: so those that nobody waits for any
+//! more are dropped.
 //!
 //! Not here: the work itself (`member/lease.rs`).
 
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::types::{Index, LeaseId, NodeId, Ticks};
@@ -39,6 +41,8 @@ pub struct Call {
     pub lease: LeaseId,
     /// Whether it is to be renewed.
     pub renew: bool,
+    /// When it came.
+    pub came: Ticks,
 }
 
 /// The work of one round.
@@ -58,13 +62,20 @@ pub struct Rounds {
     round: u64,
     waiting: Batch,
     asked: Option<Batch>,
-    ready: Vec<(Index, Batch)>,
+    /// The oldest first. Their indexes never fall.
+    ready: VecDeque<(Index, Batch)>,
 }
 
 impl Rounds {
     /// A question for the next round.
     pub fn call(&mut self, call: Call) {
         self.waiting.calls.push(call);
+    }
+
+    /// Questions for the next round that have waited before: those that somebody may still wait for.
+    pub fn call_again(&mut self, calls: Vec<Call>, now: Ticks, timeout: Ticks) {
+        let awaited = calls.into_iter().filter(|call| now.0 - call.came.0 <= timeout.0);
+        self.waiting.calls.extend(awaited);
     }
 
     /// Leases that are over, for the next round.
@@ -97,7 +108,7 @@ impl Rounds {
 
     /// Whether the index of a confirmed round is applied.
     pub fn has_ready(&self, applied: Index) -> bool {
-        self.ready.iter().any(|(index, _)| *index <= applied)
+        self.ready.front().is_some_and(|(index, _)| *index <= applied)
     }
 
     /// How much work waits.
@@ -113,8 +124,23 @@ impl Rounds {
 
     /// The confirmed rounds whose index is applied.
     pub fn take_ready(&mut self, applied: Index) -> Vec<Batch> {
-        let ready = self.ready.extract_if(.., |(index, _)| *index <= applied);
-        ready.map(|(_, batch)| batch).collect()
+        let ready = self.ready.iter().take_while(|(index, _)| *index <= applied).count();
+        self.ready.drain(..ready).map(|(_, batch)| batch).collect()
+    }
+
+    /// Drops questions that came longer ago than a call waits. Leases that are over keep their place: in a later round
+    /// they would wait for a later index.
+    pub fn give_up(&mut self, now: Ticks, timeout: Ticks) {
+        // A round that is not confirmed holds up the next one. That is looked through seldom.
+        if self.waiting.calls.first().is_some_and(|call| now.0 - call.came.0 > 2 * timeout.0) {
+            let calls = core::mem::take(&mut self.waiting.calls);
+            self.call_again(calls, now, timeout);
+        }
+        let old = self.ready.partition_point(|(_, batch)| now.0 - batch.began.0 > timeout.0);
+        let ending = self.ready.drain(..old).filter(|(_, batch)| !batch.over.is_empty());
+        for (index, batch) in ending.rev().collect::<Vec<_>>() {
+            self.ready.push_front((index, Batch { calls: Vec::new(), ..batch }));
+        }
     }
 
     /// The leader changed: all rounds are void, and their calls are repeated.

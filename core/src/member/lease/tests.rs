@@ -1,8 +1,9 @@
-//! The deadlines by themselves: which lease is due when.
+//! The deadlines by themselves: which lease is due when. And the rounds of a leader whose store lags.
 
 use alloc::vec::Vec;
 
 use super::clocks::{Clocks, Due, Renewal};
+use super::rounds::{Call, Caller, Rounds};
 use crate::store::{Fact, Span};
 use crate::types::{Index, LeaseId, LeaseLife, Seconds, Term, Ticks};
 
@@ -127,4 +128,40 @@ fn many_leases_that_would_end_at_once_are_spread_out() {
         assert!(due.over.len() <= 500 && *now < 75 * SECOND, "{now}: {}", due.over.len());
     }
     assert_eq!(found.iter().map(|(_, due)| due.over.len()).sum::<usize>(), 10_000);
+}
+
+/// A question comes with each tick for a minute, and the store lags by so many seconds. Returns how many questions
+/// wait in the end, and the tick at which a lease that was over at the beginning can end.
+fn lagging(seconds: u64) -> (usize, Option<u64>) {
+    let (mut rounds, timeout, mut end) = (Rounds::default(), Ticks(7 * SECOND), None);
+    rounds.over([LeaseId(9)].into());
+    for tick in 1..=60 * SECOND {
+        let now = Ticks(tick);
+        rounds.give_up(now, timeout);
+        for batch in rounds.take_ready(Index(tick.saturating_sub(seconds * SECOND))) {
+            end = end.or(batch.over.contains(&LeaseId(9)).then_some(tick));
+            rounds.call_again(batch.calls, now, timeout);
+        }
+        rounds.call(Call { caller: Caller::Own(tick), lease: LeaseId(7), renew: true, came: now });
+        let round = rounds.ask(now).unwrap();
+        rounds.confirmed(round, Index(tick));
+    }
+    (rounds.open(), end)
+}
+
+#[test]
+fn while_the_store_lags_old_questions_go_and_leases_still_end() {
+    assert_eq!(lagging(3), (900, Some(301)));
+    assert_eq!(lagging(20), (701, Some(2001)));
+}
+
+#[test]
+fn old_questions_go_while_a_round_is_not_confirmed() {
+    let (mut rounds, timeout) = (Rounds::default(), Ticks(7 * SECOND));
+    for now in (0..60 * SECOND).map(Ticks) {
+        rounds.give_up(now, timeout);
+        rounds.call(Call { caller: Caller::Own(now.0), lease: LeaseId(7), renew: true, came: now });
+        rounds.ask(now);
+        assert!(rounds.open() as u64 <= 2 * timeout.0 + 2, "{} at {now:?}", rounds.open());
+    }
 }
