@@ -101,6 +101,8 @@ pub struct Counts {
 pub struct Watches {
     limits: Limits,
     clients: BTreeMap<StreamId, Client>,
+    /// How many watches they have.
+    watches: usize,
     /// The watchers at the member, by the ids that they have there.
     shares: BTreeMap<WatchId, Share>,
     /// The same by what they are to watch.
@@ -161,8 +163,7 @@ impl Watches {
     /// How many watches and watchers there are.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        let watches = self.clients.values().map(|client| client.watches.len()).sum();
-        Counts { watches, watchers: self.shares.len() }
+        Counts { watches: self.watches, watchers: self.shares.len() }
     }
 
     fn close(&mut self, stream: StreamId) {
@@ -173,6 +174,7 @@ impl Watches {
                 self.cancel_share(share);
             }
         }
+        self.watches -= client.watches.len();
         for (name, watch) in client.watches {
             self.leave(watch.share, (stream, name));
         }
@@ -223,6 +225,7 @@ impl Watches {
     fn cancel(&mut self, stream: StreamId, name: WatchId) {
         let client = self.clients.get_mut(&stream).expect("it is open");
         let Some(watch) = client.watches.remove(&name) else { return };
+        self.watches -= 1;
         self.leave(watch.share, (stream, name));
         let response = WatchResponse { canceled: true, ..self.response(name) };
         self.tell(stream, response);

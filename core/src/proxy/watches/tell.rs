@@ -77,6 +77,7 @@ impl Watches {
                 share.watches.insert((stream, name));
                 let (wish, share) = (share.wish.clone(), Some(id));
                 client.watches.insert(name, Watch { wish, share, from, progress, fragment });
+                self.watches += 1;
                 self.tell(stream, WatchResponse { watch_id: name.0, ..response.clone() });
             }
             Err(refused) => {
@@ -121,6 +122,7 @@ impl Watches {
                 continue;
             }
             self.clients.get_mut(&stream).expect("it has the watch").watches.remove(&name);
+            self.watches -= 1;
             self.tell(stream, WatchResponse { watch_id: name.0, ..response.clone() });
             self.ask_progress_again(stream);
         }

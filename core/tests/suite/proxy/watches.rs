@@ -228,6 +228,8 @@ impl World {
         wishes.dedup();
         assert_eq!(self.member.watchers(), wishes.len(), "watches with the same wish are joined");
         assert_eq!(self.proxy.counts().watchers, wishes.len());
+        let watches: usize = self.clients.values().map(|client| client.watches.len()).sum();
+        assert_eq!(self.proxy.counts().watches, watches);
         for client in self.clients.values() {
             assert!(client.asked.is_empty(), "no answer to {:?}", client.asked);
             assert!(client.unread.is_empty() && !client.wants_progress, "no progress message");
