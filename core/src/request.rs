@@ -45,6 +45,15 @@ pub const MAX_REQUEST_BYTES: usize = 1_572_864;
 /// have room for a command or a record of this size, whatever the limits of their members are.
 pub const LARGEST_REQUEST_BYTES: usize = 32 << 20;
 
+/// The longest path of a key of API version 2 in bytes, and the deepest one. Each directory above a key is a row of its
+/// own, which has its whole path for a key.
+const V2_PATH_BYTES: usize = 4096;
+const V2_LEVELS: usize = 100;
+
+/// The most that a client may say of a member, mostly its peer URLs. All members are one row, and one answer to whoever
+/// joins.
+const MEMBER_BYTES: usize = 16 << 10;
+
 /// The longest TTL that may be granted (LE-2).
 pub const MAX_TTL: Seconds = Seconds(9_000_000_000);
 
@@ -294,6 +303,16 @@ fn check_within(action: &Action, txn_ops: usize) -> Result<(), Refusal> {
     }
 }
 
+/// Whether a command names something that is too long to keep, however large requests may be.
+fn is_too_long(action: &Action) -> bool {
+    if let Action::V2Change(change) = action {
+        return change.path.len() > V2_PATH_BYTES || change.path.matches('/').count() > V2_LEVELS;
+    }
+    matches!(action, Action::MemberChange(MemberChange {
+        change: Some(member_change::Change::Add(member) | member_change::Change::Update(member)), ..
+    }) if member.encoded_len() > MEMBER_BYTES)
+}
+
 fn check_put(put: &PutRequest) -> Result<(), Refusal> {
     if put.key.is_empty() {
         return Err(Refusal::EmptyKey);
@@ -403,7 +422,7 @@ fn propose(
     check_within(&action, limits.txn_ops)?;
     let RequestId { member, boot, n } = id;
     let command = Command { member: member.0, boot, n, caller, action: Some(action) };
-    if command.encoded_len() > limits.bytes {
+    if command.encoded_len() > limits.bytes || command.action.as_ref().is_some_and(is_too_long) {
         return Err(Refusal::TooLarge);
     }
     Ok(Request::Propose(Bytes::from(command.encode_to_vec())))

@@ -63,7 +63,7 @@ pub enum Refusal {
     FutureRevision = 107,
     /// A put that names a lease that does not exist.
     LeaseNotFound = 108,
-    /// The encoded command is over `max-request-bytes`.
+    /// The encoded command is over `max-request-bytes`; or a name, a path, a member, a user or a role would be too large.
     TooLarge = 109,
     /// A transaction that would change a key twice (TX-8).
     DuplicateKey = 110,

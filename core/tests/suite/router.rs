@@ -266,7 +266,14 @@ fn a_lone_member_reads_at_once_what_it_has_applied() {
 #[test]
 fn each_member_limits_its_own_clients_and_applies_what_others_let_through() {
     let limited = |bytes, txn_ops| Limits { requests: RequestLimits { bytes, txn_ops }, ..LIMITS };
+    let add = |bytes| {
+        let peer_ur_ls = vec![format!("http://{}:2380", "x".repeat(bytes))];
+        let change =
+            wire::member_change::Change::Add(Member { id: 9, peer_ur_ls, ..Member::default() });
+        Request::ChangeMembers(wire::MemberChange { change: Some(change), ..Default::default() })
+    };
     for (request, limits, refusal) in [
+        (add(17_000), LIMITS, Some(Refusal::TooLarge)),
         (puts(129), LIMITS, Some(Refusal::TooManyOps)),
         (puts(300), limited(10_000, 300), None),
         (puts(3), limited(10_000, 2), Some(Refusal::TooManyOps)),

@@ -7,7 +7,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use quorate_core::api::wire::v2_change::Change;
 use quorate_core::api::wire::{V2Action, V2Change, V2Delete, V2Event, V2Node, V2Put};
-use quorate_core::api::{Code, Failure, Response as Applied, V2Answer, V2Reason, V2Refusal};
+use quorate_core::api::{
+    Code, Failure, Refusal, Response as Applied, V2Answer, V2Reason, V2Refusal,
+};
 use quorate_core::router::{Request as RouterRequest, Response as RouterResponse, V2Get, V2Wait};
 use quorate_core::store::v2_path;
 use serde::Serialize;
@@ -230,6 +232,9 @@ pub fn refused(refusal: &V2Refusal, index: u64) -> Response<Body> {
 /// The response to a call that got no answer.
 pub fn failure(why: &Failure, index: u64) -> Response<Body> {
     let (code, text) = why.status();
+    if *why == Failure::Refused(Refusal::TooLarge) {
+        return error_of(StatusCode::PAYLOAD_TOO_LARGE, FIELD, text, index);
+    }
     match code {
         // The last one is about those who name nobody, or have a wrong password.
         Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument => {

@@ -254,6 +254,25 @@ fn only_root_uses_it_while_users_are_checked() {
     }
 }
 
+/// Paths and names are the keys of rows, of which fjall takes none beyond 64 KiB.
+#[test]
+fn the_longest_paths_and_names_are_stored_and_longer_ones_refused() {
+    let mut server = running(&["--bcrypt-cost=4"]);
+    let put = |path: &str| ask(&server, &format!("PUT /v2/keys{path}?value=1")).0;
+    let (long, deep) = (format!("/{}", "x".repeat(4095)), "/d".repeat(100));
+    assert_eq!([put(&long), put(&deep)], [201, 201]);
+    assert_eq!([put(&format!("{long}x")), put(&"/e".repeat(101))], [413, 413]);
+    for path in ["/v3/auth/role/add", "/v3/auth/user/add"] {
+        let add = |bytes| server.post(path, &json!({ "name": "x".repeat(bytes) }).to_string());
+        assert_eq!(add(32_768).0, 200, "{path}");
+        assert!(add(70_000).1.contains("request is too large"), "{path}");
+    }
+    assert!(server.stop("TERM").success(), "{}", server.log());
+    server.run();
+    let (status, all) = server.get("/v2/keys/?recursive=true");
+    assert!(status == 200 && all.contains(&long) && all.contains(&deep), "{status} {all}");
+}
+
 #[test]
 fn without_its_flag_it_is_not_there() {
     let mut server = Server::single();

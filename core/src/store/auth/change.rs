@@ -27,6 +27,15 @@ use crate::store::apply::{Effects, Outcome};
 use crate::store::rows::Row;
 use crate::types::Index;
 
+/// The longest name of a user or a role. It is the key of a row, and etcd's files, which backups are, take no longer one.
+const NAME_BYTES: usize = 32 << 10;
+/// The most that the permissions of a role may take, and the roles of a user. Each is a row, which must fit into a part
+/// of a snapshot, a user's beside the hash of a password.
+const PERMISSIONS_BYTES: usize = 8 << 20;
+const ROLES_BYTES: usize = 1 << 20;
+/// What an item of these lists takes besides its text, at most.
+const ITEM_BYTES: usize = 20;
+
 /// A row as it was, and as it is.
 type Replaced = (Option<Row>, Option<Row>);
 
@@ -119,6 +128,7 @@ impl Auth {
         if add.name.is_empty() {
             return Err(Refusal::UserEmpty);
         }
+        check_size(add.name.len(), NAME_BYTES)?;
         if self.users.contains_key(add.name.as_str()) {
             return Err(Refusal::UserExists);
         }
@@ -161,6 +171,7 @@ impl Auth {
         if !roles.insert(role) {
             return Ok(Vec::new());
         }
+        check_size(roles.iter().map(|role| ITEM_BYTES + role.len()).sum(), ROLES_BYTES)?;
         let user = self.new_user(user.password.clone(), roles, user.since);
         self.revision += 1;
         Ok(vec![self.put_user(name, Some(user))])
@@ -182,6 +193,7 @@ impl Auth {
         if name.is_empty() {
             return Err(Refusal::RoleEmpty);
         }
+        check_size(name.len(), NAME_BYTES)?;
         if self.roles.contains_key(name) {
             return Err(Refusal::RoleExists);
         }
@@ -214,6 +226,8 @@ impl Auth {
         let mut role = self.roles.get(name).ok_or(Refusal::RoleNotFound)?.as_ref().clone();
         // Copied: a decoded message refers to the whole entry.
         role.insert(range_key(&permission.key, &permission.range_end), permission.perm_type);
+        let bytes = role.keys().map(|(key, end)| ITEM_BYTES + key.len() + end.len());
+        check_size(bytes.sum(), PERMISSIONS_BYTES)?;
         Ok(self.change_role(name, role))
     }
 
@@ -277,6 +291,11 @@ impl Auth {
         }
         (before, self.role_row(name))
     }
+}
+
+/// AU-22.
+fn check_size(bytes: usize, most: usize) -> Result<(), Refusal> {
+    if bytes > most { Err(Refusal::TooLarge) } else { Ok(()) }
 }
 
 fn range_key(key: &[u8], end: &[u8]) -> (Bytes, Bytes) {

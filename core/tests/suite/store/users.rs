@@ -340,6 +340,25 @@ fn a_user_sees_herself_and_her_roles_and_nobody_else() {
 }
 
 #[test]
+fn names_users_and_roles_stay_as_small_as_a_row_must_be() {
+    let mut node = Node::new();
+    let text = |first: usize, bytes: usize| format!("{first:04}{}", "x".repeat(bytes - 4));
+    for add in [add_user, add_role] {
+        assert_eq!(node.answer(add(&text(0, 32_769))), Err(Refusal::TooLarge));
+        node.answer(add(&text(0, 32_768))).unwrap();
+    }
+    let name = text(0, 32_768);
+    let mut refused = |action| node.answer(action).err();
+    let wide = (0..10).find_map(|n| Some((n, refused(allow(&name, 0, &text(n, 1 << 20), ""))?)));
+    assert_eq!(wide, Some((7, Refusal::TooLarge)));
+    let many = (1..40).find_map(|n| {
+        assert_eq!(refused(add_role(&text(n, 32_768))), None);
+        Some((n, refused(give(&name, &text(n, 32_768)))?))
+    });
+    assert_eq!(many, Some((32, Refusal::TooLarge)));
+}
+
+#[test]
 fn users_come_back_from_the_disk_and_damage_is_found() {
     let mut node = checked();
     let options = Some(UserAddOptions { no_password: true });
