@@ -69,8 +69,14 @@ impl Load {
 /// Whether etcd's library in Go repeats a request by itself: a read whenever the member is not available; a
 /// write only if it was not processed for certain.
 fn is_hidden(status: &Status, is_read: bool) -> bool {
-    // The last one was never sent: the connection had closed.
-    let is_unprocessed = ["tcp connect error", "REFUSED_STREAM", "hyper::Error(Canceled"];
+    // The third was never sent: the connection had closed. The fourth is told only of streams behind the last one that
+    // the member has taken (RFC 9113 §6.8).
+    let is_unprocessed = [
+        "tcp connect error",
+        "REFUSED_STREAM",
+        "hyper::Error(Canceled",
+        "GoAway(b\"\", NO_ERROR, Remote",
+    ];
     let is_unprocessed = is_unprocessed.iter().any(|text| format!("{status:?}").contains(text));
     is_unprocessed || (status.code() == Code::Unavailable && is_read)
 }
