@@ -1,7 +1,10 @@
 //! Backups that are made in steps, while the store goes on changing; and the way back.
 
 use bytes::Bytes;
-use quorate_core::api::etcdserverpb::Member;
+use quorate_core::api::etcdserverpb::{AuthRoleAddRequest, Member};
+use quorate_core::api::wire::AuthCommand;
+use quorate_core::api::wire::auth_command::Change;
+use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::request;
@@ -207,6 +210,22 @@ fn a_value_of_any_length_comes_back() {
         node.put("key", &"x".repeat(length));
         let restored = restore(at_once(&node.store), None).unwrap();
         assert_eq!(hash(&restored), hash(&node.store), "{length} bytes");
+    }
+}
+
+/// In etcd's database the name of a role is a key, and two of these fill more than a page.
+#[test]
+fn names_of_any_length_come_back() {
+    for (length, roles) in [(2024, 3), (2025, 2), (4100, 9), (32 << 10, 40)] {
+        let mut node = Node::new();
+        for role in 0..roles {
+            let name = format!("{role:0length$}");
+            let change = Some(Change::RoleAdd(AuthRoleAddRequest { name }));
+            node.answer(Action::Auth(AuthCommand { change })).unwrap();
+        }
+        let file = at_once(&node.store);
+        check_branches(&file);
+        assert_eq!(restore(file, None).unwrap().roles().roles, node.store.roles().roles);
     }
 }
 

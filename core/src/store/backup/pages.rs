@@ -9,7 +9,8 @@
 //!   page        id (8) flags (2) count (2) overflow (4) | elements, 16 bytes each | their keys and values
 //! ```
 //! Numbers are little-endian, as on the machines that etcd runs on. A page that is larger than the
-//! others overflows into the ids behind it; only a single large pair makes one.
+//! others overflows into the ids behind it; only a single large pair makes one, or two long keys in a
+//! branch.
 //!
 //! The first pages name the last one. So the same trees are built twice: first to count their pages,
 //! then to write them.
@@ -158,7 +159,7 @@ impl Tree {
             self.0.push(Node::default());
         }
         let size = ELEMENT + key.len() + value.len();
-        if !self.0[level].has_room(size) {
+        if !self.0[level].has_room(level, size) {
             self.end_page(pages, level);
         }
         let node = &mut self.0[level];
@@ -184,8 +185,10 @@ impl Tree {
 }
 
 impl Node {
-    fn has_room(&self, size: usize) -> bool {
-        self.items.is_empty() || HEAD + self.size + size <= PAGE
+    /// A branch takes two children, however long their keys are: with one, the tree would never get a root.
+    fn has_room(&self, level: usize, size: usize) -> bool {
+        let least = if level == 0 { 1 } else { 2 };
+        self.items.len() < least || HEAD + self.size + size <= PAGE
     }
 
     fn clear(&mut self) {
