@@ -49,6 +49,9 @@ pub const LARGEST_REQUEST_BYTES: usize = 32 << 20;
 /// own, which has its whole path for a key.
 const V2_PATH_BYTES: usize = 4096;
 const V2_LEVELS: usize = 100;
+/// The largest change of such a key. Its event is one row with the value before and the one after, and a row must fit
+/// a part of a snapshot.
+const V2_CHANGE_BYTES: usize = LARGEST_REQUEST_BYTES / 2;
 
 /// The most that a client may say of a member, mostly its peer URLs. All members are one row, and one answer to whoever
 /// joins.
@@ -306,7 +309,9 @@ fn check_within(action: &Action, txn_ops: usize) -> Result<(), Refusal> {
 /// Whether a command names something that is too long to keep, however large requests may be.
 fn is_too_long(action: &Action) -> bool {
     if let Action::V2Change(change) = action {
-        return change.path.len() > V2_PATH_BYTES || change.path.matches('/').count() > V2_LEVELS;
+        return change.path.len() > V2_PATH_BYTES
+            || change.path.matches('/').count() > V2_LEVELS
+            || change.encoded_len() > V2_CHANGE_BYTES;
     }
     matches!(action, Action::MemberChange(MemberChange {
         change: Some(member_change::Change::Add(member) | member_change::Change::Update(member)), ..

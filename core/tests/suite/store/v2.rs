@@ -6,9 +6,11 @@ use quorate_core::api::wire::v2_change::Change;
 use quorate_core::api::wire::{V2Change, V2Delete, V2Event, V2Node, V2Put};
 use quorate_core::api::{Response, V2Answer};
 use quorate_core::random::Random;
+use quorate_core::request::{self, LARGEST_REQUEST_BYTES, RequestLimits};
 use quorate_core::store::{Fact, v2_path};
+use quorate_core::types::Seconds;
 
-use crate::store::support::{Node, load};
+use crate::store::support::{Node, asker, load};
 
 fn ask(node: &mut Node, path: &str, change: Change) -> V2Answer {
     let change = V2Change { path: v2_path(path), change: Some(change) };
@@ -254,4 +256,17 @@ fn damaged_rows_are_refused() {
         let refused = load(&disk).unwrap_err().to_string();
         assert!(refused.contains(part), "{}: {refused}", key.escape_ascii());
     }
+}
+
+/// The event of a change holds two values, and must fit a part of a snapshot.
+#[test]
+fn a_value_may_take_half_of_the_largest_request() {
+    let is_proposed = |bytes| {
+        let change = Some(Change::Put(put(&"x".repeat(bytes))));
+        let action = Action::V2Change(V2Change { path: "/a".into(), change });
+        let origin = asker(1).into();
+        request::command(origin, action, Seconds(2), RequestLimits::LARGEST).is_ok()
+    };
+    let half = LARGEST_REQUEST_BYTES / 2;
+    assert_eq!([is_proposed(half - 100), is_proposed(half)], [true, false]);
 }
