@@ -179,6 +179,8 @@ pub enum Unavailable {
     UnknownRelease,
     /// This member is a learner, which serves hardly anything (CL-10).
     Learner,
+    /// A transaction was applied, and its ranges have found more than an answer may hold.
+    AnswerTooLarge,
 }
 
 /// Either of the two.
@@ -336,6 +338,11 @@ impl Unavailable {
             Self::Learner => {
                 (Code::FailedPrecondition, "etcdserver: rpc not supported for learner")
             }
+            Self::AnswerTooLarge => (
+                Code::ResourceExhausted,
+                "the transaction was carried out, but its ranges have found more than 2 GiB: give \
+                 them limits, or read them by themselves",
+            ),
         }
     }
 
@@ -357,7 +364,8 @@ impl Unavailable {
             | Self::NoLeader
             | Self::LeaderChanged
             | Self::Stopped
-            | Self::HandoverTimeout => false,
+            | Self::HandoverTimeout
+            | Self::AnswerTooLarge => false,
         }
     }
 }

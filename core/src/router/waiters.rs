@@ -86,6 +86,12 @@ impl<T> Waiters<T> {
         self.ready
     }
 
+    /// Whether a request came to this process.
+    #[must_use]
+    pub fn is_own(&self, id: RequestId) -> bool {
+        (id.member, id.boot) == (self.member, self.boot)
+    }
+
     /// A fresh request id.
     pub fn id(&mut self) -> RequestId {
         let n = self.next;
@@ -96,7 +102,7 @@ impl<T> Waiters<T> {
     /// Adds a waiter for the answer to this request, whose command has so many bytes, if there is
     /// room (Q4).
     pub fn wait(&mut self, id: RequestId, bytes: usize, waiter: T) -> Result<(), Unavailable> {
-        assert!((id.member, id.boot) == (self.member, self.boot), "{id} is not of this life");
+        assert!(self.is_own(id), "{id} is not of this life");
         if self.stopped {
             return Err(Unavailable::Stopped);
         }

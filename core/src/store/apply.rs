@@ -29,13 +29,14 @@ use super::lease::Span;
 use super::mvcc::{Put, Record, Written};
 use super::operation::Operation;
 use super::rows::Row;
+use super::txn::Ranges;
 use super::{Standing, Store};
 use crate::api::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, ResponseHeader,
 };
 use crate::api::wire::command::Action;
 use crate::api::wire::{Caller, Command, Configuration, Publish, V2Action};
-use crate::api::{KeyRange, Login, Refusal, Response, Subject, TokenId, short_header};
+use crate::api::{KeyRange, Login, Refusal, Response, Subject, TokenId, Unavailable, short_header};
 use crate::digest::Digest;
 use crate::entry::Entry;
 use crate::planted;
@@ -121,14 +122,20 @@ impl Store {
     /// Applies committed entries. The caller releases the store before it hands out the answers,
     /// and hands the facts to consensus last.
     pub fn apply(&mut self, entries: &[Entry]) -> Effects {
-        self.apply_each(entries, |_, _| {})
+        self.apply_each(entries, |_| true, |_, _| {})
     }
 
-    /// The same, and tells the caller of each entry that is applied, with what it was and whether it
-    /// was done: he may measure how long that took.
+    /// Applies an entry for whose answer nobody waits.
+    pub fn replay(&mut self, entry: &Entry) -> Effects {
+        self.apply_each(core::slice::from_ref(entry), |_| false, |_, _| {})
+    }
+
+    /// Applies entries, and tells the caller of each, with what it was and whether it was done: he may
+    /// measure how long that took. Unless a request `is_awaited`, the ranges in its answer are empty.
     pub fn apply_each(
         &mut self,
         entries: &[Entry],
+        is_awaited: impl Fn(RequestId) -> bool,
         mut applied: impl FnMut(&Entry, Option<(Operation, bool)>),
     ) -> Effects {
         // Most entries change one key and have one answer.
@@ -139,13 +146,18 @@ impl Store {
             ..Effects::default()
         };
         for entry in entries {
-            let done = self.apply_one(entry, &mut effects);
+            let done = self.apply_one(entry, &is_awaited, &mut effects);
             applied(entry, done);
         }
         effects
     }
 
-    fn apply_one(&mut self, entry: &Entry, effects: &mut Effects) -> Option<(Operation, bool)> {
+    fn apply_one(
+        &mut self,
+        entry: &Entry,
+        is_awaited: impl Fn(RequestId) -> bool,
+        effects: &mut Effects,
+    ) -> Option<(Operation, bool)> {
         assert_eq!(entry.index, self.applied.index.next(), "A1: {entry} after {}", self.applied);
         assert!(entry.term >= self.applied.term, "A1: {entry} after {}", self.applied);
         let command = decode(entry);
@@ -155,10 +167,12 @@ impl Store {
         self.space.begin();
         let Command { caller, action, .. } = command;
         let operation = action.as_ref().and_then(Operation::of);
+        let mut ranges =
+            if id.is_some_and(is_awaited) { Ranges::Read(0) } else { Ranges::Unwanted };
         let outcome = action.map(|action| {
             self.permit_command(caller.as_ref(), &action)?;
             self.check_alarms(&action)?;
-            self.act(action, (entry.index, id), effects)
+            self.act(action, (entry.index, id), &mut ranges, effects)
         });
         self.applied = entry.id();
         self.account(&effects.rows[rows..], outcome.as_ref());
@@ -170,7 +184,11 @@ impl Store {
         if let Some(id) = id.filter(|id| !self.cluster.awaits_removal(*id)) {
             let outcome = outcome.unwrap_or(Ok(Response::Done));
             let awaits = if physical { self.awaits(&outcome) } else { None };
-            effects.answer(id, outcome, awaits);
+            let answer = match ranges {
+                Ranges::Read(_) | Ranges::Unwanted => Answer::Applied(outcome),
+                Ranges::TooLarge => Answer::Failed(Unavailable::AnswerTooLarge),
+            };
+            effects.answer(id, answer, awaits);
         }
         operation.map(|operation| (operation, done))
     }
@@ -193,6 +211,7 @@ impl Store {
         &mut self,
         action: Action,
         (at, id): (Index, Option<RequestId>),
+        ranges: &mut Ranges,
         effects: &mut Effects,
     ) -> Outcome {
         match action {
@@ -200,7 +219,7 @@ impl Store {
             Action::DeleteRange(delete) => {
                 Ok(Response::DeleteRange(self.write_delete(&delete, effects)))
             }
-            Action::Txn(txn) => self.txn(&txn, effects),
+            Action::Txn(txn) => self.txn(&txn, ranges, effects),
             Action::Compact(compaction) => self.compact(&compaction),
             Action::LeaseGrant(grant) => self.lease_grant(&grant, at, effects),
             Action::LeaseRevoke(revoke) => self.lease_revoke(&revoke, effects),
@@ -337,8 +356,7 @@ fn is_physical(command: &Command) -> bool {
 
 impl Effects {
     /// Adds an answer. It is held until all up to the revision that it awaits is removed.
-    fn answer(&mut self, id: RequestId, outcome: Outcome, awaits: Option<i64>) {
-        let answer = Answer::Applied(outcome);
+    fn answer(&mut self, id: RequestId, answer: Answer, awaits: Option<i64>) {
         match awaits {
             None => self.answers.push((id, answer)),
             Some(revision) => self.held.hold(revision, id, answer),

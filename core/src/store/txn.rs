@@ -14,6 +14,9 @@
 //! The apply thread executes it in one step, so a transaction over huge ranges delays the entries
 //! behind it. Consensus has a thread of its own and is not delayed.
 //!
+//! Ranges change nothing, so only the process whose client waits reads them, and only up to a bound. A small
+//! request can ask for more than any memory holds, and must not end all members, and each start after that.
+//!
 //! Invariants:
 //! - X1. A refused transaction changes nothing.
 //! - X2. A transaction takes one main revision if it changes something, and none otherwise.
@@ -25,7 +28,7 @@ use alloc::vec::Vec;
 
 use super::Store;
 use super::apply::{Effects, Outcome};
-use super::mvcc::Step;
+use super::mvcc::{InParts, Step};
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{
@@ -36,6 +39,22 @@ use crate::api::{Refusal, Response};
 use crate::planted;
 use crate::planted::Bug;
 use crate::request::check_txn;
+
+/// The most that the ranges of a transaction may find. etcd sends no larger answer, either.
+const FOUND_BYTES: usize = i32::MAX as usize;
+/// What a pair of an answer takes in memory, besides its bytes.
+const PAIR_BYTES: usize = 100;
+
+/// Whether the ranges of a transaction are read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Ranges {
+    /// Yes. So many bytes were found so far.
+    Read(usize),
+    /// No: nobody waits for the answer here.
+    Unwanted,
+    /// No longer: they have found too much.
+    TooLarge,
+}
 
 /// The list of a transaction that its compares choose, with those of nested transactions.
 struct Branch<'a> {
@@ -51,14 +70,19 @@ enum Operation<'a> {
 }
 
 impl Store {
-    pub(super) fn txn(&mut self, txn: &TxnRequest, effects: &mut Effects) -> Outcome {
+    pub(super) fn txn(
+        &mut self,
+        txn: &TxnRequest,
+        ranges: &mut Ranges,
+        effects: &mut Effects,
+    ) -> Outcome {
         assert!(check_txn(txn, usize::MAX).is_ok(), "a malformed transaction is not proposed");
         let branch = self.branch(txn);
         if !planted!(self.planted, Bug::TxnCheckedAsItGoes) {
             self.check(&branch)?;
         }
         let (before, events) = (self.revision(), effects.events.len());
-        let mut response = self.run(&branch, effects)?;
+        let mut response = self.run(&branch, ranges, effects)?;
         let changed = i64::from(effects.events.len() > events);
         assert_eq!(self.revision(), before + changed, "X2: a transaction takes one revision");
         response.header = self.header();
@@ -106,10 +130,15 @@ impl Store {
         self.check_lease(put)
     }
 
-    fn run(&mut self, branch: &Branch<'_>, effects: &mut Effects) -> Result<TxnResponse, Refusal> {
+    fn run(
+        &mut self,
+        branch: &Branch<'_>,
+        ranges: &mut Ranges,
+        effects: &mut Effects,
+    ) -> Result<TxnResponse, Refusal> {
         let mut responses = Vec::with_capacity(branch.operations.len());
         for operation in &branch.operations {
-            let response = Some(self.run_operation(operation, effects)?);
+            let response = Some(self.run_operation(operation, ranges, effects)?);
             responses.push(ResponseOp { response });
         }
         // As in etcd, a nested answer has an empty header, not none (TX-10).
@@ -120,6 +149,7 @@ impl Store {
     fn run_operation(
         &mut self,
         operation: &Operation<'_>,
+        ranges: &mut Ranges,
         effects: &mut Effects,
     ) -> Result<OpResponse, Refusal> {
         if planted!(self.planted, Bug::TxnCheckedAsItGoes)
@@ -128,22 +158,30 @@ impl Store {
             self.check_operation(operation)?;
         }
         Ok(match operation {
-            Operation::Range(range) => OpResponse::ResponseRange(self.range_of_txn(range)),
+            Operation::Range(range) => OpResponse::ResponseRange(self.range_of_txn(range, ranges)),
             Operation::Put(put) => OpResponse::ResponsePut(self.write_put(put, effects)),
             Operation::Delete(delete) => {
                 OpResponse::ResponseDeleteRange(self.write_delete(delete, effects))
             }
-            Operation::Txn(nested) => OpResponse::ResponseTxn(self.run(nested, effects)?),
+            Operation::Txn(nested) => OpResponse::ResponseTxn(self.run(nested, ranges, effects)?),
         })
     }
 
     /// Reads in one step: the entries behind this one must wait for it anyway.
-    fn range_of_txn(&self, range: &RangeRequest) -> RangeResponse {
+    fn range_of_txn(&self, range: &RangeRequest, ranges: &mut Ranges) -> RangeResponse {
+        let Ranges::Read(before) = *ranges else { return RangeResponse::default() };
         let window = self.space.window_of_txn();
-        match self.space.range_in(range, window, None, &mut { usize::MAX }) {
-            Ok(Step::Done(response)) => response,
+        let found = match self.space.find_in(range, window, None, &mut { usize::MAX }) {
+            Ok(Step::Done(found)) => found,
             Ok(Step::More(_)) => unreachable!("an unlimited budget was used up"),
             Err(refusal) => panic!("X1: a checked range is refused: {refusal}"),
+        };
+        let bytes = before + found.encoded_len(None) + found.pairs() * PAIR_BYTES;
+        if bytes > FOUND_BYTES {
+            *ranges = Ranges::TooLarge;
+            return RangeResponse::default();
         }
+        *ranges = Ranges::Read(bytes);
+        found.response()
     }
 }

@@ -80,9 +80,10 @@ async fn put_together<Q: Message + Default + 'static>(
 /// A successful response with this message.
 pub fn respond(message: &impl Message) -> Result<Response<Body>, Status> {
     let size = message.encoded_len();
+    let length = length(size)?;
     let mut out = BytesMut::with_capacity(PREFIX + size);
     out.put_u8(0);
-    out.put_u32(length(size)?);
+    out.put_u32(length);
     message.encode_raw(&mut out);
     let mut encoded = Some(out.freeze());
     Ok(pieces(move || encoded.take()))

@@ -84,7 +84,10 @@ impl World {
         let judged = command.as_ref().filter(|_| self.plan.settings.users > 0);
         let leased = judged.map(|command| keys_of_leases(&running.store, command));
         let ended = running.store.v2_next_end();
-        let effects = running.store.apply(std::slice::from_ref(entry));
+        // The judges read the answer of the member that applies an entry first.
+        let is_first = self.applied_history.is_first(entry.index.0);
+        let is_awaited = |id| is_first || running.waiters.is_own(id);
+        let effects = running.store.apply_each(std::slice::from_ref(entry), is_awaited, |_, _| {});
         if running.store.v2_next_end() != ended {
             running.v2_ends.look_again();
         }

@@ -409,7 +409,8 @@ impl World {
             | Unavailable::Unhealthy
             | Unavailable::OldMember
             | Unavailable::UnknownRelease
-            | Unavailable::Learner => {}
+            | Unavailable::Learner
+            | Unavailable::AnswerTooLarge => {}
         }
     }
 

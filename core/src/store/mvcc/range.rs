@@ -121,18 +121,8 @@ impl KeySpace {
         Ok(self.find(request, cursor, budget)?.map(|found| found.response()))
     }
 
-    /// The same for a given window of revisions. Subtracts the visited keys from `budget`.
-    pub fn range_in(
-        &self,
-        request: &RangeRequest,
-        window: Window,
-        cursor: Option<Cursor>,
-        budget: &mut usize,
-    ) -> Result<Step, Refusal> {
-        Ok(self.find_in(request, window, cursor, budget)?.map(|found| found.response()))
-    }
-
-    pub(super) fn find_in(
+    /// Finds pairs in a given window of revisions. Subtracts the visited keys from `budget`.
+    pub fn find_in(
         &self,
         request: &RangeRequest,
         window: Window,

@@ -7,7 +7,7 @@ use quorate_core::api::etcdserverpb::{
     CompactionRequest, Compare, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use quorate_core::api::wire::command::Action;
-use quorate_core::api::{Refusal, Response};
+use quorate_core::api::{Refusal, Response, Unavailable};
 use quorate_core::request::{Answer, MAX_TXN_DEPTH, MAX_TXN_OPS, TxnKind, check_txn, txn_kind};
 use quorate_core::store::{Left, Store};
 
@@ -218,6 +218,37 @@ fn tx_5_and_6_what_is_missing_compares_as_zero_and_a_missing_value_never() {
     };
     assert!(holds(range("a", "b", 0)) && !holds(range("b", "a", 0)));
     assert!(holds(range("b", "a", not_equal)));
+}
+
+/// A put, and `times` times `times` ranges of a key with a MiB.
+fn put_and_ranges(times: usize) -> (Node, TxnRequest) {
+    let mut node = Node::new();
+    node.put("large", &"x".repeat(1 << 20));
+    let mut list = vec![nested(vec![ranges(one("large")); times], vec![]); times];
+    list.push(puts("behind"));
+    (node, then(list))
+}
+
+#[test]
+fn tx_16_ranges_that_find_too_much_cost_the_answer_and_not_the_writes() {
+    let (mut node, txn) = put_and_ranges(45);
+    assert_eq!(node.txn(txn).unwrap().responses.len(), 46);
+    let (mut node, txn) = put_and_ranges(46);
+    let effects = node.run(Action::Txn(txn));
+    assert!(matches!(effects.answers[..], [(_, Answer::Failed(Unavailable::AnswerTooLarge))]));
+    assert!(node.get("behind").is_some());
+}
+
+#[test]
+fn tx_16_who_is_not_asked_reads_no_range_and_comes_to_the_same_state() {
+    for times in [2, 46] {
+        let (mut asked, txn) = put_and_ranges(times);
+        let mut other = asked.store.clone();
+        asked.run(Action::Txn(txn));
+        let Ok(Response::Txn(unread)) = outcome(&other.replay(&asked.log[1])) else { panic!() };
+        assert!(prost::Message::encoded_len(&unread) < 1 << 20);
+        assert_eq!(other.state_hash(), asked.store.state_hash());
+    }
 }
 
 #[test]

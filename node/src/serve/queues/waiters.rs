@@ -36,6 +36,8 @@ type Table = router::Waiters<oneshot::Sender<Answer>>;
 /// The table.
 pub struct Waiters {
     table: Mutex<Table>,
+    /// The member and its start, as the table has them.
+    process: (NodeId, u64),
     /// A copy of what the table says, which can be read without the lock.
     ready: AtomicBool,
     answers: AnswerQueue,
@@ -55,12 +57,23 @@ impl Waiters {
     /// An empty table for one start of a member; `boot` is its number.
     pub fn new(member: NodeId, boot: u64, answers: AnswerQueue) -> Self {
         let table = Mutex::new(Table::new(member, boot, ROOM));
-        Self { table, ready: AtomicBool::new(false), answers, stopping: watch::Sender::new(false) }
+        Self {
+            table,
+            process: (member, boot),
+            ready: AtomicBool::new(false),
+            answers,
+            stopping: watch::Sender::new(false),
+        }
     }
 
     /// The first request for consensus: how far this member must apply to be ready.
     pub fn catch_up(&self) -> Option<Input> {
         self.lock().catch_up()
+    }
+
+    /// Whether a request came to this process.
+    pub fn is_own(&self, id: RequestId) -> bool {
+        (id.member, id.boot) == self.process
     }
 
     /// Whether the member has caught up since it started.
