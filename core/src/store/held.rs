@@ -42,6 +42,12 @@ impl Held {
         self.waiting.iter().any(|(revision, ..)| Some(*revision) <= removed)
     }
 
+    /// Whether a batch with this `removed` is known to be synced.
+    #[must_use]
+    pub fn is_durable(&self, removed: Option<i64>) -> bool {
+        removed <= self.durable
+    }
+
     /// Whether no answer waits.
     #[must_use]
     pub fn is_empty(&self) -> bool {

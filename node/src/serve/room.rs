@@ -130,6 +130,11 @@ impl Space {
         Ok(())
     }
 
+    /// Waits for a defragmentation that runs, and refuses later ones.
+    pub fn close(&self) {
+        self.tables.close();
+    }
+
     /// Whether clients should go to other members for now.
     pub fn keeps_clients_away(&self) -> bool {
         self.stops_for_defragmentation && *self.defragmenting.borrow() > 0

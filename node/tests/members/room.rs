@@ -117,6 +117,22 @@ async fn a_full_member_has_room_after_compacting_and_defragmenting() {
 }
 
 #[tokio::test]
+async fn a_member_that_nobody_writes_to_is_defragmented_after_a_compaction_of_nothing() {
+    let mut member = Server::single();
+    member.run();
+    let revision = member.client().await.put("key", "").await.unwrap();
+    let members = [member];
+    let batches = || {
+        let page = members[0].get("/metrics").1;
+        let name = "etcd_disk_backend_commit_duration_seconds_count ";
+        page.lines().find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok()).unwrap()
+    };
+    wait("the rows to be written", || (batches() > 0).then_some(()));
+    crate::membership::ctl(&members, &format!("compact {revision}"));
+    crate::membership::ctl(&members, "defrag --command-timeout=30s");
+}
+
+#[tokio::test]
 async fn history_goes_by_itself_and_its_room_comes_back() {
     let mut member = Server::single().with("--auto-compaction-retention=500ms");
     member.run();

@@ -12,6 +12,7 @@
 //! - L1. An open database is read with `get` and `range` alone, which take the newest list. `iter`, `len` and
 //!   fjall's snapshots may ask for one that was released, so `clippy.toml` forbids them.
 
+use std::io;
 use std::sync::{Mutex, PoisonError};
 
 use fjall::{AbstractTree, Keyspace, SeqNo};
@@ -21,13 +22,13 @@ use super::StorageError;
 /// The tables of an open database.
 pub struct Tables {
     rows: Keyspace,
-    /// Held by whoever merges them.
-    turn: Mutex<()>,
+    /// Held by whoever merges them. Inside: whether nobody may any more.
+    is_closed: Mutex<bool>,
 }
 
 impl Tables {
     pub(super) fn new(rows: Keyspace) -> Self {
-        Self { rows, turn: Mutex::default() }
+        Self { rows, is_closed: Mutex::default() }
     }
 
     /// Their size in bytes. What was written last is in a journal, and in no table yet.
@@ -37,12 +38,21 @@ impl Tables {
 
     /// Merges all tables. Returns how many bytes they had before, and how many they have.
     pub fn merge(&self) -> Result<(u64, u64), StorageError> {
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_closed = self.is_closed.lock().unwrap_or_else(PoisonError::into_inner);
+        if *is_closed {
+            return Err(fjall::Error::from(io::Error::other("the member stops")).into());
+        }
         self.rows.rotate_memtable_and_wait()?;
         let before = self.bytes();
         self.rows.major_compact()?;
         self.release_former()?;
         Ok((before, self.bytes()))
+    }
+
+    /// Waits until nobody merges, and refuses that from then on. A merge needs fjall's worker, and the lock of the data
+    /// directory.
+    pub fn close(&self) {
+        *self.is_closed.lock().unwrap_or_else(PoisonError::into_inner) = true;
     }
 
     /// Frees the files and the memory that only former lists of tables refer to. A read that is under way

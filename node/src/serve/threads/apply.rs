@@ -309,7 +309,12 @@ impl ApplyThread {
         let compaction = self.sweeping.take_if(|_| is_over);
         self.member.metrics.keys.count_sweep(swept.rows.len(), begin.elapsed(), compaction);
         self.image.push(swept.rows);
-        self.send_if_awaited(removed);
+        // Also without rows, and though nobody waits yet: a defragmentation may come when nothing is written any more.
+        if is_over && !self.member.update_held(|held| held.is_durable(removed)) {
+            self.send();
+        } else {
+            self.send_if_awaited(removed);
+        }
         match swept.left {
             Left::Nothing => None,
             Left::More => Some(Instant::now() + SWEEP_PAUSE),

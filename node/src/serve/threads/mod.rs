@@ -145,6 +145,7 @@ impl Threads {
 
     /// Ends the threads in the order of the picture: each finishes what the one before has left.
     pub fn stop(self, member: &Member) {
+        member.space.close();
         member.inbox.close();
         for thread in [self.consensus, self.wal, self.apply, self.storage, self.snapshotter] {
             // A thread that panicked has ended the process.

@@ -227,6 +227,17 @@ fn the_tables_that_a_snapshot_replaces_leave_the_disk() {
     assert_eq!(fs::read_dir(&tables).unwrap().count(), 0);
 }
 
+/// Without fjall's worker, which ends with the database, a merge would wait for ever.
+#[test]
+fn tables_that_are_closed_are_not_merged() {
+    let directory = scratch();
+    let storage = Storage::open(directory.path()).unwrap();
+    let tables = storage.tables();
+    tables.merge().unwrap();
+    tables.close();
+    assert!(tables.merge().unwrap_err().to_string().contains("the member stops"));
+}
+
 /// If a process is killed while it creates the database, the next one starts with an empty one. Nor
 /// do the temporary files of a killed start do any harm.
 #[test]
