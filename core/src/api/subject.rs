@@ -28,6 +28,8 @@ pub enum Credentials {
     Token(TokenId),
     /// A signed token, whose signature was checked.
     Signed(Login),
+    /// A token of either kind that counted when a long call began to wait. It does not expire meanwhile.
+    Proven(Login),
     /// A certificate with this name, which was checked.
     Certificate(Arc<str>),
     /// Something that is no token.

@@ -3,7 +3,7 @@
 //! ```text
 //!   Grant --> Enter ---first---------------------------> Tell --> Done
 //!   (no lease   |  ^                                     ^  |
-//!    was given) |  | another call has put the key again  |  | the client has gone, or was refused
+//!    was given) |  | first, but put by another call last |  | the client has gone, or was refused
 //!               v  |                                     |  v
 //!              Look ---nobody before it, own key there---+  Leave --> Done
 //!               |  ^                                        ^
@@ -104,20 +104,22 @@ enum Stage {
 impl Contender {
     /// Waits for a lock.
     pub fn lock(request: LockRequest, planted: Option<Bug>) -> Self {
-        Self::new(Kind::Lock, request.name, LeaseId(request.lease), planted)
+        let LockRequest { name, lease } = request;
+        Self::new(Kind::Lock, &name, LeaseId(lease), planted)
     }
 
     /// Waits until elected.
     pub fn campaign(request: CampaignRequest, planted: Option<Bug>) -> Self {
         let CampaignRequest { name, lease, value } = request;
-        Self::new(Kind::Campaign(value), name, LeaseId(lease), planted)
+        Self::new(Kind::Campaign(Bytes::copy_from_slice(&value)), &name, LeaseId(lease), planted)
     }
 
-    fn new(kind: Kind, name: Bytes, lease: LeaseId, planted: Option<Bug>) -> Self {
+    /// It may wait for long, so it keeps nothing of the buffer that its request came in.
+    fn new(kind: Kind, name: &[u8], lease: LeaseId, planted: Option<Bug>) -> Self {
         let has_own_lease = lease.0 == 0;
         Self {
             kind,
-            name,
+            name: Bytes::copy_from_slice(name),
             lease,
             has_own_lease,
             place: None,
@@ -200,7 +202,8 @@ impl Contender {
         let stays = result.is_ok() && (received || self.is_shared || untold);
         let has_left = matches!(result, Err(Failure::SessionExpired | Failure::NotLeader));
         let has_nothing = self.place.is_none() || has_left;
-        let is_done = stays || (has_nothing && !self.has_own_lease);
+        let has_lease = self.has_own_lease && self.lease.0 != 0;
+        let is_done = stays || (has_nothing && !has_lease);
         self.stage = if is_done { Stage::Done } else { Stage::Leave };
     }
 
@@ -209,6 +212,10 @@ impl Contender {
         if matches!(self.stage, Stage::Wait(..)) {
             self.stage = Stage::Leave;
         }
+    }
+
+    pub const fn is_leaving(&self) -> bool {
+        matches!(self.stage, Stage::Leave)
     }
 
     pub fn place(&self) -> Option<Place> {
@@ -253,11 +260,12 @@ impl Contender {
         self.stage = match before {
             _ if !is_there => Stage::Tell(Err(self.expired())),
             _ if self.has_given_up => Stage::Leave,
-            _ if !is_ours => Stage::Enter,
             Some(before) if planted!(self.planted, Bug::WaitFromOwnKey) => {
                 Stage::Wait(before.key, written + 1)
             }
             Some(before) => Stage::Wait(before.key, keys::revision(&txn.header) + 1),
+            // Not while it waits: calls with one lease would take the key from each other without an end.
+            None if !is_ours => Stage::Enter,
             None => return self.grant(txn.header),
         };
     }

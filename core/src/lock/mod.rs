@@ -130,6 +130,15 @@ impl Work {
         }
     }
 
+    /// Whether its next call removes what it has made. That waits for a leader, even if the client would not.
+    #[must_use]
+    pub const fn is_leaving(&self) -> bool {
+        match &self.0 {
+            Kind::Contender(contender) => contender.is_leaving(),
+            Kind::Once(_) | Kind::Observer(_) => false,
+        }
+    }
+
     /// Takes the answer to a [`Next::Call`].
     pub fn answered(&mut self, answer: Result<router::Response, CallFailure>) {
         match &mut self.0 {

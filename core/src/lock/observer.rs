@@ -49,8 +49,14 @@ enum Stage {
 }
 
 impl Observer {
-    pub fn new(name: &Bytes, planted: Option<Bug>) -> Self {
-        Self { name: name.clone(), news: VecDeque::new(), last: None, stage: Stage::Look, planted }
+    pub fn new(name: &[u8], planted: Option<Bug>) -> Self {
+        Self {
+            name: Bytes::copy_from_slice(name),
+            news: VecDeque::new(),
+            last: None,
+            stage: Stage::Look,
+            planted,
+        }
     }
 
     pub fn next(&self) -> Next {

@@ -46,6 +46,7 @@ impl Access {
             Some(Credentials::Certificate(name)) => {
                 Subject::User(Login { user: name.clone(), revision: None })
             }
+            Some(Credentials::Proven(login)) => Subject::User(login.clone()),
             Some(Credentials::Signed(login)) => Subject::Signed(login.clone()),
             Some(Credentials::None | Credentials::Token(_) | Credentials::Invalid) => {
                 Subject::Anonymous
@@ -110,6 +111,7 @@ impl Access {
                 Credentials::None
                 | Credentials::Token(_)
                 | Credentials::Signed(_)
+                | Credentials::Proven(_)
                 | Credentials::Certificate(_),
             )
             | None => {}

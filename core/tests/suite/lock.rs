@@ -301,6 +301,38 @@ fn a_repeated_call_takes_no_second_place() {
     says(&mut room, &["b again: read l/b, read the last up to 2", "b again is told: l/b is yours"]);
 }
 
+#[test]
+fn who_got_no_lease_has_nothing_to_revoke() {
+    let mut call = Work::new(Request::Lock(LockRequest { name: "l".into(), lease: 0 }), None);
+    call.answered(Err(Unavailable::NoLeader.into()));
+    call.told(true);
+    assert_eq!(call.next(), Next::Done);
+}
+
+/// The calls take turns, so each one finds that another has put the key since.
+#[test]
+fn calls_with_one_lease_put_their_key_twice_at_most() {
+    let mut room = Room::new();
+    room.lock("a", 10);
+    room.run();
+    let request = || Request::Lock(LockRequest { name: "l".into(), lease: 11 });
+    let mut calls: Vec<Work> = (0..20).map(|_| Work::new(request(), None)).collect();
+    let mut in_turns = |room: &mut Room| {
+        for _ in 0..50 {
+            for call in &mut calls {
+                room.watches.clear();
+                room.go_on("b", call);
+            }
+        }
+        let count = |word| room.lines.iter().filter(|line| line.contains(word)).count();
+        (count("put l/b"), count("is yours"))
+    };
+    assert_eq!(in_turns(&mut room), (20, 0));
+    room.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: 10 })).unwrap();
+    let (puts, granted) = in_turns(&mut room);
+    assert!(puts <= 40 && granted == 20, "{puts} puts, {granted} granted");
+}
+
 /// Whoever has lost his lease has lost his place.
 #[test]
 fn a_lease_that_ends_takes_the_place_along() {

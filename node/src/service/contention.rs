@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use quorate_core::api::{Failure as CallFailure, Unavailable};
+use quorate_core::api::{Credentials, Failure as CallFailure, Unavailable};
 use quorate_core::lock::{Failure, Next, Request as LockCall, Response as Told, Work};
 use quorate_core::router::{Call, Caller, Request as RouterRequest, Response as RouterResponse};
 use quorate_core::watch::{Ending, WatchInput};
@@ -90,8 +90,9 @@ struct Watches {
 }
 
 impl Task {
-    async fn run(self, mut work: Work, deadline: Option<Duration>) {
+    async fn run(mut self, mut work: Work, deadline: Option<Duration>) {
         let mut watches = None;
+        let client = self.client.clone();
         let over = async {
             match deadline {
                 Some(deadline) => sleep(deadline).await,
@@ -104,6 +105,9 @@ impl Task {
         loop {
             match work.next() {
                 Next::Call(request) => {
+                    if let Caller::Client { needs_leader, .. } = &mut self.caller {
+                        *needs_leader &= !work.is_leaving();
+                    }
                     let call = Call { caller: self.caller.clone(), request };
                     let answer = self.member.call(call).await;
                     if is_over || self.client.is_closed() {
@@ -116,7 +120,7 @@ impl Task {
                         Ok(message) => work.watched(&message),
                         Err(why) => work.unwatched(why),
                     },
-                    () = self.client.closed() => work.give_up(),
+                    () = client.closed() => work.give_up(),
                     () = &mut over, if !is_over => {
                         is_over = true;
                         work.give_up();
@@ -138,7 +142,7 @@ impl Task {
 
     /// The next message of these watches.
     async fn watch(
-        &self,
+        &mut self,
         open: &mut Option<Watches>,
         requests: Vec<WatchCreateRequest>,
     ) -> Result<WatchResponse, CallFailure> {
@@ -157,12 +161,17 @@ impl Task {
         Ok(message)
     }
 
-    async fn open(&self, requests: Vec<WatchCreateRequest>) -> Result<Watches, CallFailure> {
+    async fn open(&mut self, requests: Vec<WatchCreateRequest>) -> Result<Watches, CallFailure> {
         let call = Call { caller: self.caller.clone(), request: RouterRequest::Stream };
         let subject = match self.member.call(call).await? {
             RouterResponse::Stream(subject) => subject,
             other => unexpected("stream", &other),
         };
+        if let (Caller::Client { credentials, .. }, Some(login)) =
+            (&mut self.caller, subject.login())
+        {
+            *credentials = Credentials::Proven(login.clone());
+        }
         let watchers = Arc::clone(&self.member.watchers);
         let queue = Arc::new(StreamQueue::new(Arc::clone(&watchers.pending)));
         let stream = watchers.number();

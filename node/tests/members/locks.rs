@@ -19,10 +19,12 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
+use crate::common::cluster::{leader, started};
 use crate::common::etcd::Etcd;
 use crate::common::front::Front;
 use crate::common::lease::KeepAlive;
-use crate::common::{SOON, Server};
+use crate::common::{SOON, Server, http_post, http_post_with, request, wait};
+use crate::membership::ctl;
 
 const LOCK: &str = "/v3lockpb.Lock/Lock";
 const CAMPAIGN: &str = "/v3electionpb.Election/Campaign";
@@ -289,4 +291,54 @@ async fn a_proxy_that_stops_tells_everybody_who_waits() {
     for ended in [lock.map(drop), campaign.map(drop), leader.map(drop), renewal.map(drop)] {
         assert_eq!(ended.unwrap_err().message(), "etcdserver: server stopped");
     }
+}
+
+/// Its key would get the lock, and its client would not know.
+#[tokio::test(flavor = "multi_thread")]
+async fn who_is_told_that_there_is_no_leader_leaves_when_there_is_one() {
+    let mut members = started(&[]);
+    let client = Client::to(&members[0].client_url);
+    client.grant(1, 600).await;
+    client.grant(2, 600).await;
+    client.lock("a", 1).await.unwrap();
+    let mut second = tonic::client::Grpc::new(client.0.clone());
+    second.ready().await.unwrap();
+    let lock = request(LockRequest { name: "a".into(), lease: 2 }, true);
+    let codec = ProstCodec::<LockRequest, LockResponse>::default();
+    let (told, ()) =
+        tokio::join!(second.unary(lock, PathAndQuery::from_static(LOCK), codec), async {
+            client.wait_keys("a", &["a/1", "a/2"]).await;
+            // Until it waits for a change.
+            let watchers = "etcd_debugging_mvcc_watcher_total 2\n";
+            wait("its watches", || members[0].get("/metrics").1.contains(watchers).then_some(()));
+            members[1..].iter_mut().for_each(Server::kill);
+        });
+    assert_eq!(told.unwrap_err().message(), "etcdserver: no leader");
+    members[1].run();
+    leader(&members[..2]).await;
+    client.wait_keys("a", &["a/1"]).await;
+}
+
+#[test]
+fn a_wait_outlasts_its_token() {
+    let mut members = [Server::single().with("--bcrypt-cost=4").with("--auth-token-ttl=5")];
+    members[0].run();
+    ctl(&members, "user add root:r");
+    ctl(&members, "auth enable");
+    let url = &members[0].client_url;
+    let as_root = |path: &str, body: &str| {
+        let log_in = http_post(url, "/v3/auth/authenticate", r#"{"name":"root","password":"r"}"#).1;
+        let log_in: serde_json::Value = serde_json::from_str(&log_in).unwrap();
+        let token = format!("Authorization: {}", log_in["token"].as_str().unwrap());
+        http_post_with(url, path, &token, body)
+    };
+    let lock = || as_root("/v3/lock/lock", r#"{"name":"YQ=="}"#);
+    let held: serde_json::Value = serde_json::from_str(&lock().1).unwrap();
+    let (status, told) = std::thread::scope(|scope| {
+        let waiting = scope.spawn(lock);
+        std::thread::sleep(Duration::from_secs(7));
+        as_root("/v3/lock/unlock", &format!(r#"{{"key":{}}}"#, held["key"]));
+        waiting.join().unwrap()
+    });
+    assert_eq!(status, 200, "{told}");
 }

@@ -52,7 +52,7 @@ impl World {
         match credentials {
             Credentials::Certificate(user) => Some(Login { user: user.clone(), revision: None }),
             Credentials::Token(token) => self.tokens.get(token).cloned(),
-            Credentials::Signed(login) => Some(login.clone()),
+            Credentials::Signed(login) | Credentials::Proven(login) => Some(login.clone()),
             Credentials::None | Credentials::Invalid => None,
         }
     }
