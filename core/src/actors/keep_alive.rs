@@ -165,6 +165,12 @@ impl KeepAlives {
         self.places.is_empty()
     }
 
+    /// Whether an answer about this lease is still to come.
+    #[must_use]
+    pub fn has(&self, lease: LeaseId) -> bool {
+        self.places.contains_key(&lease)
+    }
+
     /// Leases that have a place. The stream's memory grows with them.
     #[must_use]
     pub fn leases(&self) -> usize {

@@ -104,6 +104,14 @@ impl Names<'_> {
         }
     }
 
+    /// Changes the name of a lock or an election, which may be empty.
+    fn name(&self, name: &mut Bytes) {
+        match self {
+            Self::Inside(space) if name.is_empty() => name.clone_from(&space.prefix),
+            Self::Inside(_) | Self::Outside(_) => self.key(name),
+        }
+    }
+
     /// Changes the end of a range.
     fn end(&self, end: &mut Bytes) {
         match self {
@@ -222,6 +230,34 @@ impl Keyed for WatchResponse {
     }
 }
 
+/// Leases belong to no namespace, so one may have keys of several.
+impl Keyed for LeaseTimeToLiveResponse {
+    fn rename(&mut self, names: &Names<'_>) {
+        if let Names::Outside(space) = names {
+            self.keys.retain(|key| key.starts_with(&space.prefix));
+        }
+        self.keys.rename(names);
+    }
+}
+
+impl Keyed for LockRequest {
+    fn rename(&mut self, names: &Names<'_>) {
+        names.name(&mut self.name);
+    }
+}
+
+impl Keyed for CampaignRequest {
+    fn rename(&mut self, names: &Names<'_>) {
+        names.name(&mut self.name);
+    }
+}
+
+impl Keyed for LeaderRequest {
+    fn rename(&mut self, names: &Names<'_>) {
+        names.name(&mut self.name);
+    }
+}
+
 /// Messages whose keys stand in these fields.
 macro_rules! keyed {
     ($($message:ident { $($field:ident),* })*) => {
@@ -237,17 +273,13 @@ macro_rules! keyed {
 keyed! {
     RangeStreamResponse { range_response }
     LeaseTimeToLiveRequest {}
-    LeaseTimeToLiveResponse { keys }
-    LockRequest { name }
     LockResponse { key }
     UnlockRequest { key }
     UnlockResponse {}
     LeaderKey { name, key }
-    CampaignRequest { name }
     CampaignResponse { leader }
     ProclaimRequest { leader }
     ProclaimResponse {}
-    LeaderRequest { name }
     LeaderResponse { kv }
     ResignRequest { leader }
     ResignResponse {}

@@ -329,3 +329,19 @@ async fn the_old_flag_for_a_proxy_makes_one() {
     assert_eq!(http_post(&readonly.url(), "/v3/kv/range", body).0, 200);
     assert_eq!(reader.get("a").await.unwrap().unwrap(), "2");
 }
+
+/// Calls stay with the learner once the other endpoint has failed, which is the voter.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_passes_a_learner_by() {
+    let mut members = vec![Server::single()];
+    members[0].run();
+    crate::membership::grow(&mut members, "learner", "--learner");
+    let proxy = Front::start("grpc-proxy", &urls(&members), &[]);
+    let client = Client::connect(&proxy.url()).await;
+    members[0].kill();
+    let local = RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
+    client.range(local).await.unwrap();
+    assert_eq!(client.put("k", "v").await.unwrap_err().code(), tonic::Code::Unavailable);
+    members[0].run();
+    client.put("k", "v").await.unwrap();
+}

@@ -47,6 +47,8 @@ pub struct Share {
     pub is_answered: bool,
     /// Whether it has delivered all there was. Wrong only in that it may be true too early.
     pub is_synced: bool,
+    /// Whether none of its watches needs the revision at which it was to begin.
+    pub is_early: bool,
     /// The member's revision when it was made: it is synced when it has delivered this.
     pub goal: i64,
     /// Whose new watch it is made for, until the member has answered.
@@ -75,7 +77,8 @@ impl Share {
     pub fn new(wish: Wish, start: i64) -> Self {
         let next = Some(start).filter(|start| *start != 0);
         let (is_answered, is_synced, creator) = (false, false, None);
-        Self { wish, next, is_answered, is_synced, goal: 0, creator, watches: BTreeSet::new() }
+        let watches = BTreeSet::new();
+        Self { wish, next, is_answered, is_synced, is_early: false, goal: 0, creator, watches }
     }
 
     /// What the member is asked for.
@@ -145,6 +148,20 @@ impl Watches {
         share.watches.insert((stream, name));
         let id = self.add_share(share);
         self.watch_mut((stream, name)).share = Some(id);
+    }
+
+    /// Replaces a watcher that begins in the future by one that begins at this revision. Until it had begun, the
+    /// member would answer no request for progress on the stream, whichever client has made it (WA-16).
+    pub(super) fn begin_earlier(&mut self, id: WatchId, revision: i64) {
+        let Some(Share { wish, next, watches, .. }) = self.remove_share(id) else { return };
+        self.cancel_at_member(id);
+        let share =
+            Share { watches: watches.clone(), is_early: true, ..Share::new(wish, revision) };
+        let earlier = self.add_share(share);
+        for key in watches {
+            let watch = self.watch_mut(key);
+            (watch.from, watch.share) = (watch.from.max(next.unwrap_or(0)), Some(earlier));
+        }
     }
 
     /// Moves watches with this wish to the watcher that all can share.

@@ -51,8 +51,9 @@ impl Watches {
         }
         share.is_answered = true;
         share.goal = revision;
+        let is_in_the_future = share.next.is_some_and(|next| next > revision);
         let next = *share.next.get_or_insert(revision + 1);
-        share.is_synced = next > revision;
+        share.is_synced = next > revision || (share.is_early && next == revision);
         let wish = share.wish.clone();
         let owners: Vec<StreamId> = share.watches.iter().map(|(stream, _)| *stream).collect();
         if let Some(creator) = share.creator.take() {
@@ -61,6 +62,9 @@ impl Watches {
         // What was asked before this watcher was there says nothing about it.
         owners.into_iter().for_each(|stream| self.ask_progress_again(stream));
         self.join(&wish);
+        if is_in_the_future {
+            self.begin_earlier(id, revision);
+        }
     }
 
     /// A client's new watch begins.
@@ -205,7 +209,9 @@ impl Watches {
         let told: Vec<StreamId> = self
             .progress
             .iter()
-            .filter(|(stream, needed)| **needed <= header.revision && self.is_up_to_date(**stream))
+            .filter(|(stream, needed)| {
+                **needed <= header.revision && self.is_up_to_date(**stream, header.revision)
+            })
             .map(|(stream, _)| *stream)
             .collect();
         for stream in told {
@@ -218,12 +224,13 @@ impl Watches {
         }
     }
 
-    /// Whether all watches of a client have a watcher that the member has answered for.
-    fn is_up_to_date(&self, stream: StreamId) -> bool {
-        self.clients[&stream]
-            .watches
-            .values()
-            .all(|watch| watch.share.is_some_and(|share| self.shares[&share].is_answered))
+    /// Whether all watches of a client have a watcher that the member has answered for, and have come
+    /// no further than this revision.
+    fn is_up_to_date(&self, stream: StreamId, revision: i64) -> bool {
+        self.clients[&stream].watches.values().all(|watch| {
+            watch.from <= revision + 1
+                && watch.share.is_some_and(|share| self.shares[&share].is_answered)
+        })
     }
 
     pub(super) fn read(&mut self, stream: StreamId, bytes: usize) {

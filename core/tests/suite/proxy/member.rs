@@ -101,7 +101,8 @@ impl Member {
             self.serve(all[random.below(all.len() as u64) as usize], random);
         }
         let revision = self.revision();
-        if self.owes_progress && self.watchers.values().all(|watcher| watcher.next > revision) {
+        let is_in_step = |it: &Watcher| it.next > revision && it.create.start_revision <= revision;
+        if self.owes_progress && self.watchers.values().all(is_in_step) {
             self.owes_progress = false;
             self.tell(WatchResponse { watch_id: -1, ..WatchResponse::default() });
         }

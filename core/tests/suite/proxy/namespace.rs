@@ -3,10 +3,12 @@
 use quorate_core::api::KeyRange;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
-    WatchCreateRequest,
+    Compare, DeleteRangeRequest, LeaseTimeToLiveResponse, PutRequest, RangeRequest, RangeResponse,
+    RequestOp, TxnRequest, WatchCreateRequest,
 };
 use quorate_core::api::mvccpb::KeyValue;
+use quorate_core::api::v3electionpb::{CampaignRequest, LeaderRequest};
+use quorate_core::api::v3lockpb::LockRequest;
 use quorate_core::proxy::Namespace;
 
 fn range(key: &'static str, end: &'static str) -> RangeRequest {
@@ -63,4 +65,14 @@ fn transactions_are_renamed_to_their_depth_and_answers_back() {
     };
     assert_eq!(space.outside(told("pkey")), told("key"));
     assert_eq!(Namespace::new("").inside(range("a", "\0")), range("a", "\0"));
+}
+
+#[test]
+fn neither_an_empty_name_nor_a_lease_leads_out() {
+    let space = Namespace::new("app/");
+    assert_eq!(space.inside(LockRequest::default()).name, "app/");
+    assert_eq!(space.inside(CampaignRequest::default()).name, "app/");
+    assert_eq!(space.inside(LeaderRequest::default()).name, "app/");
+    let keys = vec!["app/k".into(), "k".into(), "other/x".into()];
+    assert_eq!(space.outside(LeaseTimeToLiveResponse { keys, ..Default::default() }).keys, ["k"]);
 }

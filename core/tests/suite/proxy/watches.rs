@@ -23,6 +23,8 @@ struct Client {
     watches: BTreeMap<i64, Watch>,
     unread: VecDeque<WatchResponse>,
     wants_progress: bool,
+    /// Whether it has asked for a watch from a revision behind the next one. Then it need not hear of progress.
+    was_ahead: bool,
 }
 
 struct Watch {
@@ -150,7 +152,9 @@ impl World {
             fragment: self.random.below(2) == 0,
             ..WatchCreateRequest::default()
         };
-        self.clients.get_mut(&id).unwrap().asked.push_back(create.clone());
+        let client = self.clients.get_mut(&id).unwrap();
+        client.asked.push_back(create.clone());
+        client.was_ahead |= start_revision > newest + 1;
         self.step(WatchInput::Request(id, RequestUnion::CreateRequest(create)));
     }
 
@@ -205,6 +209,7 @@ impl World {
             for watch in about.iter().map(|one| &client.watches[one]) {
                 let all = self.member.events(&watch.create, watch.from, revision);
                 assert!(watch.heard.len() >= all.len(), "progress came too early");
+                assert!(watch.from <= revision + 1, "progress to before the start");
             }
         } else {
             client.watches.get_mut(&response.watch_id).unwrap().heard.extend(response.events);
@@ -232,7 +237,8 @@ impl World {
         assert_eq!(self.proxy.counts().watches, watches);
         for client in self.clients.values() {
             assert!(client.asked.is_empty(), "no answer to {:?}", client.asked);
-            assert!(client.unread.is_empty() && !client.wants_progress, "no progress message");
+            assert!(client.unread.is_empty());
+            assert!(client.was_ahead || !client.wants_progress, "no progress message");
             for watch in client.watches.values() {
                 let all = self.member.events(&watch.create, watch.from, self.member.revision());
                 assert_eq!(watch.heard, all, "{:?} from {}", watch.create, watch.from);
@@ -279,4 +285,43 @@ fn a_thousand_new_watches_become_one_watcher() {
     }
     world.finish();
     assert_eq!((world.member.watchers(), world.finished), (1, 1000));
+}
+
+#[test]
+fn a_watch_in_the_future_keeps_progress_from_its_own_client_alone() {
+    let mut world = World::new(1);
+    world.change_connection();
+    for (id, key, start_revision) in [(1, "a", i64::MAX), (2, "b", 2), (3, "c", 0)] {
+        world.open();
+        let create = WatchCreateRequest { key: key.into(), start_revision, ..Default::default() };
+        world.clients.get_mut(&StreamId(id)).unwrap().asked.push_back(create.clone());
+        world.step(WatchInput::Request(StreamId(id), RequestUnion::CreateRequest(create)));
+    }
+    (0..100).for_each(|_| world.work());
+    (0..100).for_each(|_| world.ask_progress());
+    (0..1000).for_each(|_| world.work());
+    let waiting: Vec<bool> = world.clients.values().map(|client| client.wants_progress).collect();
+    assert_eq!(waiting, [true, false, false]);
+}
+
+/// As clients do that have listed the keys.
+#[test]
+fn watches_from_the_next_revision_join_the_watcher_of_the_first() {
+    let mut world = World::new(1);
+    world.change_connection();
+    world.member.is_quiet = true;
+    let mut created = 0;
+    for id in 1..=20 {
+        world.open();
+        let create =
+            WatchCreateRequest { key: "a".into(), start_revision: 2, ..Default::default() };
+        world.clients.get_mut(&StreamId(id)).unwrap().asked.push_back(create.clone());
+        world.step(WatchInput::Request(StreamId(id), RequestUnion::CreateRequest(create)));
+        for _ in 0..10 {
+            created +=
+                usize::from(matches!(world.asking.front(), Some(RequestUnion::CreateRequest(_))));
+            world.work();
+        }
+    }
+    assert_eq!((created, world.member.watchers()), (21, 1));
 }

@@ -112,6 +112,9 @@ async fn serve_client(
                 let Ok(room) = room else { break }; // The client has gone.
                 if let Some(KeptAlive { lease, life, .. }) = stream.answer() {
                     let header = headers.get(&lease).copied().flatten();
+                    if !stream.has(lease) {
+                        headers.remove(&lease);
+                    }
                     let ttl = life.map_or(0, |life| life.granted.0);
                     room.send(Ok(LeaseKeepAliveResponse { header, id: lease.0, ttl }));
                 }

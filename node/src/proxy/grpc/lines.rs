@@ -25,6 +25,7 @@ use tonic::{Code, Status};
 
 use super::Proxy;
 use super::kv::decoded;
+use super::upstream::is_of_learner;
 use crate::service::{NO_LEADER, asks_for_leader};
 
 /// The headers that decide how a member treats a stream.
@@ -186,6 +187,7 @@ async fn listen<M: Message + Default>(
 /// Why a stream has ended.
 pub fn kind(status: &Status) -> StreamEnd {
     match status.code() {
+        Code::FailedPrecondition if is_of_learner(status) => StreamEnd::Lost,
         Code::Unauthenticated
         | Code::PermissionDenied
         | Code::InvalidArgument

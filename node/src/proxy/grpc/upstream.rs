@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::uri::PathAndQuery;
+use quorate_core::api::Unavailable;
 use quorate_core::proxy::{Endpoint, Endpoints, Trouble};
 use tokio_stream::Stream;
 use tonic::client::Grpc;
@@ -38,6 +39,10 @@ const OF_CONNECTION: [&str; 7] = [
     "grpc-encoding",
     "grpc-accept-encoding",
 ];
+
+/// The most that HTTP/2 allows. All clients share the connection, and each one that does not read takes the window of its
+/// stream out of this one.
+const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 
 /// The members, and the connections to them.
 pub struct Upstream {
@@ -111,6 +116,13 @@ impl Upstream {
         lock(&self.endpoints).replace(endpoints);
     }
 
+    /// Refuses a message that is too large to be sent, as etcd's library says it.
+    pub fn check_size(&self, bytes: usize) -> Result<(), Status> {
+        let most = self.limits.send;
+        let why = || format!("trying to send message larger than max ({bytes} vs. {most})");
+        if bytes > most { Err(Status::resource_exhausted(why())) } else { Ok(()) }
+    }
+
     /// Makes a call. `is_harmless`: it may be made twice.
     pub async fn unary(
         &self,
@@ -119,14 +131,7 @@ impl Upstream {
         message: Bytes,
         is_harmless: bool,
     ) -> Result<Response<Bytes>, Status> {
-        if message.len() > self.limits.send {
-            // As etcd's library says it.
-            return Err(Status::resource_exhausted(format!(
-                "trying to send message larger than max ({} vs. {})",
-                message.len(),
-                self.limits.send
-            )));
-        }
+        self.check_size(message.len())?;
         self.call((path, metadata, message), is_harmless, |mut member, request, path| async move {
             member.unary(request, path, Whole).await
         })
@@ -221,7 +226,10 @@ impl Upstream {
                 return Err(told(status));
             }
             tried.push(address);
-            last = Some(status);
+            // Clients do not ask again after a learner's refusal, and another endpoint may be back soon.
+            if !is_of_learner(&status) || self.endpoints().len() == 1 {
+                last = Some(status);
+            }
         }
     }
 
@@ -289,6 +297,7 @@ impl Upstream {
     async fn dial(&self, address: &str) -> Result<Channel, String> {
         let place = place(address, &self.settings, b"h2").map_err(Failure::into_text)?;
         let endpoint = endpoint(address, &place, &self.settings).map_err(Failure::into_text)?;
+        let endpoint = endpoint.initial_connection_window_size(CONNECTION_WINDOW);
         let reason = Reason::default();
         let connector = Connector { place, trouble: reason.clone() };
         let connected = endpoint.connect_with_connector(connector).await;
@@ -319,6 +328,7 @@ fn trouble(status: &Status) -> Option<Trouble> {
     }
     let is_unsent = has_cause::<ConnectError>(status)
         || is_unprocessed(status)
+        || is_of_learner(status)
         || cause_of::<hyper::Error>(status).is_some_and(hyper::Error::is_canceled);
     if is_unsent {
         Some(Trouble::Unsent)
@@ -327,6 +337,11 @@ fn trouble(status: &Status) -> Option<Trouble> {
     } else {
         (status.code() == Code::Unavailable).then_some(Trouble::Unserved)
     }
+}
+
+/// Whether a learner has refused what another member would do.
+pub fn is_of_learner(status: &Status) -> bool {
+    status.message() == Unavailable::Learner.status().1
 }
 
 /// The status for the client: the library's own words for a lost connection mean nothing to it.
@@ -339,8 +354,8 @@ fn told(status: Status) -> Status {
             "the connection to the member broke, and the request may have been carried out: {}",
             status.message()
         )),
-        Some(Trouble::Unsent) => unreachable(),
-        Some(Trouble::Unserved) | None => status,
+        Some(Trouble::Unsent) if !is_of_learner(&status) => unreachable(),
+        Some(Trouble::Unsent | Trouble::Unserved) | None => status,
     }
 }
 

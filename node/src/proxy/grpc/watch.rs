@@ -36,6 +36,9 @@ use crate::serve::threads::consensus::TICK;
 
 static PATH: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
 
+/// The most that the machine adds to a client's request: an id, a revision and flags.
+const ADDED: usize = 64;
+
 /// The streams of watches, by the rights of their clients.
 pub type WatchLines = Lines<FromClient>;
 
@@ -44,10 +47,14 @@ pub enum FromClient {
     Open(StreamId, Queue),
     Request(StreamId, RequestUnion),
     Read(StreamId, usize),
+    /// It has sent what cannot be read.
+    Fail(StreamId, Status),
     Close(StreamId),
 }
 
-type Queue = UnboundedSender<Result<WatchResponse, Status>>;
+/// A message, and its bytes as the machine has counted them: with the prefix of the namespace.
+type Told = Result<(WatchResponse, usize), Status>;
+type Queue = UnboundedSender<Told>;
 
 /// The service.
 pub struct Watch(pub Arc<Proxy>);
@@ -55,7 +62,7 @@ pub struct Watch(pub Arc<Proxy>);
 /// The messages for a client.
 pub struct Messages {
     stream: StreamId,
-    queue: UnboundedReceiver<Result<WatchResponse, Status>>,
+    queue: UnboundedReceiver<Told>,
     line: UnboundedSender<FromClient>,
     /// The task that hears the client's requests.
     listener: Option<AbortHandle>,
@@ -108,7 +115,8 @@ async fn listen(
             }
             Ok(Some(WatchRequest { request_union: None })) => continue,
             Ok(None) => return,
-            Err(_) => FromClient::Close(stream),
+            // The library would give the same error again at once.
+            Err(status) => return drop(line.send(FromClient::Fail(stream, status))),
         };
         if line.send(event).is_err() {
             return;
@@ -121,11 +129,11 @@ impl Stream for Messages {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let polled = self.queue.poll_recv(context);
-        if let Poll::Ready(Some(Ok(message))) = &polled {
+        if let Poll::Ready(Some(Ok((_, bytes)))) = &polled {
             // An error: the line has ended, with all its streams.
-            let _ = self.line.send(FromClient::Read(self.stream, message.encoded_len()));
+            let _ = self.line.send(FromClient::Read(self.stream, *bytes));
         }
-        polled
+        polled.map_ok(|(message, _)| message)
     }
 }
 
@@ -199,10 +207,15 @@ impl Task {
             }
             FromClient::Request(stream, RequestUnion::CreateRequest(create)) => {
                 let create = self.proxy.namespace.inside(create);
+                // Sending it would break the stream of all clients.
+                if let Err(status) = self.proxy.upstream.check_size(create.encoded_len() + ADDED) {
+                    return self.end(stream, status);
+                }
                 WatchInput::Request(stream, RequestUnion::CreateRequest(create))
             }
             FromClient::Request(stream, request) => WatchInput::Request(stream, request),
             FromClient::Read(stream, bytes) => WatchInput::Read(stream, bytes),
+            FromClient::Fail(stream, status) => return self.end(stream, status),
             FromClient::Close(stream) => {
                 self.clients.remove(&stream);
                 WatchInput::Close(stream)
@@ -253,12 +266,14 @@ impl Task {
     /// Clients are told why, and their libraries decide what to do.
     fn end_all(&mut self, status: &Status) {
         let clients: Vec<StreamId> = self.machine.clients().collect();
-        for client in clients {
-            if let Some(queue) = self.clients.remove(&client) {
-                let _ = queue.send(Err(status.clone()));
-            }
-            self.step(WatchInput::Close(client));
+        clients.into_iter().for_each(|client| self.end(client, status.clone()));
+    }
+
+    fn end(&mut self, client: StreamId, status: Status) {
+        if let Some(queue) = self.clients.remove(&client) {
+            let _ = queue.send(Err(status));
         }
+        self.step(WatchInput::Close(client));
     }
 
     fn step(&mut self, input: WatchInput) {
@@ -271,11 +286,12 @@ impl Task {
                     member.ask(&request);
                 }
                 WatchOutput::Tell(client, response) => {
+                    let bytes = response.encoded_len();
                     let response = self.proxy.namespace.outside(response);
                     told += u64::from(!response.events.is_empty());
                     if let Some(queue) = self.clients.get(&client) {
                         // An error: the client has gone, and its stream will say so.
-                        let _ = queue.send(Ok(response));
+                        let _ = queue.send(Ok((response, bytes)));
                     }
                 }
                 WatchOutput::End(client, why) => {

@@ -1,0 +1,72 @@
+//! Clients of the gRPC proxy share one connection and one stream to a member: what one of them does stays its own
+//! trouble.
+//!
+//! Not here: the same at a member (`greedy.rs`).
+
+use bytes::Bytes;
+use quorate_core::api::etcdserverpb::{RangeRequest, RangeStreamResponse, WatchResponse};
+use tonic::Code;
+
+use crate::common::front::Front;
+use crate::common::raw::Connection;
+use crate::common::watch::{Stream, one};
+use crate::common::{Client, SOON, Server};
+
+/// A member, a proxy, and a client of that which watches `k`.
+async fn watched(flags: &[&str]) -> (Server, Front, Stream) {
+    let mut member = Server::single();
+    member.run();
+    let proxy = Front::start("grpc-proxy", &[&member.client_url], flags);
+    let mut stream = Stream::open(&proxy.url()).await;
+    stream.watch(one("k")).await;
+    (member, proxy, stream)
+}
+
+async fn hears(proxy: &Front, stream: &mut Stream) {
+    let client = Client::connect(&proxy.url()).await;
+    tokio::time::timeout(SOON, client.put("k", "")).await.expect("an answer").unwrap();
+    stream.events(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn answers_that_nobody_reads_hold_up_no_others() {
+    let (member, proxy, mut witness) = watched(&[]).await;
+    let (client, value) = (member.client().await, "v".repeat(500_000));
+    for n in 0..16 {
+        client.put(&format!("r{n}"), &value).await.unwrap();
+    }
+    let mut unread = Vec::new();
+    for _ in 0..6 {
+        let mut connection = Connection::open(&proxy.url()).await;
+        let mut stream = connection.stream("KV/RangeStream").await;
+        stream.send(&RangeRequest { key: "r".into(), range_end: "s".into(), ..Default::default() });
+        stream.finish();
+        stream.next::<RangeStreamResponse>().await.unwrap();
+        unread.push((connection, stream));
+    }
+    hears(&proxy, &mut witness).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_request_that_cannot_be_read_or_passed_on_ends_its_own_stream() {
+    let (_member, proxy, mut witness) = watched(&[]).await;
+    let mut connection = Connection::open(&proxy.url()).await;
+    let mut garbled = connection.stream("Watch/Watch").await;
+    garbled.begin(11, &Bytes::from_static(&[0xff; 11]));
+    let end = garbled.next::<WatchResponse>().await.unwrap_err().message();
+    assert!(end.contains("varint"), "{end}");
+    let mut large = Stream::open(&proxy.url()).await;
+    large.create(one(&"k".repeat(2 << 20)));
+    assert_eq!(large.next().await.unwrap_err().code(), Code::ResourceExhausted);
+    hears(&proxy, &mut witness).await;
+}
+
+/// The prefixes of these events are more than a client may leave unread.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_prefix_of_a_namespace_does_not_count_as_unread() {
+    let namespace = format!("--namespace={}", "n".repeat(60_000));
+    let (_member, proxy, mut stream) = watched(&[&namespace]).await;
+    for _ in 0..20 {
+        hears(&proxy, &mut stream).await;
+    }
+}
