@@ -322,3 +322,22 @@ async fn etcdctl_replaces_a_member() {
     assert_eq!(list.matches("started").count(), 3, "{list}");
     assert_equal(&members).await;
 }
+
+/// The first entry of its log still names that address for the other one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_moves_to_the_address_of_a_founder_that_was_removed() {
+    let mut members = started(&[]);
+    let (moving, gone) = (id_of(&members[1]).await, id_of(&members[2]).await);
+    ctl(&members[..2], &format!("member remove {gone}"));
+    // It is kept, and with it its port.
+    let mut removed = members.remove(2);
+    removed.end();
+    let url = &removed.peer_url;
+    ctl(&members[1..], &format!("member update {moving} --peer-urls={url}"));
+    let mut moved = members.remove(1);
+    moved.stop("TERM");
+    let moved = moved.with_instead(&format!("--listen-peer-urls={url}"));
+    members.push(moved.with_instead(&format!("--initial-advertise-peer-urls={url}")));
+    members[1].run();
+    assert_equal(&members).await;
+}

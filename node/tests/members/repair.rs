@@ -134,6 +134,28 @@ async fn the_last_member_goes_on_alone_and_the_cluster_grows_again() {
     assert_equal(&members).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn forcing_a_member_that_is_alone_has_had_its_effect_too() {
+    let mut members = vec![Server::single().with("--force-new-cluster")];
+    members[0].run();
+    crate::membership::grow(&mut members, "new", "");
+    members[0].stop("TERM");
+    members[0].run();
+    assert_eq!(ctl(&members, "member list").lines().count(), 2);
+}
+
+/// The stored key space is seconds behind the log, and does not list the second member yet.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_was_just_added_is_cut_off() {
+    let mut members = vec![Server::single()];
+    members[0].run();
+    crate::membership::grow(&mut members, "new", "");
+    members.iter_mut().for_each(Server::kill);
+    let mut members = vec![members.remove(0).with("--force-new-cluster")];
+    members[0].run();
+    assert_eq!(ctl(&members, "member list").lines().count(), 1);
+}
+
 /// A member that needs others and finds none says so to whoever asks, and goes on by itself when they are
 /// there.
 #[tokio::test(flavor = "multi_thread")]

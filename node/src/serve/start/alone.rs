@@ -10,7 +10,6 @@
 //! next restart would cut off members that were added since.
 
 use std::fs::File;
-use std::slice::from_ref;
 
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::request;
@@ -19,14 +18,20 @@ use quorate_core::types::NodeId;
 use quorate_core::wal::Recovered;
 
 use super::datadir::DataDir;
+use super::member_list::replayed;
 use crate::serve::disk::Disk;
 use crate::serve::storage::Storage;
 
 /// The file that notes it.
 const DONE: &str = "forced";
 
-/// Whether a member is to be cut off from its others.
-pub fn is_due(data: &DataDir, members: &[Member]) -> bool {
+/// All members, if this one is to be cut off from the others. `members` are those of the store.
+pub fn due(
+    data: &DataDir,
+    members: &[Member],
+    store: &Store,
+    log: &Recovered,
+) -> Result<Option<Vec<Member>>, String> {
     let done = data.member().join(DONE);
     if done.exists() {
         tracing::warn!(
@@ -34,12 +39,16 @@ pub fn is_due(data: &DataDir, members: &[Member]) -> bool {
              again, remove {}",
             done.display()
         );
-        return false;
+        return Ok(None);
     }
-    if members.len() == 1 {
-        tracing::info!("--force-new-cluster: this member is alone already");
+    // The store is some seconds behind the log, and whoever was added in these counts already.
+    let later = || replayed(store.clone(), log).members().to_vec();
+    let members = if members.len() > 1 { members.to_vec() } else { later() };
+    if members.len() > 1 {
+        return Ok(Some(members));
     }
-    members.len() > 1
+    tracing::info!("--force-new-cluster: this member is alone already");
+    note_done(data).map(|()| None)
 }
 
 /// Appends the entry that makes it the only member. The log must be read anew afterwards.
@@ -59,6 +68,10 @@ pub fn cut_off(
     let mut plan = Vec::new();
     recovered.go_on_alone(request::found(stays.collect()), &mut plan);
     plan.iter().try_for_each(|op| disk.execute(op)).map_err(|failed| failed.to_string())?;
+    note_done(data)
+}
+
+fn note_done(data: &DataDir) -> Result<(), String> {
     let done = data.member().join(DONE);
     let noted = File::create(&done).and_then(|file| file.sync_all());
     let noted = noted.and_then(|()| File::open(data.member())?.sync_all());
@@ -69,7 +82,7 @@ pub fn cut_off(
 pub fn apply(storage: &Storage, store: &mut Store, log: &Recovered) -> Result<(), String> {
     let (mut image, applied) = (Image::new(None), store.applied().index);
     for entry in log.entries.iter().filter(|entry| entry.index > applied) {
-        image.push(store.apply(from_ref(entry)).rows);
+        image.push(store.replay(entry).rows);
     }
     let written =
         image.take(store).into_iter().try_for_each(|batch| storage.write(batch.rows).map(drop));

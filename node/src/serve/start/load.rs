@@ -32,7 +32,7 @@ use crate::serve::start::directory_identity::{DirectoryIdentity, replacement};
 use crate::serve::start::existing::{Joining, others};
 use crate::serve::start::key_space::{Contents, Unusable, open_storage, refused, unwritten};
 use crate::serve::start::member_list::{
-    check_member, founders, lists, members, name_ignored_flags,
+    changes_members, check_member, founders, lists, members, name_ignored_flags, replayed,
 };
 use crate::serve::start::mend::read_or_mend;
 use crate::serve::start::others::Others;
@@ -45,6 +45,8 @@ use crate::serve::version;
 /// and not too much for a member that holds next to nothing.
 const SEGMENT_BYTES: u64 = 8 << 20;
 pub const LAYOUT: Layout = Layout { segment_size: SEGMENT_BYTES, planted: None };
+
+const JOINS: &str = "it looks for the cluster that it is to join";
 
 /// What the data directory holds of a member.
 pub struct DurableState {
@@ -94,7 +96,7 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
     if log.is_none() {
         refuse_orphaned_store(data).map_err(|why| or_replace(config, &disk, why))?;
     }
-    let joining = joins.then(|| cluster.find(None)).transpose()?;
+    let mut joining = joins.then(|| cluster.find(None, JOINS)).transpose()?;
     let recovered = match (log, &joining) {
         (Some(recovered), _) => recovered,
         (None, Some(Joining { identity, .. })) => {
@@ -107,10 +109,13 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
         }
     };
     // With the founding entry, which the log may still have, another member's data is refused
-    // before the key space is read.
+    // before the key space is read. After changes, a founder's address may be this member's.
     let own = recovered.identity.member;
-    if let Some(members) = founders(&recovered).filter(|members| lists(members, own)) {
-        check_member(config, data.root(), recovered.identity, &members)?;
+    if let Some(members) = founders(&recovered).filter(|members| lists(members, own))
+        && let Err(why) = check_member(config, data.root(), recovered.identity, &members)
+        && !changes_members(&recovered)
+    {
+        return Err(why);
     }
     let (contents, known) = match Contents::read(data, &recovered) {
         Err(Unusable::Damaged(damage)) => {
@@ -126,18 +131,17 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
         Some(cluster) => cluster.members.clone(),
         None => members(data, &store, &recovered)?,
     };
+    if !lists(&members, own) && !config.force_new_cluster {
+        tracing::info!("this member has not got the entry that adds it yet, and asks the others");
+        members.clone_from(&joining.insert(cluster.find(Some(recovered.identity), JOINS)?).members);
+    }
     check_member(config, data.root(), recovered.identity, &members)?;
     check_release(&store)?;
     // From here on nothing refuses the start, so files may be changed.
     repair_log(&mut disk, &recovered)?;
-    let is_cut_off = config.force_new_cluster && alone::is_due(data, &members);
-    let recovered = if is_cut_off {
-        alone::cut_off(data, &mut disk, recovered, &members)?;
-        let recovered = read_log(&disk)?.ok_or_else(|| vanished(data))?;
-        repair_log(&mut disk, &recovered)?;
-        recovered
-    } else {
-        recovered
+    let (recovered, is_cut_off) = match config.force_new_cluster {
+        true => force_new_cluster(data, &mut disk, recovered, (&store, &members))?,
+        false => (recovered, false),
     };
     data.remove_spare()?;
     if recovered.torn > 0 {
@@ -177,6 +181,20 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
     })
 }
 
+/// Returns the log as it is afterwards, and whether other members were cut off.
+fn force_new_cluster(
+    data: &DataDir,
+    disk: &mut Disk,
+    log: Recovered,
+    (store, members): (&Store, &[Member]),
+) -> Result<(Recovered, bool), String> {
+    let Some(members) = alone::due(data, members, store, &log)? else { return Ok((log, false)) };
+    alone::cut_off(data, disk, log, &members)?;
+    let log = read_log(disk)?.ok_or_else(|| vanished(data))?;
+    repair_log(disk, &log)?;
+    Ok((log, true))
+}
+
 fn repair_log(disk: &mut Disk, log: &Recovered) -> Result<(), String> {
     log.repairs.iter().try_for_each(|op| disk.execute(op)).map_err(|failed| failed.to_string())
 }
@@ -191,12 +209,7 @@ fn is_empty(log: &Recovered) -> bool {
 pub fn read_stopped(data: &DataDir) -> Result<Store, String> {
     let log = read_log(&Disk::new(&data.wal()))?;
     let log = log.ok_or_else(|| format!("there is no log in {}", data.wal().display()))?;
-    let mut store = Contents::read(data, &log)?.store;
-    let applied = store.applied().index;
-    for entry in log.entries.iter().filter(|entry| entry.index > applied) {
-        store.apply(std::slice::from_ref(entry));
-    }
-    Ok(store)
+    Ok(replayed(Contents::read(data, &log)?.store, &log))
 }
 
 /// Gives the room of what was deleted back to the file system, while the member does not run.

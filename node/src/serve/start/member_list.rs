@@ -9,6 +9,7 @@ use prost::Message;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
+use quorate_core::raft::Entry;
 use quorate_core::store::Store;
 use quorate_core::types::{Index, NodeId};
 use quorate_core::wal::{Identity, Recovered};
@@ -32,14 +33,20 @@ pub fn members(data: &DataDir, store: &Store, log: &Recovered) -> Result<Vec<Mem
     if lists(&known, own) {
         return Ok(known);
     }
-    let (mut ahead, applied) = (store.clone(), store.applied().index);
-    for entry in log.entries.iter().filter(|entry| entry.index > applied) {
-        ahead.apply(std::slice::from_ref(entry));
-    }
+    let ahead = replayed(store.clone(), log);
     if ahead.has_removed(own) {
         end_removed(data.root(), own);
     }
     Ok(ahead.members().to_vec())
+}
+
+/// A store with the effects of all entries of a log, committed or not.
+pub fn replayed(mut store: Store, log: &Recovered) -> Store {
+    let applied = store.applied().index;
+    for entry in log.entries.iter().filter(|entry| entry.index > applied) {
+        store.replay(entry);
+    }
+    store
 }
 
 /// Whether a list has a member.
@@ -53,6 +60,16 @@ pub fn founders(recovered: &Recovered) -> Option<Vec<Member>> {
     let action = Command::decode(founding.command.clone()).ok()?.action?;
     let Action::Configuration(configuration) = action else { return None };
     Some(configuration.members)
+}
+
+/// Whether a log has an entry that changes the members.
+pub fn changes_members(log: &Recovered) -> bool {
+    let action = |entry: &Entry| Command::decode(entry.command.clone()).ok()?.action;
+    log.entries
+        .iter()
+        .skip(1)
+        .filter_map(action)
+        .any(|action| matches!(action, Action::MemberChange(_) | Action::Configuration(_)))
 }
 
 /// Refuses the data of another member: the flags name the URLs of a member that is not the one in

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_core::wal::Identity;
 
 use super::existing::{self, Joining};
-use super::waiting::{Doors, NEEDS_STORE, Waiting};
+use super::waiting::{Doors, Waiting};
 use crate::discovery;
 use crate::serve::config::Config;
 use crate::serve::config::discovery::Discovery;
@@ -23,8 +23,8 @@ pub trait Others {
     }
 
     /// Finds the running cluster of this member: the one that it was added to, or, if it knows who it is,
-    /// the one that it has always belonged to.
-    fn find(&self, own: Option<Identity>) -> Result<Joining, String>;
+    /// the one that it has always belonged to. Meanwhile its ports say `what` it waits for.
+    fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, String>;
 }
 
 /// Those that `--initial-cluster` names, or that are found as the flags say.
@@ -57,17 +57,13 @@ impl Others for NamedOthers<'_> {
         found.map(Some)
     }
 
-    fn find(&self, own: Option<Identity>) -> Result<Joining, String> {
+    fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, String> {
         // A registry is for those who found a cluster. It may be gone by now.
         let is_in_dns = matches!(self.doors.config.discovery, Some(Discovery::Domain(_)));
         let found = if own.is_none() || is_in_dns { self.discover()? } else { None };
         let Doors { runtimes, config, .. } = &self.doors;
         let config = found.as_ref().unwrap_or(config);
         let tls = self.tls(config)?;
-        let what = match own {
-            None => "it looks for the cluster that it is to join",
-            Some(_) => NEEDS_STORE,
-        };
         let waiting = Waiting::new(what, own);
         let _telling = self.doors.tell(&waiting)?;
         runtimes.members.block_on(existing::find(config, tls.as_deref(), own, &waiting))

@@ -19,6 +19,7 @@ use super::existing::Joining;
 use super::others::Others;
 use crate::serve::config::Config;
 use crate::serve::start::datadir::DataDir;
+use crate::serve::start::waiting::NEEDS_STORE;
 use crate::serve::storage::clear_store;
 
 /// Removes a key space that is of no use. `damage` says what is wrong with it. Returns the cluster in which
@@ -42,7 +43,7 @@ pub fn repair(
              --force-new-cluster nobody else is asked: restore a backup"
         ));
     }
-    let cluster = others.find(Some(recovered.identity));
+    let cluster = others.find(Some(recovered.identity), NEEDS_STORE);
     let cluster = cluster.map_err(|why| format!("{damage}; nothing was changed; {why}"))?;
     tracing::warn!("{damage}; this member votes as before, and gets the key space of another one");
     clear(data).map(|()| Some(cluster))

@@ -14,12 +14,14 @@ use std::path::{Path, PathBuf};
 use std::slice::from_ref;
 
 use bytes::Bytes;
+use quorate_core::api::etcdserverpb;
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
+use quorate_core::request;
 use quorate_core::snap::file_name;
 use quorate_core::store::{Image, Store};
-use quorate_core::types::LogId;
-use quorate_core::wal::{Identity, Recovered, Write};
+use quorate_core::types::{Index, LogId, Term};
+use quorate_core::wal::{Identity, Recovered, Wal, Write};
 use tempfile::TempDir;
 
 use super::super::Storage;
@@ -29,7 +31,7 @@ use crate::serve::config::{self, Config, Task};
 use crate::serve::disk::Disk;
 use crate::serve::start::datadir::DataDir;
 use crate::serve::start::existing::Joining;
-use crate::serve::start::load::{DurableState, load_or_found};
+use crate::serve::start::load::{DurableState, LAYOUT, load_or_found};
 use crate::serve::start::others::Others;
 
 const SEED: u64 = 11;
@@ -62,7 +64,7 @@ struct Member {
 type Given = Option<(Identity, Store)>;
 
 impl Others for Given {
-    fn find(&self, own: Option<Identity>) -> Result<Joining, String> {
+    fn find(&self, own: Option<Identity>, _: &str) -> Result<Joining, String> {
         let (identity, store) = self.clone().ok_or("there is no other member")?;
         assert_eq!(own, Some(identity));
         let voters = store.configuration().voters.clone();
@@ -160,6 +162,23 @@ fn start(root: &Path, others: &Given) -> Result<u64, String> {
     let replayed = recovered.entries.iter().filter(|entry| entry.index > applied);
     replayed.for_each(|entry| drop(store.apply(from_ref(entry))));
     Ok(store.full_hash())
+}
+
+/// It has ended while it caught up: its log has the founding entry, but not the one that adds it.
+#[test]
+fn an_added_member_that_its_own_log_does_not_list_asks_the_others() {
+    let (_other, _, given) = killed(false);
+    let (identity, store) = given.clone().unwrap();
+    let directory = scratch();
+    let root = directory.path().join("data");
+    let data = DataDir::open(&root, None).unwrap();
+    let founder = etcdserverpb::Member { id: 7, ..Default::default() };
+    let founding = Entry { index: Index(1), term: Term(1), command: request::found(vec![founder]) };
+    let (mut disk, mut plan) = (Disk::new(&data.wal()), Vec::new());
+    Wal::create(identity, LAYOUT, founding, &mut plan);
+    plan.iter().for_each(|op| disk.execute(op).unwrap());
+    let state = load_or_found(&config(&root), &data, &given).unwrap();
+    assert_eq!(state.members, store.members());
 }
 
 #[derive(Debug)]
