@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use aws_lc_rs::digest::{Context, SHA256};
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::store::{BackupStep, Database, Restoration, Store};
+use quorate_core::types::LogId;
 
 use super::backup::BackupFile;
 use super::etcd::{self, Etcd};
@@ -25,15 +26,18 @@ const STEP: usize = 2 << 20;
 
 /// `snapshot save --data-dir`: a backup of all that the member has.
 pub fn save(data: &Path, wal: Option<&Path>, path: &Path) -> Result<(), Failure> {
-    let store = if etcd::is_here(data).map_err(failed)? {
-        etcd::read(data, wal).map(|etcd| etcd.store)
+    let read = if etcd::is_here(data).map_err(failed)? {
+        etcd::read(data, wal).map(|etcd| (etcd.last, etcd.store))
     } else {
-        open(data, wal).and_then(|data| read_stopped(&data))
+        open(data, wal).and_then(|data| read_stopped(&data)).map(|store| (store.applied(), store))
     };
+    let (LogId { index, term }, store) = read.map_err(failed)?;
     let mut draft = Draft::create(path)?;
-    write(&store.map_err(failed)?, &mut draft)?;
+    write(&store, &mut draft)?;
     draft.finish()?;
     println!("Snapshot saved at {}", path.display());
+    // Not the revision: a leader that was cut off has a high one, of writes that nobody was told of.
+    eprintln!("The log ends in term {}, at index {}", term.0, index.0);
     Ok(())
 }
 
@@ -50,7 +54,7 @@ pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Re
     }
     let target = Target { data: new, wal: None };
     target.check().map_err(failed)?;
-    let Etcd { store, members } = etcd::read(data, wal).map_err(failed)?;
+    let Etcd { store, members, .. } = etcd::read(data, wal).map_err(failed)?;
     let mut all = members.iter();
     let (Some((name, urls)), None) = (all.next(), all.next()) else {
         return Err(failed(steps_for_all(data, &members)));
@@ -72,9 +76,9 @@ fn steps_for_all(data: &Path, members: &BTreeMap<String, Vec<Url>>) -> String {
     let pairs = members.iter().flat_map(|(name, urls)| urls.iter().map(move |url| (name, url)));
     let cluster: Vec<String> = pairs.map(|(name, url)| format!("{name}={url}")).collect();
     let mut text = format!(
-        "this etcd has {} members, which must all go on from one state: that with the highest revision, \
-         which `quorate utl snapshot status` tells of each. Save it, and restore the file on the machine \
-         of each member:\n  quorate utl snapshot save --data-dir {} backup.db",
+        "this etcd has {} members, which must all go on from one state: that whose log ends in the highest \
+         term, and then at the highest index, which saving tells of each. Save it, and restore the file on \
+         the machine of each member:\n  quorate utl snapshot save --data-dir {} backup.db",
         members.len(),
         data.display()
     );

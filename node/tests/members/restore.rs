@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::backup::{content, fill, shown};
 use crate::common::cluster::start_all;
 use crate::common::etcd::{Release, is_installed};
-use crate::common::{Server, ended, quorate};
+use crate::common::{Server, ended, http_post_with, quorate};
 
 /// Runs `quorate utl`; returns its exit code and what it shows.
 fn utl<'a>(line: impl IntoIterator<Item = &'a str>) -> (Option<i32>, String) {
@@ -170,8 +170,10 @@ fn one_stopped_member_is_enough() {
     let (code, text) = save(&members[2]);
     assert!(code == Some(1) && text.contains("in use by another process"), "{text}");
     members.iter_mut().for_each(Server::kill);
+    fs::write(members[2].data.join("member/snap/db"), "left by an etcd that was started here")
+        .unwrap();
     let (code, text) = save(&members[2]);
-    assert_eq!(code, Some(0), "{text}");
+    assert!(code == Some(0) && text.contains("The log ends in term "), "{text}");
     let again = restored(&file, &[]);
     assert_eq!(pairs(&again[0].client_url), before);
     done(["defrag", &format!("--data-dir={}", members[2].data.display())]);
@@ -222,6 +224,63 @@ fn an_etcd_moves_over_with_the_commands_that_the_refusal_names() {
     assert_eq!(from_first_key(&pairs), from_first_key(&late));
     shown(&["etcdctl"], &ours.client_url, "del late --prefix");
     assert_eq!(content(&ours.client_url)[2..5], before[2..5], "roles and users");
+}
+
+/// Its database is not written during the test, so the last writes are in its log alone: also those that it has denied.
+#[test]
+fn the_last_writes_of_a_killed_etcd_with_users_come_along() {
+    if !is_installed("the_last_writes_of_a_killed_etcd_with_users_come_along") {
+        return;
+    }
+    let mut etcd = Server::single().into_etcd().with("--bcrypt-cost=4");
+    etcd.run();
+    for line in [
+        "user add root:r",
+        "user add ann:a",
+        "role add own",
+        // Of these, etcd keeps two for one range.
+        "role grant-permission own read ann --prefix",
+        "role grant-permission own read ann",
+        "role grant-permission own write ann",
+        "role grant-permission own write ann --prefix",
+        "user grant-role ann own",
+        "auth enable",
+        "--user=root:r put root 0",
+    ] {
+        shown(&["etcdctl"], &etcd.client_url, line);
+    }
+    etcd.stop("TERM");
+    let mut etcd = etcd.with("--backend-batch-interval=1h");
+    etcd.run();
+    shown(&["etcdctl"], &etcd.client_url, "--user=root:r put root 1");
+    shown(&["etcdctl"], &etcd.client_url, "--user=ann:a put ann 2");
+    let mut denied = quorate();
+    denied.args(["ctl", "--endpoints", &etcd.client_url, "--user=ann:a", "put", "denied", "3"]);
+    assert!(ended(denied).1.contains("permission denied"));
+    etcd.kill();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("backup");
+    done(["snapshot", "save", &format!("--data-dir={}", etcd.data.display()), text(&file)]);
+    let mut ours = Server::single();
+    restore(&ours, &file, &[]);
+    ours.run();
+    let all = shown(&["etcdctl"], &ours.client_url, "--user=root:r get a --from-key");
+    assert_eq!(all, "ann\n2\nroot\n1\n");
+
+    etcd.run();
+    let log_in = etcd.post("/v3/auth/authenticate", r#"{"name":"ann","password":"a"}"#).1;
+    let log_in: serde_json::Value = serde_json::from_str(&log_in).unwrap();
+    let token = format!("Authorization: {}", log_in["token"].as_str().unwrap());
+    let txn = r#"{"success":[{"request_put":{"key":"cm9vdA=="}}]}"#;
+    assert_eq!(http_post_with(&etcd.client_url, "/v3/kv/txn", &token, txn).0, 403);
+    etcd.kill();
+    let data = format!("--data-dir={}", etcd.data.display());
+    let (code, said) = utl(["snapshot", "save", &data, text(&file)]);
+    assert!(code == Some(1) && said.contains("has permitted a transaction"), "{said}");
+    etcd.run();
+    shown(&["etcdctl"], &etcd.client_url, "--user=root:r put any 1");
+    etcd.stop("TERM");
+    done(["snapshot", "save", &data, text(&file)]);
 }
 
 #[test]

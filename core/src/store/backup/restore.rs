@@ -23,6 +23,7 @@ use prost::Message;
 use super::KEYS;
 use super::database::{Database, Pair, Pairs, ReadAt};
 use super::tables::{Lease, Role, User};
+use crate::api::authpb::permission::Type;
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::api::wire;
 use crate::digest::Digest;
@@ -163,6 +164,14 @@ fn lease(lease: &Lease) -> Row {
 fn role(Role { name, mut permissions }: Role) -> Result<Row, Damage> {
     permissions
         .sort_by(|one, other| (&one.key, &one.range_end).cmp(&(&other.key, &other.range_end)));
+    // etcd may hold a range twice (AU-4), and then permits what either does.
+    permissions.dedup_by(|later, kept| {
+        let is_same = (&later.key, &later.range_end) == (&kept.key, &kept.range_end);
+        if is_same && later.perm_type != kept.perm_type {
+            kept.perm_type = Type::Readwrite.into();
+        }
+        is_same
+    });
     Ok(row(RowKey::Role(text(&name)?), &wire::Role { permissions }))
 }
 

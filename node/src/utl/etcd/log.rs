@@ -16,14 +16,15 @@ use std::path::Path;
 
 use bytes::Bytes;
 use prost::Message;
+use quorate_core::api::Subject;
 use quorate_core::api::etcdserverpb::{
     AlarmRequest, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
     PutRequest, TxnRequest,
 };
-use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::{Caller, Command};
 use quorate_core::request::{MAX_TTL, check};
-use quorate_core::types::Seconds;
+use quorate_core::types::{Index, LogId, Seconds, Term};
 
 /// Kinds of records.
 const ENTRY: i64 = 2;
@@ -47,6 +48,8 @@ struct Record {
 struct Entry {
     #[prost(int32, tag = "1")]
     kind: i32,
+    #[prost(uint64, tag = "2")]
+    term: u64,
     #[prost(uint64, tag = "3")]
     index: u64,
     #[prost(bytes = "bytes", tag = "4")]
@@ -60,9 +63,20 @@ struct OldRequest {
     method: Bytes,
 }
 
+/// Who has made a request, while users are checked.
+#[derive(Clone, PartialEq, Message)]
+struct Header {
+    #[prost(string, tag = "2")]
+    user: String,
+    #[prost(uint64, tag = "3")]
+    auth_revision: u64,
+}
+
 /// etcd's InternalRaftRequest, as far as it changes what a store holds.
 #[derive(Clone, PartialEq, Message)]
 struct Request {
+    #[prost(message, optional, tag = "100")]
+    header: Option<Header>,
     #[prost(message, optional, tag = "4")]
     put: Option<PutRequest>,
     #[prost(message, optional, tag = "5")]
@@ -102,19 +116,23 @@ struct Request {
     role_revoke_permission: Option<()>,
 }
 
-/// The commands in the log behind an entry.
-pub fn commands_behind(wal: &Path, applied: u64) -> Result<Vec<Bytes>, String> {
-    let commands = entries(wal).and_then(|entries| commands(&entries, applied));
-    commands.map_err(|why| format!("{}: {why}", wal.display()))
+/// The commands in the log behind an entry, and where the log ends.
+pub fn commands_behind(wal: &Path, applied: u64) -> Result<(Vec<Bytes>, LogId), String> {
+    let within = |why| format!("{}: {why}", wal.display());
+    let entries = entries(wal).map_err(within)?;
+    let (index, term) = entries.values().next_back().map_or((0, 0), |last| (last.index, last.term));
+    let last = LogId { index: Index(index.max(applied)), term: Term(term) };
+    Ok((commands(&entries, applied).map_err(within)?, last))
 }
 
 fn commands(entries: &BTreeMap<u64, Entry>, applied: u64) -> Result<Vec<Bytes>, String> {
     let later = entries.range((Bound::Excluded(applied), Bound::Unbounded));
-    if later.clone().next().is_some_and(|(first, _)| *first - applied > 1) {
+    let indexes = later.clone().map(|(index, _)| *index);
+    let mut steps = std::iter::once(applied).chain(indexes.clone()).zip(indexes);
+    if let Some((before, next)) = steps.find(|(before, next)| next - before > 1) {
         return Err(format!(
-            "the log goes on behind entry {}, and the database ends at entry {applied}: this etcd was \
-             receiving a snapshot; start it once more, and stop it when it is ready",
-            entries.keys().next().copied().unwrap_or(0)
+            "database and log end at entry {before}, and the log goes on at entry {next}: this etcd was \
+             receiving a snapshot; start it once more, and stop it when it is ready"
         ));
     }
     let requests = later.filter(|(_, entry)| {
@@ -149,6 +167,7 @@ fn command(mut request: Request) -> Result<Option<Bytes>, String> {
             return Ok(None);
         }
     }
+    let header = request.header.take().unwrap_or_default();
     let is_known = request != Request::default();
     let Request { put, delete_range, txn, compaction, lease_grant, lease_revoke, alarm, .. } =
         request;
@@ -161,12 +180,26 @@ fn command(mut request: Request) -> Result<Option<Bytes>, String> {
         .or(lease_revoke.map(Action::LeaseRevoke))
         .or(alarm.map(Action::Alarm));
     let Some(action) = action else {
-        let users = "users or roles were changed right before this etcd was killed; start it once more, \
-                     and stop it with SIGTERM";
+        let users = "users or roles were changed right before this etcd ended; start it once more, \
+                     put a key, and stop it with SIGTERM";
         return if is_known { Err(users.to_owned()) } else { Ok(None) };
     };
     check(&action).map_err(|refusal| refusal.to_string())?;
-    Ok(Some(Command { action: Some(action), ..Command::default() }.encode_to_vec().into()))
+    let caller = caller(header, &action);
+    Ok(Some(Command { action: Some(action), caller, ..Command::default() }.encode_to_vec().into()))
+}
+
+/// etcd checks the rights for keys when it applies an entry, so its log also has the writes that it has denied. All else
+/// was permitted before it came into the log.
+fn caller(Header { user, auth_revision }: Header, action: &Action) -> Option<Caller> {
+    let is_checked = matches!(
+        action,
+        Action::Put(_) | Action::DeleteRange(_) | Action::Txn(_) | Action::LeaseRevoke(_)
+    );
+    if !is_checked {
+        return Subject::System.caller();
+    }
+    (auth_revision > 0).then_some(Caller { user, revision: auth_revision, system: false })
 }
 
 /// All entries in the log by their index.
@@ -244,7 +277,6 @@ fn is_torn(file: &[u8], begin: usize, end: usize) -> bool {
 mod tests {
     use quorate_core::raft;
     use quorate_core::store::Store;
-    use quorate_core::types::Term;
     use quorate_reached::fuzz::Fuzz;
 
     use super::*;
@@ -253,7 +285,8 @@ mod tests {
     fn log(entries: u64) -> Vec<u8> {
         let (mut file, mut sum) = (Vec::new(), 0);
         for index in 1..=entries {
-            let data = Entry { kind: REQUEST, index, data: vec![7; 900].into() }.encode_to_vec();
+            let data =
+                Entry { kind: REQUEST, term: 1, index, data: vec![7; 900].into() }.encode_to_vec();
             sum = crc32c::crc32c_append(sum, &data);
             let record = Record { kind: ENTRY, sum, data: data.into() }.encode_to_vec();
             let padding = (8 - record.len() % 8) % 8;
@@ -282,6 +315,18 @@ mod tests {
             damaged[place] ^= 1;
             assert_eq!(read_back(damaged).0, None, "byte {place}");
         }
+    }
+
+    /// A follower writes the entries behind a snapshot before it replaces its database.
+    #[test]
+    fn a_gap_behind_the_database_is_refused_wherever_it_is() {
+        let entries = [4, 5, 6, 101].map(|index| (index, Entry { index, ..Entry::default() }));
+        let behind = |applied| commands(&entries.clone().into(), applied);
+        assert!(behind(2).unwrap_err().contains("end at entry 2, and the log goes on at entry 4"));
+        assert!(
+            behind(4).unwrap_err().contains("end at entry 6, and the log goes on at entry 101")
+        );
+        assert_eq!(behind(100), Ok(Vec::new()));
     }
 
     #[test]
@@ -346,7 +391,8 @@ mod tests {
             Request { alarm: Some(AlarmRequest::default()), ..Request::default() },
         ];
         let frames = (1..).zip(&requests).map(|(index, request)| {
-            let data = Entry { kind: REQUEST, index, data: request.encode_to_vec().into() };
+            let data =
+                Entry { kind: REQUEST, term: 1, index, data: request.encode_to_vec().into() };
             frame(&Record { kind: ENTRY, sum: 0, data: data.encode_to_vec().into() })
         });
         let frames: Vec<Vec<u8>> = frames.collect();

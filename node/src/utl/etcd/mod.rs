@@ -16,8 +16,8 @@ use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use quorate_core::raft::Entry;
-use quorate_core::store::{Database, Restoration, Store};
-use quorate_core::types::Term;
+use quorate_core::store::{Database, Operation, Restoration, Store};
+use quorate_core::types::{LogId, Term};
 use serde_json::Value;
 
 use super::backup::BackupFile;
@@ -28,6 +28,8 @@ use crate::serve::config::url::Url;
 pub struct Etcd {
     /// All keys, users and leases.
     pub store: Store,
+    /// The last entry of its log.
+    pub last: LogId,
     /// The members of its cluster, with the URLs at which the others find them.
     pub members: BTreeMap<String, Vec<Url>>,
 }
@@ -40,7 +42,9 @@ fn database_of(data: &Path) -> PathBuf {
 /// Whether this is the data directory of an etcd. An error: it may not be looked into.
 pub fn is_here(data: &Path) -> Result<bool, String> {
     let database = database_of(data);
-    database.try_exists().map_err(|error| format!("{}: {error}", database.display()))
+    let exists = database.try_exists().map_err(|error| format!("{}: {error}", database.display()));
+    // An etcd that was started on the data of a member by mistake leaves a database there.
+    Ok(exists? && !data.join("member/store").is_dir())
 }
 
 /// Reads a data directory. `wal` is the directory of the log, if that is elsewhere.
@@ -55,11 +59,24 @@ pub fn read(data: &Path, wal: Option<&Path>) -> Result<Etcd, String> {
     let members = members(&database).map_err(|why| within(&why))?;
     let applied = applied(&database).map_err(|why| within(&why))?;
     let wal = wal.map_or_else(|| data.join("member/wal"), Path::to_owned);
-    for command in log::commands_behind(&wal, applied)? {
+    let (commands, last) = log::commands_behind(&wal, applied)?;
+    for command in commands {
         let index = store.applied().index.next();
-        store.apply(&[Entry { index, term: Term(1), command }]);
+        replay(&mut store, Entry { index, term: Term(1), command })?;
     }
-    Ok(Etcd { store, members })
+    Ok(Etcd { store, last, members })
+}
+
+/// Releases of etcd differ in the rights that they ask of a transaction: one that is refused here may have been done there.
+fn replay(store: &mut Store, entry: Entry) -> Result<(), String> {
+    let mut done = None;
+    store.apply_each(&[entry], |_| false, |_, applied| done = applied);
+    if store.auth().is_enabled() && done == Some((Operation::Txn, false)) {
+        let why = "it cannot be told whether this etcd has permitted a transaction right before it ended; \
+                   start it once more, put a key, and stop it with SIGTERM";
+        return Err(why.to_owned());
+    }
+    Ok(())
 }
 
 /// A running etcd has locked its database.
