@@ -15,6 +15,8 @@ use super::names::check_time;
 
 /// How many authorities may stand between a certificate and a trusted one.
 const DEPTH: usize = 4;
+/// How many signatures are checked for one chain, as in Go. Certificates that have issued each other make ways without number.
+const SIGNATURES: usize = 100;
 
 /// What a certificate is shown for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,25 +57,26 @@ pub fn check(
         trusted.iter().filter(|it| is_valid(it)).filter_map(|it| parsed(it).ok()).collect();
     let between: Vec<_> =
         between.iter().filter(|it| is_valid(it)).filter_map(|it| parsed(it).ok()).collect();
-    if leads_to(&leaf, &between, &trusted, 0) {
+    if leads_to(&leaf, &between, &trusted, 0, &mut { SIGNATURES }) {
         return Ok(());
     }
     Err(Error::InvalidCertificate(CertificateError::UnknownIssuer))
 }
 
 /// Whether a trusted authority has issued a certificate, or one that such an authority has issued.
-/// `below` counts the authorities that were passed.
+/// `below` counts the authorities that were passed, `signatures` those that may still be checked.
 fn leads_to(
     certificate: &X509Certificate<'_>,
     between: &[X509Certificate<'_>],
     trusted: &[X509Certificate<'_>],
     below: usize,
+    signatures: &mut usize,
 ) -> bool {
-    trusted.iter().any(|authority| has_issued(authority, certificate, below))
+    trusted.iter().any(|authority| has_issued(authority, certificate, below, signatures))
         || below < DEPTH
             && between.iter().any(|authority| {
-                has_issued(authority, certificate, below)
-                    && leads_to(authority, between, trusted, below + 1)
+                has_issued(authority, certificate, below, signatures)
+                    && leads_to(authority, between, trusted, below + 1, signatures)
             })
 }
 
@@ -83,16 +86,21 @@ fn has_issued(
     authority: &X509Certificate<'_>,
     certificate: &X509Certificate<'_>,
     below: usize,
+    signatures: &mut usize,
 ) -> bool {
     let constraints = authority.basic_constraints().ok().flatten().map(|it| it.value);
     let may_issue = constraints.is_some_and(|constraints| {
         let most = constraints.path_len_constraint.map_or(DEPTH, |most| most as usize);
         constraints.ca && below <= most
     });
-    may_issue
+    let fits = may_issue
         && matches!(authority.name_constraints(), Ok(None))
-        && authority.subject().as_raw() == certificate.issuer().as_raw()
-        && certificate.verify_signature(Some(authority.public_key())).is_ok()
+        && authority.subject().as_raw() == certificate.issuer().as_raw();
+    if !fits || *signatures == 0 {
+        return false;
+    }
+    *signatures -= 1;
+    certificate.verify_signature(Some(authority.public_key())).is_ok()
 }
 
 fn parsed<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> {
@@ -101,4 +109,23 @@ fn parsed<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>
 
 fn encoding() -> Error {
     Error::InvalidCertificate(CertificateError::BadEncoding)
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+
+    use super::*;
+
+    /// Without a bound these are 500 million signatures, in a handshake that anybody can begin.
+    #[test]
+    fn copies_of_a_certificate_that_has_issued_itself_are_given_up() {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let own = params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone();
+        let (copies, now) = (vec![own.clone(); 150], (Purpose::Client, UnixTime::now()));
+        let unknown = Error::InvalidCertificate(CertificateError::UnknownIssuer);
+        assert_eq!(check(&own, &copies, &[], now), Err(unknown));
+        assert_eq!(check(&own, &copies, &copies[..1], now), Ok(()));
+    }
 }

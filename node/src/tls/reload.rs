@@ -1,7 +1,8 @@
 //! A value that is made of files, and made anew when one of them has changed.
 //!
-//! If that fails, the old value stays and the log says why, once for each state of the files. So a
-//! certificate that is only half written, or was replaced before its key, does no harm.
+//! If that fails, the old value stays and the log says why, once for each state of the files. It is tried
+//! again at each look. So a certificate that is only half written, was replaced before its key, or may not be read yet,
+//! does no harm.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -24,6 +25,8 @@ pub struct Reloaded<T> {
 struct State<T> {
     value: Arc<T>,
     stamps: Vec<Stamp>,
+    /// Whether the value is older than the files.
+    has_failed: bool,
     looked: Instant,
 }
 
@@ -35,7 +38,8 @@ impl<T> Reloaded<T> {
     ) -> Result<Self, String> {
         // Before the files are read, so that no change is missed.
         let (stamps, looked) = (stamps(&files), Instant::now());
-        let state = Mutex::new(State { value: Arc::new(make()?), stamps, looked });
+        let state =
+            Mutex::new(State { value: Arc::new(make()?), stamps, has_failed: false, looked });
         Ok(Self { files, make: Box::new(make), state })
     }
 
@@ -44,23 +48,29 @@ impl<T> Reloaded<T> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.looked.elapsed() >= PAUSE {
             state.looked = Instant::now();
-            let stamps = stamps(&self.files);
-            if stamps != state.stamps {
-                state.stamps = stamps;
-                match (self.make)() {
-                    Ok(value) => {
-                        state.value = Arc::new(value);
-                        tracing::info!("read the changed certificate files");
-                    }
-                    Err(why) => {
-                        tracing::warn!(
-                            "keeping the former certificates, for the new ones are bad: {why}"
-                        );
-                    }
-                }
-            }
+            self.look(&mut state);
         }
         Arc::clone(&state.value)
+    }
+
+    fn look(&self, state: &mut State<T>) {
+        let before = std::mem::replace(&mut state.stamps, stamps(&self.files));
+        let has_changed = before != state.stamps;
+        if !has_changed && !state.has_failed {
+            return;
+        }
+        let made = (self.make)();
+        state.has_failed = made.is_err();
+        match made {
+            Ok(value) => {
+                state.value = Arc::new(value);
+                tracing::info!("read the changed certificate files");
+            }
+            Err(why) if has_changed => {
+                tracing::warn!("keeping the former certificates, for the new ones are bad: {why}");
+            }
+            Err(_) => {}
+        }
     }
 }
 
@@ -70,4 +80,30 @@ fn stamps(files: &[PathBuf]) -> Vec<Stamp> {
         Some((data.ino(), data.size(), data.mtime(), data.mtime_nsec()))
     };
     files.iter().map(stamp).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::*;
+
+    /// To give a file to another user changes nothing in its stamp.
+    #[test]
+    fn files_that_could_not_be_read_are_tried_again() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let attempts = AtomicU32::new(0);
+        let make = move || match attempts.fetch_add(1, Ordering::Relaxed) {
+            1 => Err("permission denied".to_owned()),
+            attempt => Ok(attempt),
+        };
+        let reloaded = Reloaded::new(vec![file.path().to_owned()], make).unwrap();
+        std::fs::write(file.path(), "new").unwrap();
+        let look = || {
+            let mut state = reloaded.state.lock().unwrap();
+            reloaded.look(&mut state);
+            *state.value
+        };
+        assert_eq!([look(), look(), look()], [0, 2, 2]);
+    }
 }
