@@ -46,10 +46,11 @@ pub struct PasswordCheck {
     pub password: String,
 }
 
-/// An attempt that waits for its turn. Dropped, it waits no longer.
+/// An attempt that waits for its turn. Dropped, it waits no longer, and passes on a turn that it has not used.
 struct Turn<'a> {
     passwords: &'a Passwords,
     attempt: Attempt,
+    is_used: bool,
 }
 
 impl Passwords {
@@ -83,13 +84,14 @@ impl Passwords {
         check: &PasswordCheck,
         hash: Option<&PasswordHash>,
     ) -> Result<bool, Unavailable> {
-        let (turn, begin) = self.enter(check)?;
+        let (mut turn, begin) = self.enter(check)?;
         self.begin_due();
         begin.await.map_err(|_| Unavailable::Stopped)?;
         let hash = hash.and_then(|hash| String::from_utf8(hash.0.to_vec()).ok());
         let (password, cost) = (check.password.clone(), self.0.cost);
         let passwords = self.clone();
         let attempt = turn.attempt;
+        turn.is_used = true;
         // It goes on when the client has gone: so a wrong password counts in any case.
         let checked = tokio::task::spawn_blocking(move || {
             let right = match hash {
@@ -116,7 +118,7 @@ impl Passwords {
             queue.turns.insert(attempt, sender);
             Ok(attempt)
         })?;
-        Ok((Turn { passwords: self, attempt }, begin))
+        Ok((Turn { passwords: self, attempt, is_used: false }, begin))
     }
 
     /// Lets those begin whose turn it is, and comes back when a pause ends.
@@ -153,10 +155,15 @@ impl Passwords {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
+        if self.is_used {
+            return;
+        }
         self.passwords.with(|queue| {
             queue.turns.remove(&self.attempt);
             queue.order.leave(self.attempt);
+            queue.order.skip(self.attempt);
         });
+        self.passwords.begin_due();
     }
 }
 
@@ -167,4 +174,26 @@ fn source(from: Option<IpAddr>) -> Source {
         Some(IpAddr::V4(address)) => u64::from(address.to_bits()) + 1,
         Some(IpAddr::V6(address)) => (address.to_bits() >> 64) as u64 | 1 << 63,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_client_that_goes_at_its_turn_passes_it_on() {
+        let passwords = Passwords::new(4);
+        let hash = PasswordHash(passwords.hash("right".to_owned()).await.unwrap().into());
+        let asked = PasswordCheck { from: None, user: "ann".into(), password: "right".into() };
+        let (first, _begin) = passwords.enter(&asked).unwrap();
+        passwords.begin_due();
+        let mut second = Box::pin(passwords.check(&asked, Some(&hash)));
+        assert_eq!(second.as_mut().now_or_never(), None);
+        drop(first);
+        assert_eq!(tokio::time::timeout(Duration::from_secs(60), second).await, Ok(Ok(true)));
+    }
 }
