@@ -132,6 +132,11 @@ impl Client {
         })
     }
 
+    /// How many endpoints there are.
+    pub fn endpoints(&self) -> usize {
+        self.endpoints.len()
+    }
+
     /// Logs in, unless that is done or there is no user. Calls do it by themselves. Whoever opens a
     /// stream does it first, because a stream cannot tell that the login was refused.
     pub async fn log_in(&self) -> Result<(), Failure> {
@@ -139,7 +144,9 @@ impl Client {
             return Ok(());
         }
         let failed = |text: &str| Failure::new(Exit::Connection, text);
-        match tokio::time::timeout(self.dial_timeout, self.reach(0)).await {
+        // An endpoint that drops packets takes all of its time.
+        let limit = self.dial_timeout.saturating_mul(u32::try_from(self.endpoints()).unwrap_or(1));
+        match tokio::time::timeout(limit, self.reach(0)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(status)) => Err(failed(&error_text(&status))),
             Err(_) => {

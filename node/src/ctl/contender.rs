@@ -167,8 +167,8 @@ impl<'a> Contender<'a> {
     }
 
     async fn wait_deleted(&self, key: Bytes, start_revision: i64) -> Result<(), Failure> {
-        let mut watchers = Watchers::new(self.client.clone());
-        watchers.add(WatchCreateRequest { key, start_revision, ..WatchCreateRequest::default() });
+        let request = WatchCreateRequest { key, start_revision, ..WatchCreateRequest::default() };
+        let mut watchers = Watchers::lasting(self.client.clone(), request);
         loop {
             let answer = watchers.next().await.answer;
             let is_deleted = answer.events.iter().any(|event| event.r#type() == EventType::Delete);

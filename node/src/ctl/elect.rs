@@ -134,11 +134,9 @@ async fn first_candidate(
 }
 
 fn watch(client: &Client, (key, range_end): (Bytes, Bytes), start_revision: i64) -> Watchers {
-    let mut watchers = Watchers::new(client.clone());
     let request =
         WatchCreateRequest { key, range_end, start_revision, ..WatchCreateRequest::default() };
-    watchers.add(request);
-    watchers
+    Watchers::lasting(client.clone(), request)
 }
 
 async fn next(watchers: &mut Watchers) -> Result<WatchResponse, Failure> {

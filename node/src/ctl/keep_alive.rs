@@ -7,7 +7,7 @@
 //!   open --> ask --> TTL > 0: printed --+
 //!    ^        |
 //!    |        +----> TTL 0, refused, or no answer within the TTL: gone
-//!    +-- broken
+//!    +-- broken, or silent for a quarter of the TTL while there are other endpoints
 //! ```
 //!
 //! Invariant: K1. Only an answer shows that a lease lives. If none comes within the TTL of the last
@@ -85,6 +85,7 @@ pub async fn until_gone(
         };
         let Some((answer, ttl)) = answer.ok().and_then(with_ttl) else { return Ok(()) };
         deadline = Instant::now().checked_add(ttl);
+        renewer.patience = (client.endpoints() > 1).then(|| ttl / 4);
         show(&answer)?;
         tokio::time::sleep(ttl / 3).await;
     }
@@ -103,6 +104,8 @@ struct Renewer<'a> {
     /// The index of the endpoint that is asked next.
     place: usize,
     stream: Option<Stream>,
+    /// How long a stream that has answered before may be silent. Pings find a dead machine too late for a short TTL.
+    patience: Option<Duration>,
     /// Whether the token was refused since the last answer.
     is_refused: bool,
 }
@@ -114,13 +117,19 @@ struct Stream {
 
 impl<'a> Renewer<'a> {
     fn new(client: &'a Client, id: i64) -> Self {
-        Self { client, id, place: 0, stream: None, is_refused: false }
+        Self { client, id, place: 0, stream: None, patience: None, is_refused: false }
     }
 
     /// Returns the answer of the first endpoint that gives one, or an error that is not transient.
     async fn renew(&mut self) -> Result<LeaseKeepAliveResponse, Status> {
         loop {
-            match self.attempt().await {
+            let attempt = match self.patience.take() {
+                Some(limit) => {
+                    tokio::time::timeout(limit, self.attempt()).await.unwrap_or(Ok(None))
+                }
+                None => self.attempt().await,
+            };
+            match attempt {
                 Ok(Some(answer)) => {
                     self.is_refused = false;
                     return Ok(answer);
@@ -132,7 +141,7 @@ impl<'a> Renewer<'a> {
                     self.stream = None;
                 }
                 Err(status) if !client::is_transient(&status) => return Err(status),
-                // The connection broke, or the server has ended the stream.
+                // The connection broke or is silent, or the server has ended the stream.
                 Ok(None) | Err(_) => {
                     self.stream = None;
                     self.place += 1;

@@ -9,7 +9,7 @@
 //! Invariants:
 //! - M1. Changes are written in their order, each when the one before it was answered.
 //! - M2. A write that may have been done is done again: it puts and deletes the same as before. So
-//!   connections to both clusters can break without an effect on the copy.
+//!   connections to both clusters can break without an effect on the copy, unless the first attempt takes effect late (CO-6).
 //!
 //! If the source compacts changes that were not copied yet, the mirror ends and says so.
 //!
@@ -158,13 +158,9 @@ impl Mirror<'_> {
 
     async fn copy_changes(&mut self, start_revision: i64) -> Result<(), Failure> {
         let (key, range_end) = kv::prefix(self.prefix);
-        let mut changes = Watchers::new(self.source.clone());
-        changes.add(WatchCreateRequest {
-            key,
-            range_end,
-            start_revision,
-            ..WatchCreateRequest::default()
-        });
+        let request =
+            WatchCreateRequest { key, range_end, start_revision, ..WatchCreateRequest::default() };
+        let mut changes = Watchers::lasting(self.source.clone(), request);
         loop {
             let answer = changes.next().await.answer;
             if answer.canceled {
@@ -257,7 +253,11 @@ impl Destination {
                 Err(status) if !is_refused && self.client.drop_refused_token(status.message()) => {
                     is_refused = true;
                 }
-                Err(status) if client::is_transient(&status) => {
+                // The deadline is that of a member that has had no leader.
+                Err(status)
+                    if client::is_transient(&status)
+                        || status.code() == tonic::Code::DeadlineExceeded =>
+                {
                     tokio::time::sleep(client::PAUSE).await;
                 }
                 Err(status) => return Err(client::refusal(&status)),

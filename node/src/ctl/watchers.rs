@@ -51,6 +51,8 @@ pub struct Watchers {
     news: VecDeque<News>,
     /// Whether the token was refused since the last creation.
     is_refused: bool,
+    /// Whether a stream that ends for want of a leader is opened again.
+    waits_for_leader: bool,
 }
 
 /// A message for one watcher.
@@ -97,7 +99,16 @@ impl Watchers {
             place: 0,
             news: VecDeque::new(),
             is_refused: false,
+            waits_for_leader: false,
         }
+    }
+
+    /// One watcher of a command that runs for long. It outlasts a time without a leader, and hears of progress, so that
+    /// a new stream does not begin in history that is compacted.
+    pub fn lasting(client: Client, request: WatchCreateRequest) -> Self {
+        let mut watchers = Self { waits_for_leader: true, ..Self::new(client) };
+        watchers.add(WatchCreateRequest { progress_notify: true, ..request });
+        watchers
     }
 
     /// Adds a watcher.
@@ -177,11 +188,11 @@ impl Watchers {
     }
 
     /// Handles the end of the stream. Errors that are not transient end all watchers. So does a
-    /// missing leader: the server has waited for one before it ended the stream.
+    /// missing leader, unless they wait for one: the server has waited before it ended the stream.
     async fn stream_ended(&mut self, status: Option<Status>) {
         self.stream = None;
         self.place += 1;
-        match status {
+        match status.filter(|status| !(self.waits_for_leader && client::is_leaderless(status))) {
             Some(status) if self.is_first_refusal(status.message()) => {}
             Some(status) if !client::is_transient(&status) || client::is_leaderless(&status) => {
                 for number in 0..self.watchers.len() {

@@ -108,6 +108,22 @@ fn watches_and_leases_outlive_the_member_that_served_them() {
     assert_eq!(String::from_utf8_lossy(&left.stdout), "v\n");
 }
 
+/// Pings would find that out after 16 s.
+#[test]
+fn a_lease_outlives_a_member_that_falls_silent() {
+    let mut servers = started(&[]);
+    let follower = wait("a follower", || members(&servers).iter().position(|member| !member.2));
+    servers.swap(0, follower);
+    let all: Vec<_> = servers.iter().collect();
+    let granted = String::from_utf8(ctl(&all, "lease grant 15").stdout).unwrap();
+    let lease = granted.split(' ').nth(1).unwrap();
+    let mut keeper = start(&all, &format!("lease keep-alive {lease}"));
+    let alive = [format!("lease {lease} keepalived with TTL(15)\n")];
+    assert_eq!(keeper.next_lines(1), alive);
+    servers[0].signal("STOP");
+    assert_eq!(keeper.next_lines(1), alive);
+}
+
 #[test]
 fn an_endpoint_at_which_nobody_listens_is_named() {
     let [one, other] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));

@@ -3,6 +3,7 @@
 use std::iter;
 use std::process::{Command, Stdio};
 
+use crate::common::cluster::started;
 use crate::common::etcd::Etcd;
 use crate::common::secured::Secured;
 use crate::common::session::Stream;
@@ -172,4 +173,26 @@ fn the_destination_has_certificates_and_users_of_its_own() {
         let (code, text) = ended(command(&QUORATE, &source, &line));
         assert_eq!((code, text.as_str()), (Some(1), "Error: etcdserver: permission denied\n"));
     }
+}
+
+/// The watch of the mirror ends with the leader, and begins anew behind what was compacted.
+#[test]
+fn a_mirror_of_quiet_keys_outlasts_a_compaction_and_a_time_without_a_leader() {
+    let mut source = started(&["--watch-progress-notify-interval=100ms"]);
+    let (from, (_copy, to)) = (source[0].client_url.clone(), quorate());
+    ctl(&from, "put a/1 old");
+    let _mirror = mirror(&QUORATE, &from, &format!("--prefix a/ {to}"));
+    let streams = |member: &Server, count| {
+        let line = format!("etcd_debugging_mvcc_watch_stream_total {count}\n");
+        wait(&line, || member.get("/metrics").1.contains(&line).then_some(()));
+    };
+    streams(&source[0], 1);
+    for line in ["put b 1", "put b 2", "compact 4"] {
+        ctl(&from, line);
+    }
+    source[1..].iter_mut().for_each(Server::kill);
+    streams(&source[0], 0);
+    source[1].run();
+    wait("a put", || (ended(command(&QUORATE, &from, "put a/1 new")).0 == Some(0)).then_some(()));
+    wait("its copy", || (ctl(&to, "get a/1") == "a/1\nnew\n").then_some(()));
 }

@@ -244,10 +244,13 @@ impl Server {
 
     /// Sends a signal and waits for the end.
     pub fn stop(&mut self, signal: &str) -> ExitStatus {
-        let mut process = self.process.take().expect("it does not run");
-        let pid = process.id().to_string();
+        self.signal(signal);
+        self.process.take().expect("it does not run").wait().unwrap()
+    }
+
+    pub fn signal(&self, signal: &str) {
+        let pid = self.process.as_ref().expect("it does not run").id().to_string();
         assert!(Command::new("kill").args(["-s", signal, &pid]).status().unwrap().success());
-        process.wait().unwrap()
     }
 
     /// Runs it to its end, for starts that must fail.
