@@ -67,6 +67,11 @@ use crate::v2;
 /// The service that needs to know where a client is.
 const AUTH: &str = "etcdserverpb.Auth";
 
+/// The calls whose clients send a stream of messages.
+const STREAMS: [&str; 2] = [watch::PATH, "/etcdserverpb.Lease/LeaseKeepAlive"];
+/// The calls that wait for other clients, so long that they must not keep the room of large requests.
+const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
+
 const METRICS: &str = "/metrics";
 
 const NOT_JOINED: &str = "this member has not joined its cluster yet";
@@ -211,7 +216,9 @@ impl ClientPort {
         let metrics = services.pages.member.metrics;
         let call = Call::begin(metrics, head.uri.path(), &head.headers, &remote.version);
         let counter = call.as_ref().filter(|call| call.is_stream()).map(Call::received);
-        let (body, share) = services.received.receive(body, limit, counter);
+        let takes_stream = STREAMS.contains(&head.uri.path());
+        let (body, share) = services.received.receive(body, limit, takes_stream, counter);
+        let share = (!WAITING.contains(&head.uri.path())).then_some(share);
         let request = Request::from_parts(head, body);
         let response: BoxFuture<_, _> = match service_of(request.uri().path()) {
             Some("etcdserverpb.KV") => {
@@ -228,14 +235,10 @@ impl ClientPort {
                 let member = Arc::clone(&services.pages.member);
                 Box::pin(async move { Ok(watch::answer(&member, request, limit).await) })
             }
-            _ if is_grpc(request.headers()) => ready(unknown_service(&request)),
-            _ => {
-                let (pages, request) = (Arc::clone(&services.pages), request.map(drop));
-                Box::pin(async move { Ok(pages.answer(&request).await) })
-            }
+            _ => ready(unknown_service(&request)),
         };
         let remote = remote.address;
-        ResponseFuture { response, limit, call, _share: Some(share), remote }
+        ResponseFuture { response, limit, call, _share: share, remote }
     }
 }
 
@@ -257,7 +260,12 @@ impl Handler for ClientPort {
             return ResponseFuture::of(ready(unprocessed()));
         }
         if !is_json || request.method() == Method::OPTIONS {
-            return self.call(request.map(Source::Grpc), remote);
+            // Nothing else is a call: any web page can have a browser post text, with the certificate of its user.
+            if request.method() == Method::POST && is_grpc(request.headers()) {
+                return self.call(request.map(Source::Grpc), remote);
+            }
+            let (pages, request) = (Arc::clone(&self.0.pages), request.map(drop));
+            return ResponseFuture::of(Box::pin(async move { Ok(pages.answer(&request).await) }));
         }
         let (port, remote) = (self.clone(), Arc::clone(remote));
         let response = Box::pin(async move {

@@ -4,7 +4,7 @@
 //!   flag, length | message | flag, length | mess..      gRPC frames, in pieces of any size
 //!                          |   the length decides whether the body goes on
 //! ```
-//! A message counts until the next one of its stream begins, or until the request is answered. The text
+//! The message of a call counts until it is answered, one of a stream until the next one is wanted. The text
 //! of the JSON gateway takes room by itself, and becomes such frames (`gateway/requests.rs`).
 //!
 //! Not here: how much room there is, and for how long to wait (core's `Receiving`).
@@ -54,6 +54,8 @@ pub enum Source {
 pub struct Received {
     body: Source,
     messages: Messages,
+    /// Whether there may be more than one.
+    takes_stream: bool,
     /// Where they are counted, if they are.
     counter: Option<&'static Counter>,
     share: Share,
@@ -63,7 +65,7 @@ pub struct Received {
     seen: Option<Bytes>,
     /// A piece whose message waits for room.
     held: Option<(Bytes, Waiting)>,
-    /// When the present message must be whole, if it is large.
+    /// When the present message must be whole, if it is large; and the request, unless it is a stream.
     due: Option<Pin<Box<Sleep>>>,
 }
 
@@ -87,6 +89,7 @@ impl AllReceived {
         &self,
         mut body: Source,
         limit: usize,
+        takes_stream: bool,
         counter: Option<&'static Counter>,
     ) -> (Received, Share) {
         let share = self.share();
@@ -96,6 +99,7 @@ impl AllReceived {
         let received = Received {
             body,
             messages: Messages::default(),
+            takes_stream,
             counter,
             share: share.clone(),
             limit,
@@ -117,6 +121,11 @@ impl AllReceived {
 }
 
 impl Share {
+    /// Gives its room back.
+    pub fn leave(&self) {
+        self.0.leave();
+    }
+
     /// Waits for room for a message, in the place of the one before.
     pub async fn enter(&self, bytes: usize) -> Result<(), Status> {
         let mut waited = Ticks(0);
@@ -212,20 +221,36 @@ impl Received {
 
 impl Received {
     /// More bytes have come. Returns the length of the last message that begins in them.
-    fn note(&mut self, bytes: &[u8]) -> Option<usize> {
+    fn note(&mut self, bytes: &[u8]) -> Result<Option<usize>, Status> {
         let before = self.messages.count;
         let begun = self.messages.add(bytes);
         if let Some(counter) = self.counter {
             counter.add(self.messages.count - before);
         }
-        // That of JSON has its room.
-        begun.filter(|_| matches!(self.body, Source::Grpc(_)))
+        // It would take the room of the first one, which is still in memory.
+        if self.messages.count > 1 && !self.takes_stream {
+            return Err(Status::internal(
+                "this method takes one message, and a second one has come",
+            ));
+        }
+        Ok(begun.filter(|_| self.needs_room()))
+    }
+
+    /// That of JSON has its room.
+    fn needs_room(&self) -> bool {
+        matches!(self.body, Source::Grpc(_))
+    }
+
+    /// Whether it is a stream, all of whose messages were handed out whole.
+    fn is_between_messages(&self) -> bool {
+        self.takes_stream && self.messages.is_whole() && self.held.is_none()
     }
 
     /// Waits until the present message should have come whole; for ever, if it has, or is small.
     fn poll_due(&mut self, context: &mut Context<'_>) -> Poll<Status> {
+        let has_come = self.is_between_messages();
         match &mut self.due {
-            Some(due) if !self.messages.is_whole() => {
+            Some(due) if !has_come => {
                 ready!(due.as_mut().poll(context));
                 Poll::Ready(status(Unavailable::Timeout))
             }
@@ -248,7 +273,8 @@ impl Source {
     }
 }
 
-fn after(time: Ticks) -> Pin<Box<Sleep>> {
+/// Ends when so much time has passed.
+pub fn after(time: Ticks) -> Pin<Box<Sleep>> {
     Box::pin(sleep(TICK * u32::try_from(time.0).unwrap_or(u32::MAX)))
 }
 
@@ -262,6 +288,9 @@ impl Body for Received {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if let Some(bytes) = self.seen.take() {
             return Poll::Ready(Some(Ok(Frame::data(bytes))));
+        }
+        if self.needs_room() && self.is_between_messages() {
+            self.share.leave();
         }
         loop {
             let admitted = if let Some((_, waiting)) = &mut self.held {
@@ -280,7 +309,7 @@ impl Body for Received {
                     Ok(bytes) => bytes,
                     Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
                 };
-                match self.note(&bytes) {
+                match self.note(&bytes)? {
                     Some(length) => self.admit(bytes, length, Ticks(0))?,
                     None => Some(bytes),
                 }

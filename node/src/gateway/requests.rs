@@ -129,6 +129,7 @@ impl Reader {
         if self.has_read && !self.method.takes_stream {
             return None;
         }
+        self.share.iter().for_each(Share::leave); // The message before is handled.
         loop {
             if let Some(end) = self.scan.end(&self.text) {
                 return Some(self.message(end));

@@ -90,8 +90,7 @@ impl auth_server::Auth for Auth {
         mut request: Request<AuthUserAddRequest>,
     ) -> Result<Response<AuthUserAddResponse>, Status> {
         let add = request.get_mut();
-        let password = std::mem::take(&mut add.password);
-        add.hashed_password.clear();
+        let password = take_password(&mut add.password, &mut add.hashed_password)?;
         if !add.options.as_ref().is_some_and(|options| options.no_password) {
             request.get_mut().hashed_password = self.hash(&request, password).await?;
         }
@@ -103,7 +102,8 @@ impl auth_server::Auth for Auth {
         &self,
         mut request: Request<AuthUserChangePasswordRequest>,
     ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
-        let password = std::mem::take(&mut request.get_mut().password);
+        let change = request.get_mut();
+        let password = take_password(&mut change.password, &mut change.hashed_password)?;
         request.get_mut().hashed_password = self.hash(&request, password).await?;
         let header = self.change(request, Change::UserChangePassword).await?;
         Ok(Response::new(AuthUserChangePasswordResponse { header }))
@@ -230,4 +230,12 @@ impl auth_server::Auth for Auth {
             other => unexpected("list of roles", &other),
         }
     }
+}
+
+/// Takes the new password out of a request. A client's own hash is not used, so with that alone the password would be empty.
+fn take_password(password: &mut String, hash: &mut String) -> Result<String, Status> {
+    if !std::mem::take(hash).is_empty() && password.is_empty() {
+        return Err(Status::invalid_argument("hashedPassword is not taken: send the password"));
+    }
+    Ok(std::mem::take(password))
 }

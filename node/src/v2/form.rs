@@ -7,9 +7,10 @@ use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
+use quorate_core::actors::RECEIVING_TIME;
 
 use super::Asked;
-use crate::received::Share;
+use crate::received::{Share, after};
 use crate::serve::config::bool_of;
 
 /// The parameters, in the order in which they count.
@@ -36,7 +37,13 @@ pub async fn read(
         let entered = share.enter(length).await;
         entered.map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", why.message())))?;
     }
-    match Limited::new(body, limit).collect().await {
+    let collected = tokio::select! {
+        collected = Limited::new(body, limit).collect() => collected,
+        () = after(RECEIVING_TIME) => {
+            return Err((StatusCode::REQUEST_TIMEOUT, "the body has not come in time\n".to_owned()));
+        }
+    };
+    match collected {
         Ok(body) => Ok(body.to_bytes().to_vec()),
         Err(why) if why.is::<http_body_util::LengthLimitError>() => Err(too_large()),
         Err(why) => Err((StatusCode::BAD_REQUEST, format!("the body ends early: {why}\n"))),

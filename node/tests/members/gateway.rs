@@ -211,3 +211,34 @@ fn it_can_be_switched_off() {
     server.run();
     assert_eq!(server.post("/v3/kv/range", "{}"), (404, "404 page not found\n".to_owned()));
 }
+
+/// Nobody knows how long such an object will be, so each takes a quarter of the room for large requests.
+#[tokio::test]
+async fn websockets_keep_no_room_for_requests_that_are_handled() {
+    let mut server = Server::single();
+    server.run();
+    let address = server.client_url.strip_prefix("http://").unwrap();
+    let create = format!(r#"{{"create_request":{{"key":"{}"}}}}"#, "Zm9v".repeat(5000));
+    let mut sockets = Vec::new();
+    for _ in 0..6 {
+        let socket = TcpSocket::connect(address).await.unwrap();
+        let (mut socket, _) =
+            client_async(format!("ws://{address}/v3/watch"), socket).await.unwrap();
+        socket.send(create.as_str().into()).await.unwrap();
+        let answer = socket.next().await.unwrap().unwrap().into_text().unwrap();
+        assert!(answer.contains(r#""created":true"#), "{answer}");
+        sockets.push(socket);
+    }
+}
+
+#[test]
+fn a_hash_without_its_password_is_refused() {
+    let mut server = Server::single().with("--bcrypt-cost=4");
+    server.run();
+    assert_eq!(server.post("/v3/auth/user/add", r#"{"name":"ann","password":"p"}"#).0, 200);
+    for (path, name) in [("/v3/auth/user/add", "bob"), ("/v3/auth/user/changepw", "ann")] {
+        let (status, why) =
+            server.post(path, &format!(r#"{{"name":"{name}","hashedPassword":"x"}}"#));
+        assert!(status == 400 && why.contains("send the password"), "{path}: {status} {why}");
+    }
+}

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use crate::common::cluster::{leader, started};
 use crate::common::raw::{Connection, Stream};
-use crate::common::{Server, try_http_get, wait};
+use crate::common::{Server, http_ask, try_http_get, wait};
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, WatchCancelRequest,
-    WatchCreateRequest, WatchRequest, WatchResponse,
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, PutResponse,
+    WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 
 const KEEP_ALIVE: &str = "Lease/LeaseKeepAlive";
@@ -113,6 +113,51 @@ async fn who_asks_for_watches_and_reads_nothing_loses_that_stream_alone() {
     witness.hears(&member).await;
     let created: WatchResponse = stream.next().await.unwrap();
     assert!(created.created);
+}
+
+/// Together they are more than the room for large requests.
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_keep_no_room_for_requests_that_are_handled() {
+    let mut member = Server::single();
+    member.run();
+    let mut connection = Connection::open(&member.client_url).await;
+    let create = WatchCreateRequest { key: vec![7; 2_000_000].into(), ..Default::default() };
+    let (create, mut streams) = (request(RequestUnion::CreateRequest(create)), Vec::new());
+    for _ in 0..18 {
+        let mut stream = connection.stream(WATCH).await;
+        stream.send(&create);
+        assert!(stream.next::<WatchResponse>().await.unwrap().created);
+        streams.push(stream);
+    }
+}
+
+/// The first one would stay in memory for as long as the client likes, and count nowhere.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_message_ends_a_call_that_takes_one() {
+    let mut member = Server::single();
+    member.run();
+    let mut connection = Connection::open(&member.client_url).await;
+    let mut stream = connection.stream("KV/Put").await;
+    let value = vec![7; 1_000_000].into();
+    stream.send(&PutRequest { key: "k".into(), value, ..Default::default() });
+    stream.send(&PutRequest::default());
+    let end = stream.next::<PutResponse>().await.unwrap_err().message();
+    assert!(end.contains("takes one message"), "{end}");
+    assert_eq!(member.client().await.get("k").await.unwrap(), None);
+}
+
+/// A browser posts text for any page, and a proxy for reading passes on each GET.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_post_of_grpc_is_a_call() {
+    let mut member = Server::single();
+    member.run();
+    let put = |method, kind| {
+        let (what, kind) =
+            (format!("{method} /etcdserverpb.KV/Put"), format!("Content-Type: {kind}"));
+        http_ask(&member.client_url, &what, &kind, "\0\0\0\0\x03\n\x01k").unwrap().0
+    };
+    assert_eq!([put("POST", "text/plain"), put("GET", "application/grpc")], [404; 2]);
+    assert_eq!(member.client().await.get("k").await.unwrap(), None);
 }
 
 /// Clients that connect and forget it. The member needs files for its log and its store.
