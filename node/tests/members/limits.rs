@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use tonic::Code;
 
-use crate::common::cluster::{assert_equal, leader, start_all};
+use crate::common::cluster::{assert_equal, leader, start_all, started};
 use crate::common::{SOON, Server, ended, quorate, wait};
 use crate::snapshot::discarded;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
-use quorate_core::api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
+use quorate_core::api::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use quorate_core::request::LARGEST_REQUEST_BYTES;
 
 /// A transaction that puts so many pairs, each with a value of so many bytes.
@@ -79,6 +79,33 @@ async fn the_largest_requests_go_everywhere_though_one_member_alone_allows_them(
     assert_equal(&members).await;
     let value = members[2].client().await.get("large").await.unwrap();
     assert_eq!(value.map(|value| value.len()), Some(room));
+}
+
+/// `times` times `times` ranges.
+fn ranges(times: usize, keys_only: bool) -> TxnRequest {
+    let range =
+        RangeRequest { key: "k".into(), range_end: "l".into(), keys_only, ..Default::default() };
+    let repeated = |request| TxnRequest {
+        success: vec![RequestOp { request: Some(request) }; times],
+        ..TxnRequest::default()
+    };
+    repeated(Op::RequestTxn(repeated(Op::RequestRange(range))))
+}
+
+/// A range of keys alone copies them, so these take 400 MiB wherever they are read.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_ranges_of_a_transaction_take_memory_only_where_it_is_answered() {
+    let members = started(&[]);
+    let client = members[0].client().await;
+    client.put(&"k".repeat(1 << 20), "").await.unwrap();
+    let refused = client.kv.clone().txn(ranges(46, false)).await.unwrap_err();
+    assert_eq!(refused.code(), Code::ResourceExhausted);
+    assert!(refused.message().contains("was carried out"), "{refused}");
+    let mut kv = client.kv.clone().max_decoding_message_size(1 << 20);
+    assert_eq!(kv.txn(ranges(20, true)).await.unwrap_err().code(), Code::OutOfRange);
+    assert_equal(&members).await;
+    let peaks: Vec<u64> = members.iter().map(Server::peak_memory).collect();
+    assert!(peaks[0] > 400 && peaks[1].max(peaks[2]) < 200, "{peaks:?} MiB");
 }
 
 #[tokio::test]

@@ -224,22 +224,13 @@ impl ApplyThread {
         let mut clock = self.member.slow.apply_clock();
         let mut store = locked.unwrap_or_else(|| self.member.store_mut());
         clock.locked();
-        let effects = store.apply_each(
-            chunk,
-            |id| self.member.waiters.is_own(id),
-            |entry, done| {
-                let took = clock.applied(entry);
-                if let Some((operation, done)) = done {
-                    self.member
-                        .metrics
-                        .server
-                        .applies
-                        .of(operation)
-                        .of(Outcome(done))
-                        .observe(took);
-                }
-            },
-        );
+        let is_awaited = |id| self.member.waiters.is_own(id);
+        let effects = store.apply_each(chunk, is_awaited, |entry, done| {
+            let took = clock.applied(entry);
+            if let Some((operation, done)) = done {
+                self.member.metrics.server.applies.of(operation).of(Outcome(done)).observe(took);
+            }
+        });
         let (applied, removed) = (store.applied(), store.removed());
         if self.sweep_due.is_none() && store.has_to_sweep() {
             self.sweep_due = Some(Instant::now());
