@@ -240,23 +240,18 @@ impl Keyed for LeaseTimeToLiveResponse {
     }
 }
 
-impl Keyed for LockRequest {
-    fn rename(&mut self, names: &Names<'_>) {
-        names.name(&mut self.name);
-    }
+/// Requests with the name of a lock or an election.
+macro_rules! named {
+    ($($message:ident)*) => {
+        $(impl Keyed for $message {
+            fn rename(&mut self, names: &Names<'_>) {
+                names.name(&mut self.name);
+            }
+        })*
+    };
 }
 
-impl Keyed for CampaignRequest {
-    fn rename(&mut self, names: &Names<'_>) {
-        names.name(&mut self.name);
-    }
-}
-
-impl Keyed for LeaderRequest {
-    fn rename(&mut self, names: &Names<'_>) {
-        names.name(&mut self.name);
-    }
-}
+named! { LockRequest CampaignRequest LeaderRequest }
 
 /// Messages whose keys stand in these fields.
 macro_rules! keyed {
