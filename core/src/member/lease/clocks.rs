@@ -19,6 +19,8 @@
 //!   found to be over, and at most one in `checkpoints`.
 //! - C2. A deadline never moves backwards.
 //! - C3. A lease whose deadline has passed is not renewed.
+//! - C4. No checkpoint is written while an entry that makes one void is under way, nor within an
+//!   interval after it: the renewal that waits for that entry would have to begin again.
 //!
 //! Not here: the calls, and whether this member may act as leader (`member/lease.rs`).
 
@@ -139,7 +141,7 @@ impl Clocks {
                 let span = self.spans.get_mut(&id).expect("facts come in order");
                 span.remaining = remaining;
                 if let Some(primary) = &mut self.primary {
-                    primary.remaining_applied(id);
+                    primary.remaining_applied(id, now, self.interval);
                 }
             }
             Fact::MemberListed(..) | Fact::MemberRemoved(_) | Fact::Version(_) => {}
@@ -237,6 +239,7 @@ impl Clocks {
             let void = LeaseRemaining { id: id.0, since: span.since.0, remaining: None };
             let needed = core::mem::take(&mut clock.shortened);
             clock.under_way += u32::from(needed);
+            primary.plan_checkpoint(id, None); // C4
             return Renewal::Unsettled(needed.then_some(void));
         }
         let deadline = clock.deadline.max(after(now, span.ttl));
@@ -299,10 +302,15 @@ impl Primary {
         self.ends.insert((deadline, id));
     }
 
-    /// A checkpoint of a lease, or an entry that makes one void, was applied.
-    fn remaining_applied(&mut self, id: LeaseId) {
+    /// A checkpoint of a lease, or an entry that makes one void, was applied. After the latter,
+    /// checkpoints go on even if the renewal was given up.
+    fn remaining_applied(&mut self, id: LeaseId, now: Ticks, interval: Ticks) {
         let clock = self.clock(id);
         clock.under_way = clock.under_way.saturating_sub(1);
+        if clock.under_way == 0 && !clock.shortened {
+            let next = next_checkpoint(clock.deadline, now, interval);
+            self.plan_checkpoint(id, next);
+        }
     }
 
     /// What is left of a lease, rounded up: it must not end early. None if it is over.

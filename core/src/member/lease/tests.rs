@@ -105,6 +105,18 @@ fn a_renewal_waits_for_every_entry_about_what_is_left() {
     assert!(matches!(clocks.renew(LeaseId(7), now), Renewal::Renewed(_)));
 }
 
+/// C4, for a renewal that nobody completes.
+#[test]
+fn the_next_checkpoint_comes_an_interval_after_the_last_one_is_void() {
+    let mut clocks = clocks(&[granted(7, 2000, Some(1900))]);
+    assert!(matches!(clocks.renew(LeaseId(7), Ticks(29_999)), Renewal::Unsettled(Some(_))));
+    assert_eq!(checks(&mut clocks, 29_999, 70_000), []);
+    clocks.learn(&Fact::LeaseRemaining(LeaseId(7), None), Ticks(70_000));
+    let due = checks(&mut clocks, 70_001, 100_049);
+    assert_eq!(due.len(), 1);
+    assert!(due[0].0 >= 100_000, "{due:?}");
+}
+
 #[test]
 fn checkpoints_come_again_and_tell_what_is_left_rounded_up() {
     let mut clocks = clocks(&[granted(7, 1000, None), granted(8, 300, None)]);
