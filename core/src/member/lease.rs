@@ -29,6 +29,9 @@
 //! - *Revoked by a client.* If that was acknowledged before a, the round's index covers it, and L
 //!   has applied it.
 //!
+//! A confirmation that is discarded is replaced by a later round's. Then a is the beginning of that
+//! round for the later leader, and the index of the first round is enough for the other cases.
+//!
 //! Each condition is needed. Without the quorum, a leader that was paused renews leases that M has
 //! ended. Without its no-op applied, it renews leases that its own log ends. With a round that
 //! began before a, M may have begun to lead before a, too. And where a checkpoint could shorten the
@@ -228,7 +231,7 @@ impl Member {
         }
         for LeaseQuestion { n, lease, renew } in questions.iter().copied() {
             let caller = Caller::Peer { node: from, boot, n };
-            self.leases.rounds.call(Call { caller, lease, renew, came: self.now });
+            self.leases.rounds.call(Call::new(caller, lease, renew, self.now));
         }
     }
 
@@ -262,12 +265,7 @@ impl Member {
             }
             Fact::LeaseRemaining(lease, _) => {
                 for caller in self.leases.parked.remove(lease).unwrap_or_default() {
-                    self.leases.rounds.call(Call {
-                        caller,
-                        lease: *lease,
-                        renew: true,
-                        came: self.now,
-                    });
+                    self.leases.rounds.call(Call::new(caller, *lease, true, self.now).covered());
                 }
             }
             Fact::LeaseGranted(..)
@@ -319,7 +317,7 @@ impl Member {
             return self.raft.send(leader, Message::AskLeases { boot, questions });
         }
         for LeaseQuestion { n, lease, renew } in questions {
-            self.leases.rounds.call(Call { caller: Caller::Own(n), lease, renew, came: self.now });
+            self.leases.rounds.call(Call::new(Caller::Own(n), lease, renew, self.now));
         }
     }
 
@@ -332,7 +330,8 @@ impl Member {
             }
         }
         if self.now.0 - batch.began.0 > self.leases.election.0 {
-            return self.leases.rounds.call_again(batch.calls, self.now, self.timeout);
+            let calls = batch.calls.into_iter().map(Call::covered).collect();
+            return self.leases.rounds.call_again(calls, self.now, self.timeout);
         }
         batch.calls.into_iter().for_each(|call| self.act_on_call(call));
     }

@@ -6,8 +6,9 @@
 //! ```
 //! A round is one of `raft/read.rs`. It is confirmed when a quorum has answered this leader after
 //! the round began, and so after everything in it arrived. Its work is done when its index is
-//! applied. While the store lags, other members go on repeating their questions: so those that nobody waits for any
-//! more are dropped.
+//! applied. A call that needs another round after that does not wait for the store again: one that
+//! lags all the time would make it late in every round. While the store lags, other members go on
+//! repeating their questions: so those that nobody waits for any more are dropped.
 //!
 //! Not here: the work itself (`member/lease.rs`).
 
@@ -43,6 +44,20 @@ pub struct Call {
     pub renew: bool,
     /// When it came.
     pub came: Ticks,
+    /// Whether the store has applied the index of a round that began after that.
+    pub is_covered: bool,
+}
+
+impl Call {
+    /// One that has just come.
+    pub fn new(caller: Caller, lease: LeaseId, renew: bool, came: Ticks) -> Self {
+        Self { caller, lease, renew, came, is_covered: false }
+    }
+
+    /// The same, after the store has applied the index of its round.
+    pub fn covered(self) -> Self {
+        Self { is_covered: true, ..self }
+    }
 }
 
 /// The work of one round.
@@ -56,6 +71,12 @@ pub struct Batch {
     pub began: Ticks,
 }
 
+impl Batch {
+    fn is_empty(&self) -> bool {
+        self.calls.is_empty() && self.over.is_empty()
+    }
+}
+
 /// The rounds of one leader.
 #[derive(Clone, Debug, Default)]
 pub struct Rounds {
@@ -64,6 +85,8 @@ pub struct Rounds {
     asked: Option<Batch>,
     /// The oldest first. Their indexes never fall.
     ready: VecDeque<(Index, Batch)>,
+    /// The calls of confirmed rounds that need no index.
+    covered: Vec<Batch>,
 }
 
 impl Rounds {
@@ -85,7 +108,7 @@ impl Rounds {
 
     /// Whether a round should begin.
     pub fn wants_to_ask(&self) -> bool {
-        self.asked.is_none() && !(self.waiting.calls.is_empty() && self.waiting.over.is_empty())
+        self.asked.is_none() && !self.waiting.is_empty()
     }
 
     /// Begins a round, if one should.
@@ -101,31 +124,37 @@ impl Rounds {
 
     /// A quorum confirmed a round. If it is not the open one, it began under an earlier leader.
     pub fn confirmed(&mut self, round: u64, index: Index) {
-        if round == self.round {
-            self.ready.extend(self.asked.take().map(|batch| (index, batch)));
+        let Some(mut batch) = self.asked.take_if(|_| round == self.round) else { return };
+        let calls: Vec<Call> = batch.calls.extract_if(.., |call| call.is_covered).collect();
+        if !calls.is_empty() {
+            self.covered.push(Batch { calls, over: Vec::new(), began: batch.began });
+        }
+        if !batch.is_empty() {
+            self.ready.push_back((index, batch));
         }
     }
 
-    /// Whether the index of a confirmed round is applied.
+    /// Whether the work of a confirmed round can be done.
     pub fn has_ready(&self, applied: Index) -> bool {
-        self.ready.front().is_some_and(|(index, _)| *index <= applied)
+        !self.covered.is_empty() || self.ready.front().is_some_and(|(index, _)| *index <= applied)
     }
 
     /// How much work waits.
     pub fn open(&self) -> usize {
-        let batches = self.ready.iter().map(|(_, batch)| batch).chain(&self.asked);
+        let batches =
+            self.ready.iter().map(|(_, batch)| batch).chain(&self.covered).chain(&self.asked);
         batches.chain([&self.waiting]).map(|batch| batch.calls.len() + batch.over.len()).sum()
     }
 
     /// Whether a confirmed round waits, for the store or for a hand-over to end.
     pub fn await_store(&self) -> bool {
-        !self.ready.is_empty()
+        !self.ready.is_empty() || !self.covered.is_empty()
     }
 
-    /// The confirmed rounds whose index is applied.
+    /// The work of confirmed rounds that can be done.
     pub fn take_ready(&mut self, applied: Index) -> Vec<Batch> {
         let ready = self.ready.iter().take_while(|(index, _)| *index <= applied).count();
-        self.ready.drain(..ready).map(|(_, batch)| batch).collect()
+        self.covered.drain(..).chain(self.ready.drain(..ready).map(|(_, batch)| batch)).collect()
     }
 
     /// Drops questions that came longer ago than a call waits. Leases that are over keep their place: in a later round

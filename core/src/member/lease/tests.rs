@@ -154,7 +154,7 @@ fn lagging(seconds: u64) -> (usize, Option<u64>) {
             end = end.or(batch.over.contains(&LeaseId(9)).then_some(tick));
             rounds.call_again(batch.calls, now, timeout);
         }
-        rounds.call(Call { caller: Caller::Own(tick), lease: LeaseId(7), renew: true, came: now });
+        rounds.call(Call::new(Caller::Own(tick), LeaseId(7), true, now));
         let round = rounds.ask(now).unwrap();
         rounds.confirmed(round, Index(tick));
     }
@@ -172,7 +172,7 @@ fn old_questions_go_while_a_round_is_not_confirmed() {
     let (mut rounds, timeout) = (Rounds::default(), Ticks(7 * SECOND));
     for now in (0..60 * SECOND).map(Ticks) {
         rounds.give_up(now, timeout);
-        rounds.call(Call { caller: Caller::Own(now.0), lease: LeaseId(7), renew: true, came: now });
+        rounds.call(Call::new(Caller::Own(now.0), LeaseId(7), true, now));
         rounds.ask(now);
         assert!(rounds.open() as u64 <= 2 * timeout.0 + 2, "{} at {now:?}", rounds.open());
     }
