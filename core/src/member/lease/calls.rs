@@ -9,7 +9,7 @@
 //!
 //! Not here: how the leader answers (`member/lease.rs`).
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::member::ASK_AGAIN;
@@ -22,7 +22,9 @@ pub struct Calls {
     open: BTreeMap<u64, Open>,
     fresh: Vec<u64>,
     /// Answered, but with a state that this member has not applied yet.
-    early: BTreeMap<Index, Vec<(u64, Option<LeaseLife>)>>,
+    early: BTreeMap<u64, (Index, Option<LeaseLife>)>,
+    /// The same calls, by the index that they wait for.
+    awaited: BTreeSet<(Index, u64)>,
     /// When to look for questions without an answer.
     next_repeat: Ticks,
 }
@@ -91,7 +93,8 @@ impl Calls {
         let Some(open) = self.open.remove(&n) else { return false };
         let out = open.renew || index <= applied;
         if !out {
-            self.early.entry(index).or_default().push((n, life));
+            self.early.insert(n, (index, life));
+            self.awaited.insert((index, n));
         }
         out
     }
@@ -99,17 +102,16 @@ impl Calls {
     /// The answers that waited for a store that has applied up to `applied`.
     pub fn take_ready(&mut self, applied: Index) -> Vec<(u64, Option<LeaseLife>)> {
         let mut ready = Vec::new();
-        while let Some(first) = self.early.first_entry()
-            && *first.key() <= applied
-        {
-            ready.append(&mut first.remove());
+        while let Some((_, n)) = self.awaited.first().copied().filter(|(at, _)| *at <= applied) {
+            self.awaited.pop_first();
+            ready.extend(self.early.remove(&n).map(|(_, life)| (n, life)));
         }
         ready
     }
 
     /// How many calls wait for an answer, or for the store.
     pub fn open(&self) -> usize {
-        self.open.len() + self.early.values().map(Vec::len).sum::<usize>()
+        self.open.len() + self.early.len()
     }
 
     /// Whether an answer waits for the store to catch up.
@@ -119,11 +121,8 @@ impl Calls {
 
     /// Forgets a call that has timed out. Returns whether it waited here.
     pub fn forget(&mut self, n: u64) -> bool {
-        let mut found = self.open.remove(&n).is_some();
-        self.early.retain(|_, early| {
-            found |= early.extract_if(.., |(other, _)| *other == n).count() > 0;
-            !early.is_empty()
-        });
-        found
+        let early = self.early.remove(&n);
+        early.is_some_and(|(index, _)| self.awaited.remove(&(index, n)))
+            || self.open.remove(&n).is_some()
     }
 }
