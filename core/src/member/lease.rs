@@ -66,7 +66,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use self::calls::Calls;
-use self::clocks::{Clocks, Renewal};
+use self::clocks::{CHECKPOINTS_PER_ENTRY, Clocks, Renewal};
 use self::rounds::{Batch, Call, Caller, Rounds};
 use super::{Member, Output};
 use crate::api::wire::command::Action;
@@ -333,10 +333,12 @@ impl Member {
             let calls = batch.calls.into_iter().map(Call::covered).collect();
             return self.leases.rounds.call_again(calls, self.now, self.timeout);
         }
-        batch.calls.into_iter().for_each(|call| self.act_on_call(call));
+        let mut voids = Vec::new();
+        batch.calls.into_iter().for_each(|call| self.act_on_call(call, &mut voids));
+        voids.chunks(CHECKPOINTS_PER_ENTRY).for_each(|voids| self.propose_checkpoint(voids.into()));
     }
 
-    fn act_on_call(&mut self, call: Call) {
+    fn act_on_call(&mut self, call: Call, voids: &mut Vec<LeaseRemaining>) {
         let Call { caller, lease, renew, .. } = call;
         if !renew {
             let life = self.leases.clocks.life(lease, self.now);
@@ -348,12 +350,16 @@ impl Member {
                 self.leases.counts.renewed += 1;
                 self.tell(caller, Some(life));
             }
-            Renewal::Over => self.park(lease, caller),
+            Renewal::Over => {
+                self.park(lease, caller);
+                // Thousands may end before it, and the renewals behind it on its stream wait.
+                if self.leases.clocks.hurry_end(lease) {
+                    self.leases.rounds.over(Vec::from([lease]));
+                }
+            }
             Renewal::Unsettled(void) => {
                 self.park(lease, caller);
-                if let Some(void) = void {
-                    self.propose_checkpoint(Vec::from([void]));
-                }
+                voids.extend(void);
             }
         }
     }

@@ -38,7 +38,7 @@ const CHECK_INTERVAL: Ticks = Ticks::from_millis(500);
 /// Leases that one check finds to be over, at most: 1000 a second (LE-4).
 const ENDS_PER_CHECK: usize = 500;
 /// Leases in one entry with checkpoints, at most.
-const CHECKPOINTS_PER_CHECK: usize = 1000;
+pub const CHECKPOINTS_PER_ENTRY: usize = 1000;
 /// Leases that may end in one tick after a change of leader: 800 a second (LE-7).
 const ENDS_PER_TICK: usize = 8;
 
@@ -196,7 +196,7 @@ impl Clocks {
             due.over.push(id);
         }
         let once = planted!(self.planted, Bug::CheckpointOnce);
-        while due.checkpoints.len() < CHECKPOINTS_PER_CHECK
+        while due.checkpoints.len() < CHECKPOINTS_PER_ENTRY
             && let Some((_, id)) = primary.checkpoints.first().copied().filter(|(at, _)| *at <= now)
         {
             let span = self.spans.get(&id).expect("C1: a clock without a lease");
@@ -211,6 +211,17 @@ impl Clocks {
             due.checkpoints.extend(left.is_some().then_some(remaining));
         }
         due
+    }
+
+    /// Finds a lease to be over ahead of its turn. Returns false if a check has found it already.
+    pub fn hurry_end(&mut self, id: LeaseId) -> bool {
+        let primary = self.primary.as_mut().expect("N1: an end by a member that is not primary");
+        let deadline = primary.clock(id).deadline;
+        let is_new = primary.ends.remove(&(deadline, id));
+        if is_new {
+            primary.clock(id).stage = Stage::Over;
+        }
+        is_new
     }
 
     /// The entry that ends a lease which was found to be over, once; none if it is gone. Its id may
