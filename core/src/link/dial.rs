@@ -8,6 +8,7 @@
 //! ```
 //! Not here: connections that came about (`connection.rs`).
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 
@@ -30,8 +31,8 @@ pub(super) struct Dialler {
     attempt: u64,
     phase: Phase,
     pause: Ticks,
-    /// The failure that was reported last, until a connection has lasted.
-    reported: Option<String>,
+    /// The failure that was reported last of each address, until a connection has lasted.
+    reported: BTreeMap<usize, String>,
     planted: Option<Bug>,
 }
 
@@ -51,7 +52,7 @@ pub(super) fn no_answer() -> String {
 impl Dialler {
     pub fn new(addresses: usize, planted: Option<Bug>) -> Self {
         let (phase, pause) = (Phase::Resting(Ticks(0)), PAUSES.0);
-        Self { addresses, address: 0, attempt: 0, phase, pause, reported: None, planted }
+        Self { addresses, address: 0, attempt: 0, phase, pause, reported: BTreeMap::new(), planted }
     }
 
     /// Begins the next attempt, if it is time.
@@ -84,7 +85,7 @@ impl Dialler {
 
     /// Whether the last report was that the peer is not reached.
     pub fn is_failing(&self) -> bool {
-        self.reported.is_some()
+        !self.reported.is_empty()
     }
 
     pub fn on_reached(&mut self, attempt: u64, now: Ticks) {
@@ -109,7 +110,7 @@ impl Dialler {
         if !planted!(self.planted, Bug::PausesNeverReset) {
             self.pause = PAUSES.0;
         }
-        self.reported.take().map(|_| News::Reached)
+        (!core::mem::take(&mut self.reported).is_empty()).then_some(News::Reached)
     }
 
     /// An attempt has failed, or its connection has ended at once. Returns the address and the
@@ -120,11 +121,8 @@ impl Dialler {
             self.address = (address + 1) % self.addresses.max(1);
         }
         self.rest(now);
-        if self.reported.as_ref() == Some(&why) {
-            return None;
-        }
-        self.reported = Some(why.clone());
-        Some((address, why))
+        let before = self.reported.insert(address, why.clone());
+        (before.as_ref() != Some(&why)).then_some((address, why))
     }
 
     /// The next attempt comes after a pause, and the next pause is longer.

@@ -306,3 +306,13 @@ fn it_says_when_it_dials_again_and_other_addresses_make_that_sooner() {
     rig.step(Input::Reached(3));
     assert!(rig.0.rest() <= Ticks(SECOND), "the next beat is due before the answer");
 }
+
+#[test]
+fn addresses_that_fail_in_different_ways_are_told_of_once_each() {
+    let (mut rig, mut told) = (Rig::new(), 0);
+    for attempt in 1..=6 {
+        rig.pass(2 * SECOND);
+        told += news(&rig.step(Input::Failed(attempt, format!("reason {}", attempt % 2)))).len();
+    }
+    assert_eq!(told, 2);
+}
