@@ -177,7 +177,8 @@ impl<R: BufRead> Reader<R> {
         if !self.advance()? {
             return Err(Problem::NoHeader("the input is empty".to_owned()));
         }
-        let header: Header<'_> = serde_json::from_slice(&self.buffer)
+        let line = self.buffer.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.buffer);
+        let header: Header<'_> = serde_json::from_slice(line)
             .map_err(|error| Problem::NoHeader(without_line(&error)))?;
         if header.format != FORMAT {
             return Err(Problem::NoHeader(format!("the format is {:?}", header.format)));
@@ -192,6 +193,9 @@ impl<R: BufRead> Reader<R> {
         let record = loop {
             if !self.advance()? {
                 return Ok(None);
+            }
+            if self.buffer.trim_ascii().is_empty() {
+                continue;
             }
             match line::read(&self.buffer)? {
                 Content::Record(record) => break record,

@@ -71,6 +71,7 @@ pub struct LeaseKeepAliveResponse {
     /// The revision in the header: that of the asked member, which may lag behind.
     pub revision: Revision,
     /// The time to live from here on, in seconds; 0 says that the lease is gone (LE-9).
+    #[serde(default)]
     pub ttl: i64,
 }
 
@@ -91,9 +92,11 @@ pub struct LeaseTimeToLiveRequest {
 pub struct LeaseTimeToLiveResponse {
     /// The revision in the header: that of the asked member, which may lag behind.
     pub revision: Revision,
-    /// The time left, in seconds; -1 says that the lease is gone (LE-11).
+    /// The time left, in seconds; -1 with nothing granted says that the lease is gone (LE-11).
+    #[serde(default)]
     pub ttl: i64,
     /// The time to live that was granted, in seconds.
+    #[serde(default)]
     pub granted_ttl: i64,
     /// The attached keys, if they were asked for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

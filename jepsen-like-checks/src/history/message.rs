@@ -86,6 +86,7 @@ pub struct PutRequest {
     /// The key to write.
     pub key: ByteString,
     /// The value to write.
+    #[serde(default)]
     pub value: ByteString,
     /// The lease to attach, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -258,6 +259,7 @@ pub struct RangeResponse {
     #[serde(default, skip_serializing_if = "is_false")]
     pub more: bool,
     /// How many keys the range holds, whatever the limit.
+    #[serde(default)]
     pub count: i64,
 }
 
@@ -268,6 +270,7 @@ pub struct DeleteRangeResponse {
     /// The revision in the header: that of this delete, or the present one if nothing was removed.
     pub revision: Revision,
     /// How many keys were removed.
+    #[serde(default)]
     pub deleted: i64,
     /// The removed pairs in key order, if they were asked for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -292,10 +295,12 @@ pub struct KeyValue {
     #[serde(default)]
     pub value: ByteString,
     /// The revision of the put that began the key's present life.
+    #[serde(default)]
     pub create_revision: Revision,
     /// The revision of the newest put.
     pub mod_revision: Revision,
     /// How many puts the present life has seen.
+    #[serde(default)]
     pub version: i64,
     /// The attached lease, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]

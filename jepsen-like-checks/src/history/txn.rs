@@ -110,6 +110,7 @@ pub struct TxnResponse {
     /// The revision in the header: that of its writes, or the present one if nothing was written.
     pub revision: Revision,
     /// Whether the compares held.
+    #[serde(default)]
     pub succeeded: bool,
     /// One response per operation of the branch taken, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -121,6 +122,7 @@ pub struct TxnResponse {
 #[serde(deny_unknown_fields)]
 pub struct NestedResponse {
     /// Whether the compares held.
+    #[serde(default)]
     pub succeeded: bool,
     /// One response per operation of the branch taken, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -122,8 +122,10 @@ pub struct WatchMessage {
     /// When it reached the client.
     pub at: Micros,
     /// The revision in the header; 0 where the store gives none (WA-7).
+    #[serde(default)]
     pub revision: Revision,
     /// The watcher that it speaks of; -1 for all of the stream, or for none.
+    #[serde(default)]
     pub watch_id: i64,
     /// Whether it answers the request.
     #[serde(default, skip_serializing_if = "is_false")]

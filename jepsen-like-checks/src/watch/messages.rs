@@ -191,7 +191,7 @@ impl<'h> MessageCheck<'h> {
     fn created(&mut self, message: &WatchMessage) {
         if !message.canceled {
             let next = Revision(message.revision.0.saturating_add(1));
-            self.checked.start = self.watch.request.start_revision.or(Some(next));
+            self.checked.start = given(self.watch.request.start_revision).or(Some(next));
         }
     }
 
@@ -300,7 +300,7 @@ impl<'h> MessageCheck<'h> {
         compactions: &[Compaction],
     ) -> Result<(), Box<Fault>> {
         self.ended = Some(place);
-        let Some(compacted) = message.compact_revision else { return Ok(()) };
+        let Some(compacted) = given(message.compact_revision) else { return Ok(()) };
         let made = compactions
             .iter()
             .any(|other| other.revision >= compacted && other.invoked <= message.at);
@@ -358,6 +358,11 @@ impl<'h> MessageCheck<'h> {
             None => Ok(()),
         }
     }
+}
+
+/// A revision that is written as 0 is none, as on the wire.
+fn given(revision: Option<Revision>) -> Option<Revision> {
+    revision.filter(|revision| revision.0 != 0)
 }
 
 /// An event in a few words.

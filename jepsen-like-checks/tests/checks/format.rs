@@ -109,7 +109,11 @@ fn errors_name_the_line_and_what_would_be_right() {
             2,
             &["leave it out"],
         ),
-        (PUT.replace("\"ok\":{\"put\"", "\"ok\":{\"range\""), 2, &["missing field `count`"]),
+        (
+            PUT.replace("\"ok\":{\"put\"", "\"ok\":{\"range\""),
+            2,
+            &["put with the response of a range"],
+        ),
         (
             PUT.replace(
                 "{\"put\":{\"revision\":2}",
@@ -119,7 +123,7 @@ fn errors_name_the_line_and_what_would_be_right() {
             &["put with the response of a delete_range", "{\"ok\":{\"put\""],
         ),
         (format!("{PUT}\n{PUT}"), 3, &["operation 1 is on record twice"]),
-        (format!("{PUT}\n\n"), 3, &["must look like"]),
+        (format!("{PUT}\n\n."), 4, &["must look like"]),
         (PUT[..40].to_owned(), 2, &["EOF", "must look like"]),
         (PUT.replace(r#""key":"a""#, r#""key":{"hex":"0"}"#), 2, &["even number of digits"]),
     ] {
@@ -132,6 +136,47 @@ fn errors_name_the_line_and_what_would_be_right() {
 }
 
 const WATCH: &str = r#"{"watch":1,"client":0,"stream":0,"invoked":10,"request":{"key":"a","start_revision":2},"messages":[{"at":25,"revision":3,"watch_id":0,"created":true}],"end":"running"}"#;
+
+#[test]
+fn a_mark_of_the_byte_order_and_empty_lines_change_nothing() {
+    let saved = format!("\u{feff}{HEADER}\n{PUT}\n \n\n").replace('\n', "\r\n");
+    let plain = format!("{HEADER}{PUT}\n");
+    assert_eq!(History::read(saved.as_bytes()).unwrap(), History::read(plain.as_bytes()).unwrap());
+}
+
+#[test]
+fn fields_that_are_zero_or_false_may_be_left_out() {
+    let call = |name: &str, asked: &str, told: &str| {
+        format!(
+            r#"{{"op":1,"client":0,"invoked":1,"returned":2,"request":{{"{name}":{asked}}},"outcome":{{"ok":{{"{name}":{{"revision":2{told}}}}}}}}}"#
+        )
+    };
+    let delete = r#"},{"at":26,"revision":3,"events":[{"kind":"delete","kv":{"key":"a","mod_revision":3,"create_revision":0,"version":0}}]}]"#;
+    let zeros = [
+        r#","value":"""#,
+        r#","count":0"#,
+        r#","deleted":0"#,
+        r#","succeeded":false"#,
+        r#","ttl":0"#,
+        r#","granted_ttl":0"#,
+        r#","watch_id":0"#,
+        r#","create_revision":0,"version":0"#,
+    ];
+    for line in [
+        call("put", r#"{"key":"a","value":""}"#, ""),
+        call("range", r#"{"key":"a"}"#, r#","count":0"#),
+        call("delete_range", r#"{"key":"a"}"#, r#","deleted":0"#),
+        call("txn", "{}", r#","succeeded":false"#),
+        call("lease_keep_alive", r#"{"lease":1}"#, r#","ttl":0"#),
+        call("lease_time_to_live", r#"{"lease":1}"#, r#","ttl":0,"granted_ttl":0"#),
+        WATCH.replace("}]", delete),
+    ] {
+        let short = zeros.iter().fold(line.clone(), |line, zero| line.replace(zero, ""));
+        assert_ne!(short, line);
+        let read = |line: &str| History::read(format!("{HEADER}{line}").as_bytes()).unwrap();
+        assert_eq!(read(&short), read(&line));
+    }
+}
 
 #[test]
 fn histories_of_the_first_version_are_read() {
