@@ -85,6 +85,17 @@ fn a_life_in_order() {
     assert_eq!((counters.overdue, counters.lives), (1, 1));
 }
 
+#[test]
+fn a_lease_whose_end_is_late_is_not_dead() {
+    let asked = LeaseTimeToLiveRequest { lease: lease(7), keys: false };
+    let told = LeaseTimeToLiveResponse { ttl: -1, granted_ttl: 2, ..Default::default() };
+    let late = call(2, 4 * SECOND, Request::LeaseTimeToLive(asked));
+    let late = late.answered(Response::LeaseTimeToLive(told));
+    let life = |second| check(vec![grant(1, 0, 7, 2), second, kept(3, 5 * SECOND, 7, 2)], vec![]);
+    assert!(life(late).is_ok(), "the next leader may renew it");
+    assert_eq!(life(left(2, 4 * SECOND, 7, -1)).unwrap_err().rule, Rule::RenewedDead);
+}
+
 /// Both are under way at once, and then the lease is dead.
 #[test]
 fn a_revoke_explains_an_end_unless_its_revision_shows_that_the_grant_came_later() {
