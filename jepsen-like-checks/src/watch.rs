@@ -56,7 +56,7 @@ pub enum Guarantee {
     Content,
     /// Fragments come only if asked for; all but the last say so, and nothing comes between them.
     Fragment,
-    /// Nothing comes after the message that ends the watch.
+    /// A watch ends only on request or with a reason, and nothing comes after that.
     Cancel,
     /// A watch that needs compacted revisions ends and names the compact revision; no other does.
     Compaction,

@@ -76,5 +76,8 @@ fn answered(operation: &Operation, by: Micros) -> Operation {
 
 fn told(watch: &Watch, by: Micros) -> Watch {
     let messages = watch.messages.iter().filter(|message| message.at <= by).cloned().collect();
-    Watch { messages, end: WatchEnd::Running, ..watch.clone() }
+    let is_canceled = matches!(watch.end, WatchEnd::Canceled { .. })
+        && watch.messages.last().is_some_and(|last| last.at <= by);
+    let end = if is_canceled { watch.end.clone() } else { WatchEnd::Running };
+    Watch { messages, end, ..watch.clone() }
 }

@@ -15,7 +15,7 @@ use std::collections::HashSet;
 use super::{Counters, Evidence, Fault, Guarantee};
 use crate::history::{
     CompactRequest, EventKind, History, Micros, Outcome, Request, Response, Revision, Watch,
-    WatchEvent, WatchMessage,
+    WatchEnd, WatchEvent, WatchMessage,
 };
 
 /// A watch whose messages agree with each other.
@@ -300,7 +300,14 @@ impl<'h> MessageCheck<'h> {
         compactions: &[Compaction],
     ) -> Result<(), Box<Fault>> {
         self.ended = Some(place);
-        let Some(compacted) = given(message.compact_revision) else { return Ok(()) };
+        let Some(compacted) = given(message.compact_revision) else {
+            let is_unasked = self.watch.end == WatchEnd::Canceled { asked: None };
+            if is_unasked && !message.created && message.cancel_reason.is_empty() {
+                let what = "that it ends, without a reason and though it had not asked".to_owned();
+                return self.fault(Guarantee::Cancel, place, Evidence::Request, what);
+            }
+            return Ok(());
+        };
         let made = compactions
             .iter()
             .any(|other| other.revision >= compacted && other.invoked <= message.at);

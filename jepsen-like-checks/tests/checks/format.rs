@@ -286,3 +286,16 @@ fn ranges_follow_the_convention_of_the_wire() {
     assert!(inside("\0", "\0", "a"));
     assert!(inside("a", "c", "bz") && !inside("a", "c", "c") && !inside("c", "a", "b"));
 }
+
+#[test]
+fn a_watch_ends_only_on_request_or_with_a_reason() {
+    let broken = |more: &str, end: &str| {
+        let last = format!(r#"}},{{"at":30,"revision":3,"canceled":true{more}}}]"#);
+        let line = WATCH.replace("}]", &last).replace(r#""running""#, end);
+        let history = History::read(format!("{HEADER}{line}").as_bytes()).unwrap();
+        quorate_checks::watch::check(&history).err().map(|fault| fault.guarantee.name())
+    };
+    assert_eq!(broken("", r#"{"canceled":{}}"#), Some("cancel"));
+    assert_eq!(broken(r#","cancel_reason":"no leader""#, r#"{"canceled":{}}"#), None);
+    assert_eq!(broken(r#","compact_revision":0"#, r#"{"canceled":{"asked":26}}"#), None);
+}
