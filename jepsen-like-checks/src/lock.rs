@@ -8,6 +8,9 @@
 //! - **K1** When a lock is granted, its key is there, and from then on no older one is.
 //! - **K2** Nothing is written under a lock after the next holder has it.
 //!
+//! Where a history shows the put of a lock's key, K1 is also held against what later revisions are
+//! proven to have changed. One whose changes are unknown may have removed the key.
+//!
 //! No lock can keep a client from *believing* that it holds it: a client may be paused for longer
 //! than its lease lives. So no rule speaks of time. The revisions say what happened in which order,
 //! and a client whose writes ask for its fencing token cannot break K2.
@@ -17,8 +20,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::history::{HeldLock, History, Lease, OpNumber, Operation, Request, Response, Revision};
+use crate::history::{
+    EventKind, HeldLock, History, Lease, OpNumber, Operation, Request, Response, Revision,
+};
 use crate::linearizable::Witness;
+use crate::watch::proven_changes::{ProvenChanges, RevisionChanges};
 
 /// A rule of locks. More may come.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -98,6 +104,10 @@ impl fmt::Display for Counters {
 /// A rule was broken.
 pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
     let mut counters = Counters::default();
+    if history.locks().is_empty() {
+        return Ok(counters);
+    }
+    let changes = ProvenChanges::new(history);
     let operations: BTreeMap<OpNumber, &Operation> =
         history.operations().iter().map(|operation| (operation.number, operation)).collect();
     let ends = Ends::of(history);
@@ -105,11 +115,12 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
     for lock in history.locks() {
         counters.locks += 1;
         ends.check(lock)?;
+        check_not_removed(lock, &changes)?;
         names.entry(lock.name()).or_default().push(lock);
     }
     for locks in names.values_mut() {
         locks.sort_by_key(|lock| lock.created);
-        check_name(locks, &operations, &mut counters)?;
+        check_name(locks, &operations, &changes, &mut counters)?;
     }
     Ok(counters)
 }
@@ -118,12 +129,14 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
 fn check_name(
     locks: &[&HeldLock],
     operations: &BTreeMap<OpNumber, &Operation>,
+    changes: &ProvenChanges<'_>,
     counters: &mut Counters,
 ) -> Result<(), Box<Fault>> {
     let mut next: Option<&HeldLock> = None;
     for holders in locks.chunk_by(|one, other| one.created == other.created).rev() {
         for (lock, next) in holders.iter().filter_map(|lock| Some((*lock, next?))) {
             check_holder(lock, next, operations, counters)?;
+            check_removed(lock, next, changes)?;
         }
         let first = holders.iter().copied().chain(next).min_by_key(|lock| lock.revision);
         next = first;
@@ -160,6 +173,51 @@ fn check_holder(
         }
     }
     Ok(())
+}
+
+/// K1: its key was not deleted before the grant.
+fn check_not_removed(lock: &HeldLock, changes: &ProvenChanges<'_>) -> Result<(), Box<Fault>> {
+    let mut before = changes.between(after(lock.created), lock.revision);
+    let removal = before.find(|(_, proven)| changes_key(proven, lock, EventKind::Delete));
+    let Some((removed, _)) = removal else { return Ok(()) };
+    let what = format!(
+        "its key of revision {} was deleted in revision {}, and as of revision {} the lock was \
+         granted for that key",
+        lock.created.0, removed.0, lock.revision.0,
+    );
+    Err(fault(Rule::OneHolder, lock, witness(lock), witness(lock), what))
+}
+
+/// K1: some revision may have removed its key before the next grant.
+fn check_removed(
+    lock: &HeldLock,
+    next: &HeldLock,
+    changes: &ProvenChanges<'_>,
+) -> Result<(), Box<Fault>> {
+    let created = changes.of_revision(lock.created);
+    let is_shown = created.is_some_and(|proven| changes_key(proven, lock, EventKind::Put));
+    let keeps_key = |revision| {
+        changes.of_revision(Revision(revision)).is_some_and(|proven| {
+            proven.whole.is_some() && !changes_key(proven, lock, EventKind::Delete)
+        })
+    };
+    if !is_shown || !(after(lock.revision).0..=next.revision.0).all(keeps_key) {
+        return Ok(());
+    }
+    let what = format!(
+        "a lock has one holder, but nothing had removed the key of number {} when number {} got it \
+         as of revision {}",
+        lock.created.0, next.created.0, next.revision.0,
+    );
+    Err(fault(Rule::OneHolder, lock, witness(lock), witness(next), what))
+}
+
+fn changes_key(proven: &RevisionChanges<'_>, lock: &HeldLock, kind: EventKind) -> bool {
+    proven.changes.iter().any(|change| change.kind == kind && *change.key == lock.key)
+}
+
+fn after(revision: Revision) -> Revision {
+    Revision(revision.0.saturating_add(1))
 }
 
 fn fault(

@@ -25,7 +25,7 @@ mod against_changes;
 mod against_others;
 mod against_past;
 mod messages;
-mod proven_changes;
+pub(crate) mod proven_changes;
 
 use proven_changes::ProvenChanges;
 

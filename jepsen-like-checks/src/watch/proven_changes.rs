@@ -21,17 +21,17 @@ use crate::history::{
 };
 
 /// A change that is proven.
-pub(super) struct Change<'h> {
-    pub(super) key: &'h ByteString,
-    pub(super) kind: EventKind,
+pub(crate) struct Change<'h> {
+    pub(crate) key: &'h ByteString,
+    pub(crate) kind: EventKind,
     /// What is known of the pair that was put.
-    pub(super) put: Put<'h>,
-    pub(super) by: Evidence,
+    pub(crate) put: Put<'h>,
+    pub(crate) by: Evidence,
 }
 
 /// What is known of a pair that was put.
 #[derive(Clone, Copy)]
-pub(super) enum Put<'h> {
+pub(crate) enum Put<'h> {
     /// Nothing: the change is a delete, or a put that keeps an old value which nobody shows.
     Unknown,
     /// The value and the lease that were asked for.
@@ -42,20 +42,20 @@ pub(super) enum Put<'h> {
 
 /// What is proven of one revision.
 #[derive(Default)]
-pub(super) struct RevisionChanges<'h> {
-    pub(super) changes: Vec<Change<'h>>,
+pub(crate) struct RevisionChanges<'h> {
+    pub(crate) changes: Vec<Change<'h>>,
     /// What proves that these are all changes, in this order; none if there may be others.
-    pub(super) whole: Option<Evidence>,
+    pub(crate) whole: Option<Evidence>,
 }
 
 /// What is proven of each revision.
-pub(super) struct ProvenChanges<'h> {
+pub(crate) struct ProvenChanges<'h> {
     revisions: BTreeMap<i64, RevisionChanges<'h>>,
     newest: i64,
 }
 
 impl<'h> ProvenChanges<'h> {
-    pub(super) fn new(history: &'h History) -> Self {
+    pub(crate) fn new(history: &'h History) -> Self {
         let mut proven_changes = Self { revisions: BTreeMap::new(), newest: newest(history) };
         for revealed in history.revealed() {
             let by = Evidence::Log(revealed.revision);
@@ -77,18 +77,18 @@ impl<'h> ProvenChanges<'h> {
     }
 
     /// Of how many revisions all changes are known, and of how many they are not.
-    pub(super) fn extent(&self) -> (usize, usize) {
+    pub(crate) fn extent(&self) -> (usize, usize) {
         let known = self.revisions.range(2..).filter(|(_, proven)| proven.whole.is_some()).count();
         let all = usize::try_from(self.newest.saturating_sub(1)).unwrap_or(0);
         (known, all.saturating_sub(known))
     }
 
-    pub(super) fn of_revision(&self, revision: Revision) -> Option<&RevisionChanges<'h>> {
+    pub(crate) fn of_revision(&self, revision: Revision) -> Option<&RevisionChanges<'h>> {
         self.revisions.get(&revision.0)
     }
 
     /// What is proven of the revisions from one to another, both included.
-    pub(super) fn between(
+    pub(crate) fn between(
         &self,
         from: Revision,
         to: Revision,
@@ -246,7 +246,7 @@ impl<'h> WriteChanges<'h> {
 }
 
 /// The source of a proof, in a few words.
-pub(super) fn source(by: Evidence) -> String {
+pub(crate) fn source(by: Evidence) -> String {
     match by {
         Evidence::Operation(OpNumber(op)) => format!("operation {op}"),
         Evidence::Log(_) => "the log".to_owned(),

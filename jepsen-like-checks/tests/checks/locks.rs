@@ -91,6 +91,27 @@ fn a_lock_for_a_key_that_went_with_its_lease_is_found() {
 }
 
 #[test]
+fn grants_are_held_against_what_is_known_of_their_keys() {
+    let key = |op, who, revision| put(op, who, revision).replace("report", &format!("jobs/{who}"));
+    let delete = r#"{"op":9,"client":1,"invoked":300,"returned":350,"request":{"delete_range":{"key":"jobs/1"}},"outcome":{"ok":{"delete_range":{"revision":3,"deleted":1}}}}"#;
+    let with_third = |third: &str| {
+        [key(7, 1, 2), lock(1, 2, 2, ""), third.into(), key(8, 2, 4), lock(2, 4, 4, "")]
+    };
+    assert_eq!(broken(&with_third(delete)), None);
+    assert_eq!(broken(&with_third("")), None, "nobody knows what revision 3 did");
+    let early = [key(7, 1, 2), delete.into(), lock(1, 2, 3, "")];
+    for (lines, said) in [
+        (&with_third(&put(9, 1, 3))[..], "nothing had removed"),
+        (&early, "was deleted in revision 3"),
+    ] {
+        let history = history(lines);
+        let fault = check(&history).expect_err("K1");
+        let shown = explain_any(&history, &AnyFinding::Lock(fault)).to_string();
+        assert!(shown.contains(said), "{shown}");
+    }
+}
+
+#[test]
 fn locks_are_written_as_they_are_read() {
     let read = history(&[lock(1, 2, 2, "7"), put(7, 1, 4)]);
     let text = read.write(Vec::new()).expect("a vector takes everything");
