@@ -68,7 +68,7 @@ use crate::v2;
 const AUTH: &str = "etcdserverpb.Auth";
 
 /// The calls whose clients send a stream of messages.
-const STREAMS: [&str; 2] = [watch::PATH, "/etcdserverpb.Lease/LeaseKeepAlive"];
+pub const STREAMS: [&str; 2] = [watch::PATH, "/etcdserverpb.Lease/LeaseKeepAlive"];
 /// The calls that wait for other clients, so long that they must not keep the room of large requests.
 const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
 

@@ -31,7 +31,7 @@ use tonic::codegen::BoxFuture;
 use crate::gateway;
 use crate::http::{self as web, Check, with_type};
 use crate::listener::{Handler, unprocessed};
-use crate::ports::is_grpc;
+use crate::ports::{STREAMS, is_grpc};
 use crate::serve::observe::metrics;
 use crate::serve::start::waiting::Waiting;
 use crate::serve::threads::consensus::TICK;
@@ -40,8 +40,6 @@ use crate::service::unary::respond;
 use crate::stream::Remote;
 
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
-/// Calls whose clients go on sending. Their libraries open them anew, with another member.
-const STREAMS: [&str; 2] = ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"];
 /// Bytes of a request that are compared with those of another one.
 const COMPARED: usize = 64 << 10;
 
@@ -99,6 +97,7 @@ impl State {
             return self.status();
         }
         let explained = || Status::unavailable(self.waiting.detailed_reason()).into_http();
+        // The libraries of their clients open them anew, with another member.
         if STREAMS.contains(&&*path) {
             return explained();
         }

@@ -44,7 +44,7 @@ pub fn refuse_foreign(root: &Path) -> Result<(), String> {
 
 /// etcd keeps its keys in `snap/db`, and names its log's files by two numbers. It leaves some, too, if it was
 /// started with the data of a member by mistake, and that stays a member's.
-fn is_of_etcd(member: &Path) -> bool {
+pub fn is_of_etcd(member: &Path) -> bool {
     if member.join("store").is_dir() {
         return false;
     }

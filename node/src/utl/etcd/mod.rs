@@ -20,6 +20,8 @@ use quorate_core::store::{Database, Operation, Restoration, Store};
 use quorate_core::types::{LogId, Term};
 use serde_json::Value;
 
+use crate::serve::start::foreign::is_of_etcd;
+
 use super::backup::BackupFile;
 use crate::ctl::Failure;
 use crate::serve::config::url::Url;
@@ -43,8 +45,7 @@ fn database_of(data: &Path) -> PathBuf {
 pub fn is_here(data: &Path) -> Result<bool, String> {
     let database = database_of(data);
     let exists = database.try_exists().map_err(|error| format!("{}: {error}", database.display()));
-    // An etcd that was started on the data of a member by mistake leaves a database there.
-    Ok(exists? && !data.join("member/store").is_dir())
+    Ok(exists? && is_of_etcd(&data.join("member")))
 }
 
 /// Reads a data directory. `wal` is the directory of the log, if that is elsewhere.
