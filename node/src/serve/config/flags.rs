@@ -80,10 +80,11 @@ fn without_empty(line: Vec<OsString>) -> Vec<OsString> {
             let last = last.as_encoded_bytes();
             last.starts_with(b"--") && !last.contains(&b'=')
         });
-        if bytes.starts_with(b"--") && bytes.ends_with(b"=") {
+        let name = bytes.strip_suffix(b"=").filter(|name| !name.contains(&b'='));
+        if name.is_some_and(|name| name.starts_with(b"--")) {
             continue;
         }
-        if bytes.is_empty() && open.is_some() {
+        if bytes.is_empty() && open.is_some_and(|last| !is_switch(last)) {
             arguments.pop();
         } else if (word == "true" || word == "false")
             && open.and_then(|last| last.to_str()).is_some_and(unused::is_switch)
@@ -97,6 +98,13 @@ fn without_empty(line: Vec<OsString>) -> Vec<OsString> {
         }
     }
     arguments
+}
+
+/// Whether a flag takes no value behind a blank.
+fn is_switch(word: &OsStr) -> bool {
+    let command = super::command();
+    let mut switches = command.get_arguments().filter(|flag| flag.is_require_equals_set());
+    switches.any(|flag| flag.get_long().is_some_and(|name| is_flag(word, name)))
 }
 
 /// The last value that was given for a flag, if that is not empty.
@@ -124,7 +132,7 @@ pub fn odd_variable(name: &str, value: &str, names: &[String]) -> Option<Remark>
         let hint = did_you_mean(nearest(&flag, names.iter().map(String::as_str)).map(variable));
         format!("the environment variable {name} is not known and has no effect{hint}")
     } else if value.contains(" #") {
-        format!("{name} is \"{value}\": a comment needs a line of its own")
+        format!("{name} has \" #\" in its value: a comment needs a line of its own")
     } else {
         return None;
     };
@@ -212,6 +220,13 @@ mod tests {
     }
 
     #[test]
+    fn no_flag_is_lost_with_what_only_looks_like_an_empty_value() {
+        for given in [&["--initial-cluster-token=YQ=="][..], &["--client-cert-auth", ""]] {
+            assert_eq!(normalize(&line(given), |_| None, &[]).unwrap(), line(given));
+        }
+    }
+
+    #[test]
     fn a_mistyped_name_is_known_again_and_a_strange_one_is_not() {
         let names = ["name", "data-dir", "listen-client-urls", "listen-client-http-urls", "proxy"];
         for (word, meant) in [
@@ -237,6 +252,7 @@ mod tests {
             assert!(odd(name, value).is_some_and(|text| text.ends_with(part)), "{name}");
         }
         assert_eq!(odd("ETCD_INITIAL_CLUSTER", "a"), None);
+        assert!(!odd("ETCD_CORS", "secret # x").unwrap().contains("secret"));
         assert_eq!(odd("HOME", "a # b"), None);
     }
 
