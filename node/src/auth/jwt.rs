@@ -118,6 +118,13 @@ impl Jwt {
                 let path = private.as_ref().ok_or("--auth-token: priv-key is missing")?;
                 let secret = fs::read(path)
                     .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+                if secret.trim_ascii().is_empty() {
+                    return Err(format!(
+                        "--auth-token: {} is empty, so anybody could sign tokens: fill it with 32 \
+                         random bytes or more",
+                        path.display()
+                    ));
+                }
                 Key::Secret(hmac::Key::new(algorithm, &secret))
             }
             Method::Rsa(..) | Method::Ecdsa(..) | Method::Ed25519 => {
@@ -361,6 +368,9 @@ mod tests {
         assert!(wrong(&options("ES256", None, None)).contains("missing"));
         assert!(wrong(&options("ES384", None, Some(private.clone()))).contains("not usable"));
         assert!(wrong(&options("ES256", Some(private.clone()), None)).contains("no public key"));
+        let empty = directory.path().join("empty");
+        fs::write(&empty, "\n").unwrap();
+        assert!(wrong(&options("HS256", None, Some(empty))).contains("is empty"));
         let other = tempfile::tempdir().unwrap();
         let (stranger, _) = keys("ES256", other.path());
         assert!(wrong(&options("ES256", Some(public), Some(stranger))).contains("does not belong"));
