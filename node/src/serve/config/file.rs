@@ -27,7 +27,14 @@ use crate::text_file::decoded;
 type Section = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
 
 const SECTIONS: [Section; 7] = [
-    ("client-transport-security", "", &[("allowed-hostname", "client-cert-allowed-hostname")]),
+    (
+        "client-transport-security",
+        "",
+        &[
+            ("allowed-cn", "client-cert-allowed-cn"),
+            ("allowed-hostname", "client-cert-allowed-hostname"),
+        ],
+    ),
     (
         "peer-transport-security",
         "peer-",

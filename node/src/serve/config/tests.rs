@@ -1,11 +1,29 @@
-//! Files and command lines that nobody has meant so.
+//! What whole files come to; and files and command lines that nobody has meant so.
 
 use std::ffi::OsString;
 
 use clap::{Command, FromArgMatches};
 use quorate_reached::fuzz::Fuzz;
 
-use super::{Flags, check, command, file, flag_names, flags, unused};
+use super::{Config, Flags, check, command, file, flag_names, flags, unused};
+
+/// What a file comes to.
+fn of_file(text: &str) -> Result<Config, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), text).unwrap();
+    let (words, remarks) = file::read(file.path(), &command())?;
+    let matches = command().get_matches_from([OsString::from("quorate")].into_iter().chain(words));
+    check::check(Flags::from_arg_matches(&matches).unwrap(), remarks)
+}
+
+#[test]
+fn allowed_names_count_or_are_refused() {
+    let file = "listen-client-urls: https://127.0.0.1:1\nadvertise-client-urls: https://a:1\n\
+                client-transport-security:\n  cert-file: a\n  key-file: b\n  allowed-cn: [ann]\n";
+    let config = of_file(&format!("{file}  trusted-ca-file: c\n")).unwrap();
+    assert_eq!(config.client_tls.options.allowed.common_names, ["ann"]);
+    assert!(of_file(file).is_err_and(|why| why.contains("nobody would be asked")));
+}
 
 /// What a start does with words, up to the configuration.
 fn check_words(command: &Command, words: Vec<OsString>) {

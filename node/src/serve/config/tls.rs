@@ -38,6 +38,9 @@ pub struct TlsFlags {
     /// Hosts, one of which a client's certificate must be for
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', action = ArgAction::Set)]
     client_cert_allowed_hostname: Vec<String>,
+    /// Common names, one of which a client's certificate must have
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', action = ArgAction::Set)]
+    client_cert_allowed_cn: Vec<String>,
     /// Certificate that this server shows where it is a client itself; it never is
     #[arg(long, value_name = "FILE", hide = true)]
     client_cert_file: Option<PathBuf>,
@@ -146,7 +149,10 @@ impl TlsFlags {
             asks_clients: self.client_cert_auth || trusted.is_some(),
             trusted,
             revoked: self.client_crl_file,
-            allowed: Allowed { common_names: Vec::new(), hosts: self.client_cert_allowed_hostname },
+            allowed: Allowed {
+                common_names: self.client_cert_allowed_cn,
+                hosts: self.client_cert_allowed_hostname,
+            },
             ..common.clone()
         };
         let trusted = self.peer_trusted_ca_file.or(self.peer_ca_file);
@@ -199,7 +205,19 @@ fn port(
              be made with --{prefix}auto-tls"
         ));
     }
+    let has_list = !(options.allowed.common_names.is_empty() && options.allowed.hosts.is_empty());
+    if has_list && secure.is_some() && (makes || !options.asks_clients) {
+        return Err(format!(
+            "only some names are allowed, but nobody would be asked for a certificate: give \
+             --{prefix}trusted-ca-file, --{prefix}cert-file and --{prefix}key-file"
+        ));
+    }
     let mut warnings = Vec::new();
+    if options.revoked.is_some() && secure.is_some() && !options.asks_clients {
+        warnings.push(format!(
+            "certificates are revoked, but nobody is asked for one: give --{prefix}trusted-ca-file"
+        ));
+    }
     if makes {
         // As in etcd: certificates that members make for themselves cannot be checked by others.
         options.accepts_any_server = true;
