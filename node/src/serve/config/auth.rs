@@ -17,6 +17,9 @@ const COST: u32 = 10;
 /// How long a signed token counts, if nothing is said.
 const SIGNED_TTL: Duration = Duration::from_secs(300);
 
+/// Seconds that a simple token counts.
+const SIMPLE_TTL: u64 = 300;
+
 /// The flags about users.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Users")]
@@ -26,7 +29,7 @@ pub struct AuthFlags {
     #[arg(long, value_name = "KIND", default_value = "simple")]
     auth_token: String,
     /// Seconds that a simple token counts after its last use
-    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    #[arg(long, value_name = "SECONDS", default_value_t = SIMPLE_TTL)]
     auth_token_ttl: u64,
     /// Work factor for hashes of passwords, 4 to 31: one more takes twice as long
     #[arg(long, value_name = "COST", default_value_t = COST)]
@@ -51,7 +54,8 @@ impl AuthFlags {
                 return Err(format!("--auth-token: \"{other}\" is neither simple nor jwt,.."));
             }
         };
-        Ok(Options { jwt, ttl: Duration::from_secs(self.auth_token_ttl.max(1)), cost })
+        let ttl = if self.auth_token_ttl == 0 { SIMPLE_TTL } else { self.auth_token_ttl };
+        Ok(Options { jwt, ttl: Duration::from_secs(ttl), cost })
     }
 }
 
@@ -75,7 +79,7 @@ fn jwt(text: &str) -> Result<JwtOptions, String> {
         }
     }
     let method = method.ok_or("--auth-token: sign-method is missing, such as sign-method=ES256")?;
-    Ok(JwtOptions { method, public, private, ttl })
+    Ok(JwtOptions { method, public, private, ttl: if ttl.is_zero() { SIGNED_TTL } else { ttl } })
 }
 
 #[cfg(test)]

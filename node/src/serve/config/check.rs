@@ -3,6 +3,7 @@
 //! Not here: the flags themselves (`mod.rs`), those about one subject (`tls.rs`, `auth.rs` ..).
 
 use std::collections::BTreeMap;
+use std::num::NonZero;
 use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
@@ -83,7 +84,7 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
             .unwrap_or(flags.snapshot_catchup_entries),
         requests: RequestLimits { bytes: flags.max_request_bytes, txn_ops: flags.max_txn_ops },
         http2: Http2 {
-            streams: flags.max_concurrent_streams.max(1),
+            streams: NonZero::new(flags.max_concurrent_streams).map_or(u32::MAX, NonZero::get),
             ping: Some(flags.grpc_keepalive_interval).filter(|ping| !ping.is_zero()),
             patience: flags.grpc_keepalive_timeout.max(Duration::from_secs(1)),
         },
@@ -168,8 +169,9 @@ fn check_apart(flag: &str, urls: &[Url], taken: &[Url]) -> Result<(), String> {
     }
 }
 
-/// No more often than every 100 ms.
+/// No more often than every 100 ms. 0 stands for the default.
 fn progress(interval: Duration) -> Ticks {
+    let interval = if interval.is_zero() { Duration::from_mins(10) } else { interval };
     let interval = interval.max(Duration::from_millis(100));
     Ticks::from_millis(u64::try_from(interval.as_millis()).unwrap_or(u64::MAX / 2))
 }

@@ -25,6 +25,18 @@ fn allowed_names_count_or_are_refused() {
     assert!(of_file(file).is_err_and(|why| why.contains("nobody would be asked")));
 }
 
+#[test]
+fn zero_is_the_default_where_it_is_in_etcd() {
+    let shown = |config: Config| {
+        let Config { auth, http2, watch_progress, .. } = config;
+        (auth.ttl, auth.jwt.unwrap().ttl, http2.streams, watch_progress)
+    };
+    let jwt = "auth-token: jwt,sign-method=HS256";
+    let zeros = "auth-token-ttl: 0\nmax-concurrent-streams: 0\nwatch-progress-notify-interval: 0";
+    let given = of_file(&format!("{jwt},ttl=0s\n{zeros}")).unwrap();
+    assert_eq!(shown(given), shown(of_file(jwt).unwrap()));
+}
+
 /// What a start does with words, up to the configuration.
 fn check_words(command: &Command, words: Vec<OsString>) {
     let words = std::iter::once(OsString::from("quorate")).chain(words);
