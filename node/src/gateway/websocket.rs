@@ -104,10 +104,12 @@ where
             answer = &mut call, if response.is_none() => response = Some(answer.into_body()),
             Some(frame) = next(&mut response) => {
                 let Some(Ok(frame)) = frame else { break };
-                text.extend_from_slice(frame.data_ref().map_or(&[], |bytes| &bytes[..]));
-                while let Some(end) = text.iter().position(|byte| *byte == b'\n') {
-                    let line: Vec<u8> = text.drain(..=end).collect();
-                    socket.send(message(&line[..end])).await?;
+                let Some(bytes) = frame.data_ref() else { continue };
+                for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+                    text.extend_from_slice(piece);
+                    if text.pop_if(|last| *last == b'\n').is_some() {
+                        socket.send(message(std::mem::take(&mut text))).await?;
+                    }
                 }
             }
             room = requests.reserve(), if said.is_some() => {
@@ -125,7 +127,7 @@ where
         }
     }
     if !text.is_empty() {
-        socket.send(message(&text)).await?;
+        socket.send(message(text)).await?;
     }
     socket.close(None).await
 }
@@ -135,6 +137,7 @@ async fn next(response: &mut Option<Body>) -> Option<Option<Result<Frame<Bytes>,
     Some(response.as_mut()?.frame().await)
 }
 
-fn message(line: &[u8]) -> Message {
-    Message::text(String::from_utf8_lossy(line).into_owned())
+fn message(line: Vec<u8>) -> Message {
+    let text = String::from_utf8(line);
+    Message::text(text.unwrap_or_else(|not| String::from_utf8_lossy(not.as_bytes()).into_owned()))
 }
