@@ -25,9 +25,11 @@ use super::release_headers;
 use crate::serve::Member;
 use crate::serve::config::url::Url;
 use crate::serve::start::directory_identity::DirectoryIdentity;
+use crate::stream::Stream;
 use crate::tls::client::Client;
 
-/// How long a member may take to answer.
+/// How long a member may take to answer. Looking its name up does not count: a resolver may wait as long
+/// for its first server.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The path of the request.
@@ -84,8 +86,14 @@ pub async fn send(
 ) -> Result<startup::JoinReply, String> {
     let mut trouble = "it has no address".to_owned();
     for url in urls {
-        match timeout(TIMEOUT, send_to((&url.parse()?, tls), peer, directory)).await {
-            Ok(Ok((answer, said))) => {
+        let url = url.parse()?;
+        let answered = async {
+            let stream = open(&url, tls).await?;
+            let answered = timeout(TIMEOUT, send_to((stream, &url), peer, directory)).await;
+            answered.map_err(|_| format!("no answer within {TIMEOUT:?}"))?
+        };
+        match answered.await {
+            Ok((answer, said)) => {
                 // This member is new, so it has promised nothing: the default says so.
                 let met = said.map(|said| directory.meet(&said, Status::default()));
                 if !matches!(met, Some(Err(_))) {
@@ -93,19 +101,17 @@ pub async fn send(
                 }
                 trouble = "it has another data directory than before".to_owned();
             }
-            Ok(Err(error)) => trouble = error,
-            Err(_) => trouble = format!("no answer within {TIMEOUT:?}"),
+            Err(error) => trouble = error,
         }
     }
     Err(trouble)
 }
 
 async fn send_to(
-    (url, tls): (&Url, Option<&Client>),
+    (stream, url): (Stream, &Url),
     peer: NodeId,
     directory: &DirectoryIdentity,
 ) -> Result<(startup::JoinReply, Option<Introduction>), String> {
-    let stream = open(url, tls).await?;
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection);

@@ -29,6 +29,7 @@ use super::greeting::number;
 use crate::serve::Member;
 use crate::serve::config::url::Url;
 use crate::starting::unavailable;
+use crate::stream::Stream;
 use crate::tls::client::Client;
 
 /// The path of the request.
@@ -37,7 +38,8 @@ pub const PATH: &str = "/quorate/members";
 const CLUSTER: HeaderName = HeaderName::from_static("quorate-cluster");
 /// The version of the cluster.
 const VERSION: HeaderName = HeaderName::from_static("quorate-cluster-version");
-/// How long a member may take to answer.
+/// How long a member may take to answer. Looking its name up does not count: a resolver may wait as long
+/// for its first server.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest answer.
 const MOST_BYTES: usize = 1 << 20;
@@ -80,12 +82,12 @@ pub fn answer(member: &Member) -> Response<Body> {
 
 /// Asks the member at a URL.
 pub async fn send(url: &Url, tls: Option<&Client>) -> Result<RunningCluster, String> {
-    let answered = timeout(TIMEOUT, send_to(url, tls)).await;
+    let stream = open(url, tls).await?;
+    let answered = timeout(TIMEOUT, send_to(stream, url)).await;
     answered.map_err(|_| format!("no answer within {TIMEOUT:?}"))?
 }
 
-async fn send_to(url: &Url, tls: Option<&Client>) -> Result<RunningCluster, String> {
-    let stream = open(url, tls).await?;
+async fn send_to(stream: Stream, url: &Url) -> Result<RunningCluster, String> {
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection);
