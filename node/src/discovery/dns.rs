@@ -17,6 +17,7 @@ use hickory_resolver::TokioResolver;
 use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig};
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::{DnsError, NetError};
+use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Name, RData};
 
 /// More records than any cluster has.
@@ -164,8 +165,8 @@ impl Domain {
         let answer = match resolver.srv_lookup(service.as_str()).await {
             Ok(answer) => answer,
             Err(NetError::Dns(DnsError::NoRecordsFound(_))) => return Ok(Found::Nothing(None)),
-            // Some servers refuse names that they do not know.
-            Err(NetError::Dns(DnsError::ResponseCode(code))) => {
+            // Some servers refuse names that they do not know. One that has failed may know this one.
+            Err(NetError::Dns(DnsError::ResponseCode(code))) if code != ResponseCode::ServFail => {
                 return Ok(Found::Nothing(Some(format!("it answers: {code}"))));
             }
             Err(error) => {

@@ -145,6 +145,13 @@ fn records_that_do_not_help_are_explained() {
     let text = refusal(&member);
     assert!(text.contains(&format!("https://localhost:{own} for this member")), "{text}");
 
+    // The records that it failed to tell might name other founders.
+    dns.set(&format!("_etcd-server-ssl._tcp.{DOMAIN}"), &[]);
+    dns.forget(&service);
+    dns.fail();
+    let text = refusal(&member);
+    assert!(text.contains("try again when it answers"), "{text}");
+
     dns.fall_silent();
     let text = refusal(&member);
     assert!(text.contains(&format!("the DNS server {} was asked", dns.address)), "{text}");

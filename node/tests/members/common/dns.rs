@@ -11,6 +11,9 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+const SERVFAIL: u16 = 2;
+const NXDOMAIN: u16 = 3;
+
 /// Records: the name of the service, and host and port of each target.
 type Zone = Vec<(String, Vec<(String, u16)>)>;
 
@@ -26,6 +29,7 @@ pub struct Dns {
 struct State {
     zone: Mutex<Zone>,
     is_silent: AtomicBool,
+    fails: AtomicBool,
     asked: AtomicUsize,
     is_over: AtomicBool,
 }
@@ -45,9 +49,18 @@ impl Dns {
     /// Sets the records of one service.
     pub fn set(&self, service: &str, targets: &[(&str, u16)]) {
         let targets = targets.iter().map(|(host, port)| ((*host).to_owned(), *port)).collect();
-        let mut zone = self.state.zone.lock().unwrap();
-        zone.retain(|(name, _)| name != service);
-        zone.push((service.to_owned(), targets));
+        self.forget(service);
+        self.state.zone.lock().unwrap().push((service.to_owned(), targets));
+    }
+
+    /// Takes the name of a service away.
+    pub fn forget(&self, service: &str) {
+        self.state.zone.lock().unwrap().retain(|(name, _)| name != service);
+    }
+
+    /// Lets it answer SERVFAIL in the place of NXDOMAIN.
+    pub fn fail(&self) {
+        self.state.fails.store(true, Ordering::Relaxed);
     }
 
     /// Lets it answer nothing any more.
@@ -74,14 +87,15 @@ fn serve(socket: &UdpSocket, state: &State) {
         let Ok((length, from)) = socket.recv_from(&mut buffer) else { continue };
         state.asked.fetch_add(1, Ordering::Relaxed);
         if !state.is_silent.load(Ordering::Relaxed) {
-            let reply = answer(&buffer[..length], &state.zone.lock().unwrap());
+            let unknown = if state.fails.load(Ordering::Relaxed) { SERVFAIL } else { NXDOMAIN };
+            let reply = answer(&buffer[..length], &state.zone.lock().unwrap(), unknown);
             socket.send_to(&reply, from).unwrap();
         }
     }
 }
 
-/// The reply to a message with one question.
-fn answer(message: &[u8], zone: &Zone) -> Vec<u8> {
+/// The reply to a message with one question. `unknown` is the code for a name without records.
+fn answer(message: &[u8], zone: &Zone, unknown: u16) -> Vec<u8> {
     const HEADER: usize = 12;
     let (mut name, mut at) = (String::new(), HEADER);
     while message[at] != 0 {
@@ -94,8 +108,8 @@ fn answer(message: &[u8], zone: &Zone) -> Vec<u8> {
     let name = name.trim_end_matches('.').to_lowercase();
     let known = zone.iter().find(|(service, _)| *service == name);
     let targets = known.map_or(&[][..], |(_, targets)| targets);
-    // An answer of an authority, to a question that wanted recursion; 3: there is no such name.
-    let flags: u16 = if known.is_some() { 0x8580 } else { 0x8583 };
+    // An answer of an authority, to a question that wanted recursion.
+    let flags: u16 = if known.is_some() { 0x8580 } else { 0x8580 | unknown };
     let mut reply = message[..2].to_vec();
     for number in [flags, 1, u16::try_from(targets.len()).unwrap(), 0, 0] {
         reply.extend(number.to_be_bytes());
