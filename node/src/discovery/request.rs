@@ -16,6 +16,7 @@ use http::{Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
 
 use crate::peer::dial::{describe, open};
 use crate::serve::config::url::Url;
@@ -146,7 +147,8 @@ impl Proxy {
             return Err(wrong("must be reached without TLS"));
         }
         let authority = uri.authority().map_or("", |authority| authority.as_str());
-        let login = authority.rsplit_once('@').map(|(login, _)| BASE64_STANDARD.encode(login));
+        let login = authority.rsplit_once('@').map(|(login, _)| percent_decode_str(login));
+        let login = login.map(|login| BASE64_STANDARD.encode(login.collect::<Vec<u8>>()));
         Ok(Self { server, login })
     }
 
@@ -207,4 +209,15 @@ fn server(uri: &Uri) -> Result<Url, String> {
 
 fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_for_the_proxy_is_written_as_in_a_url() {
+        let proxy = Proxy::new("http://ann:a%2Fb@proxy:3128").unwrap();
+        assert_eq!(proxy.login, Some(BASE64_STANDARD.encode("ann:a/b")));
+    }
 }

@@ -77,7 +77,8 @@ fn read(question: &Question, reply: &Reply) -> Answer {
     }
     let text = String::from_utf8_lossy(body);
     let start: String = text.trim().chars().take(200).collect();
-    if status.is_server_error() && !text.contains("errorCode") {
+    let is_busy = matches!(*status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
+    if (status.is_server_error() || is_busy) && !text.contains("errorCode") {
         return Answer::Failed(format!("it answers {status}: {start}"));
     }
     let Ok(value) = serde_json::from_slice::<Value>(body) else {
@@ -185,6 +186,12 @@ mod tests {
             (&register, 412, error(105), Answer::Registered),
             (&Question::Changes(1), 400, error(401), Answer::Changed),
             (&register, 500, error(300), Answer::Failed("it answers: m (c)".into())),
+            (
+                &register,
+                429,
+                "x".into(),
+                Answer::Failed("it answers 429 Too Many Requests: x".into()),
+            ),
             (&register, 401, error(110), Answer::Refused("it answers: m (c)".into())),
             (
                 &register,
