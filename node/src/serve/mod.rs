@@ -151,7 +151,8 @@ fn serve_on(runtimes: &Runtimes, config: &Config) -> Result<(), String> {
     let voters = state.voters.clone().map(|voters| {
         let (sender, mut voters) = watch::channel(voters);
         voters.mark_changed();
-        runtimes.members.spawn(existing::follow_voters(Arc::clone(&peers), sender));
+        let cluster = state.recovered.identity.cluster;
+        runtimes.members.spawn(existing::follow_voters(Arc::clone(&peers), cluster, sender));
         voters
     });
     let (answers, wakeup) =

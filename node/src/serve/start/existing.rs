@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::startup::{Search, SearchStep};
-use quorate_core::types::NodeId;
+use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wal::Identity;
 use tokio::sync::watch::Sender;
 use tokio::time::sleep;
@@ -110,12 +110,15 @@ fn no_member(config: &Config, own: Option<Identity>) -> String {
 }
 
 /// Tells who counts in the cluster, again and again, until nobody wants to know any more.
-pub async fn follow_voters(peers: Arc<Peers>, told: Sender<BTreeSet<NodeId>>) {
+pub async fn follow_voters(peers: Arc<Peers>, own: ClusterId, told: Sender<BTreeSet<NodeId>>) {
     while !told.is_closed() {
         sleep(PAUSE).await;
         let urls: Vec<String> = peers.links().values().flat_map(|link| link.urls()).collect();
         for url in urls.iter().filter_map(|url| url.parse().ok()) {
-            if let Ok(cluster) = members_request::send(&url, peers.tls()).await {
+            // The address of a member that is down may belong to another cluster by now.
+            if let Ok(cluster) = members_request::send(&url, peers.tls()).await
+                && cluster.id == own
+            {
                 told.send_if_modified(|voters| {
                     std::mem::replace(voters, cluster.voters.clone()) != cluster.voters
                 });
