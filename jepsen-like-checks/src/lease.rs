@@ -30,7 +30,7 @@ use crate::linearizable::Witness;
 mod evidence;
 mod removal;
 
-use evidence::{Evidence, Statement};
+use evidence::{Evidence, Latest, Statement};
 
 /// How wrong the members' clocks may be, and how long a store may take.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -217,9 +217,9 @@ impl LeaseCheck<'_> {
 
     /// K3: nothing shows it dead before its time, unless it was revoked.
     fn check_not_early(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
+        let acknowledged = Latest::of(&self.evidence.acknowledged);
         for death in self.evidence.deaths.iter().filter(|death| !death.revoke) {
-            let given = self.evidence.acknowledged.iter().filter(|given| given.ended_before(death));
-            let Some(given) = given.max_by_key(|given| given.invoked) else { continue };
+            let Some(given) = acknowledged.before(death) else { continue };
             let mut revokes = self.evidence.revokes.iter();
             if revokes.any(|revoke| revoke.may_be_between(given, death)) {
                 continue;
@@ -239,9 +239,9 @@ impl LeaseCheck<'_> {
 
     /// K3: it is not renewed once it is dead, unless it was granted again.
     fn check_not_renewed(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
+        let deaths = Latest::of(&self.evidence.deaths);
         for renewal in self.evidence.acknowledged.iter().filter(|given| given.renewal) {
-            let before = self.evidence.deaths.iter().filter(|death| death.ended_before(renewal));
-            let Some(death) = before.max_by_key(|death| death.invoked) else { continue };
+            let Some(death) = deaths.before(renewal) else { continue };
             if self.granted_between(death, renewal) {
                 continue;
             }
@@ -292,9 +292,9 @@ impl LeaseCheck<'_> {
 
     /// K5: no read that begins after its end shows a key attached to it.
     fn check_no_key_left(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
+        let deaths = Latest::of(&self.evidence.deaths);
         for read in &self.evidence.reads {
-            let before = self.evidence.deaths.iter().filter(|death| death.ended_before(read));
-            let Some(death) = before.max_by_key(|death| death.invoked) else { continue };
+            let Some(death) = deaths.before(read) else { continue };
             if self.granted_between(death, read) {
                 continue;
             }

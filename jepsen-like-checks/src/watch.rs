@@ -230,9 +230,10 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
     let watches = messages::all(history, &mut counters)?;
     let proven_changes = ProvenChanges::new(history);
     (counters.revisions_known, counters.revisions_unknown) = proven_changes.extent();
+    let past = against_past::Past::new(&proven_changes);
     for checked in &watches {
         against_changes::check(checked, &proven_changes, &mut counters)?;
-        against_past::check(checked, &proven_changes, &mut counters)?;
+        against_past::check(checked, &past, &mut counters)?;
     }
     against_others::check(&watches, &mut counters)?;
     Ok(counters)

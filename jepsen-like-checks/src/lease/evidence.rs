@@ -10,6 +10,7 @@
 //!
 //! Not here: the rules (`lease.rs`).
 
+use std::cmp::max_by_key;
 use std::collections::BTreeMap;
 
 use crate::history::{
@@ -49,7 +50,7 @@ impl Statement<'_> {
     }
 
     /// Whether it returned before another was invoked.
-    pub(super) fn ended_before(&self, other: &Self) -> bool {
+    fn ended_before(&self, other: &Self) -> bool {
         self.returned.is_some_and(|returned| returned < other.invoked)
     }
 
@@ -61,6 +62,26 @@ impl Statement<'_> {
     fn took_effect_before(&self, other: &Self) -> bool {
         let applied = self.applied.zip(other.applied);
         self.ended_before(other) || applied.is_some_and(|(own, other)| own < other)
+    }
+}
+
+/// Of some statements, finds the one that was invoked last among those that ended before another.
+pub(super) struct Latest<'s, 'h>(Vec<(Micros, &'s Statement<'h>)>);
+
+impl<'s, 'h> Latest<'s, 'h> {
+    pub(super) fn of(statements: &'s [Statement<'h>]) -> Self {
+        let ended = statements.iter().filter_map(|it| Some((it.returned?, it)));
+        let mut ended: Vec<_> = ended.collect();
+        ended.sort_by_key(|(returned, _)| *returned);
+        for next in 1..ended.len() {
+            ended[next].1 = max_by_key(ended[next - 1].1, ended[next].1, |it| it.invoked);
+        }
+        Self(ended)
+    }
+
+    pub(super) fn before(&self, other: &Statement<'_>) -> Option<&'s Statement<'h>> {
+        let ended = self.0.partition_point(|(returned, _)| *returned < other.invoked);
+        self.0[..ended].last().map(|(_, latest)| *latest)
     }
 }
 

@@ -28,20 +28,24 @@ pub(super) fn check(history: &History, counters: &mut Counters) -> Result<(), Bo
     let mut log: Vec<&Revealed> = history.revealed().iter().collect();
     log.sort_by_key(|revealed| revealed.revision);
     let ends = ends(history);
-    let mut attached: BTreeMap<&[u8], Option<Lease>> = BTreeMap::new();
+    let mut leases: BTreeMap<&[u8], Lease> = BTreeMap::new();
+    let mut attached: BTreeMap<Lease, BTreeSet<&[u8]>> = BTreeMap::new();
     for (revealed, expected) in log.into_iter().zip(2..) {
         if revealed.revision != Revision(expected) {
             return Ok(()); // A revision is missing, so it is not known what was attached.
         }
         if let Some(end) = ends.get(&revealed.revision) {
             counters.removals += 1;
-            check_removal(end, &attached, &revealed.events)?;
+            check_removal(end, attached.entry(end.lease).or_default(), &revealed.events)?;
         }
         for WatchEvent { kind, kv, .. } in &revealed.events {
-            match kind {
-                EventKind::Put => attached.insert(&kv.key, kv.lease),
-                EventKind::Delete => attached.remove(&kv.key[..]),
-            };
+            if let Some(former) = leases.remove(&kv.key[..]) {
+                attached.entry(former).or_default().remove(&kv.key[..]);
+            }
+            if let Some(lease) = kv.lease.filter(|_| *kind == EventKind::Put) {
+                leases.insert(&kv.key, lease);
+                attached.entry(lease).or_default().insert(&kv.key);
+            }
         }
     }
     Ok(())
@@ -89,18 +93,13 @@ fn ends(history: &History) -> BTreeMap<Revision, End> {
 /// Checks what the end of a lease removed against the keys that were attached.
 fn check_removal(
     end: &End,
-    attached: &BTreeMap<&[u8], Option<Lease>>,
+    ours: &BTreeSet<&[u8]>,
     events: &[WatchEvent],
 ) -> Result<(), Box<Fault>> {
     let fault = |rule, what: String| {
         let (earlier, later) = (end.witness.clone(), end.witness.clone());
         Err(Box::new(Fault { rule, lease: end.lease, earlier, later, what }))
     };
-    let ours: BTreeSet<&[u8]> = attached
-        .iter()
-        .filter(|(_, lease)| **lease == Some(end.lease))
-        .map(|(key, _)| *key)
-        .collect();
     if !end.sure && events.iter().all(|event| !ours.contains(&event.kv.key[..])) {
         return Ok(()); // The end of another lease made the revision.
     }

@@ -13,10 +13,12 @@
 //! Not here: the pairs before events and versions (`against_past.rs`), other watches
 //! (`against_others.rs`).
 
+use std::borrow::Cow;
+
 use super::messages::{CheckedWatch, Named};
 use super::proven_changes::{Change, ProvenChanges, Put, RevisionChanges, source};
 use super::{Counters, Fault, Guarantee};
-use crate::history::{EventKind, KeyValue, Revision, WatchEvent};
+use crate::history::{ByteString, EventKind, KeyValue, Revision, WatchEvent};
 
 /// The events of one revision, each with the place of its message.
 pub(super) type Group<'s, 'h> = &'s [(usize, &'h WatchEvent)];
@@ -24,6 +26,24 @@ pub(super) type Group<'s, 'h> = &'s [(usize, &'h WatchEvent)];
 /// The events of a watch, revision by revision.
 pub(super) fn groups<'s, 'h>(checked: &'s CheckedWatch<'h>) -> impl Iterator<Item = Group<'s, 'h>> {
     checked.events.chunk_by(|(_, one), (_, other)| one.revision() == other.revision())
+}
+
+/// The events of one revision in the order of their keys: a delete of a range may make a million.
+pub(super) struct ByKey<'s, 'h>(Cow<'s, [(usize, &'h WatchEvent)]>);
+
+impl<'s, 'h> ByKey<'s, 'h> {
+    pub(super) fn new(group: Group<'s, 'h>) -> Self {
+        let mut events = Cow::Borrowed(group);
+        if !group.is_sorted_by_key(|(_, event)| &event.kv.key) {
+            events.to_mut().sort_by_key(|(_, event)| &event.kv.key);
+        }
+        Self(events)
+    }
+
+    pub(super) fn find(&self, key: &ByteString) -> Option<&(usize, &'h WatchEvent)> {
+        let place = self.0.binary_search_by_key(&key, |(_, event)| &event.kv.key);
+        place.ok().map(|place| &self.0[place])
+    }
 }
 
 pub(super) fn check(
@@ -115,9 +135,9 @@ fn check_shown(
     counters: &mut Counters,
 ) -> Result<(), Box<Fault>> {
     let (last, _) = group[group.len() - 1];
+    let shown = ByKey::new(group);
     for change in proven.changes.iter().filter(|change| wants(checked, change)) {
-        let shown = group.iter().find(|(_, event)| event.kv.key == *change.key);
-        let Some((place, event)) = shown else {
+        let Some((place, event)) = shown.find(change.key) else {
             if checked.is_cut_short(last) {
                 continue;
             }

@@ -14,8 +14,9 @@
 //! Not here: what operations and the log prove (`against_changes.rs`).
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
-use super::against_changes::groups;
+use super::against_changes::{ByKey, groups};
 use super::messages::{CheckedWatch, Named};
 use super::proven_changes::source;
 use super::{Counters, Evidence, Fault, Guarantee};
@@ -27,8 +28,8 @@ struct Told<'h> {
     by: Evidence,
 }
 
-/// All changes that some watch was told, by revision.
-type ToldChanges<'h> = BTreeMap<Revision, Vec<Told<'h>>>;
+/// All changes that some watch was told, by revision and key.
+type ToldChanges<'h> = BTreeMap<(Revision, &'h [u8]), Told<'h>>;
 
 pub(super) fn check(
     watches: &[CheckedWatch<'_>],
@@ -48,12 +49,12 @@ fn collect<'h>(
     counters: &mut Counters,
 ) -> Result<(), Box<Fault>> {
     for (place, event) in &checked.events {
-        let changes = told_changes.entry(event.revision()).or_default();
-        match changes.iter().find(|told| told.event.kv.key == event.kv.key) {
-            None => {
-                changes.push(Told { event, by: Evidence::Watch(checked.watch.number, *place) });
+        match told_changes.entry((event.revision(), &event.kv.key)) {
+            Entry::Vacant(new) => {
+                new.insert(Told { event, by: Evidence::Watch(checked.watch.number, *place) });
             }
-            Some(told) => {
+            Entry::Occupied(told) => {
+                let told = told.get();
                 counters.agreed += 1;
                 if let Some(guarantee) = differs(event, told.event) {
                     let what = format!(
@@ -109,8 +110,11 @@ fn check_complete(
         let revision = event.revision();
         check_left_out(checked, told_changes, (next, revision), guarantee, place)?;
         let cut_short = checked.is_cut_short(group[group.len() - 1].0);
-        for told in told_changes.get(&revision).into_iter().flatten() {
-            let has = group.iter().any(|(_, event)| event.kv.key == told.event.kv.key);
+        let shown = ByKey::new(group);
+        for told in
+            from(told_changes, revision).take_while(|told| told.event.revision() == revision)
+        {
+            let has = shown.find(&told.event.kv.key).is_some();
             if checked.watch.request.wants(told.event) && !has && !cut_short {
                 let what = format!(
                     "of a part of revision {} only: {}, of which {} tells, is not there",
@@ -135,15 +139,15 @@ fn check_complete(
 fn check_left_out(
     checked: &CheckedWatch<'_>,
     told_changes: &ToldChanges<'_>,
-    (from, to): (Revision, Revision),
+    (first, to): (Revision, Revision),
     guarantee: Guarantee,
     place: usize,
 ) -> Result<(), Box<Fault>> {
-    if to <= from {
+    if to <= first {
         return Ok(());
     }
-    let told = told_changes.range(from..to).flat_map(|(_, changes)| changes);
-    match told.into_iter().find(|told| checked.watch.request.wants(told.event)) {
+    let mut told = from(told_changes, first).take_while(|told| told.event.revision() < to);
+    match told.find(|told| checked.watch.request.wants(told.event)) {
         Some(told) => {
             let what = format!(
                 "of what comes after revision {}, but never of {}, of which {} tells",
@@ -155,6 +159,11 @@ fn check_left_out(
         }
         None => Ok(()),
     }
+}
+
+/// What was told of a revision and of all later ones.
+fn from<'t, 'h>(told: &'t ToldChanges<'h>, first: Revision) -> impl Iterator<Item = &'t Told<'h>> {
+    told.range((first, &[][..])..).map(|(_, told)| told)
 }
 
 /// An event with its numbers.

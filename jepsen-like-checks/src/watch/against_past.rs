@@ -16,99 +16,74 @@ use std::collections::HashMap;
 
 use super::against_changes::groups;
 use super::messages::{CheckedWatch, Named};
-use super::proven_changes::{ProvenChanges, Put, RevisionChanges};
+use super::proven_changes::{Change, ProvenChanges, Put};
 use super::{Counters, Evidence, Fault, Guarantee};
 use crate::history::{EventKind, KeyValue, Revision, WatchEvent};
+
+/// The revision of a store without any change.
+const EMPTY: Revision = Revision(1);
 
 /// The pair that a key held, if it held one, and what proves it.
 type Held<'h> = (Option<&'h KeyValue>, Evidence);
 
-/// What is known of the keys at one revision.
-struct Past<'c, 'h> {
-    proven_changes: &'c ProvenChanges<'h>,
-    /// The first revision whose changes are not included yet.
-    next: Revision,
-    /// What is proven of each key: none if it holds a pair of which not everything is known. A key
-    /// that is not here holds no pair if `known_from_start`, else nothing is known of it.
-    proven: HashMap<&'h [u8], Option<Held<'h>>>,
-    known_from_start: bool,
-    /// What the watch itself showed.
-    told: HashMap<&'h [u8], Held<'h>>,
+/// What operations and the log prove of the keys at each revision.
+pub(super) struct Past<'c, 'h> {
+    /// The changes of each key, the oldest first.
+    changes: HashMap<&'h [u8], Vec<(Revision, &'c Change<'h>)>>,
+    /// For each revision of which something is proven, the last one up to it whose changes are not
+    /// all known; none if all are known from the beginning.
+    doubts: HashMap<Revision, Option<Revision>>,
 }
 
 pub(super) fn check<'h>(
     checked: &CheckedWatch<'h>,
-    proven_changes: &ProvenChanges<'h>,
+    past: &Past<'_, 'h>,
     counters: &mut Counters,
 ) -> Result<(), Box<Fault>> {
-    let mut past = Past {
-        proven_changes,
-        next: Revision(2),
-        proven: HashMap::new(),
-        known_from_start: true,
-        told: HashMap::new(),
-    };
+    let mut told: HashMap<&[u8], Held<'h>> = HashMap::new();
     let request = &checked.watch.request;
     let all = !request.no_put && !request.no_delete;
     for group in groups(checked) {
-        past.forward(group[0].1.revision());
         for (place, event) in group {
-            let held = past.before(&event.kv.key);
+            let key = &event.kv.key[..];
+            let held = past.before(event.revision(), key).or_else(|| told.get(key).copied());
             check_event(checked, *place, event, held, counters)?;
         }
         for (place, event) in group.iter().filter(|_| all) {
             let pair = (event.kind == EventKind::Put).then_some(&event.kv);
-            past.told.insert(&event.kv.key, (pair, Evidence::Message(*place)));
+            told.insert(&event.kv.key, (pair, Evidence::Message(*place)));
         }
     }
     Ok(())
 }
 
-impl<'h> Past<'_, 'h> {
-    /// Includes all changes before a revision.
-    fn forward(&mut self, to: Revision) {
-        let mut expected = self.next;
-        for (revision, proven) in
-            self.proven_changes.between(self.next, Revision(to.0.saturating_sub(1)))
-        {
-            if revision != expected {
-                self.forget();
+impl<'c, 'h> Past<'c, 'h> {
+    pub(super) fn new(proven_changes: &'c ProvenChanges<'h>) -> Self {
+        let mut past = Self { changes: HashMap::new(), doubts: HashMap::from([(EMPTY, None)]) };
+        for (revision, proven) in proven_changes.between(Revision(2), Revision(i64::MAX)) {
+            let previous = Revision(revision.0 - 1);
+            let earlier = past.doubts.get(&previous).copied().unwrap_or(Some(previous));
+            past.doubts.insert(revision, proven.whole.map_or(Some(revision), |_| earlier));
+            for change in &proven.changes {
+                past.changes.entry(change.key).or_default().push((revision, change));
             }
-            self.apply(proven);
-            expected = Revision(revision.0.saturating_add(1));
         }
-        if expected < to {
-            self.forget();
-        }
-        self.next = self.next.max(to);
+        past
     }
 
-    fn forget(&mut self) {
-        self.proven.clear();
-        self.known_from_start = false;
-    }
-
-    fn apply(&mut self, proven: &RevisionChanges<'h>) {
-        if proven.whole.is_none() {
-            self.forget();
-        }
-        for change in &proven.changes {
-            let held = match (change.kind, change.put) {
-                (EventKind::Delete, _) => Some((None, change.by)),
-                (EventKind::Put, Put::Pair(pair)) => Some((Some(pair), change.by)),
-                // That it holds a pair is known, but not all of that pair.
-                (EventKind::Put, Put::Asked(..) | Put::Unknown) => None,
-            };
-            self.proven.insert(change.key, held);
-        }
-    }
-
-    fn before(&self, key: &[u8]) -> Option<Held<'h>> {
-        match self.proven.get(key) {
-            Some(Some(held)) => Some(*held),
-            Some(None) => self.told.get(key).copied(),
-            None if self.known_from_start => Some((None, Evidence::Log(Revision(1)))),
-            None => self.told.get(key).copied(),
+    /// What a key held before a revision, if all of that is proven.
+    fn before(&self, revision: Revision, key: &[u8]) -> Option<Held<'h>> {
+        let doubt = *self.doubts.get(&Revision(revision.0.saturating_sub(1)).max(EMPTY))?;
+        let changes = self.changes.get(key).map_or(&[][..], Vec::as_slice);
+        let last = changes[..changes.partition_point(|(at, _)| *at < revision)].last();
+        let Some((_, change)) = last.filter(|(at, _)| Some(*at) >= doubt) else {
+            return doubt.is_none().then_some((None, Evidence::Log(EMPTY)));
+        };
+        match (change.kind, change.put) {
+            (EventKind::Delete, _) => Some((None, change.by)),
+            (EventKind::Put, Put::Pair(pair)) => Some((Some(pair), change.by)),
+            // That it holds a pair is known, but not all of that pair.
+            (EventKind::Put, Put::Asked(..) | Put::Unknown) => None,
         }
     }
 }

@@ -51,6 +51,8 @@ struct Compaction {
     invoked: Micros,
     /// The revision in its header, if it was answered.
     at: Option<Revision>,
+    /// The highest revision of this one and of all that were invoked before.
+    highest: Revision,
 }
 
 /// Checks each watch by itself.
@@ -58,7 +60,7 @@ pub(super) fn all<'h>(
     history: &'h History,
     counters: &mut Counters,
 ) -> Result<Vec<CheckedWatch<'h>>, Box<Fault>> {
-    let compactions: Vec<Compaction> = history
+    let mut compactions: Vec<Compaction> = history
         .operations()
         .iter()
         .filter_map(|operation| match (&operation.request, &operation.outcome) {
@@ -67,10 +69,15 @@ pub(super) fn all<'h>(
                 revision: *revision,
                 invoked: operation.invoked,
                 at: operation.response().map(Response::revision),
+                highest: *revision,
             }),
             (_, Outcome::Ok { .. } | Outcome::Unknown { .. }) => None,
         })
         .collect();
+    compactions.sort_by_key(|compaction| compaction.invoked);
+    for next in 1..compactions.len() {
+        compactions[next].highest = compactions[next].highest.max(compactions[next - 1].highest);
+    }
     let watches = history
         .watches()
         .iter()
@@ -93,8 +100,8 @@ struct MessageCheck<'h> {
 impl<'h> MessageCheck<'h> {
     fn new(watch: &'h Watch, compactions: &[Compaction]) -> Self {
         let compacted = |message: &WatchMessage| {
-            let before = compactions.iter().filter(|other| other.invoked <= message.at);
-            before.map(|other| other.revision).max()
+            let before = compactions.partition_point(|other| other.invoked <= message.at);
+            compactions[..before].last().map(|other| other.highest)
         };
         let compact_revisions = watch.messages.iter().map(compacted).collect();
         let (start, events, bookmark) = (None, Vec::new(), None);
@@ -136,7 +143,7 @@ impl<'h> MessageCheck<'h> {
                 counters.bookmarks += 1;
             }
             if message.canceled {
-                self.canceled(place, message, compactions)?;
+                self.canceled(place, message)?;
                 counters.cancels += 1;
                 counters.compacted += usize::from(message.compact_revision.is_some());
             }
@@ -293,12 +300,7 @@ impl<'h> MessageCheck<'h> {
         Ok(())
     }
 
-    fn canceled(
-        &mut self,
-        place: usize,
-        message: &WatchMessage,
-        compactions: &[Compaction],
-    ) -> Result<(), Box<Fault>> {
+    fn canceled(&mut self, place: usize, message: &WatchMessage) -> Result<(), Box<Fault>> {
         self.ended = Some(place);
         let Some(compacted) = given(message.compact_revision) else {
             let is_unasked = self.watch.end == WatchEnd::Canceled { asked: None };
@@ -308,10 +310,7 @@ impl<'h> MessageCheck<'h> {
             }
             return Ok(());
         };
-        let made = compactions
-            .iter()
-            .any(|other| other.revision >= compacted && other.invoked <= message.at);
-        if !made {
+        if !self.checked.may_be_compacted(place, compacted) {
             let what = format!(
                 "that all below revision {} was given up, though nobody had asked for that",
                 compacted.0,
