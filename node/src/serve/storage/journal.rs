@@ -114,7 +114,7 @@ impl Journal {
         let flaw = loop {
             match reader.batch(*last) {
                 Ok(batch) => {
-                    // If fjall is opened after all rows were cleared, it counts from the beginning.
+                    // In journals of 0.1.0, the count may begin anew after all rows were cleared (T3).
                     let cleared = batch.changes.iter().any(|change| change.row.is_none());
                     clears |= cleared;
                     *last = Some(batch.number).filter(|_| !cleared);

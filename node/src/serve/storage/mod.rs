@@ -23,6 +23,10 @@
 //! Invariants:
 //! - T1. No table is written past the journal while there is a journal that removes all rows. When it is
 //!   opened, fjall does again what its journals say, and would remove that table, too.
+//! - T2. Whoever fills the memtable begins the next one. fjall would ask its worker with each write, and that
+//!   waits for ever on its own queue if it finds it full.
+//! - T3. The numbers of batches grow within the journals. After all rows were removed, fjall would count from
+//!   the beginning, and panic when it replays such a journal as an older one.
 //!
 //! Not here: what the rows mean (core's `Loader`).
 
@@ -35,6 +39,7 @@ mod snapshot;
 mod tables;
 mod thread;
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::sleep;
@@ -155,7 +160,11 @@ impl Storage {
                 None => rows.remove(&self.rows, row.key),
             }
         }
-        Ok(rows.commit()?)
+        rows.commit()?;
+        if self.rows.tree.active_memtable().size() > MEMTABLE {
+            self.flush()?; // T2
+        }
+        Ok(())
     }
 
     /// Writes all rows or none to a table of their own: once, and not first to the journal. They are
@@ -164,6 +173,9 @@ impl Storage {
         if self.cleared.as_ref().is_some_and(|journal| journal.exists()) {
             return self.write(batch); // T1
         }
+        File::open(&self.path)?.sync_all()?; // T1: fjall does not sync the removal of a journal.
+        // The table would take the memtable along, but only a flush lets fjall end a journal.
+        self.flush()?;
         while self.rows.l0_table_count() >= MOST_TABLES {
             sleep(WAIT);
         }

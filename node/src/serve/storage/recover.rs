@@ -48,6 +48,8 @@ pub struct Recovery {
     tables: Option<Tables>,
     journals: Vec<Journal>,
     journal_rows: JournalRows,
+    /// Behind the numbers of all batches in the journals.
+    next_batch: u64,
     /// A file that belongs to every set of tables and is missing. That is in order only if the log
     /// still has its first entry.
     missing: Option<PathBuf>,
@@ -80,6 +82,7 @@ impl Recovery {
             tables: None,
             journals: Vec::new(),
             journal_rows: JournalRows::default(),
+            next_batch: 0,
             missing: check(path)?,
         };
         if recovery.missing.is_some() {
@@ -91,7 +94,10 @@ impl Recovery {
         journal_rows.stored = rows.tree.get_highest_persisted_seqno();
         let mut last = None;
         for path in journal::list(path)? {
-            let journal = Journal::read(path, &mut last, |batch| journal_rows.add(id, batch))?;
+            let journal = Journal::read(path, &mut last, |batch| {
+                recovery.next_batch = recovery.next_batch.max(batch.number.saturating_add(1));
+                journal_rows.add(id, batch);
+            })?;
             recovery.journals.push(journal);
         }
         recovery.tables = Some(tables);
@@ -129,14 +135,16 @@ impl Recovery {
 
     /// Opens the database, to go on writing to it.
     pub fn open(self) -> Result<Storage, StorageError> {
-        let Self { path, tables, journals, .. } = self;
+        let Self { path, tables, journals, next_batch, .. } = self;
         if tables.is_none() {
             clear(&path)?;
         }
         drop(tables);
         journals.iter().try_for_each(Journal::cut)?;
         let cleared = journals.iter().rev().find_map(Journal::clears).map(Path::to_owned);
-        Ok(Storage { cleared, ..Storage::open(&path)? })
+        let storage = Storage { cleared, ..Storage::open(&path)? };
+        storage.database.supervisor.seqno.fetch_max(next_batch); // T3
+        Ok(storage)
     }
 
     /// Calls `show` with the rows from one key to another, both included, in order.

@@ -12,6 +12,7 @@
 //! Entries follow from a seed, so every store that ever was can be made again.
 
 mod damage;
+mod engine;
 mod foreign;
 mod writer;
 

@@ -1,0 +1,54 @@
+//! What fjall leaves to whoever uses it: the pace of writes, the size of journals, the count of batches.
+
+use std::fs::{self, File};
+
+use bytes::Bytes;
+use fjall::AbstractTree;
+use quorate_core::store::{RefillStep, Row};
+
+use super::super::{MEMTABLE, Recovery, Storage, journal};
+use super::scratch;
+
+fn row(bytes: usize) -> Vec<Row> {
+    vec![Row { key: "key".into(), value: Some(Bytes::from(vec![1; bytes])) }]
+}
+
+/// T2.
+#[test]
+fn no_write_leaves_a_full_memtable_to_the_worker() {
+    let directory = scratch();
+    let storage = Storage::open(directory.path()).unwrap();
+    // The worker stands still in the first flush.
+    let _busy = storage.rows.tree.get_flush_lock();
+    for _ in 0..3 {
+        storage.write(row(200 << 10)).unwrap();
+        assert!(storage.rows.tree.active_memtable().size() <= MEMTABLE);
+    }
+}
+
+#[test]
+fn a_journal_ends_though_only_large_batches_empty_the_memtable() {
+    let directory = scratch();
+    let storage = Storage::open(directory.path()).unwrap();
+    for _ in 0..700 {
+        storage.write(row(100 << 10)).unwrap();
+        storage.write_table(row(1)).unwrap();
+        storage.flush().unwrap();
+    }
+    let newest = journal::list(directory.path()).unwrap().pop().unwrap();
+    assert!(!newest.ends_with("0.jnl"), "{} bytes", fs::metadata(newest).unwrap().len());
+}
+
+/// T3. A process ends just after it has removed all rows. The next one begins another journal, and ends.
+#[test]
+fn batches_are_counted_on_after_all_rows_were_removed() {
+    let directory = scratch();
+    let open = || Recovery::read(directory.path()).unwrap().open().unwrap();
+    let mut storage = open();
+    (0..100).for_each(|_| storage.write(row(1)).unwrap());
+    storage.step(RefillStep::Clear).unwrap();
+    drop(storage);
+    open().write(row(2)).unwrap();
+    File::create(directory.path().join("1.jnl")).unwrap();
+    assert_eq!(open().rows.get("key").unwrap().as_deref(), Some(&[1, 1][..]));
+}
