@@ -109,7 +109,7 @@ fn told(response: &Response) -> String {
         }
         Response::LeaseKeepAlive(kept) if kept.ttl > 0 => format!("lives {} s from here", kept.ttl),
         Response::LeaseKeepAlive(_) => "gone".to_owned(),
-        Response::LeaseTimeToLive(left) if left.ttl < 0 => "gone".to_owned(),
+        Response::LeaseTimeToLive(left) if left.is_gone() => "gone".to_owned(),
         Response::LeaseTimeToLive(left) => format!("{} s left", left.ttl),
         Response::LeaseLeases(leases) => format!("{} leases", leases.leases.len()),
     }

@@ -103,6 +103,13 @@ pub struct LeaseTimeToLiveResponse {
     pub keys: Vec<ByteString>,
 }
 
+impl LeaseTimeToLiveResponse {
+    /// etcd also counts below zero while the end of a lease is late, and then tells what was granted.
+    pub(crate) fn is_gone(&self) -> bool {
+        self.ttl < 0 && self.granted_ttl == 0
+    }
+}
+
 /// Asks for all leases.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -26,7 +26,7 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::message::{KeyValue, is_empty, is_false};
 use super::{ByteString, ClientId, KeyRange, Micros, Revision};
@@ -72,7 +72,7 @@ pub struct WatchRequest {
     #[serde(default, skip_serializing_if = "is_empty")]
     pub range_end: ByteString,
     /// The first revision of interest; none begins after the present one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "unless_zero")]
     pub start_revision: Option<Revision>,
     /// Whether puts are of no interest.
     #[serde(default, skip_serializing_if = "is_false")]
@@ -134,7 +134,7 @@ pub struct WatchMessage {
     #[serde(default, skip_serializing_if = "is_false")]
     pub canceled: bool,
     /// The compaction mark that ended the watch, if one did.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "unless_zero")]
     pub compact_revision: Option<Revision>,
     /// Why it ended, to the letter.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -227,4 +227,9 @@ impl WatchEnd {
             Self::Dropped { at } | Self::Broken { at, .. } => Some(*at),
         }
     }
+}
+
+/// A revision that is written as 0 is none, as on the wire.
+fn unless_zero<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Revision>, D::Error> {
+    Ok(Option::deserialize(input)?.filter(|revision| *revision != Revision(0)))
 }

@@ -210,8 +210,7 @@ impl<'h> Evidence<'h> {
                 self.attempts.push(statement(operation, told.ttl));
             }
             Exchange::LeaseKeepAlive(..) => self.deaths.push(statement(operation, 0)),
-            // etcd counts below zero while the end of a lease is late, and still tells what was granted.
-            Exchange::LeaseTimeToLive(_, told) if told.ttl < 0 && told.granted_ttl == 0 => {
+            Exchange::LeaseTimeToLive(_, told) if told.is_gone() => {
                 self.deaths.push(statement(operation, 0));
             }
             Exchange::LeaseTimeToLive(..) | Exchange::Put(..) => {

@@ -198,7 +198,7 @@ impl<'h> MessageCheck<'h> {
     fn created(&mut self, message: &WatchMessage) {
         if !message.canceled {
             let next = Revision(message.revision.0.saturating_add(1));
-            self.checked.start = given(self.watch.request.start_revision).or(Some(next));
+            self.checked.start = self.watch.request.start_revision.or(Some(next));
         }
     }
 
@@ -302,7 +302,7 @@ impl<'h> MessageCheck<'h> {
 
     fn canceled(&mut self, place: usize, message: &WatchMessage) -> Result<(), Box<Fault>> {
         self.ended = Some(place);
-        let Some(compacted) = given(message.compact_revision) else {
+        let Some(compacted) = message.compact_revision else {
             let is_unasked = self.watch.end == WatchEnd::Canceled { asked: None };
             if is_unasked && !message.created && message.cancel_reason.is_empty() {
                 let what = "that it ends, without a reason and though it had not asked".to_owned();
@@ -364,11 +364,6 @@ impl<'h> MessageCheck<'h> {
             None => Ok(()),
         }
     }
-}
-
-/// A revision that is written as 0 is none, as on the wire.
-fn given(revision: Option<Revision>) -> Option<Revision> {
-    revision.filter(|revision| revision.0 != 0)
 }
 
 /// An event in a few words.

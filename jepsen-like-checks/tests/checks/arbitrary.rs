@@ -263,7 +263,7 @@ prop_compose! {
             watch_id,
             created,
             canceled,
-            compact_revision: compact_revision.map(Revision),
+            compact_revision: compact_revision.filter(|it| *it != 0).map(Revision),
             cancel_reason,
             fragment,
             events,
@@ -282,7 +282,7 @@ prop_compose! {
         WatchRequest {
             key,
             range_end,
-            start_revision: start.map(Revision),
+            start_revision: start.filter(|it| *it != 0).map(Revision),
             no_put,
             no_delete,
             prev_kv,
