@@ -84,7 +84,7 @@ fn without_empty(line: Vec<OsString>) -> Vec<OsString> {
         if name.is_some_and(|name| name.starts_with(b"--")) {
             continue;
         }
-        if bytes.is_empty() && open.is_some_and(|last| !is_switch(last)) {
+        if bytes.is_empty() && open.is_some_and(|last| !stands_alone(last)) {
             arguments.pop();
         } else if (word == "true" || word == "false")
             && open.and_then(|last| last.to_str()).is_some_and(unused::is_switch)
@@ -101,7 +101,7 @@ fn without_empty(line: Vec<OsString>) -> Vec<OsString> {
 }
 
 /// Whether a flag takes no value behind a blank.
-fn is_switch(word: &OsStr) -> bool {
+fn stands_alone(word: &OsStr) -> bool {
     let command = super::command();
     let mut switches = command.get_arguments().filter(|flag| flag.is_require_equals_set());
     switches.any(|flag| flag.get_long().is_some_and(|name| is_flag(word, name)))

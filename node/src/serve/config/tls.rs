@@ -229,7 +229,7 @@ fn port(
         }
     }
     let plain = urls.iter().find(|url| !url.is_secure());
-    if let Some(url) = plain.filter(|_| options.asks_clients) {
+    if let Some(url) = plain.filter(|_| options.asks_clients || has_list) {
         warnings.push(format!("nobody is asked for a certificate at {url}: it is not https://"));
     }
     let hosts = urls.iter().map(|url| url.address().0.to_owned()).collect();

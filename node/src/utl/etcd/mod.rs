@@ -20,11 +20,10 @@ use quorate_core::store::{Database, Operation, Restoration, Store};
 use quorate_core::types::{LogId, Term};
 use serde_json::Value;
 
-use crate::serve::start::foreign::is_of_etcd;
-
 use super::backup::BackupFile;
 use crate::ctl::Failure;
 use crate::serve::config::url::Url;
+use crate::serve::start::foreign::is_of_etcd;
 
 /// What is in the directory.
 pub struct Etcd {
