@@ -29,8 +29,9 @@
 //! - *Revoked by a client.* If that was acknowledged before a, the round's index covers it, and L
 //!   has applied it.
 //!
-//! A confirmation that is discarded is replaced by a later round's. Then a is the beginning of that
-//! round for the later leader, and the index of the first round is enough for the other cases.
+//! A renewal whose confirmation is discarded, or which has waited for an entry, takes another round.
+//! For a later leader, a is then the beginning of that round; for the other cases the index of the
+//! first round is enough.
 //!
 //! Each condition is needed. Without the quorum, a leader that was paused renews leases that M has
 //! ended. Without its no-op applied, it renews leases that its own log ends. With a round that
@@ -321,8 +322,8 @@ impl Member {
         }
     }
 
-    /// A quorum has confirmed this leader since these calls arrived, and the round's index is
-    /// applied.
+    /// A quorum has confirmed this leader since these calls arrived, and the index of a round since
+    /// then is applied.
     fn act_on(&mut self, batch: Batch) {
         for id in batch.over {
             if let Some(end) = self.leases.clocks.end_of(id) {
@@ -352,7 +353,8 @@ impl Member {
             }
             Renewal::Over => {
                 self.park(lease, caller);
-                // Thousands may end before it, and the renewals behind it on its stream wait.
+                // Thousands may end before it, and the renewals behind it on its stream wait. Once for
+                // each lease, that is worth an entry even under overload.
                 if self.leases.clocks.hurry_end(lease) {
                     self.leases.rounds.over(Vec::from([lease]));
                 }

@@ -44,7 +44,7 @@ pub struct Call {
     pub renew: bool,
     /// When it came.
     pub came: Ticks,
-    /// Whether the store has applied the index of a round that began after that.
+    /// Whether the store has applied the index of an earlier round of this call.
     pub is_covered: bool,
 }
 

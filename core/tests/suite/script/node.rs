@@ -138,7 +138,7 @@ impl Node {
             "tick" => (0..words.count(1)?).for_each(|_| self.tick()),
             "campaign" => self.campaign()?,
             "sync" => self.sync(words.count(usize::MAX)?),
-            "apply" => self.apply(),
+            "apply" => self.apply(words.count(usize::MAX)?),
             "carry" => {
                 let answers = self.snapshots.carry(&self.store);
                 if !answers.is_empty() {
@@ -327,8 +327,8 @@ impl Node {
         }
     }
 
-    /// A whole snapshot takes the store's place; committed entries reach the store.
-    fn apply(&mut self) {
+    /// A whole snapshot takes the store's place; so many committed entries reach the store.
+    fn apply(&mut self, most: usize) {
         if let Some(snapshot) = self.snapshots.install.take() {
             let ready = self.snapshots.take_ready(snapshot);
             let (_, told) = actors::install(&mut self.store, ready);
@@ -336,7 +336,7 @@ impl Node {
             self.watches.installed(&self.store);
             self.take_in([told]);
         }
-        let entries = take(&mut self.committed);
+        let entries: Vec<_> = self.committed.drain(..most.min(self.committed.len())).collect();
         if !entries.is_empty() {
             let effects = self.store.apply(&entries);
             self.watches.applied(effects.events, &self.store);
