@@ -645,6 +645,12 @@ bugs! {
     /// The command of a write that has timed out is kept until there is a leader again. Takes: no leader for longer than
     /// a write waits. Caught by: nothing is kept without a reason.
     TimedOutCommandKept = "timed-out-command-kept",
+    /// Entries without an answer are sent again, and the peer is not asked first. Found in this project. Takes: a slow
+    /// link. Caught by: without faults every call succeeds; liveness.
+    LateEntriesCopied = "late-entries-copied",
+    /// A part of a snapshot is sent again after the same time, however long the last one took. Found in this project.
+    /// Takes: a slow link. Caught by: liveness.
+    LatePartsCopied = "late-parts-copied",
 }
 
 impl fmt::Display for Bug {

@@ -8,10 +8,11 @@
 //! kind, its term, the index or round that it is about, and how many messages there were that are
 //! equal in all that. Each fault decides on its own, too. So if a fault or a message is taken out
 //! of a plan, all others are treated as before. Without faults a link keeps the order of messages,
-//! as a TCP connection does.
+//! as a TCP connection does. With a `bandwidth`, each also waits until those before it have left.
 //!
 //! Invariants:
 //! - N1. What happens to a message depends on the seed, its identity and the faults on its link.
+//!   Only a `bandwidth` makes its time depend on other messages.
 //! - N2. What arrives is what was sent, after it was encoded and decoded.
 //!
 //! Not here: who is cut from whom, and when (`world/faults.rs`); single connections
@@ -21,10 +22,11 @@ pub mod connections;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
+use std::num::NonZeroU64;
 
 use quorate_core::raft::{Envelope, Message};
 
-use crate::clock::{MILLI, Micros};
+use crate::clock::{MILLI, Micros, SECOND};
 use crate::counters::{Counter, Counters};
 use crate::fate::Fate;
 use crate::plan::{FaultKind, Settings};
@@ -93,6 +95,9 @@ pub struct Network {
     members: usize,
     latency: Micros,
     jitter: Micros,
+    /// Bytes in a second, and until when each link is busy with what it was given.
+    bandwidth: Option<NonZeroU64>,
+    busy: Vec<Micros>,
     /// How many cuts are in force, by link.
     cuts: Vec<u32>,
     link_faults: Vec<LinkFault>,
@@ -115,6 +120,8 @@ impl Network {
             members,
             latency: settings.latency,
             jitter: settings.jitter,
+            bandwidth: NonZeroU64::new(settings.bandwidth),
+            busy: vec![0; members * members],
             cuts: vec![0; members * members],
             link_faults: Vec::new(),
             copies: HashMap::default(),
@@ -145,7 +152,9 @@ impl Network {
         if disturbance.lost {
             return counters.count(Counter::Lost);
         }
-        let at = self.arrival(now, fate, self.link(from, to), disturbance, counters);
+        let link = self.link(from, to);
+        let left = self.departure(now, link, bytes.len());
+        let at = self.arrival(left, fate, link, disturbance, counters);
         let copy = disturbance.repeated_after.map(|later| (later, bytes.clone()));
         let message = |bytes| InFlight { from, to, over, bytes: Some(bytes), sent: now };
         schedule(at, self.put_in_flight(message(bytes)));
@@ -272,6 +281,13 @@ impl Network {
             }
         }
         disturbance
+    }
+
+    /// When the last byte of a message leaves.
+    fn departure(&mut self, now: Micros, link: usize, bytes: usize) -> Micros {
+        let Some(bandwidth) = self.bandwidth else { return now };
+        self.busy[link] = self.busy[link].max(now) + bytes as u64 * SECOND / bandwidth;
+        self.busy[link]
     }
 
     fn arrival(

@@ -60,6 +60,12 @@ impl Log {
 }
 
 impl Progress {
+    /// [`Bug::LateEntriesCopied`]: what the peer has not answered goes to it again.
+    pub(super) fn send_again(&mut self) {
+        let is_probed = matches!(self.feed(), Feed::Probe { .. });
+        self.probe(if is_probed { self.next } else { self.matched.next() });
+    }
+
     /// [`Bug::NextBelowMatch`]: a rejection that comes too late moves `next` all the same.
     pub(super) fn rejected_late(&mut self, next: Index) {
         if !matches!(self.feed(), Feed::Snapshot(_)) {

@@ -14,7 +14,8 @@
 //! while the leader appends entries, so that a snapshot does not delay appends to other peers or
 //! the leader's own reads. There is no pause if the log has grown by more than half of what was
 //! sent: a snapshot must be faster than the log, or the peer never catches up. A chunk without an
-//! answer is sent again, from memory. The last one is answered by an acknowledgement of the log.
+//! answer is sent again, from memory. It gets twice the time that the one before it took: on a slow link,
+//! copies would make each chunk later than the last. The last one is answered by an acknowledgement of the log.
 //!
 //! A peer that refuses a snapshot will most likely refuse the next one, too, because the leader's
 //! own bytes are damaged. So each refusal is followed by a longer pause (`progress.rs`). Meanwhile
@@ -48,10 +49,11 @@ pub struct OutgoingSnapshot {
     stage: Stage,
     /// Since the peer acknowledged the chunk before.
     silent: Ticks,
+    /// How long that one took.
+    took: Ticks,
     /// How often a chunk is sent again.
     repeats: u64,
-    /// With the planted bug, a pause ends only when the leader has nothing to append.
-    awaits_quiet: bool,
+    planted: Option<Bug>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -89,12 +91,12 @@ impl OutgoingSnapshot {
     #[must_use]
     pub fn new(id: OutgoingId, floor: Index, repeats: u64) -> Self {
         let (stage, silent) = (Stage::Ready(0), Ticks(0));
-        Self { id, floor, stage, silent, repeats, awaits_quiet: false }
+        Self { id, floor, stage, silent, took: Ticks(0), repeats, planted: None }
     }
 
     /// The same with a planted bug, if any.
     fn with_planted(self, planted: Option<Bug>) -> Self {
-        Self { awaits_quiet: planted!(planted, Bug::SnapshotAwaitsQuiet), ..self }
+        Self { planted, ..self }
     }
 
     /// What its peer will need of the log, and how much of the snapshot was sent.
@@ -184,21 +186,26 @@ impl OutgoingSnapshot {
             let late = grown > next / 2;
             self.stage =
                 if late { Stage::Ready(next) } else { Stage::Pausing(next, Pause::Extensible) };
-            self.silent = Ticks(0);
+            self.took = core::mem::take(&mut self.silent);
+            if planted!(self.planted, Bug::LatePartsCopied) {
+                self.took = Ticks(0);
+            }
         }
         Outlook::Good
     }
 
-    /// Time passes. A chunk without an answer for `timeout` is sent again, `repeats` times. The
-    /// leader is `busy` if it has appended since the last tick.
+    /// Time passes. A chunk without an answer for `timeout`, or up to four times that, is sent again,
+    /// until `repeats` timeouts are over. The leader is `busy` if it has appended since the last tick.
     pub fn tick(&mut self, timeout: Ticks, busy: bool) -> Outlook {
         match &mut self.stage {
-            Stage::Pausing(_, Pause::Extensible) if busy && self.awaits_quiet => {}
+            Stage::Pausing(_, Pause::Extensible)
+                if busy && planted!(self.planted, Bug::SnapshotAwaitsQuiet) => {}
             Stage::Pausing(_, pause @ Pause::Extensible) if busy => *pause = Pause::Final,
             Stage::Pausing(offset, _) => self.stage = Stage::Ready(*offset),
             Stage::Holding(_, sent) => {
                 self.silent.0 += 1;
-                *sent = sent.map(|ticks| Ticks(ticks.0 + 1)).filter(|ticks| *ticks < timeout);
+                let patience = (2 * self.took.0).clamp(timeout.0, 4 * timeout.0);
+                *sent = sent.map(|ticks| Ticks(ticks.0 + 1)).filter(|ticks| ticks.0 < patience);
             }
             // The leader waits for its own driver, not for the peer.
             Stage::Ready(_) | Stage::Asked(_) => {}

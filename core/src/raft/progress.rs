@@ -1,7 +1,7 @@
 //! The leader's view of one peer: what it holds, and how it is fed (Raft paper §5.3).
 //!
 //! ```text
-//!              accepted                rejected, no reply in time, or not heard
+//!              accepted                      rejected, or not heard
 //!   Probe ----------------> Replicate ------------------------------------> Probe
 //!   one append at a time,    a bounded number of appends under way,
 //!   repeated by heartbeat    `next` runs ahead of `matched`
@@ -10,6 +10,10 @@
 //!                                                          |
 //!                                                          +--- given up --> Probe
 //! ```
+//! An append without an answer may be lost, or still on a slow link. Sending its entries again would fill such a
+//! link with copies, each of which makes later appends late. So the peer is *asked*: it gets an append without
+//! entries, which it accepts or rejects like any other.
+//!
 //! A peer that may hold the entry at which the log begins is probed there before it gets a snapshot, and until
 //! it accepts or rejects that.
 //!
@@ -22,7 +26,7 @@
 //!
 //! Invariants:
 //! - P1. `matched < next`. Late and repeated answers never move `matched` or `next` below that.
-//! - P2. At most so many appends as its window allows are under way to a peer, and none is sent while those
+//! - P2. At most so many appends as its window allows are under way to a peer, and no entry is sent while those
 //!   under way fill its window.
 //! - P3. A pause lasts between one election timeout and `LONGEST_PAUSE` of them.
 //!
@@ -96,6 +100,8 @@ pub struct Progress {
     flight: VecDeque<(Index, usize)>,
     flight_bytes: usize,
     silent: Ticks,
+    /// Whether the next append only asks.
+    is_asked: bool,
     /// Snapshots that the peer refused since it last accepted anything.
     refusals: u32,
     /// How long it must still wait for another one.
@@ -123,6 +129,7 @@ impl Progress {
             flight: VecDeque::new(),
             flight_bytes: 0,
             silent: Ticks(0),
+            is_asked: false,
             refusals: 0,
             pause: Ticks(0),
         }
@@ -175,10 +182,18 @@ impl Progress {
         match self.feed {
             Feed::Probe { waiting } => !waiting,
             Feed::Replicate => {
-                self.flight.len() < self.window.appends && self.flight_bytes < self.window.bytes
+                self.is_asked
+                    || (self.flight.len() < self.window.appends
+                        && self.flight_bytes < self.window.bytes)
             }
             Feed::Snapshot(_) => false,
         }
+    }
+
+    /// Whether it is to be asked what became of the appends that it has not answered.
+    #[must_use]
+    pub fn is_asked(&self) -> bool {
+        self.is_asked
     }
 
     /// The leader can send entries behind `base` only. A peer that was sent that entry may hold it, for answers get
@@ -192,6 +207,7 @@ impl Progress {
 
     /// An append with entries up to `last` (and `bytes` of commands) is on its way.
     pub fn sent(&mut self, last: Index, bytes: usize) {
+        self.is_asked = false;
         if matches!(self.feed, Feed::Replicate) || self.next == self.matched.next() {
             self.offered = self.offered.max(last);
         }
@@ -216,7 +232,7 @@ impl Progress {
     /// is probed there, an acceptance of less is late, and no answer to that.
     pub fn accepted(&mut self, matched: Index, base: Index) {
         if matched > self.matched {
-            self.silent = Ticks(0);
+            (self.silent, self.is_asked) = (Ticks(0), false);
             self.refusals = 0;
         }
         self.matched = self.matched.max(matched);
@@ -302,8 +318,8 @@ impl Progress {
         self.pause > Ticks(0)
     }
 
-    /// Time passes. A probe without an answer is repeated after a heartbeat's time, and a pipeline
-    /// without one for `timeout` falls back to probing. The leader is `busy` if it has appended
+    /// Time passes. A peer is asked if it has not answered a probe for a heartbeat's time, or other
+    /// appends for `timeout`; and again with each heartbeat. The leader is `busy` if it has appended
     /// since the last tick.
     pub fn tick(&mut self, heartbeat: Ticks, timeout: Ticks, busy: bool) {
         self.silent.0 += 1;
@@ -311,11 +327,13 @@ impl Progress {
         match &mut self.feed {
             Feed::Probe { waiting } => {
                 if *waiting && self.silent >= heartbeat {
-                    *waiting = false;
+                    (*waiting, self.is_asked) = (false, true);
                 }
             }
             Feed::Replicate if self.flight.is_empty() => self.silent = Ticks(0),
-            Feed::Replicate if self.silent >= timeout => self.probe(self.matched.next()),
+            Feed::Replicate if self.silent >= timeout => {
+                (self.silent, self.is_asked) = (Ticks(timeout.0.saturating_sub(heartbeat.0)), true);
+            }
             Feed::Replicate => {}
             Feed::Snapshot(outgoing) => {
                 if outgoing.tick(timeout, busy) == Outlook::Over {
@@ -325,12 +343,12 @@ impl Progress {
         }
     }
 
-    fn probe(&mut self, next: Index) {
+    pub(super) fn probe(&mut self, next: Index) {
         self.next = next.max(self.matched.next());
         self.feed = Feed::Probe { waiting: false };
         self.flight.clear();
         self.flight_bytes = 0;
-        self.silent = Ticks(0);
+        (self.silent, self.is_asked) = (Ticks(0), false);
         self.check();
     }
 

@@ -43,6 +43,9 @@ impl Raft {
         let busy = core::mem::replace(&mut leadership.last_at_tick, last) < last;
         for peer in leadership.peers.values_mut() {
             peer.tick(self.config.heartbeat, timeout, busy);
+            if planted!(self.config.planted, Bug::LateEntriesCopied) && peer.is_asked() {
+                peer.send_again();
+            }
         }
         self.tick_handover();
         let Role::Leader(leadership) = &mut self.role else { return };
@@ -302,7 +305,8 @@ impl Raft {
         let commit = self.log.committed();
         let probing = matches!(peer.feed(), progress::Feed::Probe { .. });
         let news = peer.next <= self.log.last().index || peer.sent_commit < commit;
-        if !peer.is_open() || !(probing || news) {
+        let wants_answer = probing || peer.is_asked();
+        if !peer.is_open() || !(wants_answer || news) {
             return None;
         }
         let prev_index = peer.next.prev();
@@ -311,10 +315,11 @@ impl Raft {
         }
         let prev = LogId { index: prev_index, term: self.log.term_at(prev_index)? };
         let most = if probing { MAX_PROBE_BYTES } else { MAX_APPEND_BYTES };
-        let entries = self.log.slice(peer.next, most.min(self.config.window));
+        let most = most.min(self.config.window);
+        let entries = if peer.is_asked() { Vec::new() } else { self.log.slice(peer.next, most) };
         let bytes = entries.iter().map(|entry| entry.command.len()).sum();
         let last = Index(prev_index.0 + entries.len() as u64);
-        let quiet = entries.is_empty() && !probing;
+        let quiet = entries.is_empty() && !wants_answer;
         Some((Message::Append { prev, entries, commit, quiet }, bytes, last))
     }
 

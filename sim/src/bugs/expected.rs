@@ -180,7 +180,8 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::RoomByLargestSize | Bug::LateChangeDenied => &[AnswersHold],
         Bug::LogInOutlivesPassword => &[Rights],
         Bug::ShortestLeaseRoundedDown => &[LeaseGrace],
-        Bug::WaitEndsWithLeader => &[Liveness],
+        Bug::WaitEndsWithLeader | Bug::LatePartsCopied => &[Liveness],
+        Bug::LateEntriesCopied => &[CallsSucceed, Liveness],
         Bug::NewDirectoryBelieved | Bug::OlderCopyBelieved | Bug::CopyCountsOn => {
             &[LeaderCompleteness, ElectionSafety, Durability, Assertion]
         }

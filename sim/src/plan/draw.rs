@@ -57,6 +57,7 @@ mod second_falls;
 mod second_snapshot;
 mod short_logs;
 mod slow_consumers;
+mod slow_links;
 mod store_replacement;
 mod together;
 mod txn;
@@ -132,6 +133,9 @@ pub(super) fn draw(seed: u64, density: Density) -> Plan {
     let settings = Settings { seed, ..Settings::default() };
     let mut draw = Draw { density, random, profile, settings, faults: Vec::new() };
     draw.settings();
+    if let Some(plan) = draw.slow_links() {
+        return plan;
+    }
     draw.faults();
     let mut ops = draw.ops();
     draw.catch_up();

@@ -198,6 +198,8 @@ settings! {
     insists "insists" Number,
     /// Whether parts of the core are also tried alone, in small worlds of their own: 1 or 0.
     small_worlds "small-worlds" Number,
+    /// Bytes that a link carries in a second, also after the faults; 0: any number.
+    bandwidth "bandwidth" Number,
 }
 
 impl Settings {
