@@ -45,7 +45,7 @@ pub struct Bounds {
     pub applying: u64,
     /// Appends to one peer.
     pub in_flight: usize,
-    /// How often a part of a snapshot is sent again before the snapshot is given up.
+    /// Timeouts without an answer to a part, after which its snapshot is given up.
     pub repeats: u64,
     /// Applied entries that every peer holds, and whose commands stay in memory.
     pub loaded: u64,

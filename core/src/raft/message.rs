@@ -54,7 +54,7 @@ pub enum Message {
     Append {
         /// The entry before the first one.
         prev: LogId,
-        /// The entries; none in a probe.
+        /// The entries; none if the peer is only asked, or only the commit index is new.
         entries: Vec<Entry>,
         /// The leader's commit index.
         commit: Index,

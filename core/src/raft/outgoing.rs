@@ -14,8 +14,9 @@
 //! while the leader appends entries, so that a snapshot does not delay appends to other peers or
 //! the leader's own reads. There is no pause if the log has grown by more than half of what was
 //! sent: a snapshot must be faster than the log, or the peer never catches up. A chunk without an
-//! answer is sent again, from memory. It gets twice the time that the one before it took: on a slow link,
-//! copies would make each chunk later than the last. The last one is answered by an acknowledgement of the log.
+//! answer is sent again, from memory. It gets twice the time that the one before it took, between a half and
+//! two election timeouts: on a slow link, copies would make each chunk later than the last. The last one is
+//! answered by an acknowledgement of the log.
 //!
 //! A peer that refuses a snapshot will most likely refuse the next one, too, because the leader's
 //! own bytes are damaged. So each refusal is followed by a longer pause (`progress.rs`). Meanwhile
@@ -37,7 +38,7 @@ use crate::planted::Bug;
 use crate::snap::{Chunk, Order, OutgoingId};
 use crate::types::{Index, NodeId, Ticks};
 
-/// How often a chunk is sent again before the outgoing snapshot is given up.
+/// After so many timeouts without an answer to a chunk the outgoing snapshot is given up.
 pub const REPEATS: u64 = 20;
 
 /// A snapshot on its way to one peer.
@@ -51,7 +52,7 @@ pub struct OutgoingSnapshot {
     silent: Ticks,
     /// How long that one took.
     took: Ticks,
-    /// How often a chunk is sent again.
+    /// Timeouts without an answer after which it is given up.
     repeats: u64,
     planted: Option<Bug>,
 }

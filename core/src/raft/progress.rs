@@ -4,7 +4,7 @@
 //!              accepted                      rejected, or not heard
 //!   Probe ----------------> Replicate ------------------------------------> Probe
 //!   one append at a time,    a bounded number of appends under way,
-//!   repeated by heartbeat    `next` runs ahead of `matched`
+//!   then asked by heartbeat  `next` runs ahead of `matched`
 //!
 //!   either -- the leader's log begins behind `next` --> Snapshot -- accepted --> Replicate
 //!                                                          |
@@ -12,7 +12,8 @@
 //! ```
 //! An append without an answer may be lost, or still on a slow link. Sending its entries again would fill such a
 //! link with copies, each of which makes later appends late. So the peer is *asked*: it gets an append without
-//! entries, which it accepts or rejects like any other.
+//! entries, which it accepts or rejects like any other. Only a peer that was not heard for an election timeout gets
+//! entries again without being asked.
 //!
 //! A peer that may hold the entry at which the log begins is probed there before it gets a snapshot, and until
 //! it accepts or rejects that.
@@ -26,8 +27,8 @@
 //!
 //! Invariants:
 //! - P1. `matched < next`. Late and repeated answers never move `matched` or `next` below that.
-//! - P2. At most so many appends as its window allows are under way to a peer, and no entry is sent while those
-//!   under way fill its window.
+//! - P2. At most so many appends with entries as its window allows are under way to a peer, and no entry is sent
+//!   while those under way fill its window.
 //! - P3. A pause lasts between one election timeout and `LONGEST_PAUSE` of them.
 //!
 //! Not here: the chunks of a snapshot (`outgoing.rs`).

@@ -63,7 +63,7 @@ settings! {
     window "window" Number,
     /// Appends that may be in flight to a follower; 0: as many as in a real member.
     in_flight "in-flight" Number,
-    /// How often a part of a snapshot is sent again until the snapshot is given up; 0: as often as by a real
+    /// Timeouts without an answer to a part, after which its snapshot is given up; 0: as many as in a real
     /// member.
     repeats "snapshot-repeats" Number,
     /// Committed entries that wait in the store at a time; 0: as many as in a real member.
