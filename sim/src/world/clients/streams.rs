@@ -28,8 +28,8 @@ use crate::counters::Counter;
 use crate::plan::{Stream, Watch};
 use crate::verdict::{Invariant, Violation};
 
-/// A watch id that nobody has.
-const UNKNOWN: i64 = 1_000;
+/// A watch id that nobody has, however many watches a stream has had.
+const UNKNOWN: i64 = i64::MAX;
 
 /// A stream, identified by its client and the number that the client gave it.
 type StreamKey = (usize, Stream);
