@@ -298,8 +298,9 @@ fn promise(guarantee: Guarantee) -> (&'static str, &'static str) {
              between them",
         ),
         Guarantee::Cancel => (
-            "a watch that speaks after its end",
-            "nothing comes after the message that ends a watch",
+            "a watch that speaks after its end, or ends without a reason",
+            "nothing comes after the message that ends a watch, and that message is asked for or \
+             gives a reason",
         ),
         Guarantee::Compaction => (
             "a watch that does not heed a compaction",
