@@ -22,6 +22,7 @@ use super::{ByteString, Revision};
 #[serde(deny_unknown_fields)]
 pub struct LeaseGrantRequest {
     /// The time to live, in seconds. A store may give more (LE-2).
+    #[serde(default)]
     pub ttl: i64,
     /// The id to use; none lets the store choose.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -84,6 +84,7 @@ pub enum Request {
 #[serde(deny_unknown_fields)]
 pub struct PutRequest {
     /// The key to write.
+    #[serde(default)]
     pub key: ByteString,
     /// The value to write.
     #[serde(default)]
@@ -107,6 +108,7 @@ pub struct PutRequest {
 #[serde(deny_unknown_fields)]
 pub struct RangeRequest {
     /// The first key.
+    #[serde(default)]
     pub key: ByteString,
     /// The end, in etcd's convention: see [`KeyRange`].
     #[serde(default, skip_serializing_if = "is_empty")]
@@ -171,6 +173,7 @@ impl RangeRequest {
 #[serde(deny_unknown_fields)]
 pub struct DeleteRangeRequest {
     /// The first key.
+    #[serde(default)]
     pub key: ByteString,
     /// The end, in etcd's convention: see [`KeyRange`].
     #[serde(default, skip_serializing_if = "is_empty")]
@@ -193,6 +196,7 @@ impl DeleteRangeRequest {
 #[serde(deny_unknown_fields)]
 pub struct CompactRequest {
     /// The oldest revision that stays readable.
+    #[serde(default)]
     pub revision: Revision,
     /// Whether the answer waits until the past is really gone (KV-26).
     #[serde(default, skip_serializing_if = "is_false")]

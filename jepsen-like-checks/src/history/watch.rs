@@ -67,6 +67,7 @@ pub struct Watch {
 #[serde(deny_unknown_fields)]
 pub struct WatchRequest {
     /// The first key; the empty one stands for the smallest.
+    #[serde(default)]
     pub key: ByteString,
     /// The end, in etcd's convention: see [`KeyRange`].
     #[serde(default, skip_serializing_if = "is_empty")]

@@ -154,6 +154,8 @@ fn fields_that_are_zero_or_false_may_be_left_out() {
     let delete = r#"},{"at":26,"revision":3,"events":[{"kind":"delete","kv":{"key":"a","mod_revision":3,"create_revision":0,"version":0}}]}]"#;
     let zeros = [
         r#","value":"""#,
+        r#""key":"","#,
+        r#""revision":0,"#,
         r#","count":0"#,
         r#","deleted":0"#,
         r#","succeeded":false"#,
@@ -166,6 +168,12 @@ fn fields_that_are_zero_or_false_may_be_left_out() {
         call("put", r#"{"key":"a","value":""}"#, ""),
         call("range", r#"{"key":"a"}"#, r#","count":0"#),
         call("delete_range", r#"{"key":"a"}"#, r#","deleted":0"#),
+        call("put", r#"{"key":"","value":"v"}"#, ""),
+        call("range", r#"{"key":"","range_end":"b"}"#, ""),
+        call("delete_range", r#"{"key":"","range_end":"b"}"#, ""),
+        call("compact", r#"{"revision":0,"physical":true}"#, ""),
+        call("lease_grant", r#"{"lease":1,"ttl":0}"#, r#","lease":1,"ttl":2"#),
+        WATCH.replace(r#""key":"a""#, r#""key":"""#),
         call("txn", "{}", r#","succeeded":false"#),
         call("lease_keep_alive", r#"{"lease":1}"#, r#","ttl":0"#),
         call("lease_time_to_live", r#"{"lease":1}"#, r#","ttl":0,"granted_ttl":0"#),
