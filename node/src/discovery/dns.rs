@@ -9,16 +9,20 @@
 //! Consul's, often have a port of their own. The addresses of the hosts in the records come from the system
 //! in any case, as for every other connection.
 //!
+//! A short name is completed by the system's search list. That is done here, for both kinds of records at once:
+//! the resolver would report only the last of its errors, and might find each kind in another domain.
+//!
 //! Not here: what the records mean for a member (core's `discovery/records.rs`).
 
 use std::net::{IpAddr, SocketAddr};
 
 use hickory_resolver::TokioResolver;
-use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig};
+use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts};
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::{DnsError, NetError};
 use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Name, RData};
+use hickory_resolver::system_conf::read_system_conf;
 
 /// More records than any cluster has.
 const MOST_RECORDS: usize = 100;
@@ -97,12 +101,18 @@ impl Domain {
 
     /// All records, those with TLS first, and each kind in the order in which they are to be tried.
     pub async fn records(&self, whom: Whom) -> Result<Vec<Record>, String> {
-        let resolver = self.resolver()?;
-        let (secure, plain) =
-            tokio::join!(self.look_up(&resolver, whom, true), self.look_up(&resolver, whom, false));
+        let (config, options) = self.configuration()?;
+        let domains = self.completions(&config, options.ndots);
+        let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
+        let resolver = builder.with_options(options).build();
+        let resolver = &resolver.map_err(|error| format!("cannot ask DNS: {error}"))?;
+        let ask = |domain: Self| async move {
+            let kind = |is_secure| domain.look_up(resolver, whom, is_secure);
+            tokio::join!(kind(true), kind(false)).into()
+        };
         let mut records = Vec::new();
         let mut refusals = Vec::new();
-        for found in [secure?, plain?] {
+        for found in search(domains, ask).await? {
             match found {
                 Found::Records(found) => records.extend(found),
                 Found::Nothing(why) => refusals.extend(why),
@@ -133,24 +143,33 @@ impl Domain {
         Ok(records)
     }
 
-    fn resolver(&self) -> Result<TokioResolver, String> {
-        let builder = match self.server {
-            None => TokioResolver::builder_tokio().map_err(|error| {
-                format!("cannot read which DNS server the system uses: {error}")
-            })?,
-            Some(server) => {
-                let connections = [ConnectionConfig::udp(), ConnectionConfig::tcp()];
-                let connections = connections.map(|mut connection| {
-                    connection.port = server.port();
-                    connection
-                });
-                let server = NameServerConfig::new(server.ip(), true, connections.into());
-                let config = ResolverConfig::from_parts(None, Vec::new(), vec![server]);
-                let provider = TokioRuntimeProvider::default();
-                TokioResolver::builder_with_config(config, provider)
-            }
+    fn configuration(&self) -> Result<(ResolverConfig, ResolverOpts), String> {
+        let Some(server) = self.server else {
+            return read_system_conf()
+                .map_err(|error| format!("cannot read which DNS server the system uses: {error}"));
         };
-        builder.build().map_err(|error| format!("cannot ask DNS: {error}"))
+        let connections = [ConnectionConfig::udp(), ConnectionConfig::tcp()];
+        let connections = connections.map(|mut connection| {
+            connection.port = server.port();
+            connection
+        });
+        let server = NameServerConfig::new(server.ip(), true, connections.into());
+        Ok((ResolverConfig::from_parts(None, Vec::new(), vec![server]), ResolverOpts::default()))
+    }
+
+    /// The domains that this name may mean, in the order of resolv.conf(5). Each ends in a dot.
+    fn completions(&self, config: &ResolverConfig, ndots: usize) -> Vec<Self> {
+        if self.name.ends_with('.') {
+            return vec![self.clone()];
+        }
+        let ends = config.domain().into_iter().chain(config.search()).filter(|end| !end.is_root());
+        let mut names: Vec<String> = ends
+            .map(|end| format!("{}.{}.", self.name, end.to_utf8().trim_end_matches('.')))
+            .collect();
+        names.dedup();
+        let is_long = self.service(Whom::Members, true).matches('.').count() >= ndots;
+        names.insert(if is_long { 0 } else { names.len() }, format!("{}.", self.name));
+        names.into_iter().map(|name| Self { name, ..self.clone() }).collect()
     }
 
     /// An error: nobody has said whether there are records. Members that went on without them would found
@@ -197,7 +216,24 @@ impl Domain {
     }
 }
 
+/// Both answers for the first domain that has any records. Errors about other domains count only if none has.
+async fn search<Asked: Future<Output = [Result<Found, String>; 2]>>(
+    domains: Vec<Domain>,
+    ask: impl Fn(Domain) -> Asked,
+) -> Result<Vec<Found>, String> {
+    let mut in_vain = Vec::new();
+    for domain in domains {
+        let both = ask(domain).await;
+        if both.iter().any(|found| matches!(found, Ok(Found::Records(_)))) {
+            return both.into_iter().collect();
+        }
+        in_vain.extend(both);
+    }
+    in_vain.into_iter().collect()
+}
+
 /// What came of one question.
+#[derive(Clone, PartialEq, Eq, Debug)]
 enum Found {
     Records(Vec<Record>),
     /// There are none, and perhaps the server has said why.
@@ -219,4 +255,49 @@ pub fn server_of(text: &str) -> Result<SocketAddr, String> {
     with_port.or_else(alone).ok_or_else(|| {
         format!("\"{text}\" is no address of a DNS server: write 10.0.0.2 or 10.0.0.2:8600")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn completions(name: &str, ndots: usize) -> Vec<Domain> {
+        let search = ["corp.lan", ".", "lan."].map(|end| Name::from_utf8(end).unwrap());
+        let config = ResolverConfig::from_parts(None, search.into(), Vec::new());
+        Domain::new(name, "", None).unwrap().completions(&config, ndots)
+    }
+
+    #[test]
+    fn a_name_with_few_dots_is_completed_first() {
+        for (name, ndots, expected) in [
+            ("a", 2, &["a.", "a.corp.lan.", "a.lan."][..]),
+            ("a", 3, &["a.corp.lan.", "a.lan.", "a."]),
+            ("a.", 5, &["a."]),
+        ] {
+            let names: Vec<_> = completions(name, ndots).into_iter().map(|it| it.name).collect();
+            assert_eq!(names, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failure_counts_where_the_records_are_or_if_there_are_none() {
+        let (some, none) = (Found::Records(Vec::new()), Found::Nothing(None));
+        let failed = || Err("failed".to_owned());
+        let searched = async |there: [Result<Found, String>; 2],
+                              elsewhere: Result<Found, String>| {
+            let ask = |domain: Domain| {
+                let elsewhere = [elsewhere.clone(), elsewhere.clone()];
+                std::future::ready(if domain.name == "a.corp.lan." {
+                    there.clone()
+                } else {
+                    elsewhere
+                })
+            };
+            search(completions("a", 1), ask).await
+        };
+        assert!(searched([failed(), Ok(some.clone())], Ok(none.clone())).await.is_err());
+        assert!(searched([failed(), failed()], Ok(none.clone())).await.is_err());
+        let found = searched([Ok(none.clone()), Ok(some.clone())], failed()).await;
+        assert_eq!(found, Ok(vec![none, some]));
+    }
 }
