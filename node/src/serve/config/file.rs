@@ -202,6 +202,12 @@ fn parse(text: &str) -> Result<Vec<Entry>, String> {
                 while let (Event::Scalar(value, style, ..), _) = next()? {
                     values.push(value_of(&value, style));
                 }
+                if key.ends_with("allowed-cn") && values.iter().any(|name| name.contains(',')) {
+                    return Err(format!(
+                        "line {line}: a name in {key} has a comma, and would count as two: use \
+                         certificates whose names have none, or allowed-hostname"
+                    ));
+                }
                 values.join(",")
             }
             Event::MappingStart(..) if around.is_empty() || is_section(&path) => {

@@ -103,8 +103,10 @@ fn without_empty(line: Vec<OsString>) -> Vec<OsString> {
 /// Whether a flag takes no value behind a blank.
 fn stands_alone(word: &OsStr) -> bool {
     let command = super::command();
-    let mut switches = command.get_arguments().filter(|flag| flag.is_require_equals_set());
-    switches.any(|flag| flag.get_long().is_some_and(|name| is_flag(word, name)))
+    let switches = command.get_arguments().filter(|flag| flag.is_require_equals_set());
+    let mut names = switches
+        .flat_map(|flag| flag.get_all_aliases().into_iter().flatten().chain(flag.get_long()));
+    names.any(|name| is_flag(word, name))
 }
 
 /// The last value that was given for a flag, if that is not empty.
@@ -221,7 +223,11 @@ mod tests {
 
     #[test]
     fn no_flag_is_lost_with_what_only_looks_like_an_empty_value() {
-        for given in [&["--initial-cluster-token=YQ=="][..], &["--client-cert-auth", ""]] {
+        for given in [
+            &["--initial-cluster-token=YQ=="][..],
+            &["--client-cert-auth", ""],
+            &["--experimental-enable-v2", ""],
+        ] {
             assert_eq!(normalize(&line(given), |_| None, &[]).unwrap(), line(given));
         }
     }

@@ -212,6 +212,13 @@ fn port(
              --{prefix}trusted-ca-file, --{prefix}cert-file and --{prefix}key-file"
         ));
     }
+    // A proxy has no URLs for members: it only calls them.
+    if has_list && makes && urls.is_empty() {
+        return Err(format!(
+            "only some names are allowed, but with --{prefix}auto-tls no certificate is checked: \
+             give --{prefix}trusted-ca-file in its place"
+        ));
+    }
     let mut warnings = Vec::new();
     if options.revoked.is_some() && secure.is_some() && !options.asks_clients {
         warnings.push(format!(
