@@ -9,7 +9,8 @@
 //! each new leader sets them anew. As in etcd, a member is *primary* for leases while it does so:
 //! while it leads and has applied its no-op. Two members may both believe that they are primary.
 //! Still K3 must hold: *a lease does not end before its TTL is over, counted from the last grant or
-//! renewal that was acknowledged; and no renewal is acknowledged of a lease that has ended.*
+//! renewal that was acknowledged; and no renewal is acknowledged of a lease that had ended when it
+//! was asked for.*
 //!
 //! A client counts from the moment of its request, since the answer takes time. The proof:
 //!
