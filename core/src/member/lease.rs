@@ -53,6 +53,7 @@
 //! Invariants:
 //! - N1. Only the primary (it leads, and its no-op is applied) renews or ends leases.
 //! - N2. A question about a lease is answered after a round that began after the question arrived.
+//! - N3. A renewal waits only for an entry that is already proposed.
 //!
 //! Not here: the deadlines (`clocks.rs`), the leases in the store (`store/lease.rs`).
 
@@ -326,11 +327,7 @@ impl Member {
     /// A quorum has confirmed this leader since these calls arrived, and the index of a round since
     /// then is applied.
     fn act_on(&mut self, batch: Batch) {
-        for id in batch.over {
-            if let Some(end) = self.leases.clocks.end_of(id) {
-                self.propose_own(self.by_id_alone(Action::LeaseEnd(end)));
-            }
-        }
+        batch.over.into_iter().for_each(|lease| self.propose_end(lease));
         if self.now.0 - batch.began.0 > self.leases.election.0 {
             let calls = batch.calls.into_iter().map(Call::covered).collect();
             return self.leases.rounds.call_again(calls, self.now, self.timeout);
@@ -353,12 +350,12 @@ impl Member {
                 self.tell(caller, Some(life));
             }
             Renewal::Over => {
-                self.park(lease, caller);
                 // Thousands may end before it, and the renewals behind it on its stream wait. Once for
-                // each lease, that is worth an entry even under overload.
-                if self.leases.clocks.hurry_end(lease) {
-                    self.leases.rounds.over(Vec::from([lease]));
-                }
+                // each lease, that is worth an entry even under overload. The round of this call has
+                // confirmed the leader.
+                self.leases.clocks.hurry_end(lease);
+                self.propose_end(lease);
+                self.park(lease, caller);
             }
             Renewal::Unsettled(void) => {
                 self.park(lease, caller);
@@ -368,6 +365,8 @@ impl Member {
     }
 
     fn park(&mut self, lease: LeaseId, caller: Caller) {
+        let is_due = self.leases.clocks.has_entry_under_way(lease);
+        assert!(is_due || cfg!(planted), "N3: a renewal of lease {lease} waits for no entry");
         self.leases.parked.entry(lease).or_default().insert(caller);
     }
 
@@ -398,6 +397,12 @@ impl Member {
     fn answer_lease(&mut self, n: u64, life: Option<LeaseLife>) {
         if self.pending.remove(&n).is_some() {
             self.replies.push(Output::Lease(self.id(n), life));
+        }
+    }
+
+    fn propose_end(&mut self, lease: LeaseId) {
+        if let Some(end) = self.leases.clocks.end_of(lease) {
+            self.propose_own(self.by_id_alone(Action::LeaseEnd(end)));
         }
     }
 

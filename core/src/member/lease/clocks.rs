@@ -213,15 +213,13 @@ impl Clocks {
         due
     }
 
-    /// Finds a lease to be over ahead of its turn. Returns false if a check has found it already.
-    pub fn hurry_end(&mut self, id: LeaseId) -> bool {
+    /// Finds a lease to be over ahead of its turn, unless a check has found it already.
+    pub fn hurry_end(&mut self, id: LeaseId) {
         let primary = self.primary.as_mut().expect("N1: an end by a member that is not primary");
         let deadline = primary.clock(id).deadline;
-        let is_new = primary.ends.remove(&(deadline, id));
-        if is_new {
+        if primary.ends.remove(&(deadline, id)) {
             primary.clock(id).stage = Stage::Over;
         }
-        is_new
     }
 
     /// The entry that ends a lease which was found to be over, once; none if it is gone. Its id may
@@ -266,6 +264,12 @@ impl Clocks {
         let clock = primary.clocks.get(&id).expect("C1: a lease without a clock");
         let left = Seconds((ticks_left(clock.deadline, now) / PER_SECOND).cast_signed());
         Some(LeaseLife { granted: span.ttl, left: left.min(span.ttl) })
+    }
+
+    /// Whether an entry about a lease is proposed and not applied: its end, or what is left of it.
+    pub fn has_entry_under_way(&self, id: LeaseId) -> bool {
+        let clock = self.primary.as_ref().and_then(|primary| primary.clocks.get(&id));
+        clock.is_some_and(|clock| clock.stage == Stage::Ending || clock.under_way > 0)
     }
 
     /// Whether this member has applied the grant of a lease, and not its end.
