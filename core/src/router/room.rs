@@ -8,11 +8,15 @@
 //! Each member compares with its own store, before it proposes. So what is under way at that moment may
 //! exceed the quota. From the alarm on all members refuse, at the same position of the log.
 //!
+//! Records count, and not the files that hold them: these may have removed history for a while, whose pages etcd
+//! would use again (`actors/reclaim.rs`).
+//!
 //! A disk that is nearly full counts like a reached quota: a member that cannot write its log any more
 //! could only end.
 //!
 //! Not here: what an alarm forbids (`store/alarms.rs`).
 
+use crate::api::etcdserverpb::AlarmMember;
 use crate::planted;
 use crate::planted::Bug;
 use crate::store::Store;
@@ -38,11 +42,11 @@ impl Room {
     /// That of a member without a quota.
     pub const ENDLESS: Self = Self { left: u64::MAX, is_told: false };
 
-    /// That of `member`, whose files have so many bytes.
+    /// That of `member`.
     #[must_use]
-    pub fn new(quota: Option<u64>, store: &Store, files: u64, member: NodeId) -> Self {
+    pub fn new(quota: Option<u64>, store: &Store, member: NodeId) -> Self {
         let largest = planted!(store.planted(), Bug::RoomByLargestSize);
-        let used = files.max(if largest { store.size() } else { store.size_in_use() });
+        let used = if largest { store.size() } else { store.size_in_use() };
         let left = quota.map_or(u64::MAX, |quota| quota.saturating_sub(used));
         Self { left, is_told: store.is_without_room(member) }
     }
@@ -61,6 +65,12 @@ impl Room {
         Self { is_told: self.is_told || outdated, ..self }
     }
 
+    /// Bytes that may be added.
+    #[must_use]
+    pub fn left(self) -> u64 {
+        self.left
+    }
+
     /// Whether so many bytes may be added.
     pub(super) fn fits(self, cost: u64) -> bool {
         cost <= self.left
@@ -75,10 +85,8 @@ impl Room {
 /// stands for the usual one, and a negative number for none. A store that is larger already, and has
 /// raised no alarm, is from before there was a quota: it goes on without one until one is given.
 #[must_use]
-pub fn quota(given: Option<i64>, store: &Store, files: u64) -> Option<u64> {
-    let is_older = given.is_none()
-        && files.max(store.size_in_use()) > USUAL_QUOTA
-        && store.alarms(0).is_empty();
+pub fn quota(given: Option<i64>, in_use: u64, alarms: &[AlarmMember]) -> Option<u64> {
+    let is_older = given.is_none() && in_use > USUAL_QUOTA && alarms.is_empty();
     match given.unwrap_or(0) {
         0 if is_older => None,
         0 => Some(USUAL_QUOTA),

@@ -400,7 +400,7 @@ fn a_downgrade_begins_only_when_every_member_can_read_that() {
 #[test]
 fn a_member_without_room_raises_its_alarm_once_and_refuses() {
     let mut store = store(&[]);
-    let room = |store: &Store| Room::new(Some(1000), store, 0, NodeId(1));
+    let room = |store: &Store| Room::new(Some(1000), store, NodeId(1));
     let mut small = route(large(100)).unwrap();
     assert!(small.ask(id(2), room(&store), &LIMITS).is_ok(), "there is room for it");
     small.answered(Answer::Applied(Ok(Applied::Done))).unwrap();
@@ -415,7 +415,7 @@ fn a_member_without_room_raises_its_alarm_once_and_refuses() {
     let again = |room| route(large(1000)).unwrap().ask(id(4), room, &LIMITS).err();
     assert_eq!(again(room(&store)), Some(Refusal::NoSpace));
     // One of the first release would stop at the alarm.
-    let before = Room::new(Some(0), &Store::new(), 0, NodeId(1));
+    let before = Room::new(Some(0), &Store::new(), NodeId(1));
     assert_eq!(again(before.among_old_members(true)), Some(Refusal::NoSpace));
     let mut delete = route(Request::DeleteRange(Default::default())).unwrap();
     assert_ne!(delete.ask(id(5), before, &LIMITS).err(), Some(Refusal::NoSpace));

@@ -4,13 +4,14 @@
 //! lock. It is noted anew whenever something may have changed: entries were applied, history was
 //! removed, tables were written or merged.
 //!
-//! Not here: what follows from it (core's `router/room.rs`).
+//! Not here: what follows from it (core's `router/room.rs` and `actors/reclaim.rs`).
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use quorate_core::actors::Sizes;
 use quorate_core::api::etcdserverpb::AlarmMember;
 use quorate_core::router::{Room, quota};
 use quorate_core::store::{Store, alarm_name};
@@ -52,9 +53,8 @@ impl Space {
         directories: Vec<PathBuf>,
     ) -> Self {
         let given = config.quota;
-        let files = tables.bytes();
         allocator::choose_pages(store.size_in_use());
-        let quota = quota(given, store, files);
+        let quota = quota(given, store.size_in_use(), &store.alarms(0));
         if given.is_none() && quota.is_none() {
             tracing::warn!(
                 "there is no quota: more is stored already than the usual 2 GiB; give \
@@ -62,8 +62,8 @@ impl Space {
             );
         }
         let disks = Disks::new(directories);
-        let room = Mutex::new(disks.limit(Room::new(quota, store, files, member)));
-        let files = AtomicU64::new(files);
+        let room = Mutex::new(disks.limit(Room::new(quota, store, member)));
+        let files = AtomicU64::new(tables.bytes());
         Self {
             member,
             quota,
@@ -99,8 +99,7 @@ impl Space {
 
     /// Notes what is left now.
     pub fn note(&self, store: &Store) {
-        let files = self.files.load(Ordering::Relaxed);
-        *self.lock() = self.disks.limit(Room::new(self.quota, store, files, self.member));
+        *self.lock() = self.disks.limit(Room::new(self.quota, store, self.member));
     }
 
     /// The same after alarms were raised or disarmed: somebody may have made room on the disk.
@@ -130,7 +129,20 @@ impl Space {
         Ok(())
     }
 
-    /// Waits for a defragmentation that runs, and refuses later ones.
+    /// The same without being asked, if that is worth it for a store of so many bytes.
+    pub fn reclaim(&self, in_use: u64) -> Result<(), StorageError> {
+        let disk_left = self.disks.limit(Room::ENDLESS).left();
+        let sizes = Sizes { in_use, files: self.tables.bytes(), quota: self.quota, disk_left };
+        if sizes.is_worth_merging() {
+            let begin = Instant::now();
+            let (before, after) = self.tables.merge()?;
+            let seconds = begin.elapsed().as_secs_f32();
+            tracing::info!(before, after, seconds, "gave back the room of compacted history");
+        }
+        Ok(())
+    }
+
+    /// Waits for a merge that runs, and refuses later ones.
     pub fn close(&self) {
         self.tables.close();
     }

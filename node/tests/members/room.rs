@@ -172,6 +172,35 @@ async fn history_goes_by_itself_and_its_room_comes_back() {
     assert_eq!(kept.map(|kept| kept.len()), Some(1 << 20));
 }
 
+/// etcd uses the pages of compacted history again, so nobody defragments it for that.
+#[tokio::test]
+async fn a_member_that_is_only_compacted_takes_more_than_its_quota_and_gives_the_room_back() {
+    let mut member = Server::single().with("--quota-backend-bytes=48000000");
+    member.run();
+    let client = member.client().await;
+    let members = [member];
+    let value = "x".repeat(1 << 20);
+    for _ in 0..3 {
+        let mut revision = 0;
+        for _ in 0..40 {
+            revision = client.put("key", &value).await.unwrap();
+        }
+        let line = format!("compact --physical {revision} --command-timeout=30s");
+        crate::membership::ctl(&members, &line);
+    }
+    let [mut member] = members;
+    wait("its room to come back", || {
+        let page = member.get("/metrics").1;
+        let of = |line: &str| line.strip_prefix("etcd_mvcc_db_total_size_in_bytes ")?.parse().ok();
+        page.lines().find_map(of).filter(|total: &u64| *total < 25_000_000)
+    });
+    assert!(member.log().contains("gave back the room"), "{}", member.log());
+    member.kill();
+    member.run();
+    let kept = member.client().await.get("key").await.unwrap();
+    assert_eq!(kept.map(|kept| kept.len()), Some(1 << 20));
+}
+
 /// Else they would stay in fjall's memory, beside the store's own copy.
 #[tokio::test]
 async fn a_start_writes_to_a_table_the_many_rows_that_it_finds_in_the_journal() {

@@ -114,7 +114,7 @@ impl World {
         let quota = Some(self.plan.settings.quota).filter(|quota| *quota > 0);
         let quota = quota.filter(|_| self.phase == Phase::Safety);
         let store = self.hosts[member].store();
-        let room = store.map_or(Room::ENDLESS, |store| Room::new(quota, store, 0, id(member)));
+        let room = store.map_or(Room::ENDLESS, |store| Room::new(quota, store, id(member)));
         room.among_old_members(outdated)
     }
 

@@ -5,7 +5,7 @@
 //!              recover.rs   reads tables and journals (journal.rs), changes nothing
 //!              Storage      opened when nothing can refuse the start any more
 //!   later      thread.rs    writes batches, syncs, installs received snapshots (snapshot.rs)
-//!              tables.rs    gives room back to the file system
+//!              tables.rs    gives room back to the file system, when asked or by itself (reclaim.rs)
 //!              history.rs   reads pairs that are no longer in memory
 //! ```
 //! The durable copy lags behind the store by a batch, which is written atomically every few seconds.
@@ -27,6 +27,7 @@
 //!   waits for ever on its own queue if it finds it full.
 //! - T3. The numbers of batches grow within the journals. After all rows were removed, fjall would count from
 //!   the beginning, and panic when it replays such a journal as an older one.
+//! - T4. Memtables do not pile up while fjall's worker merges tables, or waits for a merge. Four would halt all writes.
 //!
 //! Not here: what the rows mean (core's `Loader`).
 
@@ -34,6 +35,7 @@ mod check;
 mod error;
 mod history;
 mod journal;
+mod reclaim;
 mod recover;
 mod snapshot;
 mod tables;
@@ -77,6 +79,9 @@ const NEW_TABLES: u8 = 16;
 const MOST_TABLES: usize = 30;
 /// How often it looks whether there are fewer.
 const WAIT: Duration = Duration::from_millis(10);
+
+/// Full memtables that are left to fjall's worker.
+const MOST_MEMTABLES: usize = 3;
 
 /// Bytes that are written in one batch while a durable copy is made.
 const PART: usize = 1 << 20;
@@ -200,6 +205,12 @@ impl Storage {
 
     /// Begins to write to a table what is in fjall's memory.
     pub fn flush(&self) -> Result<(), StorageError> {
+        let tree = &self.rows.tree;
+        if tree.sealed_memtable_count() >= MOST_MEMTABLES {
+            // T4. As the worker does it: no table is ahead of the journal.
+            self.sync()?;
+            tree.flush(&tree.get_flush_lock(), 0).map_err(fjall::Error::from)?;
+        }
         Ok(self.rows.rotate_memtable().map(drop)?)
     }
 

@@ -1,7 +1,7 @@
 //! The tables of the durable copy: how much room they take, and how it is given back.
 //!
 //! A changed or removed row stays in its table until fjall merges that with others, which it does as it
-//! sees fit. Defragmentation merges all of them. The member goes on meanwhile, and a crash at any
+//! sees fit. Defragmentation merges all of them, and so does `reclaim.rs`. The member goes on meanwhile, and a crash at any
 //! moment leaves the former tables or the new ones: fjall replaces its list of tables at once.
 //!
 //! fjall keeps its former lists for readers of the past, until it next begins a table from its journal.

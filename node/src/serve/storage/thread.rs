@@ -4,7 +4,8 @@
 //! because the disk is full, the write waits for ever and reports nothing. The monitor finds that
 //! out and ends the process. It also frees what that worker has replaced (`tables.rs`).
 //!
-//! Not here: the database (`mod.rs`), when rows are handed over (`serve/threads/apply.rs`).
+//! Not here: the database (`mod.rs`), when rows are handed over (`serve/threads/apply.rs`), the room of
+//! removed history (`reclaim.rs`).
 
 use std::fs;
 use std::io;
@@ -20,6 +21,7 @@ use quorate_core::snap::file_name;
 use quorate_core::store::Batch;
 use quorate_core::types::{Index, LogId};
 
+use super::reclaim::Reclaimer;
 use super::{History, Storage, StorageError, Tables};
 use crate::serve::Member;
 use crate::serve::observe::logging::die;
@@ -69,6 +71,7 @@ impl StorageThread {
     /// Runs until the apply thread has ended.
     pub fn run(mut self) {
         let monitor = self.monitor();
+        let mut reclaimer = Reclaimer::start(&self.member).unwrap_or_else(|error| die(error));
         self.renew();
         if self.storage.replayed_bytes() >= REPLAYED_BYTES
             && self.member.space.free_on_disk() >= ROOM
@@ -78,7 +81,11 @@ impl StorageThread {
         self.let_go();
         while let Ok(task) = self.tasks.recv() {
             match task {
-                Task::Write(batch) => self.write(batch),
+                Task::Write(batch) => {
+                    let removed = batch.removed;
+                    self.write(batch);
+                    reclaimer.note(removed);
+                }
                 Task::Refill { snapshot, revision, history } => {
                     self.refill(snapshot);
                     self.history = history;
@@ -86,6 +93,7 @@ impl StorageThread {
                 }
             }
         }
+        reclaimer.end();
         monitor.end();
     }
 

@@ -3,10 +3,10 @@
 use std::fs::{self, File};
 
 use bytes::Bytes;
-use fjall::AbstractTree;
+use fjall::{AbstractTree, KeyspaceCreateOptions};
 use quorate_core::store::{RefillStep, Row};
 
-use super::super::{MEMTABLE, Recovery, Storage, journal};
+use super::super::{MEMTABLE, Recovery, Storage, builder, journal};
 use super::scratch;
 
 fn row(bytes: usize) -> Vec<Row> {
@@ -51,4 +51,18 @@ fn batches_are_counted_on_after_all_rows_were_removed() {
     open().write(row(2)).unwrap();
     File::create(directory.path().join("1.jnl")).unwrap();
     assert_eq!(open().rows.get("key").unwrap().as_deref(), Some(&[1, 1][..]));
+}
+
+/// T4. Without a worker, the fourth full memtable would halt the writer for ever.
+#[test]
+fn writes_go_on_while_the_worker_does_not_flush() {
+    let directory = scratch();
+    let database = builder(directory.path()).worker_threads_unchecked(0).open().unwrap();
+    let rows = database.keyspace("rows", KeyspaceCreateOptions::default).unwrap();
+    let storage = Storage { path: directory.path().into(), database, rows, cleared: None };
+    for bytes in 200_000..200_010 {
+        storage.write(row(bytes)).unwrap();
+        assert!(storage.rows.tree.sealed_memtable_count() < 4);
+        assert_eq!(storage.rows.get("key").unwrap().unwrap().len(), bytes);
+    }
 }
