@@ -651,6 +651,9 @@ bugs! {
     /// A part of a snapshot is sent again after the same time, however long the last one took. Found in this project.
     /// Takes: a slow link. Caught by: liveness.
     LatePartsCopied = "late-parts-copied",
+    /// Each part of a snapshot waits until the one before it is acknowledged. Found in this project. Takes: a long link.
+    /// Caught by: liveness.
+    OnePartPerRoundTrip = "one-part-per-round-trip",
 }
 
 impl fmt::Display for Bug {

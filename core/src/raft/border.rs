@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use super::Envelope;
+use super::chunk_window::MAX_CHUNKS;
 use super::outgoing::REPEATS;
 use super::progress::MAX_IN_FLIGHT;
 use super::retention::LOADED;
@@ -45,6 +46,8 @@ pub struct Bounds {
     pub applying: u64,
     /// Appends to one peer.
     pub in_flight: usize,
+    /// Parts of a snapshot to one peer.
+    pub chunks: usize,
     /// Timeouts without an answer to a part, after which its snapshot is given up.
     pub repeats: u64,
     /// Applied entries that every peer holds, and whose commands stay in memory.
@@ -53,8 +56,13 @@ pub struct Bounds {
 
 impl Bounds {
     /// Those of a real member.
-    pub const REAL: Self =
-        Self { applying: 8192, in_flight: MAX_IN_FLIGHT, repeats: REPEATS, loaded: LOADED };
+    pub const REAL: Self = Self {
+        applying: 8192,
+        in_flight: MAX_IN_FLIGHT,
+        chunks: MAX_CHUNKS,
+        repeats: REPEATS,
+        loaded: LOADED,
+    };
 }
 
 /// What a restart read back.

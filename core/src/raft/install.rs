@@ -24,8 +24,9 @@
 //!   is lost, which had the entries before the log (`lost_store.rs`).
 //! - J3. From the reset of the log to the end of the installation no other snapshot is accepted
 //!   (etcd #18055: two of them, shortly after each other).
-//! - J4. A chunk behind a gap is answered with "nothing is kept". The sender never goes back, so it
-//!   would repeat that chunk in vain.
+//! - J4. A chunk behind a gap is answered with how much is kept. Mostly the chunk before it was lost, and comes
+//!   again. But a late copy of the first chunk may have begun the snapshot anew, after a restart: the sender has
+//!   no acknowledged chunks any more, and must learn that it is to begin another one.
 //!
 //! Not here: the files (`snap.rs`), the sending end (`outgoing.rs`).
 
@@ -164,9 +165,7 @@ impl Raft {
         {
             self.tell_kept(arrival); // The answer was lost.
         } else if chunk.offset > arrival.arrived && chunk.snapshot == arrival.snapshot {
-            // J4. A late copy of the first chunk has begun this arrival, after a restart.
-            self.drop_arrival();
-            return self.tell_kept(Arrival { kept: 0, ..arrival });
+            self.tell_kept(arrival); // J4
         }
         self.incoming = IncomingSnapshot::Receiving(arrival);
     }

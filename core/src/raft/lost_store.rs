@@ -79,8 +79,7 @@ impl Raft {
 
     /// Time passes for the states that are under way, in both directions.
     pub(super) fn tick_states(&mut self) {
-        let timeout = Ticks(self.config.election.0 / 2);
-        self.given.retain(|_, outgoing| outgoing.tick(timeout, false) == Outlook::Good);
+        self.given.retain(|_, outgoing| outgoing.tick(false) == Outlook::Good);
         let Some(lost) = &mut self.lost_store else { return };
         lost.silence.0 += 1;
         let patience = match self.incoming {
@@ -120,10 +119,9 @@ impl Raft {
         let has_state = !self.lacks_store() && self.may_apply() && self.applied >= from;
         if has_state && !self.given.contains_key(&node) {
             self.last_outgoing = OutgoingId(self.last_outgoing.0 + 1);
-            self.given.insert(
-                node,
-                OutgoingSnapshot::new(self.last_outgoing, self.applied, self.bounds.repeats),
-            );
+            let (id, election) = (self.last_outgoing, self.config.election);
+            let state = OutgoingSnapshot::new(id, self.applied, election, self.bounds, None);
+            self.given.insert(node, state);
         }
     }
 
@@ -179,7 +177,7 @@ impl Raft {
                 self.captures.insert(id, to);
                 self.orders.push(Output::Snapshot(Order::Capture { outgoing: id, to, offset }));
             }
-            if let Some(chunk) = outgoing.take_chunk() {
+            for chunk in outgoing.take_chunks() {
                 self.send(to, Message::State { outgoing: id, chunk });
             }
         }

@@ -56,6 +56,7 @@
 
 mod border;
 mod bugs;
+mod chunk_window;
 mod codec;
 mod election;
 mod forgotten;

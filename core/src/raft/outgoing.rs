@@ -5,18 +5,15 @@
 //! (`retention.rs`).
 //!
 //! ```text
-//!   Ready --requested--> Asked --captured--> Holding --sent--> Holding --kept--> Pausing
-//!     ^                                         ^                 |                 |
-//!     |                                         +--- no answer ---+                 |
-//!     +---------------------------- the pause is over ------------------------------+
+//!   Ready --requested--> Asked --captured--> Waiting --room in the window--> Pausing
+//!     ^                    |                                                    |
+//!     |                    +--the last one--> Complete                          |
+//!     +-------------------------- the pause is over ----------------------------+
 //! ```
-//! One chunk is under way at a time. Between two chunks there is a pause of one tick, or of two
-//! while the leader appends entries, so that a snapshot does not delay appends to other peers or
-//! the leader's own reads. There is no pause if the log has grown by more than half of what was
-//! sent: a snapshot must be faster than the log, or the peer never catches up. A chunk without an
-//! answer is sent again, from memory. It gets twice the time that the one before it took, between a half and
-//! two election timeouts: on a slow link, copies would make each chunk later than the last. The last one is
-//! answered by an acknowledgement of the log.
+//! Between two chunks there is a pause of one tick, or of two while the leader appends entries, so that
+//! a snapshot does not delay appends to other peers or the leader's own reads. There is no pause if the log
+//! has grown by more than half of what was sent: a snapshot must be faster than the log, or the peer never
+//! catches up. The last chunk is answered by an acknowledgement of the log.
 //!
 //! A peer that refuses a snapshot will most likely refuse the next one, too, because the leader's
 //! own bytes are damaged. So each refusal is followed by a longer pause (`progress.rs`). Meanwhile
@@ -24,15 +21,16 @@
 //!
 //! Invariants:
 //! - H1. Chunks follow each other without gap, all of one snapshot.
-//! - H2. At most one chunk is in memory and on its way to a peer.
 //!
-//! Not here: where chunks come from (`store/snapshot.rs`), and the receiving end (`install.rs`).
+//! Not here: where chunks come from (`store/snapshot.rs`), how many are under way (`chunk_window.rs`), and the
+//! receiving end (`install.rs`).
 
 use alloc::vec::Vec;
 
+use super::chunk_window::ChunkWindow;
 use super::progress::Feed;
 use super::retention::Needed;
-use super::{Message, Output, Raft, Reliance, Role};
+use super::{Bounds, Config, Message, Output, Raft, Reliance, Role};
 use crate::planted;
 use crate::planted::Bug;
 use crate::snap::{Chunk, Order, OutgoingId};
@@ -47,26 +45,30 @@ pub struct OutgoingSnapshot {
     id: OutgoingId,
     /// Entries behind this one are kept for the peer.
     floor: Index,
+    /// Bytes that were captured.
+    offset: u64,
     stage: Stage,
-    /// Since the peer acknowledged the chunk before.
-    silent: Ticks,
-    /// How long that one took.
-    took: Ticks,
+    window: ChunkWindow,
+    /// Whether the log grows too fast for pauses.
+    is_late: bool,
     /// Timeouts without an answer after which it is given up.
     repeats: u64,
     planted: Option<Bug>,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// How far the next chunk is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// The chunk at this offset may be requested from the driver.
-    Ready(u64),
+    /// The window has no room for it.
+    Waiting,
+    /// It follows after a pause.
+    Pausing(Pause),
+    /// It may be requested from the driver.
+    Ready,
     /// It was requested.
-    Asked(u64),
-    /// It is in memory, and was sent so long ago, if it was sent.
-    Holding(Chunk, Option<Ticks>),
-    /// Everything before this offset is acknowledged. The next chunk follows after a pause.
-    Pausing(u64, Pause),
+    Asked,
+    /// There is none.
+    Complete,
 }
 
 /// How long the pause before the next chunk still lasts.
@@ -90,24 +92,22 @@ pub enum Outlook {
 impl OutgoingSnapshot {
     /// An outgoing snapshot of a state that holds at least the entries up to `floor`.
     #[must_use]
-    pub fn new(id: OutgoingId, floor: Index, repeats: u64) -> Self {
-        let (stage, silent) = (Stage::Ready(0), Ticks(0));
-        Self { id, floor, stage, silent, took: Ticks(0), repeats, planted: None }
-    }
-
-    /// The same with a planted bug, if any.
-    fn with_planted(self, planted: Option<Bug>) -> Self {
-        Self { planted, ..self }
+    pub fn new(
+        id: OutgoingId,
+        floor: Index,
+        election: Ticks,
+        bounds: Bounds,
+        planted: Option<Bug>,
+    ) -> Self {
+        let window = ChunkWindow::new(bounds.chunks, Ticks(election.0 / 2), planted);
+        let repeats = bounds.repeats;
+        Self { id, floor, offset: 0, stage: Stage::Ready, window, is_late: false, repeats, planted }
     }
 
     /// What its peer will need of the log, and how much of the snapshot was sent.
     #[must_use]
     pub fn needed(&self) -> Needed {
-        let sent = match &self.stage {
-            Stage::Ready(offset) | Stage::Asked(offset) | Stage::Pausing(offset, _) => *offset,
-            Stage::Holding(chunk, _) => chunk.end(),
-        };
-        Needed { behind: self.floor, sent }
+        Needed { behind: self.floor, sent: self.offset }
     }
 
     /// The snapshot, if a peer that holds everything up to `matched` has all that is in it.
@@ -131,87 +131,72 @@ impl OutgoingSnapshot {
     /// Whether nothing follows behind `end`.
     #[must_use]
     pub fn is_all(&self, end: u64) -> bool {
-        matches!(&self.stage, Stage::Holding(chunk, _) if chunk.last && chunk.end() == end)
+        self.stage == Stage::Complete && self.offset == end
     }
 
     /// The offset of the chunk that should be captured now, once per chunk.
     pub fn take_demand(&mut self) -> Option<u64> {
-        let Stage::Ready(offset) = self.stage else { return None };
-        self.stage = Stage::Asked(offset);
-        Some(offset)
+        let is_due = self.stage == Stage::Ready && self.window.has_room();
+        is_due.then(|| {
+            self.stage = Stage::Asked;
+            self.offset
+        })
     }
 
     /// A chunk was captured.
     fn captured(&mut self, chunk: Chunk) {
-        let Stage::Asked(offset) = self.stage else { panic!("H2: {chunk} was not requested") };
-        assert_eq!(chunk.offset, offset, "H1: {chunk} after {offset} bytes");
+        assert_eq!(self.stage, Stage::Asked, "H1: {chunk} was not requested");
+        assert_eq!(chunk.offset, self.offset, "H1: {chunk} after {} bytes", self.offset);
         let index = chunk.snapshot.index;
-        if offset == 0 {
+        if self.offset == 0 {
             assert!(index >= self.floor, "H1: {chunk} lacks entries up to {}", self.floor);
             self.floor = index;
         }
         assert_eq!(index, self.floor, "H1: {chunk} is of another snapshot");
-        self.stage = Stage::Holding(chunk, None);
-        self.silent = Ticks(0);
+        self.offset = chunk.end();
+        self.stage = if chunk.last { Stage::Complete } else { Stage::Waiting };
+        self.window.push(chunk);
+        self.go_on();
     }
 
-    /// The chunk that should leave now.
-    pub fn take_chunk(&mut self) -> Option<Chunk> {
-        match &mut self.stage {
-            Stage::Holding(chunk, sent @ None) => {
-                *sent = Some(Ticks(0));
-                Some(chunk.clone())
-            }
-            Stage::Holding(_, Some(_)) | Stage::Ready(_) | Stage::Asked(_) | Stage::Pausing(..) => {
-                None
-            }
+    fn go_on(&mut self) {
+        if self.stage == Stage::Waiting && self.window.has_room() {
+            self.stage =
+                if self.is_late { Stage::Ready } else { Stage::Pausing(Pause::Extensible) };
         }
+    }
+
+    /// The chunks that should leave now.
+    pub fn take_chunks(&mut self) -> Vec<Chunk> {
+        core::iter::from_fn(|| self.window.take()).collect()
     }
 
     /// The peer has kept all bytes up to `end`. The log has grown by `grown` bytes since the
     /// snapshot began.
     pub fn kept(&mut self, end: u64, grown: u64) -> Outlook {
-        let (sent, next) = match &self.stage {
-            Stage::Holding(chunk, _) => (chunk.offset, chunk.end()),
-            Stage::Ready(offset) | Stage::Asked(offset) | Stage::Pausing(offset, _) => {
-                (*offset, *offset)
-            }
-        };
-        if end == 0 && sent > 0 {
-            return Outlook::Over; // The peer was restarted, or has followed another leader.
+        let acknowledged = self.offset - self.window.bytes() as u64;
+        // The peer was restarted, or has followed another leader (install J4). While chunks are
+        // acknowledged in time, less than before is an answer that was overtaken.
+        if end < acknowledged && (end == 0 || self.window.has_repeated()) {
+            return Outlook::Over;
         }
-        if let Stage::Holding(chunk, Some(_)) = &self.stage
-            && end == next
-            && !chunk.last
-        {
-            let late = grown > next / 2;
-            self.stage =
-                if late { Stage::Ready(next) } else { Stage::Pausing(next, Pause::Extensible) };
-            self.took = core::mem::take(&mut self.silent);
-            if planted!(self.planted, Bug::LatePartsCopied) {
-                self.took = Ticks(0);
-            }
-        }
+        self.is_late = grown > self.offset / 2;
+        self.window.acknowledge(end);
+        self.go_on();
         Outlook::Good
     }
 
-    /// Time passes. A chunk without an answer for `timeout`, or up to four times that, is sent again,
-    /// until `repeats` timeouts are over. The leader is `busy` if it has appended since the last tick.
-    pub fn tick(&mut self, timeout: Ticks, busy: bool) -> Outlook {
+    /// A tick is over. The leader is `busy` if it has appended since the last one.
+    pub fn tick(&mut self, busy: bool) -> Outlook {
         match &mut self.stage {
-            Stage::Pausing(_, Pause::Extensible)
+            Stage::Pausing(Pause::Extensible)
                 if busy && planted!(self.planted, Bug::SnapshotAwaitsQuiet) => {}
-            Stage::Pausing(_, pause @ Pause::Extensible) if busy => *pause = Pause::Final,
-            Stage::Pausing(offset, _) => self.stage = Stage::Ready(*offset),
-            Stage::Holding(_, sent) => {
-                self.silent.0 += 1;
-                let patience = (2 * self.took.0).clamp(timeout.0, 4 * timeout.0);
-                *sent = sent.map(|ticks| Ticks(ticks.0 + 1)).filter(|ticks| ticks.0 < patience);
-            }
-            // The leader waits for its own driver, not for the peer.
-            Stage::Ready(_) | Stage::Asked(_) => {}
+            Stage::Pausing(pause @ Pause::Extensible) if busy => *pause = Pause::Final,
+            Stage::Pausing(_) => self.stage = Stage::Ready,
+            Stage::Waiting | Stage::Ready | Stage::Asked | Stage::Complete => {}
         }
-        if self.silent.0 > self.repeats * timeout.0 { Outlook::Over } else { Outlook::Good }
+        self.window.tick();
+        if self.window.is_silent_for(self.repeats) { Outlook::Over } else { Outlook::Good }
     }
 }
 
@@ -258,14 +243,13 @@ impl Raft {
         let fed = matches!(peer.feed(), Feed::Snapshot(_));
         let gone = peer.next.prev() < self.log.memory_base();
         if ready && peer.recent && gone && !fed && !peer.is_paused() {
-            let outgoing = OutgoingSnapshot::new(id, applied, self.bounds.repeats);
-            let outgoing = outgoing.with_planted(self.config.planted);
-            peer.begin_snapshot(outgoing);
+            let Config { election, planted, .. } = self.config;
+            peer.begin_snapshot(OutgoingSnapshot::new(id, applied, election, self.bounds, planted));
             self.last_outgoing = id;
         }
     }
 
-    /// Requests the next chunk of a peer's snapshot from the driver, or sends it.
+    /// Requests the next chunk of a peer's snapshot from the driver, and sends those that are due.
     pub(super) fn send_snapshot(&mut self, to: NodeId) {
         let Role::Leader(leadership) = &mut self.role else { return };
         let Some(peer) = leadership.peers.get_mut(&to) else { return };
@@ -275,7 +259,7 @@ impl Raft {
             self.captures.insert(id, to);
             self.orders.push(Output::Snapshot(Order::Capture { outgoing: id, to, offset }));
         }
-        if let Some(chunk) = outgoing.take_chunk() {
+        for chunk in outgoing.take_chunks() {
             self.send_relying(Reliance::Nothing, to, Message::Snapshot { outgoing: id, chunk });
         }
     }

@@ -337,7 +337,7 @@ impl Progress {
             }
             Feed::Replicate => {}
             Feed::Snapshot(outgoing) => {
-                if outgoing.tick(timeout, busy) == Outlook::Over {
+                if outgoing.tick(busy) == Outlook::Over {
                     self.give_up_snapshot();
                 }
             }

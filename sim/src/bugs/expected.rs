@@ -180,7 +180,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::RoomByLargestSize | Bug::LateChangeDenied => &[AnswersHold],
         Bug::LogInOutlivesPassword => &[Rights],
         Bug::ShortestLeaseRoundedDown => &[LeaseGrace],
-        Bug::WaitEndsWithLeader | Bug::LatePartsCopied => &[Liveness],
+        Bug::WaitEndsWithLeader | Bug::LatePartsCopied | Bug::OnePartPerRoundTrip => &[Liveness],
         Bug::LateEntriesCopied => &[CallsSucceed, Liveness],
         Bug::NewDirectoryBelieved | Bug::OlderCopyBelieved | Bug::CopyCountsOn => {
             &[LeaderCompleteness, ElectionSafety, Durability, Assertion]

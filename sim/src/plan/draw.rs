@@ -40,6 +40,7 @@ mod late_echoes;
 mod lease;
 mod led_streams;
 mod lifecycle;
+mod long_links;
 mod lost_renewals;
 mod lost_stores;
 mod many_keys;
@@ -133,7 +134,7 @@ pub(super) fn draw(seed: u64, density: Density) -> Plan {
     let settings = Settings { seed, ..Settings::default() };
     let mut draw = Draw { density, random, profile, settings, faults: Vec::new() };
     draw.settings();
-    if let Some(plan) = draw.slow_links() {
+    if let Some(plan) = draw.slow_links().or_else(|| draw.long_links()) {
         return plan;
     }
     draw.faults();

@@ -200,6 +200,8 @@ settings! {
     small_worlds "small-worlds" Number,
     /// Bytes that a link carries in a second, also after the faults; 0: any number.
     bandwidth "bandwidth" Number,
+    /// Parts of a snapshot that may be in flight to a follower; 0: as many as in a real member.
+    parts_in_flight "parts-in-flight" Number,
 }
 
 impl Settings {

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use super::{Feed, LONGEST_PAUSE, Progress, Window};
+use crate::raft::Bounds;
 use crate::raft::outgoing::OutgoingSnapshot;
 use crate::snap::OutgoingId;
 use crate::types::{Index, Ticks};
@@ -11,7 +12,13 @@ const ELECTION: Ticks = Ticks(10);
 
 /// A snapshot begins and is refused. Returns how many ticks pass until another may begin.
 fn refuse(peer: &mut Progress, n: u64) -> u64 {
-    peer.begin_snapshot(OutgoingSnapshot::new(OutgoingId(n), Index(100), 20));
+    peer.begin_snapshot(OutgoingSnapshot::new(
+        OutgoingId(n),
+        Index(100),
+        Ticks(10),
+        Bounds::REAL,
+        None,
+    ));
     peer.snapshot_refused(ELECTION);
     let mut ticks = 0;
     while peer.is_paused() {

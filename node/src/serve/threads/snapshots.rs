@@ -138,8 +138,9 @@ impl SnapshotThread {
         self.execute(&ops);
         if let Some(incoming) = &mut self.incoming {
             incoming.kept += begin.elapsed();
+            // Not for the parts that were under way behind a refused one.
+            log(piece, damage.as_ref());
         }
-        log(piece, damage.as_ref());
         let catching_up = &self.member.catching_up;
         catching_up.advance(piece.chunk.end());
         match damage {

@@ -10,7 +10,7 @@
 //! All of it is drawn as fates of its own (`fate.rs`), so that it does not change what else a seed draws.
 
 use super::{Draw, Plan, Settings};
-use crate::clock::SECOND;
+use crate::clock::{Micros, SECOND};
 use crate::fate::Fate;
 use crate::plan::{FaultKind, Op, Put, PutLease, Request, Target, Trigger};
 
@@ -52,18 +52,24 @@ impl Draw {
             let member = Target::Member(1 + fate.named("member").below(3) as u8);
             self.add(Trigger::At(3 * election), lasts, FaultKind::Crash(member));
         }
-        let ops = (0..PUTS).map(|key| Op {
+        Some(self.with_puts(PUTS, SIZE, 2 * election))
+    }
+
+    /// A plan whose clients only put so many keys, each once. They begin when there is a leader.
+    pub(super) fn with_puts(&self, keys: u8, size: u32, think: Micros) -> Plan {
+        let clients = self.settings.clients as u8;
+        let ops = (0..keys).map(|key| Op {
             number: u32::from(key) + 1,
-            client: 0,
-            think: election * if key == 0 { 5 } else { 2 },
+            client: key % clients,
+            think: if key < clients { 5 * self.settings.election } else { think },
             request: Request::Put(Put {
                 key,
-                size: Some(SIZE),
+                size: Some(size),
                 lease: PutLease::None,
                 prev: false,
             }),
         });
         let (settings, faults) = (self.settings.clone(), self.faults.clone());
-        Some(Plan { settings, faults, ops: ops.collect(), ..Plan::default() })
+        Plan { settings, faults, ops: ops.collect(), ..Plan::default() }
     }
 }
