@@ -409,6 +409,7 @@ impl Member {
     fn is_overloaded(&self) -> bool {
         let log = self.raft.log();
         log.committed().0.saturating_sub(self.raft.applied_index().0) > MAX_UNAPPLIED
+            || self.raft.is_store_far_behind()
             || log.uncommitted_bytes() > MAX_UNCOMMITTED_BYTES
     }
 

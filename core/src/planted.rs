@@ -654,6 +654,9 @@ bugs! {
     /// Each part of a snapshot waits until the one before it is acknowledged. Found in this project. Takes: a long link.
     /// Caught by: liveness.
     OnePartPerRoundTrip = "one-part-per-round-trip",
+    /// A follower takes entries however many wait for its store. Found in this project. Takes: a store that stands
+    /// still. Caught by: bounded memory.
+    AppendsPileUp = "appends-pile-up",
 }
 
 impl fmt::Display for Bug {

@@ -44,6 +44,8 @@ pub struct Config {
 pub struct Bounds {
     /// Committed entries handed to the store and not applied yet.
     pub applying: u64,
+    /// Bytes of committed commands that wait for the store, above which no more are taken.
+    pub unapplied: u64,
     /// Appends to one peer.
     pub in_flight: usize,
     /// Parts of a snapshot to one peer.
@@ -58,6 +60,7 @@ impl Bounds {
     /// Those of a real member.
     pub const REAL: Self = Self {
         applying: 8192,
+        unapplied: 256 << 20,
         in_flight: MAX_IN_FLIGHT,
         chunks: MAX_CHUNKS,
         repeats: REPEATS,

@@ -9,6 +9,10 @@
 //! and not one per entry. A commit index alone is not answered: if it is lost, a heartbeat brings
 //! it.
 //!
+//! Entries stay in memory until they are applied. So a follower whose store is far behind takes no appends, as if they
+//! were lost, and answers heartbeats only. The leader goes on with the others, and keeps asking it. Only committed
+//! entries count for that: the store needs nobody's help to apply them, so the pause ends by itself.
+//!
 //! Not here: the pace of one peer (`progress.rs`), truncation (`log.rs`).
 
 use alloc::vec::Vec;
@@ -76,6 +80,14 @@ impl Raft {
         }
     }
 
+    /// Whether so many bytes wait for the store that this node is to take no more. A lost store does not
+    /// count: the others may need this node's acknowledgements before one of them has a state to give.
+    #[must_use]
+    pub fn is_store_far_behind(&self) -> bool {
+        let waiting = self.log.bytes_between(self.applied, self.log.committed());
+        waiting > self.bounds.unapplied && !self.lacks_store()
+    }
+
     pub(super) fn on_append(
         &mut self,
         from: NodeId,
@@ -85,6 +97,9 @@ impl Raft {
         quiet: bool,
     ) {
         self.recognise_leader(from);
+        if self.is_store_far_behind() && !planted!(self.config.planted, Bug::AppendsPileUp) {
+            return;
+        }
         let mut prev = prev;
         let committed = self.log.committed();
         if prev.index < committed {

@@ -202,6 +202,9 @@ settings! {
     bandwidth "bandwidth" Number,
     /// Parts of a snapshot that may be in flight to a follower; 0: as many as in a real member.
     parts_in_flight "parts-in-flight" Number,
+    /// Bytes of committed commands that may wait for a store before its member takes no more; 0: as many as in a
+    /// real member.
+    unapplied "unapplied" Number,
 }
 
 impl Settings {

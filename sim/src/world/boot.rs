@@ -304,6 +304,7 @@ impl World {
         Bounds {
             applying: setting_or(settings.applying, Bounds::REAL.applying as usize) as u64,
             in_flight: setting_or(settings.in_flight, Bounds::REAL.in_flight),
+            unapplied: setting_or(settings.unapplied, Bounds::REAL.unapplied as usize) as u64,
             chunks: setting_or(settings.parts_in_flight, Bounds::REAL.chunks),
             repeats: setting_or(settings.repeats, Bounds::REAL.repeats as usize) as u64,
             loaded: setting_or(settings.loaded, Bounds::REAL.loaded as usize) as u64,

@@ -215,6 +215,7 @@ impl World {
             self.trace.numbers(self.now, &numbers_of_write(member, write), line);
             let replaced = self.oracle.on_write(member, write, turn)?;
             self.check_seen_releases(member, write, turn)?;
+            self.check_unapplied(member, write, turn)?;
             self.note_entry_sizes(member, write);
             self.check_own_entries(member, write, turn)?;
             self.counters.add(Counter::Truncations, u64::from(replaced > 0));

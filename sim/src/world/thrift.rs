@@ -3,6 +3,7 @@
 //! ```text
 //!   a question without an answer    is repeated, but not all the time
 //!   a snapshot                      is not begun again and again for the same member, unless the log outgrows it
+//!   a follower                      takes no entries while its store is far behind
 //!   a cluster at peace              heartbeats, and what its calls and entries need
 //!                                   no entry of the leader's own that says the same again
 //!                                   nothing for members that were removed
@@ -201,6 +202,32 @@ impl World {
             sizes.resize(entry.index.0 as usize, 0);
             sizes.push(entry.command.len());
         }
+    }
+
+    /// A follower writes to its log. It has taken no entries while too many bytes waited for its store.
+    pub(super) fn check_unapplied(
+        &self,
+        member: usize,
+        write: &Write,
+        turn: &Turn,
+    ) -> Result<(), Violation> {
+        let Turn { before, after } = turn;
+        let most = self.plan.settings.unapplied as usize;
+        let follows = [before.role, after.role] == [RoleKind::Follower; 2];
+        if most == 0 || write.entries.is_empty() || !follows || self.hosts[member].store_lost {
+            return Ok(());
+        }
+        let sizes = self.thrift.sizes.get(&member).into_iter().flatten();
+        let applied = after.applied.max(after.base.index).0 as usize;
+        let waiting: usize = sizes.take(before.commit.0 as usize + 1).skip(applied + 1).sum();
+        if waiting <= most {
+            return Ok(());
+        }
+        let what = format!(
+            "{} takes entries while {waiting} bytes wait for its store, not {most}",
+            Name(member)
+        );
+        Violation::of(Invariant::BoundedMemory, what)
     }
 
     /// A member writes to its log. A leader that is at peace repeats none of its own entries.

@@ -150,6 +150,10 @@ impl Node {
                 let bounds = Bounds { loaded: number(words.next()?)?, ..Bounds::REAL };
                 self.member = self.member.clone().with_bounds(bounds);
             }
+            "unapplied" => {
+                let bounds = Bounds { unapplied: number(words.next()?)?, ..Bounds::REAL };
+                self.member = self.member.clone().with_bounds(bounds);
+            }
             "move" => {
                 let to = words.next()? == "to";
                 let target = words.node().filter(|_| to).ok_or("move n1 to which node?")?;

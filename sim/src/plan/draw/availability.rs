@@ -44,7 +44,7 @@ impl Draw {
             // A request that finds no room is dropped.
             (settings.inbox, settings.forwards, settings.call_bytes) = (0, 0, 0);
             // What waits for others to be done is late.
-            (settings.in_flight, settings.applying) = (0, 0);
+            (settings.in_flight, settings.applying, settings.unapplied) = (0, 0, 0);
         }
         if settings.disturbance > 0 {
             // The disturbed follower may need a snapshot. In tiny parts, that would outlast its clients' calls.

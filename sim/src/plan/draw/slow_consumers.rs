@@ -28,6 +28,7 @@ pub(super) fn draw(settings: &mut Settings) {
     settings.in_flight = pick("in flight", &[0, 0, 0, 1, 3]);
     settings.applying = pick("applying", &[0, 0, 0, 1, 5, 50]);
     settings.parts_in_flight = pick("parts in flight", &[0, 0, 0, 1, 3]);
+    settings.unapplied = pick("unapplied", &[0, 0, 0, 0, 0, 0, 300, 3000]);
     settings.repeats = pick("repeats", &[0, 0, 0, 2, 5]);
     settings.loaded = pick("loaded", &[0, 0, 0, 1, 10]);
     settings.recent = pick("recent", &[0, 1, 2, 10, 40]);
