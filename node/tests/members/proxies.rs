@@ -345,3 +345,24 @@ async fn a_proxy_passes_a_learner_by() {
     members[0].run();
     client.put("k", "v").await.unwrap();
 }
+
+/// A put that the learner has refused finds nobody else. That says nothing of a read that waits to dial meanwhile.
+#[tokio::test]
+async fn a_call_that_no_member_takes_fails_no_other_call_at_a_proxy() {
+    let mut members = vec![Server::single()];
+    members[0].run();
+    crate::membership::grow(&mut members, "learner", "--learner");
+    let proxy = Front::start("grpc-proxy", &urls(&members), &[]);
+    let client = Client::connect(&proxy.url()).await;
+    members[0].kill();
+    let reads_and_writes = async |caller: usize| {
+        for n in 0..20 {
+            // Another key each time, which the proxy's cache does not have.
+            let key = format!("{caller}/{n}").into();
+            let local = RangeRequest { key, serializable: true, ..Default::default() };
+            client.range(local).await.unwrap();
+            assert_eq!(client.put("k", "v").await.unwrap_err().code(), tonic::Code::Unavailable);
+        }
+    };
+    futures_util::future::join_all((0..8).map(reads_and_writes)).await;
+}

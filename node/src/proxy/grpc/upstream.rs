@@ -48,8 +48,8 @@ const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 pub struct Upstream {
     endpoints: Mutex<Endpoints>,
     channels: Mutex<BTreeMap<Arc<str>, Channel>>,
-    /// Held by whoever dials. Inside: when all members were tried in vain.
-    dialling: tokio::sync::Mutex<Option<Instant>>,
+    /// Held by whoever dials. Inside: when each member was last dialled in vain.
+    dialling: tokio::sync::Mutex<BTreeMap<Arc<str>, Instant>>,
     settings: Settings,
     limits: MessageLimits,
     clock: Clock,
@@ -252,17 +252,14 @@ impl Upstream {
             return Some(reached);
         }
         let mut in_vain = self.dialling.lock().await;
-        if in_vain.is_some_and(|when| when >= since) {
-            return None; // Somebody else has just seen that nobody is there.
-        }
+        // What others have found meanwhile holds for this call, too. That a member has refused their calls does not.
+        let down = in_vain.iter().filter(|(_, when)| **when >= since);
+        tried.extend(down.map(|(address, _)| Arc::clone(address)));
         loop {
             if let Some(reached) = self.connected(tried) {
                 return Some(reached);
             }
-            let Some(address) = lock(&self.endpoints).stay(tried) else {
-                *in_vain = Some(Instant::now());
-                return None;
-            };
+            let address = lock(&self.endpoints).stay(tried)?;
             match self.dial(&address).await {
                 Ok(channel) => {
                     lock(&self.channels).insert(Arc::clone(&address), channel);
@@ -274,6 +271,9 @@ impl Upstream {
                     if lock(&self.endpoints).failed(&address, self.clock.now()) {
                         tracing::warn!(address = &*address, "cannot reach a member: {why}");
                     }
+                    let listed = self.endpoints();
+                    in_vain.retain(|known, _| listed.iter().any(|it| it.address == *known));
+                    in_vain.insert(Arc::clone(&address), Instant::now());
                     tried.push(address);
                 }
             }
