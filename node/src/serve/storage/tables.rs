@@ -14,10 +14,11 @@
 
 use std::io;
 use std::sync::{Mutex, PoisonError};
+use std::thread::sleep;
 
 use fjall::{AbstractTree, Keyspace, SeqNo};
 
-use super::StorageError;
+use super::{StorageError, WAIT};
 
 /// The tables of an open database.
 pub struct Tables {
@@ -42,7 +43,11 @@ impl Tables {
         if *is_closed {
             return Err(fjall::Error::from(io::Error::other("the member stops")).into());
         }
-        self.rows.rotate_memtable_and_wait()?;
+        // fjall's `rotate_memtable_and_wait` does not wait for a flush that somebody else has begun.
+        self.rows.rotate_memtable()?;
+        while self.rows.tree.sealed_memtable_count() > 0 {
+            sleep(WAIT);
+        }
         let before = self.bytes();
         self.rows.major_compact()?;
         self.release_former()?;

@@ -66,3 +66,19 @@ fn writes_go_on_while_the_worker_does_not_flush() {
         assert_eq!(storage.rows.get("key").unwrap().unwrap().len(), bytes);
     }
 }
+
+/// The storage thread has just begun a flush, so the memtable that takes writes is empty.
+#[test]
+fn a_merge_takes_in_removals_that_are_on_their_way_to_a_table() {
+    let directory = scratch();
+    let storage = Storage::open(directory.path()).unwrap();
+    storage.write_table(row(1 << 20)).unwrap();
+    storage.write(vec![Row { key: "key".into(), value: None }]).unwrap();
+    let busy = storage.rows.tree.get_flush_lock();
+    storage.flush().unwrap();
+    let tables = storage.tables();
+    let merge = std::thread::spawn(move || tables.merge().unwrap());
+    std::thread::sleep(std::time::Duration::from_millis(200));
+    drop(busy);
+    assert_eq!(merge.join().unwrap().1, 0);
+}
