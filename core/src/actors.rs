@@ -33,6 +33,7 @@ mod receiving;
 mod reclaim;
 mod resign;
 mod turning_away;
+mod unmerged;
 mod v2_expiry;
 mod watching;
 
@@ -66,6 +67,7 @@ pub use self::receiving::{RECEIVING_BYTES, RECEIVING_TIME, Receiving, Room};
 pub use self::reclaim::Sizes;
 pub use self::resign::{LastCalls, Resign, ResignInput, ResignStep, Resigned};
 pub use self::turning_away::{TurnedAway, TurningAway};
+pub use self::unmerged::Unmerged;
 pub use self::v2_expiry::V2Expiry;
 pub use self::watching::{Dispatch, StoreAccess, Watching};
 

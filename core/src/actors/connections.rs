@@ -27,6 +27,8 @@ use crate::types::Ticks;
 const OWN: usize = 80;
 /// Descriptors that the store keeps open for its tables: a quarter, within these bounds.
 const STORE: (usize, usize) = (16, 900);
+/// Tables that a merge may open out of `OWN`.
+const MERGED: usize = 30;
 /// Connections of other members: an eighth, within these bounds.
 const MEMBERS: (usize, usize) = (16, 64);
 /// A connection without a greeting is closed after this.
@@ -91,6 +93,18 @@ impl Shares {
             return Ok(shares);
         }
         Err(TooFew { enough: OWN + STORE.0 + MEMBERS.0 + FEWEST_CLIENTS })
+    }
+
+    /// Tables that may wait for a merge, which opens all of them. A quarter of the store's share is for that.
+    #[must_use]
+    pub const fn unmerged_tables(self) -> usize {
+        MERGED + self.store - self.cached_tables()
+    }
+
+    /// Tables that stay open for readers.
+    #[must_use]
+    pub const fn cached_tables(self) -> usize {
+        self.store - self.store / 4
     }
 
     fn divide(limit: usize) -> Self {

@@ -28,6 +28,8 @@
 //! - T3. The numbers of batches grow within the journals. After all rows were removed, fjall would count from
 //!   the beginning, and panic when it replays such a journal as an older one.
 //! - T4. Memtables do not pile up while fjall's worker merges tables, or waits for a merge. Four would halt all writes.
+//! - T5. Beside many unmerged tables a small batch becomes a table, too. From 30 on, fjall halts whoever writes to
+//!   the journal until the merge is over.
 //!
 //! Not here: what the rows mean (core's `Loader`).
 
@@ -51,8 +53,9 @@ use fjall::compaction::Leveled;
 use fjall::{
     AbstractTree, Database, DatabaseBuilder, Keyspace, KeyspaceCreateOptions, PersistMode,
 };
+use quorate_core::actors::Unmerged;
 use quorate_core::store::{Refill, RefillStep, Row, Store};
-use quorate_core::types::ClusterId;
+use quorate_core::types::{ClusterId, Ticks};
 
 pub use self::check::{clear as clear_store, remove_tables};
 pub use self::error::StorageError;
@@ -62,6 +65,7 @@ pub use self::snapshot::read as read_snapshot;
 pub use self::tables::Tables;
 pub use self::thread::{StorageThread, Task};
 use crate::serve::start::descriptors;
+use crate::serve::threads::consensus::TICK;
 
 /// The name of fjall's keyspace. It is part of the format.
 const KEYSPACE: &str = "state";
@@ -75,10 +79,10 @@ const MEMTABLE: u64 = if cfg!(test) { 128 << 10 } else { 32 << 20 };
 /// what a value costs, and tables are seldom read after the start.
 const NEW_TABLES: u8 = 16;
 
-/// Tables that are not merged yet, from which on the next one waits, as fjall's own do.
-const MOST_TABLES: usize = 30;
-/// How often it looks whether there are fewer.
-const WAIT: Duration = Duration::from_millis(10);
+/// Unmerged tables from which on no batch goes to the journal (T5). Each memtable may become one more meanwhile.
+const JOURNAL_TABLES: usize = 30 - MOST_MEMTABLES - 2;
+/// How often somebody looks who waits for fjall's worker: each tick.
+const WAIT: Duration = TICK;
 
 /// Full memtables that are left to fjall's worker.
 const MOST_MEMTABLES: usize = 3;
@@ -155,6 +159,17 @@ impl Storage {
         }
     }
 
+    /// Writes a batch of applied rows, all or none, to where it costs and waits least.
+    pub fn write_batch(&self, batch: Vec<Row>, is_large: bool) -> Result<(), StorageError> {
+        let is_table = is_large || self.unmerged().tables >= JOURNAL_TABLES;
+        if is_table { self.write_table(batch) } else { self.write(batch) }
+    }
+
+    fn unmerged(&self) -> Unmerged {
+        let list = self.rows.tree.current_version();
+        Unmerged { tables: list.l0().table_count(), bytes: list.l0().size() }
+    }
+
     /// Writes all rows or none. They survive the process, but no power cut before the next sync.
     pub fn write(&self, batch: Vec<Row>) -> Result<(), StorageError> {
         let mut rows = self.database.batch().durability(Some(PersistMode::Buffer));
@@ -181,8 +196,10 @@ impl Storage {
         File::open(&self.path)?.sync_all()?; // T1: fjall does not sync the removal of a journal.
         // The table would take the memtable along, but only a flush lets fjall end a journal.
         self.flush()?;
-        while self.rows.l0_table_count() >= MOST_TABLES {
+        let (most, mut waited) = (descriptors::shares().unmerged_tables(), Ticks(0));
+        while !self.unmerged().admit(most, waited) {
             sleep(WAIT);
+            waited.0 += 1;
         }
         // Of rows with the same key, the last one counts. It comes first now.
         batch.reverse();
@@ -227,7 +244,7 @@ impl Storage {
 }
 
 fn builder(path: &Path) -> DatabaseBuilder<Database> {
-    let files = descriptors::shares().store;
+    let files = descriptors::shares().cached_tables();
     Database::builder(path).cache_size(CACHE).worker_threads(1).max_cached_files(Some(files))
 }
 

@@ -109,7 +109,7 @@ impl StorageThread {
         self.unflushed += rows.len();
         let begin = Instant::now();
         let storage = &self.storage;
-        let written = if large { storage.write_table(rows) } else { storage.write(rows) };
+        let written = storage.write_batch(rows, large);
         written.unwrap_or_else(|error| give_up(&storage.path, &error));
         self.member.metrics.disk.store_writes.observe(begin.elapsed());
         self.note(revision);

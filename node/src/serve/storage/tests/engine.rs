@@ -1,16 +1,23 @@
 //! What fjall leaves to whoever uses it: the pace of writes, the size of journals, the count of batches.
 
 use std::fs::{self, File};
+use std::path::Path;
 
 use bytes::Bytes;
 use fjall::{AbstractTree, KeyspaceCreateOptions};
 use quorate_core::store::{RefillStep, Row};
 
-use super::super::{MEMTABLE, Recovery, Storage, builder, journal};
+use super::super::{KEYSPACE, MEMTABLE, Recovery, Storage, builder, journal};
 use super::scratch;
 
 fn row(bytes: usize) -> Vec<Row> {
     vec![Row { key: "key".into(), value: Some(Bytes::from(vec![1; bytes])) }]
+}
+
+fn without_worker(path: &Path) -> Storage {
+    let database = builder(path).worker_threads_unchecked(0).open().unwrap();
+    let rows = database.keyspace(KEYSPACE, KeyspaceCreateOptions::default).unwrap();
+    Storage { path: path.into(), database, rows, cleared: None }
 }
 
 /// T2.
@@ -57,9 +64,7 @@ fn batches_are_counted_on_after_all_rows_were_removed() {
 #[test]
 fn writes_go_on_while_the_worker_does_not_flush() {
     let directory = scratch();
-    let database = builder(directory.path()).worker_threads_unchecked(0).open().unwrap();
-    let rows = database.keyspace("rows", KeyspaceCreateOptions::default).unwrap();
-    let storage = Storage { path: directory.path().into(), database, rows, cleared: None };
+    let storage = without_worker(directory.path());
     for bytes in 200_000..200_010 {
         storage.write(row(bytes)).unwrap();
         assert!(storage.rows.tree.sealed_memtable_count() < 4);
@@ -81,4 +86,20 @@ fn a_merge_takes_in_removals_that_are_on_their_way_to_a_table() {
     std::thread::sleep(std::time::Duration::from_millis(200));
     drop(busy);
     assert_eq!(merge.join().unwrap().1, 0);
+}
+
+/// T5. Nothing is merged here, so a write that waits for a merge waits for ever.
+#[test]
+fn small_and_large_batches_go_on_beside_a_long_merge_and_are_found_after_it() {
+    let directory = scratch();
+    let storage = without_worker(directory.path());
+    for bytes in 1..=40 {
+        storage.write_batch(row(bytes), bytes % 2 == 1).unwrap();
+    }
+    assert!(storage.rows.tree.l0_run_count() > 30);
+    drop(storage);
+    let storage = Recovery::read(directory.path()).unwrap().open().unwrap();
+    assert_eq!(storage.rows.get("key").unwrap().unwrap().len(), 40);
+    storage.write(row(41)).unwrap();
+    assert_eq!(storage.rows.get("key").unwrap().unwrap().len(), 41);
 }
