@@ -87,7 +87,7 @@ pub(super) struct Framer {
 }
 
 impl Framer {
-    /// WaitLimits for `count` sectors behind `lead`, which stays as it is.
+    /// Room for `count` sectors behind `lead`, which stays as it is.
     pub(super) fn new(lead: &[u8], count: usize) -> Self {
         assert!(lead.len().is_multiple_of(SECTOR) && count > 0, "sectors are whole");
         let mut bytes = vec![0; lead.len() + count * SECTOR];

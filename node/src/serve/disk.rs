@@ -90,6 +90,12 @@ impl Disk {
         fs::remove_file(self.directory.join(name))
     }
 
+    /// Opens the file that an operation is about to remove, if it does and that can be opened.
+    pub fn open_removed_by(&self, op: &FileOp) -> Option<File> {
+        let FileOp::Remove { name } = op else { return None };
+        File::open(self.directory.join(name)).ok()
+    }
+
     /// The open file of that name.
     fn file(&mut self, name: &str) -> io::Result<&File> {
         if !self.open.contains_key(name) {

@@ -17,6 +17,7 @@ use crate::serve::disk::Disk;
 use crate::serve::observe::logging::die;
 use crate::serve::observe::slow::note_sync;
 use crate::serve::queues::inbox::{Inbox, InboxState, WakeOn};
+use crate::serve::threads::closer::Closer;
 use crate::serve::threads::preallocate::Preallocator;
 
 /// What the thread owns.
@@ -27,6 +28,8 @@ pub struct WalThread {
     pub disk: Disk,
     /// Creates the next file ahead.
     pub preallocator: Preallocator,
+    /// Frees the room of removed ones.
+    pub closer: Closer,
     /// Writes to be made durable.
     pub writes: Arc<Inbox<Write>>,
     /// Whose log it is: receipts go to its inbox.
@@ -53,7 +56,9 @@ impl WalThread {
             self.member.tell(Input::Persisted(receipt));
             // Nobody waits for the receipt any more while old files go.
             for op in removals {
+                let removed = self.disk.open_removed_by(&op);
                 self.execute(&op);
+                removed.into_iter().for_each(|file| self.closer.close(file));
             }
             self.disk.close_old();
             if let Some(through) = discarded {

@@ -11,6 +11,7 @@
 //! Not here: the runtimes' threads, which serve connections (`serve/mod.rs`).
 
 pub mod apply;
+pub mod closer;
 pub mod consensus;
 pub mod hub;
 pub mod log;
@@ -48,6 +49,7 @@ use crate::serve::room::Space;
 use crate::serve::start::load::DurableState;
 use crate::serve::storage::{Storage, StorageThread};
 use crate::serve::threads::apply::{Applier, ApplyThread};
+use crate::serve::threads::closer::Closer;
 use crate::serve::threads::consensus::{Driver, Next};
 use crate::serve::threads::hub::HubThread;
 use crate::serve::threads::log::WalThread;
@@ -227,7 +229,8 @@ impl Parts {
         }));
         let preallocator = Preallocator::start(disk.directory())?;
         let (log, member) = (Arc::clone(&writes), share());
-        let wal = WalThread { wal, disk, preallocator, writes: log, member };
+        let closer = Closer::start()?;
+        let wal = WalThread { wal, disk, preallocator, closer, writes: log, member };
         let next = Next { writes, apply: Applier::of(&apply), orders };
         let driver = Driver::new(consensus, next, Arc::clone(peers), heartbeat);
         let member = share();
