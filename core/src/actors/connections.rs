@@ -22,7 +22,7 @@ use crate::planted;
 use crate::planted::Bug;
 use crate::types::Ticks;
 
-/// Descriptors for the log, snapshots, the store's journals, the listening sockets, the connections
+/// Descriptors for the log and its removed files, snapshots, the store's journals, the listening sockets, the connections
 /// that this member opens, and the runtime.
 const OWN: usize = 80;
 /// Descriptors that the store keeps open for its tables: a quarter, within these bounds.

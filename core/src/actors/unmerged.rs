@@ -14,7 +14,8 @@
 
 use crate::types::Ticks;
 
-/// Bytes of tables that may wait. Their merge needs as much free disk.
+/// Bytes of tables that may wait. Their merge writes them and the older ones among them, so they also take at most
+/// half of what is free on the disk.
 const MOST_BYTES: u64 = 2 << 30;
 /// The pause just before the limit.
 const LONGEST: Ticks = Ticks::from_millis(1000);
@@ -28,6 +29,8 @@ pub struct Unmerged {
     pub tables: usize,
     /// Their size.
     pub bytes: u64,
+    /// The free bytes of their disk.
+    pub disk_free: u64,
 }
 
 impl Unmerged {
@@ -35,7 +38,8 @@ impl Unmerged {
     #[must_use]
     pub fn admit(self, most: usize, waited: Ticks) -> bool {
         let pause = |now: u64, most: u64| LONGEST.0 * (2 * now).saturating_sub(most) / most;
-        let pause = pause(self.tables as u64, most as u64).max(pause(self.bytes, MOST_BYTES));
+        let most_bytes = (self.disk_free / 2).clamp(1, MOST_BYTES);
+        let pause = pause(self.tables as u64, most as u64).max(pause(self.bytes, most_bytes));
         self.tables < FEW || (pause < LONGEST.0 && waited.0 >= pause)
     }
 }
@@ -43,6 +47,12 @@ impl Unmerged {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_more_tables_pile_up_than_the_disk_can_merge() {
+        let admits = |disk_free| Unmerged { tables: 20, bytes: 100, disk_free }.admit(200, LONGEST);
+        assert_eq!([0, 200, 202].map(admits), [false, false, true]);
+    }
 
     #[test]
     fn pauses_grow_from_half_of_either_limit_on() {
@@ -55,7 +65,7 @@ mod tests {
             (20, 2048, 200, None),
             (19, 4096, 30, Some(0)),
         ] {
-            let unmerged = Unmerged { tables, bytes: mebibytes << 20 };
+            let unmerged = Unmerged { tables, bytes: mebibytes << 20, disk_free: u64::MAX };
             let pause = (0..10_000).find(|waited| unmerged.admit(most, Ticks(*waited)));
             assert_eq!(pause, ticks, "{unmerged:?} of {most}");
         }

@@ -13,7 +13,7 @@
 //! timeouts: on a slow link, copies would make each chunk later than the last.
 //!
 //! Invariants:
-//! - H2. No chunk is captured while the window is full, or holds [`WINDOW_BYTES`].
+//! - H2. No chunk is requested while the window is full, or holds [`WINDOW_BYTES`].
 //! - H3. Until the first chunk is acknowledged, no other one leaves. So "nothing is kept" is never the
 //!   answer to a chunk that has overtaken it.
 //!
@@ -78,7 +78,7 @@ impl ChunkWindow {
         }
     }
 
-    /// Whether another chunk may be captured (H2).
+    /// Whether another chunk may be requested (H2).
     pub fn has_room(&self) -> bool {
         self.chunks.len() < self.size && self.bytes() < WINDOW_BYTES
     }

@@ -10,7 +10,7 @@
 //! it.
 //!
 //! Entries stay in memory until they are applied. So a follower whose store is far behind takes no appends, as if they
-//! were lost, and answers heartbeats only. The leader goes on with the others, and keeps asking it. Only committed
+//! were lost, and still answers heartbeats. The leader goes on with the others, and keeps asking it. Only committed
 //! entries count for that: the store needs nobody's help to apply them, so the pause ends by itself.
 //!
 //! Not here: the pace of one peer (`progress.rs`), truncation (`log.rs`).

@@ -5,6 +5,7 @@
 //!              recover.rs   reads tables and journals (journal.rs), changes nothing
 //!              Storage      opened when nothing can refuse the start any more
 //!   later      thread.rs    writes batches, syncs, installs received snapshots (snapshot.rs)
+//!              pace.rs      has batches wait, or pass by the journal, while many tables are unmerged
 //!              tables.rs    gives room back to the file system, when asked or by itself (reclaim.rs)
 //!              history.rs   reads pairs that are no longer in memory
 //! ```
@@ -28,8 +29,6 @@
 //! - T3. The numbers of batches grow within the journals. After all rows were removed, fjall would count from
 //!   the beginning, and panic when it replays such a journal as an older one.
 //! - T4. Memtables do not pile up while fjall's worker merges tables, or waits for a merge. Four would halt all writes.
-//! - T5. Beside many unmerged tables a small batch becomes a table, too. From 30 on, fjall halts whoever writes to
-//!   the journal until the merge is over.
 //!
 //! Not here: what the rows mean (core's `Loader`).
 
@@ -37,6 +36,7 @@ mod check;
 mod error;
 mod history;
 mod journal;
+mod pace;
 mod reclaim;
 mod recover;
 mod snapshot;
@@ -45,17 +45,12 @@ mod thread;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::thread::sleep;
-use std::time::Duration;
 
-use fjall::compaction::Leveled;
 use fjall::{
     AbstractTree, Database, DatabaseBuilder, Keyspace, KeyspaceCreateOptions, PersistMode,
 };
-use quorate_core::actors::Unmerged;
 use quorate_core::store::{Refill, RefillStep, Row, Store};
-use quorate_core::types::{ClusterId, Ticks};
+use quorate_core::types::ClusterId;
 
 pub use self::check::{clear as clear_store, remove_tables};
 pub use self::error::StorageError;
@@ -65,7 +60,6 @@ pub use self::snapshot::read as read_snapshot;
 pub use self::tables::Tables;
 pub use self::thread::{StorageThread, Task};
 use crate::serve::start::descriptors;
-use crate::serve::threads::consensus::TICK;
 
 /// The name of fjall's keyspace. It is part of the format.
 const KEYSPACE: &str = "state";
@@ -74,15 +68,6 @@ const CACHE: u64 = 1 << 20;
 /// Half the size of one of fjall's journals, so that flushed ones can be removed. Small in tests:
 /// they need tables soon.
 const MEMTABLE: u64 = if cfg!(test) { 128 << 10 } else { 32 << 20 };
-
-/// New tables before they are merged with the older ones: four times fjall's default. Each merge takes part in
-/// what a value costs, and tables are seldom read after the start.
-const NEW_TABLES: u8 = 16;
-
-/// Unmerged tables from which on no batch goes to the journal (T5). Each memtable may become one more meanwhile.
-const JOURNAL_TABLES: usize = 30 - MOST_MEMTABLES - 2;
-/// How often somebody looks who waits for fjall's worker: each tick.
-const WAIT: Duration = TICK;
 
 /// Full memtables that are left to fjall's worker.
 const MOST_MEMTABLES: usize = 3;
@@ -103,9 +88,8 @@ impl Storage {
     /// Opens or makes the database.
     fn open(path: &Path) -> Result<Self, StorageError> {
         let database = builder(path).open()?;
-        let merges = Arc::new(Leveled::default().with_l0_threshold(NEW_TABLES));
         let options = KeyspaceCreateOptions::default().max_memtable_size(MEMTABLE);
-        let rows = database.keyspace(KEYSPACE, || options.compaction_strategy(merges))?;
+        let rows = database.keyspace(KEYSPACE, || options.compaction_strategy(pace::merges()))?;
         Ok(Self { path: path.to_owned(), database, rows, cleared: None })
     }
 
@@ -161,17 +145,13 @@ impl Storage {
 
     /// Writes a batch of applied rows, all or none, to where it costs and waits least.
     pub fn write_batch(&self, batch: Vec<Row>, is_large: bool) -> Result<(), StorageError> {
-        let is_table = is_large || self.unmerged().tables >= JOURNAL_TABLES;
+        let is_table = is_large || self.may_halt_journal();
         if is_table { self.write_table(batch) } else { self.write(batch) }
-    }
-
-    fn unmerged(&self) -> Unmerged {
-        let list = self.rows.tree.current_version();
-        Unmerged { tables: list.l0().table_count(), bytes: list.l0().size() }
     }
 
     /// Writes all rows or none. They survive the process, but no power cut before the next sync.
     pub fn write(&self, batch: Vec<Row>) -> Result<(), StorageError> {
+        self.wait_to_write_journal()?;
         let mut rows = self.database.batch().durability(Some(PersistMode::Buffer));
         for row in batch {
             match row.value {
@@ -196,11 +176,7 @@ impl Storage {
         File::open(&self.path)?.sync_all()?; // T1: fjall does not sync the removal of a journal.
         // The table would take the memtable along, but only a flush lets fjall end a journal.
         self.flush()?;
-        let (most, mut waited) = (descriptors::shares().unmerged_tables(), Ticks(0));
-        while !self.unmerged().admit(most, waited) {
-            sleep(WAIT);
-            waited.0 += 1;
-        }
+        self.wait_to_write_table()?;
         // Of rows with the same key, the last one counts. It comes first now.
         batch.reverse();
         batch.sort_by(|one, other| one.key.cmp(&other.key));

@@ -18,7 +18,8 @@ use std::thread::sleep;
 
 use fjall::{AbstractTree, Keyspace, SeqNo};
 
-use super::{StorageError, WAIT};
+use super::StorageError;
+use crate::serve::threads::consensus::TICK;
 
 /// The tables of an open database.
 pub struct Tables {
@@ -46,7 +47,7 @@ impl Tables {
         // fjall's `rotate_memtable_and_wait` does not wait for a flush that somebody else has begun.
         self.rows.rotate_memtable()?;
         while self.rows.tree.sealed_memtable_count() > 0 {
-            sleep(WAIT);
+            sleep(TICK);
         }
         let before = self.bytes();
         self.rows.major_compact()?;

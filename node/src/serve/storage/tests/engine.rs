@@ -88,7 +88,7 @@ fn a_merge_takes_in_removals_that_are_on_their_way_to_a_table() {
     assert_eq!(merge.join().unwrap().1, 0);
 }
 
-/// T5. Nothing is merged here, so a write that waits for a merge waits for ever.
+/// T5. A write that waited would merge the tables (T6).
 #[test]
 fn small_and_large_batches_go_on_beside_a_long_merge_and_are_found_after_it() {
     let directory = scratch();
@@ -102,4 +102,15 @@ fn small_and_large_batches_go_on_beside_a_long_merge_and_are_found_after_it() {
     assert_eq!(storage.rows.get("key").unwrap().unwrap().len(), 40);
     storage.write(row(41)).unwrap();
     assert_eq!(storage.rows.get("key").unwrap().unwrap().len(), 41);
+}
+
+/// T6.
+#[test]
+fn who_waits_for_a_merge_that_nobody_begins_does_it() {
+    let directory = scratch();
+    let storage = without_worker(directory.path());
+    (1..=30).for_each(|bytes| storage.write_table(row(bytes)).unwrap());
+    storage.write(Vec::new()).unwrap();
+    assert_eq!(storage.rows.tree.l0_run_count(), 0);
+    assert_eq!(storage.rows.get("key").unwrap().unwrap().len(), 30);
 }
