@@ -35,6 +35,8 @@ impl Draw {
             discard: 4,
             tail: 50,
             part: SIZE.into(),
+            // A client that takes its time for each page could not read so many keys one by one.
+            page: 100,
             clients: 12,
             only_clients: 1,
             moves: 1,
