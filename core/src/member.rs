@@ -167,6 +167,7 @@ impl Member {
         let leases = Leases::new(config.election, config.lease_checkpoint, planted);
         let raft = raft::Config {
             id: config.id,
+            boot,
             heartbeat: config.heartbeat,
             election: config.election,
             discard_batch: config.discard_batch,

@@ -40,7 +40,8 @@ use crate::quorum::Configuration;
 use crate::types::{Index, LogId, NodeId, Term};
 use crate::wal::{FileOp, ReadDisk};
 
-/// One snapshot on its way to one peer, counted from 1 in each run of a member.
+/// One snapshot on its way to one peer, counted from 1 in each run of a member. The upper half of the number of a
+/// state for a lost store tells that run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct OutgoingId(pub u64);
 

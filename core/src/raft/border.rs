@@ -20,6 +20,8 @@ use crate::wal::Write;
 pub struct Config {
     /// This node.
     pub id: NodeId,
+    /// Identifies this run of its process.
+    pub boot: u64,
     /// Between two heartbeats of a leader.
     pub heartbeat: Ticks,
     /// Silence after which a follower may campaign; randomised up to twice as much.

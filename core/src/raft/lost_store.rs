@@ -17,6 +17,8 @@
 //! - S2. A state that ends before the log begins is of no use.
 //! - S3. One state is under way to each node that asks, at most.
 //! - S4. No state is given up while its parts come, however long it is and whoever sends it.
+//! - S5. States of two processes of a node have different numbers. A term tells a leader's snapshots apart, but a
+//!   follower may restart within one, and capture other bytes at the same index.
 //!
 //! Not here: how the parts are kept (`install.rs`) and paced (`outgoing.rs`).
 
@@ -119,7 +121,8 @@ impl Raft {
         let has_state = !self.lacks_store() && self.may_apply() && self.applied >= from;
         if has_state && !self.given.contains_key(&node) {
             self.last_outgoing = OutgoingId(self.last_outgoing.0 + 1);
-            let (id, election) = (self.last_outgoing, self.config.election);
+            let process = self.config.boot << 32; // S5
+            let (id, election) = (OutgoingId(process | self.last_outgoing.0), self.config.election);
             let state = OutgoingSnapshot::new(id, self.applied, election, self.bounds, None);
             self.given.insert(node, state);
         }
