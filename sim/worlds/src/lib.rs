@@ -12,6 +12,8 @@
 //! Not here: the worlds themselves (`core/tests/suite/`), and when they are run (`sim/src/run.rs`).
 #![allow(clippy::unwrap_used, reason = "a world fails by a panic")]
 #![allow(dead_code, unused_imports, reason = "only tests use the rest of these files")]
+// `cargo test NAME` builds every library with its tests, and those in these files are the core's.
+#![cfg(not(test))]
 
 #[path = "../../../core/tests/suite/backup.rs"]
 mod backup;
