@@ -94,7 +94,11 @@ impl World {
         let Some(running) = self.hosts[member].running() else { return };
         running.open_pages.insert(number, (origin, route));
         let fate = self.fate("page").of(u64::from(number)).of(pages as u64);
-        let pause = if fate.happens(SLOW_PAGES) { fate.named("pause").below(SLOW) } else { 1 };
+        // Whoever demands an answer in time does not use that time up itself, however many pages there are.
+        let hurries = self.clients.all_probers().contains(&client)
+            && pages as u64 * SLOW > self.plan.settings.patience / 2;
+        let is_slow = fate.happens(SLOW_PAGES) && !hurries;
+        let pause = if is_slow { fate.named("pause").below(SLOW) } else { 1 };
         let taken = Event::PageTaken { host: member, boot, number };
         self.schedule_after(self.plan.settings.service + pause, taken);
     }
