@@ -141,6 +141,7 @@ impl World {
         let Some(boot) = self.hosts[member].boot() else { return Ok(()) };
         self.pass_writes(member, &round, turn)?;
         self.check_arrival(member, &round)?;
+        self.note_dropped_parts(member, &round);
         self.oracle.on_turn(member, turn)?;
         let asked = !round.writes.is_empty();
         if asked {

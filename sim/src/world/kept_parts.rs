@@ -31,6 +31,7 @@ pub type LastParts = BTreeMap<usize, LastPart>;
 #[derive(Debug)]
 pub struct LastPart {
     part: Part,
+    /// Whether the member has said that it keeps the part, and has not dropped the snapshot since.
     is_kept: bool,
     /// How often it came again since the member has last spoken of it.
     unanswered: u32,
@@ -75,6 +76,14 @@ impl World {
                     format!("{} gives up a snapshot {ticks} ticks after a part", Name(member));
                 Violation::of(Invariant::Thrift, what)
             }
+        }
+    }
+
+    /// Consensus has done a round. Who drops a snapshot, because its log has overtaken it, answers
+    /// further parts like entries: when these are durable.
+    pub(super) fn note_dropped_parts(&mut self, member: usize, round: &Round) {
+        if let Some(last) = self.last_parts.get_mut(&member) {
+            last.is_kept &= !round.orders.iter().any(|order| matches!(order, Order::Forget(_)));
         }
     }
 
