@@ -516,6 +516,9 @@ bugs! {
     /// Once a watch of a stream is cancelled, its id is given to the next one: the client takes late
     /// messages for those of the new watch. Semantics WA-3. Caught by: watch ids.
     WatchIdGivenAgain = "watch-id-given-again",
+    /// The id that a client had chosen for a watcher is given to another one when a compaction has ended
+    /// the first: a late cancel ends the second. Semantics WA-3. Caught by: watch ids.
+    CompactedWatchIdGivenAgain = "compacted-watch-id-given-again",
     /// A member whose log was damaged compares candidates with what is left of it: who lacks a
     /// committed entry can win. Alagappan et al., "Protocol-Aware Recovery" (FAST 2018), §3.3. Caught
     /// by: leader completeness; state-machine safety.

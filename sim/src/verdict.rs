@@ -77,7 +77,8 @@ invariants! {
     RowsSuffice = "a store is what its rows make",
     /// The first message to a watcher says that it was created (WA-2).
     WatchCreated = "watch created",
-    /// No two watchers of a stream have the same id at a time, and a member chooses none twice (WA-3).
+    /// No two watchers of a stream have the same id at a time, and a member chooses none twice, nor that of
+    /// a watcher that it has ended (WA-3).
     WatchIds = "watch ids",
     /// A watcher gets only events that it asked for.
     WatchFilter = "watch filter",

@@ -195,7 +195,11 @@ impl Hub {
     pub(super) fn end_as_compacted(&mut self, id: WatcherId) {
         let (stream, name) = (self.watchers[&id].stream, self.watchers[&id].name);
         let open = self.streams.get_mut(&stream).expect("a watcher's stream is open");
-        open.watchers.remove(&name);
+        if planted!(self.settings.planted, Bug::CompactedWatchIdGivenAgain) {
+            open.watchers.remove(&name);
+        } else {
+            open.end(name);
+        }
         self.remove_watcher(id);
         // The header has no revision: only the compact revision counts.
         let response = WatchResponse {

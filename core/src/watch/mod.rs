@@ -40,6 +40,7 @@ mod bugs;
 mod catchup;
 mod events;
 mod group;
+mod ids;
 mod index;
 mod input;
 mod intervals;
@@ -63,6 +64,7 @@ pub use self::request::{CreateRequest, Filter, Keys, Refused};
 
 use self::catchup::Sweep;
 use self::group::Watcher;
+pub(crate) use self::ids::Ids;
 use self::index::Index;
 use self::stream::Stream;
 use crate::api::etcdserverpb::WatchResponse;
@@ -363,7 +365,7 @@ impl Hub {
             found = stream.watchers.remove(&WatchId(0));
         }
         if planted!(self.settings.planted, Bug::WatchIdGivenAgain) {
-            stream.next = 0;
+            stream.ids = Ids::default();
         }
         let Some(watcher) = found else { return };
         self.remove_watcher(watcher);

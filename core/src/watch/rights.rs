@@ -39,7 +39,7 @@ impl Hub {
     fn end_as_denied(&mut self, id: WatcherId, why: Refusal) {
         let (stream, name) = (self.watchers[&id].stream, self.watchers[&id].name);
         if let Some(open) = self.streams.get_mut(&stream) {
-            open.watchers.remove(&name);
+            open.end(name);
         }
         self.remove_watcher(id);
         let response = WatchResponse {

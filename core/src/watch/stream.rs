@@ -8,13 +8,11 @@
 //! at a time. Many streams have smaller limits, so that clients that never read take a bounded part
 //! of the memory together.
 //!
-//! Invariants:
-//! - Q1. An id belongs to one watcher of the stream, and the hub never chooses one twice (WA-3).
-//!
-//! Not here: watchers of a full stream (`lagging.rs`).
+//! Not here: watchers of a full stream (`lagging.rs`), how ids are chosen (`ids.rs`).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
+use super::ids::Ids;
 use super::request::Refused;
 use super::{WatchId, WatcherId};
 use crate::api::Subject;
@@ -25,8 +23,8 @@ use crate::types::Ticks;
 pub struct Stream {
     /// The watchers, by the id that the client knows.
     pub watchers: BTreeMap<WatchId, WatcherId>,
-    /// The lowest id that may be free.
-    pub(super) next: i64,
+    /// Which ids may still be chosen.
+    pub(super) ids: Ids,
     /// How many of the watchers are not synced.
     pub behind: usize,
     /// The watchers that are lagging, by the next revision that they need.
@@ -55,15 +53,13 @@ impl Stream {
 
     /// Returns the id for a new watcher: the requested one, or the next free one.
     pub fn name(&mut self, requested: Option<WatchId>) -> Result<WatchId, Refused> {
-        if let Some(id) = requested {
-            let taken = self.watchers.contains_key(&id);
-            return if taken { Err(Refused::DuplicateId) } else { Ok(id) };
-        }
-        while self.watchers.contains_key(&WatchId(self.next)) {
-            self.next += 1;
-        }
-        self.next += 1;
-        Ok(WatchId(self.next - 1))
+        self.ids.name(requested, |id| self.watchers.contains_key(&id))
+    }
+
+    /// Removes a watcher that its client has not canceled.
+    pub fn end(&mut self, name: WatchId) {
+        self.watchers.remove(&name);
+        self.ids.note_ended(name);
     }
 
     /// Notes a request. Returns how many came since the stream is full.

@@ -142,7 +142,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::CheckpointRoundedDown => &[LeaseLives, Thrift],
         Bug::LeaderWithoutGrace => &[LeaseGrace, LeaseLives],
         Bug::LimitBeforeOrder => &[ReadFields],
-        Bug::WatchIdGivenAgain => &[WatchIds],
+        Bug::WatchIdGivenAgain | Bug::CompactedWatchIdGivenAgain => &[WatchIds],
         Bug::WatchEndsAtMark | Bug::MarkHeardLate => &[WatchCompaction],
         Bug::LaterPagesAreNewer | Bug::StreamedPagesAreNewer | Bug::PageBeginsWithTheLastKey => {
             &[Linearizability, ReadFields]

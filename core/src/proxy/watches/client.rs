@@ -7,7 +7,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use super::Limits;
 use super::join::Wish;
 use crate::api::etcdserverpb::WatchCreateRequest;
-use crate::watch::{Refused, WatchId};
+use crate::watch::{Ids, Refused, WatchId};
 
 /// One stream.
 #[derive(Debug, Default)]
@@ -18,8 +18,8 @@ pub struct Client {
     pub waiting: VecDeque<Waiting>,
     /// Whether watches wait until it has read.
     pub is_lagging: bool,
-    /// The lowest id that may be free.
-    next: i64,
+    /// Which ids may still be chosen.
+    ids: Ids,
     /// Bytes that it was told and has not read.
     queued: usize,
     /// Requests since it does not read.
@@ -73,15 +73,13 @@ impl Waiting {
 impl Client {
     /// The id for a new watch, as a member gives it.
     pub fn name(&mut self, wanted: Option<WatchId>) -> Result<WatchId, Refused> {
-        if let Some(name) = wanted {
-            let taken = self.watches.contains_key(&name);
-            return if taken { Err(Refused::DuplicateId) } else { Ok(name) };
-        }
-        while self.watches.contains_key(&WatchId(self.next)) {
-            self.next += 1;
-        }
-        self.next += 1;
-        Ok(WatchId(self.next - 1))
+        self.ids.name(wanted, |name| self.watches.contains_key(&name))
+    }
+
+    /// Removes a watch that the member has ended.
+    pub fn end(&mut self, name: WatchId) {
+        self.watches.remove(&name);
+        self.ids.note_ended(name);
     }
 
     /// Notes a request. Returns whether the client sends too many without reading the answers.

@@ -125,7 +125,7 @@ impl Watches {
                 self.resume((stream, name));
                 continue;
             }
-            self.clients.get_mut(&stream).expect("it has the watch").watches.remove(&name);
+            self.clients.get_mut(&stream).expect("it has the watch").end(name);
             self.watches -= 1;
             self.tell(stream, WatchResponse { watch_id: name.0, ..response.clone() });
             self.ask_progress_again(stream);

@@ -325,3 +325,23 @@ fn watches_from_the_next_revision_join_the_watcher_of_the_first() {
     }
     assert_eq!((created, world.member.watchers()), (21, 1));
 }
+
+/// WA-3: its client may be canceling it.
+#[test]
+fn the_id_of_a_compacted_watch_is_not_chosen_for_another() {
+    let mut world = World::new(1);
+    world.change_connection();
+    world.open();
+    (0..5).for_each(|_| world.member.put(b"a"));
+    world.member.compacted = 4;
+    let stream = StreamId(1);
+    for (watch_id, start_revision) in [(1, 2), (0, 0), (0, 0)] {
+        let create =
+            WatchCreateRequest { key: "a".into(), watch_id, start_revision, ..Default::default() };
+        world.clients.get_mut(&stream).unwrap().asked.push_back(create.clone());
+        world.step(WatchInput::Request(stream, RequestUnion::CreateRequest(create)));
+        (0..100).for_each(|_| world.work());
+    }
+    assert_eq!(world.compacted, 1);
+    assert_eq!(world.clients[&stream].watches.keys().collect::<Vec<_>>(), [&0, &2]);
+}

@@ -59,7 +59,7 @@ struct ClientStream {
     /// Bytes of these.
     unread: usize,
     watchers: Vec<Watcher>,
-    /// The watch ids that its member has chosen.
+    /// The watch ids that its member has chosen, and those of watchers that it has ended by itself.
     ids: BTreeSet<i64>,
 }
 
@@ -115,8 +115,11 @@ impl Streams {
 }
 
 impl ClientStream {
-    /// Whether a new watcher gets an id that another one has, or that the member has chosen before (WA-3).
+    /// Whether a new watcher gets an id that another one has, or that the member may not choose any more (WA-3).
     fn reuses_id(&mut self, told: &WatchResponse) -> bool {
+        if told.compact_revision > 0 || !told.cancel_reason.is_empty() {
+            self.ids.insert(told.watch_id);
+        }
         if !told.created || told.canceled {
             return false;
         }
@@ -124,6 +127,15 @@ impl ClientStream {
         let is_chosen = asked.is_some_and(Watcher::chooses_id);
         let is_taken = self.watchers.iter().any(|watcher| watcher.id() == Some(told.watch_id));
         is_taken || !(is_chosen || self.ids.insert(told.watch_id))
+    }
+
+    /// The client cancels the watchers that are `meant`. Returns their ids. If the member has ended one of them
+    /// already, the request hits the watcher for which the client has asked for the same id since.
+    fn cancel(&mut self, meant: impl Fn(&Watcher) -> bool, now: Micros) -> Vec<i64> {
+        let watchers = self.watchers.iter_mut().filter(|watcher| meant(watcher));
+        let ids: Vec<i64> = watchers.filter_map(|watcher| watcher.cancel(now)).collect();
+        self.watchers.iter_mut().for_each(|watcher| watcher.cancel_if_asking_for(&ids, now));
+        ids
     }
 }
 
@@ -246,8 +258,8 @@ impl World {
         let mut due = Vec::new();
         for ((owner, _), client_stream) in &mut self.clients.streams.streams {
             let Some(link) = client_stream.link.filter(|_| *owner == client) else { continue };
-            let named = client_stream.watchers.iter_mut().filter(|watcher| watcher.op() == op);
-            due.extend(named.filter_map(|watcher| Some((link, watcher.cancel(now)?))));
+            let named = client_stream.cancel(|watcher| watcher.op() == op, now);
+            due.extend(named.into_iter().map(|id| (link, id)));
         }
         if due.is_empty() {
             // The watch has ended already, or was never created, which a client may not know.
@@ -419,11 +431,7 @@ impl World {
         for client_stream in self.clients.streams.streams.values_mut() {
             client_stream.pace = pace;
             let Some(Link { id, member, .. }) = client_stream.link else { continue };
-            let early = client_stream
-                .watchers
-                .iter_mut()
-                .filter(|watcher| watcher.waits_for_later(revision));
-            let early: Vec<i64> = early.filter_map(|watcher| watcher.cancel(self.now)).collect();
+            let early = client_stream.cancel(|watcher| watcher.waits_for_later(revision), self.now);
             due.extend(early.into_iter().map(|it| (member, WatchInput::Cancel(id, WatchId(it)))));
             if !client_stream.watchers.iter().all(|watcher| watcher.has_seen(revision)) {
                 due.push((member, WatchInput::Progress(id)));

@@ -136,6 +136,13 @@ impl Watcher {
         Some(id)
     }
 
+    /// The client cancels these ids: so it cancels this watcher, too, if it has asked for one of them.
+    pub fn cancel_if_asking_for(&mut self, ids: &[i64], now: Micros) {
+        if self.waits_for_creation() && self.chooses_id() && ids.contains(&self.request.watch_id) {
+            self.canceled_at.get_or_insert(now);
+        }
+    }
+
     /// Handles a message for it.
     pub fn take_in(&mut self, told: &WatchResponse, now: Micros) -> WatcherStatus {
         self.messages.push(record::watch_message(told, now));
