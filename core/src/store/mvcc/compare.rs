@@ -56,7 +56,7 @@ impl KeySpace {
         let keys = KeyRange::new(&compare.key, &compare.range_end);
         let next = compared.next.take();
         let keys = next.as_deref().map_or(keys, |next| keys.going_on_at(next));
-        for history in self.walk_at(keys, at) {
+        for history in self.index.walk(keys, at) {
             let Some(left) = budget.checked_sub(1) else {
                 compared.next = Some(self.key_of(history).to_vec());
                 compared.found &= !planted!(self.planted, Bug::CompareForgetsItsKeys);

@@ -13,11 +13,16 @@
 //! key. By the same numbers, a walk over the present keys passes by nodes whose keys are all deleted: locks and
 //! queues leave many of those until the next compaction.
 //!
+//! Every node also has the revision of the last change below it. At any later revision it had the keys that it has now.
+//! So the count at an older revision costs a visit to the leaves that have changed since. Clients that list many
+//! keys ask for each page at the revision of the first one.
+//!
 //! Invariants:
 //! - K1. The first separator of an inner node is the one that its parent has for it; the first one
 //!   of the root is empty. So every key belongs to exactly one leaf.
 //! - K2. `live` of a node is the number of keys below it that exist now.
 //! - K3. All leaves are on one level.
+//! - K4. No change below a node is newer than its `changed`.
 //!
 //! Not here: the layout of a page (`page.rs`), the pairs (`record.rs`).
 
@@ -40,6 +45,7 @@ pub struct KeyIndex {
 #[derive(Clone, Debug)]
 struct Node {
     live: usize,
+    changed: i64,
     below: Below,
 }
 
@@ -53,8 +59,10 @@ enum Below {
 #[derive(Debug)]
 pub struct Walk<'a> {
     range: KeyRange<'a>,
-    /// Whether it may leave out keys that are deleted now.
-    is_of_present: bool,
+    /// Nodes that have changed after this revision are visited.
+    at: i64,
+    /// Whether the others are, too, if they have keys that exist.
+    visits_unchanged: bool,
     histories: slice::Iter<'a, History>,
     /// The children of each inner node on the path that are not visited yet, the root first.
     path: Vec<slice::Iter<'a, Node>>,
@@ -102,16 +110,20 @@ impl KeyIndex {
         if range.is_empty() { 0 } else { self.root.count(range) }
     }
 
-    /// The histories of the keys in a range, in key order. A walk that `is_of_present` leaves out most of those
-    /// that are deleted now.
-    pub fn walk<'a>(&'a self, range: KeyRange<'a>, is_of_present: bool) -> Walk<'a> {
+    /// The histories of a range in key order: at least those of the keys that have changed after a revision.
+    pub fn changed_after<'a>(&'a self, range: KeyRange<'a>, at: i64) -> Walk<'a> {
+        Walk { visits_unchanged: false, ..self.walk(range, at) }
+    }
+
+    /// The histories of a range in key order: at least those of the keys that exist at a revision.
+    pub fn walk<'a>(&'a self, range: KeyRange<'a>, at: i64) -> Walk<'a> {
         let (mut histories, mut path): (&[History], _) = (&[], Vec::new());
         match range {
             KeyRange::One(key) => histories = self.get(key).map_or(&[], slice::from_ref),
             KeyRange::Span(..) if range.is_empty() => {}
             KeyRange::Span(..) | KeyRange::From(_) => path.push(slice::from_ref(&self.root).iter()),
         }
-        Walk { range, is_of_present, histories: histories.iter(), path }
+        Walk { range, at, visits_unchanged: true, histories: histories.iter(), path }
     }
 }
 
@@ -127,8 +139,9 @@ impl<'a> Iterator for Walk<'a> {
                 self.path.pop();
                 continue;
             };
+            let is_visited = node.changed > self.at || (self.visits_unchanged && node.live > 0);
             match &node.below {
-                Below::Leaf(_) | Below::Inner(_) if self.is_of_present && node.live == 0 => {}
+                Below::Leaf(_) | Below::Inner(_) if !is_visited => {}
                 Below::Leaf(page) => self.histories = keys_in(page, self.range).iter(),
                 Below::Inner(page) => self.path.push(children_in(page, self.range).iter()),
             }
@@ -143,7 +156,7 @@ impl Node {
             Below::Leaf(page) => live_among(page.items()),
             Below::Inner(page) => page.items().iter().map(|child| child.live).sum(),
         };
-        Self { live, below }
+        Self { live, changed: below.changed(), below }
     }
 
     fn change(&mut self, key: &[u8], change: Change) -> Option<Revision> {
@@ -162,6 +175,7 @@ impl Node {
         };
         self.live += usize::from(!change.is_delete());
         self.live -= usize::from(before.is_some());
+        self.changed = self.changed.max(change.at().main);
         before
     }
 
@@ -190,6 +204,7 @@ impl Node {
         let upper = Self::new(upper);
         assert!(upper.live <= self.live, "K2: {} of {} keys", upper.live, self.live);
         self.live -= upper.live;
+        self.changed = self.below.changed();
         (separator, upper)
     }
 
@@ -205,6 +220,17 @@ impl Node {
                 one => one.iter().map(|child| child.count(range)).sum(),
             },
         }
+    }
+}
+
+impl Below {
+    /// The revision of the last change of any key in it.
+    fn changed(&self) -> i64 {
+        let last = match self {
+            Self::Leaf(page) => page.items().iter().map(|history| history.last().at().main).max(),
+            Self::Inner(page) => page.items().iter().map(|child| child.changed).max(),
+        };
+        last.unwrap_or(0)
     }
 }
 

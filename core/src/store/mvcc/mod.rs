@@ -34,6 +34,7 @@ mod archive;
 mod bugs;
 mod compact;
 mod compare;
+mod count;
 mod events;
 mod found;
 mod found_txn;
@@ -71,7 +72,7 @@ pub use self::window::Window;
 
 use self::archive::Archiving;
 use self::history::{Change, History};
-use self::key_index::{KeyIndex, Walk};
+use self::key_index::KeyIndex;
 use self::records::Records;
 use crate::api::KeyRange;
 use crate::planted;
@@ -253,7 +254,7 @@ impl KeySpace {
     /// Deletes every key of a range, in key order (KV-19). A key that does not exist gets no
     /// tombstone (KV-5).
     pub fn delete(&mut self, range: KeyRange<'_>) -> Vec<Written> {
-        let pairs = self.walk_at(range, self.revision).filter_map(History::live);
+        let pairs = self.index.walk(range, self.revision).filter_map(History::live);
         let pairs = pairs.map(|at| self.records.newest(at).clone()).collect();
         self.delete_pairs(pairs)
     }
@@ -277,11 +278,6 @@ impl KeySpace {
         let record = Record::new(&View::tombstone(previous.key()), &mut self.scratch);
         self.push(at, record.clone());
         Written { at, record, previous: Some(previous) }
-    }
-
-    /// The histories of a range in key order: at least those of the keys that exist at a revision.
-    fn walk_at<'a>(&'a self, range: KeyRange<'a>, at: i64) -> Walk<'a> {
-        self.index.walk(range, at >= self.revision)
     }
 
     /// The key of a history: every record of it holds the key.

@@ -184,25 +184,28 @@ impl KeySpace {
         cursor: &mut Cursor,
         budget: &mut usize,
     ) -> NextKey {
-        let mut walk = self.walk_at(keys, cursor.at);
-        for history in walk.by_ref().take(*budget) {
-            if cursor.is_complete(plan) {
-                return NextKey::Done;
-            }
+        let mut walk = self.index.walk(keys, cursor.at);
+        while *budget > 0
+            && !cursor.has_enough(plan)
+            && let Some(history) = walk.next()
+        {
             self.visit(plan, cursor, history);
             *budget -= 1;
         }
         let left = walk.next().filter(|_| !cursor.is_complete(plan));
-        left.map_or(NextKey::Done, |history| NextKey::At(self.key_of(history).to_vec()))
+        let Some(next) = left.map(|history| self.key_of(history)) else { return NextKey::Done };
+        if !cursor.has_enough(plan) {
+            return NextKey::At(next.to_vec());
+        }
+        let rest = self.count_at(keys, next, cursor.at, budget);
+        cursor.count += rest.keys;
+        rest.next.map_or(NextKey::Done, NextKey::At)
     }
 
     fn visit(&self, plan: &Plan<'_>, cursor: &mut Cursor, history: &History) {
         let Some(at) = history.at(cursor.at) else { return };
         if !cursor.counted {
             cursor.count += 1;
-        }
-        if cursor.has_enough(plan) {
-            return;
         }
         let record = self.record(at);
         if plan.filters && !plan.accepts(&record) {

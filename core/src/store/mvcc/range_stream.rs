@@ -19,7 +19,6 @@ use alloc::vec::Vec;
 
 use super::KeySpace;
 use super::found::{Found, Pairs};
-use super::history::History;
 use crate::api::etcdserverpb::RangeRequest;
 use crate::api::{KeyRange, Refusal};
 use crate::planted;
@@ -97,7 +96,7 @@ impl KeySpace {
         let start = cursor.next.take();
         let all = KeyRange::new(&request.key, &request.range_end);
         let keys = start.as_deref().map_or(all, |next| all.going_on_at(next));
-        let mut walk = self.walk_at(keys, cursor.at);
+        let mut walk = self.index.walk(keys, cursor.at);
         let (mut pairs, mut left) = (Pairs::default(), budget);
         while left > 0 && pairs.bytes() < PAGE && cursor.sent < wanted(request) {
             let Some(history) = walk.next() else { break };
@@ -109,24 +108,16 @@ impl KeySpace {
             pairs.push_back(record);
             cursor.sent += 1;
         }
-        let has_enough = cursor.sent >= wanted(request);
-        // The index knows how many keys exist now, and only now.
-        let now = planted!(self.planted, Bug::StreamCountsWhatIsNow);
-        let is_counted = cursor.at == if now { cursor.current } else { self.revision };
-        if has_enough && !is_counted {
-            let exists = |history: &&History| history.at(cursor.at).is_some();
-            cursor.behind += walk.by_ref().take(left).filter(exists).count();
-        }
-        cursor.next = walk.next().map(|history| self.key_of(history).to_vec());
-        if has_enough
-            && is_counted
-            && let Some(next) = cursor.next.take()
-        {
-            // A single key goes on nowhere: if it is next, nothing was visited.
-            let is_single = matches!(all, KeyRange::One(_));
-            let rest = if is_single { all } else { all.going_on_at(&next) };
-            cursor.behind += self.index.count(rest);
-        }
+        cursor.next = match walk.next().map(|history| self.key_of(history)) {
+            Some(next) if cursor.sent >= wanted(request) => {
+                let now = planted!(self.planted, Bug::StreamCountsWhatIsNow);
+                let at = if now && cursor.at == cursor.current { self.revision } else { cursor.at };
+                let rest = self.count_at(all, next, at, &mut left);
+                cursor.behind += rest.keys;
+                rest.next
+            }
+            next => next.map(<[u8]>::to_vec),
+        };
         pairs
     }
 }

@@ -12,3 +12,4 @@ mod txn;
 mod users;
 pub mod v2;
 mod versions;
+mod work;

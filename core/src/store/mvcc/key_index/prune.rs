@@ -63,6 +63,7 @@ impl Node {
     /// Appends the content of the next node.
     fn append(&mut self, upper: Self) {
         self.live += upper.live;
+        self.changed = self.changed.max(upper.changed);
         match (&mut self.below, upper.below) {
             (Below::Leaf(lower), Below::Leaf(upper)) => lower.append(upper),
             (Below::Inner(lower), Below::Inner(upper)) => lower.append(upper),

@@ -7,8 +7,9 @@ use alloc::vec::Vec;
 use super::*;
 use crate::random::Random;
 
-/// Checks a node and all below it (K1 to K3). Returns how deep it is, and how many leaves it has.
+/// Checks a node and all below it (K1 to K4). Returns how deep it is, and how many leaves it has.
 fn check(node: &Node) -> (usize, usize) {
+    assert!(node.changed >= node.below.changed(), "K4");
     match &node.below {
         Below::Leaf(page) => {
             assert_eq!(node.live, live_among(page.items()), "K2");
@@ -50,7 +51,7 @@ fn a_tree_shrinks_with_its_keys() {
                 assert_eq!(index.live(), keys.len());
             }
         }
-        assert_eq!(index.walk(KeyRange::From(&[]), false).count(), model.len());
+        assert_eq!(index.walk(KeyRange::From(&[]), at.main).count(), model.len());
         assert!(model.keys().all(|key| index.get(key).is_some()), "all that stay are found");
     }
 }
@@ -63,8 +64,8 @@ fn a_walk_over_the_present_keys_passes_by_most_deleted_ones() {
     keys().for_each(|(_, key)| _ = index.change(&key, Change::put(at(2))));
     let deleted = keys().filter(|(number, _)| ![7, 31_000, 49_999].contains(number));
     deleted.for_each(|(_, key)| _ = index.change(&key, Change::delete(at(3))));
-    let walk = |is_of_present| index.walk(KeyRange::From(&[]), is_of_present);
-    assert_eq!(walk(true).filter_map(History::live).count(), 3);
-    assert!(walk(true).count() < 500, "{} keys were visited", walk(true).count());
-    assert_eq!(walk(false).count(), 50_000);
+    let walk = |at| index.walk(KeyRange::From(&[]), at);
+    assert_eq!(walk(3).filter_map(History::live).count(), 3);
+    assert!(walk(3).count() < 500, "{} keys were visited", walk(3).count());
+    assert_eq!(walk(2).count(), 50_000);
 }

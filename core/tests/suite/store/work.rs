@@ -1,0 +1,58 @@
+//! What reads of the past cost: steps of a budget, and reads of the disk.
+
+use quorate_core::api::etcdserverpb::RangeRequest;
+use quorate_core::store::{Step, StreamStep};
+
+use crate::store::support::{Node, all, span};
+
+const KEYS: i64 = 20_000;
+const BUDGET: usize = 50;
+
+fn key(number: i64) -> String {
+    format!("k{number:05}")
+}
+
+/// A store in which a few keys were added, replaced and deleted after the revision that comes with it.
+fn changed_here_and_there() -> (Node, i64) {
+    let mut node = Node::new();
+    (0..KEYS).for_each(|number| _ = node.put(&key(number), "v"));
+    let then = node.store.revision();
+    node.put("k03000 and a half", "v");
+    node.put(&key(9000), "w");
+    node.delete(&key(15_000), &key(15_003));
+    (node, then)
+}
+
+#[test]
+fn a_page_at_an_older_revision_visits_only_the_leaves_that_have_changed_since() {
+    let (mut node, then) = changed_here_and_there();
+    let page = RangeRequest { limit: 10, revision: then, ..span(&key(100), &key(19_000)) };
+    let (mut cursor, mut steps) = (None, 0);
+    let found = loop {
+        match node.store.range(&page, cursor, BUDGET).unwrap() {
+            Step::Done(found) => break found,
+            Step::More(more) => cursor = Some(more),
+        }
+        steps += 1;
+        // What changes between two steps changes no count, whether it was counted already or not.
+        node.delete(&key(200 + steps), "");
+        node.put(&format!("k18000/{steps}"), "v");
+        assert!(steps < 20, "all keys are visited");
+    };
+    assert_eq!((found.kvs.len(), found.more, found.count), (10, true, 18_900));
+    assert!(steps > 3, "{steps} steps do not keep to the budget");
+}
+
+#[test]
+fn so_does_a_streamed_range() {
+    let (node, then) = changed_here_and_there();
+    let page = RangeRequest { limit: 10, revision: then, ..all() };
+    let mut cursor = None;
+    for _ in 0..20 {
+        match node.store.stream(&page, cursor, BUDGET).unwrap() {
+            StreamStep::Page(_, more) | StreamStep::More(more) => cursor = Some(more),
+            StreamStep::Last(found) => return assert_eq!(found.response().count, KEYS),
+        }
+    }
+    panic!("all keys are visited");
+}
