@@ -20,7 +20,7 @@ use super::Load;
 use crate::planted;
 use crate::planted::Bug;
 use crate::store::Store;
-use crate::watch::{Ending, Fetch, Hub, Message, StreamId, WatchInput, WatchOutput};
+use crate::watch::{Audience, Ending, Fetch, Hub, Message, StreamId, WatchInput, WatchOutput};
 
 /// With so many messages, a drain of a real member consumes no more inputs.
 const ENOUGH: usize = 2048;
@@ -29,8 +29,8 @@ const ENOUGH: usize = 2048;
 pub trait StoreAccess {
     /// Its present revision, and its users and roles ([`WatchInput::Now`], [`WatchInput::Auth`]).
     fn now(&self) -> [WatchInput; 2];
-    /// A piece of its history.
-    fn read(&self, fetch: Fetch) -> WatchInput;
+    /// What some watchers need of a piece of its history.
+    fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput;
 }
 
 impl StoreAccess for Store {
@@ -38,8 +38,8 @@ impl StoreAccess for Store {
         [WatchInput::now(self), WatchInput::auth(self)]
     }
 
-    fn read(&self, fetch: Fetch) -> WatchInput {
-        fetch.read(self)
+    fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
+        fetch.read(self, audience)
     }
 }
 
@@ -100,7 +100,7 @@ impl Watching {
             self.step(input, &mut dispatch);
         }
         if let Some(fetch) = self.wanted.take() {
-            let past = store.read(fetch);
+            let past = store.read(fetch, &self.hub.audience(fetch));
             self.step(past, &mut dispatch);
         }
         let forgets = planted!(self.hub.planted(), Bug::HubForgetsTheRest);

@@ -74,8 +74,9 @@ pub use self::image::{Batch, Image};
 pub use self::lease::Span;
 pub use self::load::Loader;
 pub use self::mvcc::{
-    Archive, Cursor, Events, Found, FoundTxn, Freeze, HashCursor, HashStep, InParts, Kind, KvHash,
-    Left, Recent, Record, Revision, Step, StreamCursor, StreamStep, TxnCursor, TxnStep, Written,
+    Archive, Cursor, Detail, Events, Found, FoundTxn, Freeze, HashCursor, HashStep, InParts, Kind,
+    KvHash, Left, Recent, Record, Revision, Step, StreamCursor, StreamStep, TxnCursor, TxnStep,
+    Written,
 };
 pub use self::operation::Operation;
 pub use self::refill::{Refill, RefillStep, position_key, position_of};
@@ -366,7 +367,19 @@ impl Store {
     /// Never returns a part of a main revision: it ends with the one in which it reaches `budget`
     /// changes.
     pub fn events(&self, from: i64, to: i64, budget: usize) -> Result<Events, Refusal> {
-        self.space.events(from, to, budget)
+        self.some_events(from, to, budget, |_, _| Some(Detail::WithPrevious))
+    }
+
+    /// The same, but `needs` is asked about the revision and the key of each change, and only what it names is read.
+    /// Changes that are left out count for the budget.
+    pub fn some_events(
+        &self,
+        from: i64,
+        to: i64,
+        budget: usize,
+        needs: impl FnMut(Revision, &[u8]) -> Option<Detail>,
+    ) -> Result<Events, Refusal> {
+        self.space.events(from, to, budget, needs)
     }
 
     /// How many reads and copies are under way that take several steps.

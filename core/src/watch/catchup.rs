@@ -24,16 +24,18 @@
 //!   unsynced (T1).
 //! - C3. While watchers are swept, a fetch begins at the front or ends before it.
 //!
-//! Not here: the history itself (`store/mvcc`).
+//! Not here: the history itself (`store/mvcc`), which changes of a piece are read (`audience.rs`).
 
 use alloc::collections::BTreeMap;
+use alloc::collections::btree_set::Range;
 use alloc::vec::Vec;
+use core::iter::Copied;
 
 use super::events::{Batch, Lists};
 use super::group::Group;
 use super::index::{Hit, Index};
 use super::message::Message;
-use super::synced::{check_batch, keys};
+use super::synced::keys;
 use super::{Fetch, Hub, Past, WatchOutput, WatcherId};
 use crate::api::etcdserverpb::WatchResponse;
 use crate::planted;
@@ -97,7 +99,6 @@ impl Hub {
             "C1: a history from {from} was not requested"
         );
         assert!(*to <= self.published, "C2: {to} is not published");
-        check_batch(changes, *from, *to);
         self.sweep.fetching = false;
         let mut batch = Batch::new(changes, self.settings.planted);
         let needs = self.next_unsynced(*to);
@@ -147,11 +148,16 @@ impl Hub {
     /// The unsynced watchers for one step: those whose next revision is at most `to`, up to the
     /// limit of watchers in a step. The sweep goes on behind them.
     fn next_unsynced(&mut self, to: i64) -> Needs {
-        let mut waiting = self.unsynced.range(self.sweep.at..(to + 1, BOTTOM.1));
+        let mut waiting = self.waiting(to);
         let served = waiting.by_ref().take(self.settings.watchers_per_step);
-        let served = served.map(|(next, id)| (*id, *next)).collect();
-        self.sweep.at = waiting.next().copied().unwrap_or((to + 1, BOTTOM.1));
+        let served = served.map(|(next, id)| (id, next)).collect();
+        self.sweep.at = waiting.next().unwrap_or((to + 1, BOTTOM.1));
         served
+    }
+
+    /// The unsynced watchers that the sweep has not passed and whose next revision is at most `to`, in turn.
+    pub(super) fn waiting(&self, to: i64) -> Copied<Range<'_, (i64, WatcherId)>> {
+        self.unsynced.range(self.sweep.at..(to + 1, BOTTOM.1)).copied()
     }
 
     /// Each swept watcher goes on by itself, from the front.

@@ -102,7 +102,9 @@ impl Hub {
     /// Lets a watcher go along with the sweep, whose front is its next revision.
     pub(super) fn sweep_along(&mut self, id: WatcherId) {
         self.leave(id);
-        let interest = self.swept.insert(&self.watchers[&id].keys, id);
+        let watcher = &self.watchers[&id];
+        let interest = self.swept.insert(&watcher.keys, id);
+        self.swept_with_previous += usize::from(watcher.filter.previous);
         self.enter(id, Group::Swept(interest));
     }
 
@@ -148,7 +150,10 @@ impl Hub {
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
         let there = match group {
             Group::Synced(interest) => self.synced.remove(interest, id),
-            Group::Swept(interest) => self.swept.remove(interest, id),
+            Group::Swept(interest) => {
+                self.swept_with_previous -= usize::from(watcher.filter.previous);
+                self.swept.remove(interest, id)
+            }
             Group::Future(next) => self.future.remove(&(next, id)),
             Group::Unsynced(next) => self.unsynced.remove(&(next, id)),
             Group::Lagging(next) => {

@@ -90,6 +90,11 @@ impl Index {
         self.interests.values().flat_map(|interest| &interest.members).copied()
     }
 
+    /// Whether somebody watches a key.
+    pub fn has(&self, key: &[u8]) -> bool {
+        self.exact.contains_key(key) || self.intervals.has(key)
+    }
+
     /// The interests that have some of these keys.
     pub fn hits<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) -> Vec<Hit> {
         if self.interests.is_empty() {

@@ -6,8 +6,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::CreateRequest;
 use super::message::Message;
+use super::synced::check_batch;
+use super::{Audience, CreateRequest};
 use crate::api::etcdserverpb::WatchCreateRequest;
 use crate::api::{Subject, Unavailable};
 use crate::store::{Auth, Events, Store, Written};
@@ -112,7 +113,7 @@ pub struct Fetch {
     pub from: i64,
     /// The last revision.
     pub to: i64,
-    /// About how many changes to read. At least one revision is read, and none in part.
+    /// About how many changes to visit. At least one revision is read, and none in part.
     pub budget: usize,
 }
 
@@ -121,7 +122,7 @@ pub struct Fetch {
 pub struct Past {
     /// The first revision, as requested.
     pub from: i64,
-    /// All changes of the revisions `from..=to`, in order.
+    /// The changes of the revisions `from..=to` that the [`Audience`] needs, in order.
     pub changes: Vec<Written>,
     /// The last revision that was read.
     pub to: i64,
@@ -139,13 +140,19 @@ pub enum Ending {
 }
 
 impl Fetch {
-    /// Reads the history of a store.
+    /// Reads what some watchers need of the history of a store.
     #[must_use]
-    pub fn read(self, store: &Store) -> WatchInput {
+    pub fn read(self, store: &Store, audience: &Audience<'_>) -> WatchInput {
         let Self { from, to, budget } = self;
-        match store.events(from, to, budget) {
+        let mut visited = Vec::new();
+        let needs = |at, key: &[u8]| {
+            visited.push(at);
+            audience.needs(key)
+        };
+        match store.some_events(from, to, budget, needs) {
             Ok(Events { changes, next }) => {
                 let to = next.map_or(to, |next| next.main - 1);
+                check_batch(visited.iter().copied(), from, to);
                 WatchInput::History(Past { from, changes, to })
             }
             Err(_) => WatchInput::Compacted(store.compact_revision()),

@@ -93,6 +93,24 @@ impl Intervals {
     pub fn containing(&self, key: &[u8], each: &mut impl FnMut(InterestId)) {
         visit(self.root.as_deref(), key, each);
     }
+
+    /// Whether any interval contains the key.
+    pub fn has(&self, key: &[u8]) -> bool {
+        let mut link = self.root.as_deref();
+        while let Some(node) = link {
+            let lower = node.lower.as_deref();
+            if *node.interval.start > *key {
+                link = lower;
+            } else if node.interval.end.is_beyond(key)
+                || lower.is_some_and(|lower| lower.reach.is_beyond(key))
+            {
+                return true; // The lower ones begin early enough, too.
+            } else {
+                link = node.upper.as_deref();
+            }
+        }
+        false
+    }
 }
 
 impl End {

@@ -36,6 +36,7 @@
 //!
 //! Not here: the history itself (`Store::events`); sockets.
 
+mod audience;
 mod bugs;
 mod catchup;
 mod events;
@@ -57,6 +58,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+pub use self::audience::Audience;
 pub use self::input::{Ending, Fetch, Past, StreamId, WatchId, WatchInput, WatchOutput};
 pub use self::intervals::{End, Interval};
 pub use self::message::{Events, Message};
@@ -150,6 +152,8 @@ pub struct Hub {
     resuming: VecDeque<StreamId>,
     /// The watchers that go along with the sweep.
     swept: Index,
+    /// How many of them want previous pairs.
+    swept_with_previous: usize,
     sweep: Sweep,
     /// Streams whose next round of progress messages is due.
     rounds: BTreeSet<(Ticks, StreamId)>,
@@ -190,6 +194,7 @@ impl Hub {
             lagging: BTreeSet::new(),
             resuming: VecDeque::new(),
             swept: Index::default(),
+            swept_with_previous: 0,
             sweep: Sweep::default(),
             rounds: BTreeSet::new(),
             out: Vec::new(),

@@ -18,14 +18,14 @@ use super::{Hub, StreamId, WatcherId};
 use crate::api::etcdserverpb::WatchResponse;
 use crate::planted;
 use crate::planted::Bug;
-use crate::store::{Record, Written};
+use crate::store::{Record, Revision, Written};
 
 impl Hub {
     /// Sends changes to the synced watchers: all those after the last published revision, up to
     /// `revision`.
     pub(super) fn publish(&mut self, changes: &[Written], revision: i64) {
         let first = self.published + 1;
-        check_batch(changes, first, revision);
+        check_batch(changes.iter().map(|change| change.at), first, revision);
         self.published = revision;
         let planted = self.settings.planted;
         let mut batch = Batch::new(changes, planted);
@@ -103,10 +103,14 @@ pub fn keys(changes: &[Written]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Checks that a batch has all changes of the revisions from `first` to `last`, in order.
-pub fn check_batch(changes: &[Written], first: i64, last: i64) {
-    let mains = || changes.iter().map(|change| change.at.main);
+pub fn check_batch(
+    changes: impl DoubleEndedIterator<Item = Revision> + Clone,
+    first: i64,
+    last: i64,
+) {
+    let mains = || changes.clone().map(|at| at.main);
     let (begin, end) = (mains().next().unwrap_or(first), mains().next_back().unwrap_or(first - 1));
     assert!(begin == first && end == last, "T2: {begin}..={end} instead of {first}..={last}");
-    let gap = changes.iter().zip(changes.iter().skip(1)).find(|(a, b)| !a.at.precedes(b.at));
+    let gap = changes.clone().zip(changes.skip(1)).find(|(a, b)| !a.precedes(*b));
     assert!(gap.is_none(), "T2: a gap in a batch: {gap:?}");
 }

@@ -45,6 +45,8 @@ pub trait Archive: fmt::Debug + Send + Sync {
 /// Pairs that are read at once by who reads them in order: so many the first time, since some read only a few,
 /// and each time twice as many, up to the most.
 const AHEAD: (usize, usize) = (4, 256);
+/// Who skips many of them gets at most so many for each one that it has used of the last read.
+const PER_USED: usize = 8;
 
 /// How much replaced history stays in memory: that of the last changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -156,7 +158,7 @@ impl KeySpace {
     /// For reading records in order.
     pub(super) fn reader(&self) -> Reader<'_> {
         let archive = self.archiving.as_ref().map(|archiving| &*archiving.archive);
-        Reader { archive, most: AHEAD.0, ahead: Vec::new().into_iter(), last: None }
+        Reader { archive, most: AHEAD.0, used: 1, ahead: Vec::new().into_iter(), last: None }
     }
 }
 
@@ -165,6 +167,8 @@ impl KeySpace {
 pub struct Reader<'a> {
     archive: Option<&'a dyn Archive>,
     most: usize,
+    /// How many records of the last read were asked for.
+    used: usize,
     ahead: vec::IntoIter<(Revision, Bytes)>,
     /// The last one that was read, if it is asked for again.
     last: Option<(Revision, Record)>,
@@ -192,10 +196,12 @@ impl<'a> Reader<'a> {
         // Pairs that are in memory are in the archive, too.
         let is_next = |(found, _): &(Revision, Bytes)| *found >= at;
         let found = self.ahead.find(is_next).filter(|(found, _)| *found == at);
+        self.used += usize::from(found.is_some());
         let found = found.or_else(|| {
             let archive = self.archive.expect("X1: whoever archives has an archive");
-            self.ahead = archive.read(at, self.most).into_iter();
-            self.most = (2 * self.most).min(AHEAD.1);
+            let most = self.most.min(PER_USED * self.used);
+            self.ahead = archive.read(at, most).into_iter();
+            (self.most, self.used) = ((2 * most).min(AHEAD.1), 1);
             self.ahead.next().filter(|(found, _)| *found == at)
         });
         found.map(|(_, record)| record).unwrap_or_else(|| panic!("X1: the archive lacks {at}"))

@@ -37,7 +37,8 @@ impl KeySpace {
             return Counted { keys: 0, next: Some(first.to_vec()) };
         }
         // A single key goes on nowhere: if it is the first, nothing was visited.
-        let range = if matches!(range, KeyRange::One(_)) { range } else { range.going_on_at(first) };
+        let range =
+            if matches!(range, KeyRange::One(_)) { range } else { range.going_on_at(first) };
         let mut keys = self.index.count(range);
         if at >= self.revision {
             return Counted { keys, next: None };

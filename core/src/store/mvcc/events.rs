@@ -4,12 +4,12 @@
 //!   records   ... 7.0  8.0 8.1 8.2  9.0  10.0 ...
 //!                      |--------------|              from 8, budget 2: 8.0 8.1 8.2, next is 9.0
 //! ```
-//! Each change comes with the previous pair, as of the revision before it (WA-9). Revisions below
+//! A change may come with the previous pair, as of the revision before it (WA-9). Revisions below
 //! the compact revision cannot be read any more, so a change at the compact revision itself has no
 //! previous pair.
 //!
 //! Invariants:
-//! - V1. Every change from `from` on is returned once, in order.
+//! - V1. Every change from `from` on is visited once, in order, and returned if it is needed.
 //! - V2. The result depends on the compact revision, never on the progress of removal.
 //!
 //! Not here: the watchers (`watch/`).
@@ -28,28 +28,46 @@ pub struct Events {
     pub next: Option<Revision>,
 }
 
+/// How much of a change is read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Detail {
+    /// Its own record.
+    Alone,
+    /// Also the pair that it has replaced.
+    WithPrevious,
+}
+
 impl KeySpace {
-    /// The changes of all main revisions in `from..=to`, never a part of one. Ends with the
-    /// revision in which it reaches `budget` changes.
-    pub fn events(&self, from: i64, to: i64, budget: usize) -> Result<Events, Refusal> {
+    /// What somebody `needs` of the changes of all main revisions in `from..=to`, never a part of one. Ends with the
+    /// revision in which it has visited `budget` changes.
+    pub fn events(
+        &self,
+        from: i64,
+        to: i64,
+        budget: usize,
+        mut needs: impl FnMut(Revision, &[u8]) -> Option<Detail>,
+    ) -> Result<Events, Refusal> {
         if from < self.compacted() {
             return Err(Refusal::Compacted);
         }
-        let (mut changes, mut reader): (Vec<Written>, _) = (Vec::new(), self.reader());
-        for (at, stored) in self.records.since(Revision { main: from, sub: 0 }) {
-            if at.main > to {
-                break;
-            }
-            if changes.len() >= budget && changes.last().is_some_and(|last| last.at.main < at.main)
-            {
+        let (mut changes, mut reader, mut last) = (Vec::new(), self.reader(), to);
+        let records = self.records.since(Revision { main: from, sub: 0 });
+        for (visited, (at, stored)) in records.take_while(|(at, _)| at.main <= to).enumerate() {
+            if visited >= budget && last < at.main {
                 return Ok(Events { changes, next: Some(at) });
             }
-            changes.push(self.as_written(at, reader.load(at, stored).into_owned()));
+            last = at.main;
+            let Some(detail) = needs(at, stored.key()) else { continue };
+            let record = reader.load(at, stored).into_owned();
+            changes.push(match detail {
+                Detail::Alone => Written { at, record, previous: None },
+                Detail::WithPrevious => self.with_previous(at, record),
+            });
         }
         Ok(Events { changes, next: None })
     }
 
-    fn as_written(&self, at: Revision, record: Record) -> Written {
+    fn with_previous(&self, at: Revision, record: Record) -> Written {
         let before = at.main - 1;
         let history = self.index.get(record.key()).expect("M3: a record has a history");
         let previous = history.at(before).filter(|_| before >= self.compacted());

@@ -58,7 +58,7 @@ use core::fmt;
 
 pub use self::archive::{Archive, Recent};
 pub use self::compact::{Left, Removal};
-pub use self::events::Events;
+pub use self::events::{Detail, Events};
 pub use self::found::{Found, InParts};
 pub use self::found_txn::FoundTxn;
 pub use self::hash::{HashCursor, HashStep, KvHash};

@@ -42,6 +42,7 @@ fn a_look_up_finds_what_a_look_at_everything_finds() {
         };
         let mut due: Vec<&(Interval, InterestId)> = list.iter().filter(holds).collect();
         due.sort();
+        assert_eq!(tree.has(&asked), !due.is_empty());
         assert_eq!(found, due.into_iter().map(|(_, interest)| *interest).collect::<Vec<_>>());
     }
     assert!(list.len() > 150, "most of it was empty");

@@ -154,7 +154,9 @@ impl Watches {
                         self.streams.entry(stream).or_default().push_back(message);
                     }
                     WatchOutput::End(stream, _) => drop(self.streams.remove(&stream)),
-                    WatchOutput::Fetch(fetch) => inputs.push_back(fetch.read(store)),
+                    WatchOutput::Fetch(fetch) => {
+                        inputs.push_back(fetch.read(store, &self.hub.audience(fetch)));
+                    }
                 }
             }
         }

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message;
 use quorate_core::actors::StoreAccess;
 use quorate_core::api::mvccpb::KeyValue;
-use quorate_core::store::{Kind, Record, Revision, Store, Written};
-use quorate_core::watch::{Fetch, Past, WatchInput};
+use quorate_core::store::{Detail, Kind, Record, Revision, Store, Written};
+use quorate_core::watch::{Audience, Fetch, Past, WatchInput};
 
 /// What one transaction does to a key.
 #[derive(Clone, Debug)]
@@ -101,21 +101,22 @@ impl StoreAccess for Ledger {
         [now, WatchInput::auth(&Store::new())]
     }
 
-    fn read(&self, fetch: Fetch) -> WatchInput {
+    fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
         let Fetch { from, to, budget } = fetch;
         assert!(from <= to && to <= self.current(), "no history: {fetch:?}");
         self.reads.update(|reads| reads + 1);
         if from < self.mark {
             return WatchInput::Compacted(self.mark);
         }
-        let mut changes: Vec<Written> = Vec::new();
-        for change in self.between(from, to) {
-            let last = changes.last().map_or(change.at.main, |last| last.at.main);
-            if changes.len() >= budget && last != change.at.main {
+        let (mut changes, mut last) = (Vec::new(), from);
+        for (visited, change) in self.between(from, to).enumerate() {
+            if visited >= budget && last != change.at.main {
                 return WatchInput::History(Past { from, changes, to: last });
             }
+            last = change.at.main;
+            let Some(detail) = audience.needs(change.record.key()) else { continue };
             let mut change = change.clone();
-            if change.at.main - 1 < self.mark {
+            if change.at.main - 1 < self.mark || detail == Detail::Alone {
                 change.previous = None;
             }
             changes.push(change);

@@ -1,45 +1,49 @@
 //! The hub beside the real store: what is published, and what is read from the history.
 
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use prost::Message;
 use quorate_core::actors::Watching;
 use quorate_core::api::Subject;
-use quorate_core::api::etcdserverpb::{DeleteRangeRequest, PutRequest};
+use quorate_core::api::etcdserverpb::{DeleteRangeRequest, PutRequest, WatchCreateRequest};
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
 use quorate_core::store::Store;
 use quorate_core::types::{Index, Term};
-use quorate_core::watch::{Hub, StreamId, WatchInput};
+use quorate_core::watch::{Hub, Settings, StreamId, WatchInput};
 
 use super::rig::{SETTINGS, watch, watch_from};
+use crate::store::support::Node;
+use crate::store::support::copy::DiskCopy;
 
 fn entry(index: u64, action: Action) -> Entry {
     let command = Command { member: 7, boot: 9, n: index, caller: None, action: Some(action) };
     Entry { index: Index(index), term: Term(1), command: Bytes::from(command.encode_to_vec()) }
 }
 
+fn drain(watching: &mut Watching, store: &Store, inputs: Vec<WatchInput>) -> Vec<String> {
+    let (mut inputs, mut told) = (VecDeque::from(inputs), Vec::new());
+    loop {
+        let dispatch = watching.drain(&mut inputs, store);
+        told.extend(dispatch.messages.iter().map(|(id, message)| format!("{id} {message}")));
+        if !dispatch.more {
+            return told;
+        }
+    }
+}
+
+fn open(stream: u64) -> WatchInput {
+    WatchInput::Open { stream: StreamId(stream), needs_leader: false, subject: Subject::Anonymous }
+}
+
 #[test]
 fn live_and_past_are_told_alike() {
     let mut store = Store::new();
     let mut watching = Watching::new(Hub::new(SETTINGS, store.revision(), 0));
-    let mut drain = |store: &Store, inputs: Vec<WatchInput>| -> Vec<String> {
-        let (mut inputs, mut told) = (VecDeque::from(inputs), Vec::new());
-        loop {
-            let dispatch = watching.drain(&mut inputs, store);
-            told.extend(dispatch.messages.iter().map(|(id, message)| format!("{id} {message}")));
-            if !dispatch.more {
-                return told;
-            }
-        }
-    };
-    let open = |stream| WatchInput::Open {
-        stream: StreamId(stream),
-        needs_leader: false,
-        subject: Subject::Anonymous,
-    };
+    let mut drain = |store: &Store, inputs| drain(&mut watching, store, inputs);
     let mut live = watch("k", "l");
     live.prev_kv = true;
     let told = drain(&store, vec![open(1), WatchInput::Create(StreamId(1), live.clone())]);
@@ -66,4 +70,32 @@ fn live_and_past_are_told_alike() {
                   s2 events watch=0 revision=6, 2 put k1=a, 4 put k1=b (was a @2), 5 put k2=c, \
                   6 delete k1 (was b @4), 6 delete k2 (was c @5)";
     assert_eq!(told.join("|"), pieces);
+}
+
+#[test]
+fn the_disk_is_read_only_for_keys_that_are_watched() {
+    let mut node = Node::new();
+    let copy = DiskCopy::of(&mut node.store, 1);
+    for change in 0..3000 {
+        node.put(if change % 300 == 0 { "quiet" } else { "busy" }, "v");
+    }
+    node.flush();
+    copy.follow(&node.disk, node.store.revision());
+    node.store.archive(usize::MAX);
+    // How many puts and previous pairs a watcher is told, and how many reads and records that takes.
+    let catch_up = |key, prev_kv| {
+        let settings =
+            Settings { queue: usize::MAX, all_queues: usize::MAX, fetch: 1000, ..SETTINGS };
+        let mut watching = Watching::new(Hub::new(settings, node.store.revision(), 0));
+        let request = WatchCreateRequest { prev_kv, ..watch_from(key, "", 1) };
+        let inputs = vec![open(1), WatchInput::Create(StreamId(1), request)];
+        let told = drain(&mut watching, &node.store, inputs).concat();
+        let work = [&copy.reads, &copy.records].map(|count| count.swap(0, Ordering::Relaxed));
+        ([" put ", "(was "].map(|word| told.matches(word).count()), work)
+    };
+    assert_eq!(catch_up("never", true), ([0, 0], [0, 0]));
+    let (told, [_, records]) = catch_up("quiet", true);
+    assert!(told == [10, 9] && records <= 80, "{told:?} from {records} records");
+    let (told, [reads, _]) = catch_up("busy", false);
+    assert!(told == [2990, 0] && reads <= 40, "{told:?} from {reads} reads");
 }

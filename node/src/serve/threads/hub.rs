@@ -21,7 +21,7 @@ use quorate_core::actors::{BACKLOG_BYTES, Backlog, Dispatch, Load, StoreAccess, 
 use quorate_core::api::Subject;
 use quorate_core::types::{Term, Ticks};
 use quorate_core::wal::Identity;
-use quorate_core::watch::{Ending, Fetch, Hub, Message, Settings, StreamId, WatchInput};
+use quorate_core::watch::{Audience, Ending, Fetch, Hub, Message, Settings, StreamId, WatchInput};
 use tonic::Status;
 
 use crate::serve::Member;
@@ -266,7 +266,7 @@ impl StoreAccess for Member {
         (*self.store()).now()
     }
 
-    fn read(&self, fetch: Fetch) -> WatchInput {
-        fetch.read(&self.store())
+    fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
+        fetch.read(&self.store(), audience)
     }
 }

@@ -13,8 +13,10 @@ use super::Disk;
 pub struct DiskCopy {
     rows: Mutex<Disk>,
     written: AtomicI64,
-    /// How many records were read.
+    /// How often it was read.
     pub reads: AtomicUsize,
+    /// How many records were read.
+    pub records: AtomicUsize,
 }
 
 impl DiskCopy {
@@ -43,6 +45,7 @@ impl Archive for DiskCopy {
         let rows = self.rows.lock().unwrap();
         let pairs = rows.range(pair_key(from).to_vec()..);
         let pairs = pairs.filter_map(|(key, row)| Some((pair_at(key)?, row)));
-        pairs.take(most).map(|(at, row)| (at, Bytes::copy_from_slice(row))).collect()
+        let pairs = pairs.take(most).inspect(|_| _ = self.records.fetch_add(1, Ordering::Relaxed));
+        pairs.map(|(at, row)| (at, Bytes::copy_from_slice(row))).collect()
     }
 }
