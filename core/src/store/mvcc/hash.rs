@@ -133,7 +133,8 @@ impl KeySpace {
         let at = if revision > 0 { window.pick(revision)? } else { revision };
         let at = if at == 0 { window.newest } else { at };
         let (hash, next) = (Hasher::new(), Revision { main: 0, sub: 0 });
-        let hash_if_empty = Some(hash.clone());
+        let has_keys = at == self.revision && self.index.live() > 0;
+        let hash_if_empty = (!has_keys).then(|| hash.clone());
         let (everything, _pin) = (false, self.pin());
         Ok(HashCursor { window, at, next, hash, hash_if_empty, everything, _pin })
     }
