@@ -46,6 +46,7 @@ mod thread;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use fjall::config::PartitioningPolicy;
 use fjall::{
     AbstractTree, Database, DatabaseBuilder, Keyspace, KeyspaceCreateOptions, PersistMode,
 };
@@ -88,8 +89,7 @@ impl Storage {
     /// Opens or makes the database.
     fn open(path: &Path) -> Result<Self, StorageError> {
         let database = builder(path).open()?;
-        let options = KeyspaceCreateOptions::default().max_memtable_size(MEMTABLE);
-        let rows = database.keyspace(KEYSPACE, || options.compaction_strategy(pace::merges()))?;
+        let rows = database.keyspace(KEYSPACE, options)?;
         Ok(Self { path: path.to_owned(), database, rows, cleared: None })
     }
 
@@ -217,6 +217,18 @@ impl Storage {
     fn sync(&self) -> Result<(), StorageError> {
         Ok(self.database.persist(PersistMode::SyncAll)?)
     }
+}
+
+/// The options of a new keyspace. One that exists keeps its own.
+///
+/// By default the index and the filter of a table are one block each, too large for the cache: every read of a row
+/// would read both whole. So both are in parts.
+fn options() -> KeyspaceCreateOptions {
+    KeyspaceCreateOptions::default()
+        .max_memtable_size(MEMTABLE)
+        .compaction_strategy(pace::merges())
+        .index_block_partitioning_policy(PartitioningPolicy::all(true))
+        .filter_block_partitioning_policy(PartitioningPolicy::all(true))
 }
 
 fn builder(path: &Path) -> DatabaseBuilder<Database> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use fjall::{AbstractTree, KeyspaceCreateOptions};
 use quorate_core::store::{RefillStep, Row};
 
-use super::super::{KEYSPACE, MEMTABLE, Recovery, Storage, builder, journal};
+use super::super::{KEYSPACE, MEMTABLE, Recovery, Storage, builder, journal, options, pace};
 use super::scratch;
 
 fn row(bytes: usize) -> Vec<Row> {
@@ -113,4 +113,39 @@ fn who_waits_for_a_merge_that_nobody_begins_does_it() {
     storage.write(Vec::new()).unwrap();
     assert_eq!(storage.rows.tree.l0_run_count(), 0);
     assert_eq!(storage.rows.get("key").unwrap().unwrap().len(), 30);
+}
+
+/// The bytes that this thread reads from files to find one row of 20,000 in a merged table, after a start.
+#[cfg(target_os = "linux")]
+fn bytes_for_one_row(options: KeyspaceCreateOptions) -> u64 {
+    let directory = scratch();
+    let database = builder(directory.path()).worker_threads_unchecked(0).open().unwrap();
+    let rows = database.keyspace(KEYSPACE, || options).unwrap();
+    let storage = Storage { path: directory.path().into(), database, rows, cleared: None };
+    let value = Some(Bytes::from(vec![1; 500]));
+    let row = |number: u32| Row { key: format!("{number:05}").into(), value: value.clone() };
+    storage.write_table((0..20_000).map(row).collect()).unwrap();
+    while storage.rows.tree.l0_run_count() > 0 {
+        storage.write_table(vec![row(0)]).unwrap();
+        storage.rows.tree.compact(pace::merges(), 0).unwrap();
+    }
+    drop(storage);
+    let storage = Storage::open(directory.path()).unwrap();
+    let read = || -> u64 {
+        let counts = fs::read_to_string("/proc/thread-self/io").unwrap();
+        counts.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse().ok()).unwrap()
+    };
+    let before = read();
+    assert_eq!(storage.rows.get("12345").unwrap().unwrap().len(), 500);
+    read() - before
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_row_is_found_without_reading_the_whole_index_of_its_table() {
+    let [ours, defaults] = [options(), KeyspaceCreateOptions::default()].map(bytes_for_one_row);
+    assert!(
+        ours < 16_000 && defaults > 50_000,
+        "{ours} bytes, and {defaults} with fjall's defaults"
+    );
 }
