@@ -143,7 +143,7 @@ bugs! {
     RenewFromOwnTable = "renew-from-own-table",
     /// Compaction removes a tombstone that is exactly at its mark, so a watch from there misses a
     /// delete. etcd #18089, #19179. Takes: delete, compact at that revision, sweep, watch from it.
-    /// Caught by: reliable, resumable (watch); the hub's own checks (T2).
+    /// Caught by: reliable, resumable (watch).
     TombstoneAtMarkRemoved = "tombstone-at-mark-removed",
     /// Operations of a transaction are checked one by one as they are applied: those before a
     /// refused one stay. etcd #14110. Takes: a put, and behind it a put with an unknown lease or a

@@ -31,7 +31,7 @@ impl Hub {
     #[must_use]
     pub fn audience(&self, fetch: Fetch) -> Audience<'_> {
         let (mut unsynced, mut wants_previous) = (Index::default(), self.swept_with_previous > 0);
-        // Each revision has a change, so the budget ends the piece here at the latest.
+        // Each revision behind the first has a change, so the budget ends the piece here at the latest.
         let to = fetch.to.min(fetch.from.saturating_add_unsigned(fetch.budget as u64));
         for (_, id) in self.waiting(to).take(self.settings.watchers_per_step) {
             let watcher = &self.watchers[&id];

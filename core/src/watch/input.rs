@@ -11,7 +11,7 @@ use super::synced::check_batch;
 use super::{Audience, CreateRequest};
 use crate::api::etcdserverpb::WatchCreateRequest;
 use crate::api::{Subject, Unavailable};
-use crate::store::{Auth, Events, Store, Written};
+use crate::store::{Auth, Events, Revision, Store, Written};
 use crate::types::{Term, Ticks};
 
 /// One client's stream. The driver numbers them; a number is not used again until the member
@@ -144,15 +144,16 @@ impl Fetch {
     #[must_use]
     pub fn read(self, store: &Store, audience: &Audience<'_>) -> WatchInput {
         let Self { from, to, budget } = self;
-        let mut visited = Vec::new();
-        let needs = |at, key: &[u8]| {
-            visited.push(at);
+        // A restored store may lack changes at its compact revision: that was raised, or etcd has removed tombstones.
+        let (whole_from, mut visited) = (from.max(store.compact_revision() + 1), Vec::new());
+        let needs = |at: Revision, key: &[u8]| {
+            visited.extend((at.main >= whole_from).then_some(at));
             audience.needs(key)
         };
         match store.some_events(from, to, budget, needs) {
             Ok(Events { changes, next }) => {
                 let to = next.map_or(to, |next| next.main - 1);
-                check_batch(visited.iter().copied(), from, to);
+                check_batch(visited.iter().copied(), whole_from, to);
                 WatchInput::History(Past { from, changes, to })
             }
             Err(_) => WatchInput::Compacted(store.compact_revision()),

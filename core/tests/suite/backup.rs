@@ -16,7 +16,7 @@ use quorate_core::types::{ClusterId, Index, Term};
 use crate::store::support::Node;
 
 /// The file, if nothing happens meanwhile.
-fn at_once(store: &Store) -> Vec<u8> {
+pub fn at_once(store: &Store) -> Vec<u8> {
     let mut backup = store.back_up();
     whole(&mut backup, usize::MAX, |backup, budget| backup.step(store, budget))
 }
@@ -116,7 +116,7 @@ fn age_a_root(file: &mut [u8], older: usize) {
     }
 }
 
-fn restore(file: Vec<u8>, bump: Option<i64>) -> Result<Store, String> {
+pub fn restore(file: Vec<u8>, bump: Option<i64>) -> Result<Store, String> {
     let restoration = Restoration { members: Vec::new(), bump };
     let database = Database::open(Bytes::from(file)).map_err(|why| why.to_string())?;
     Store::restore(&database, restoration).map_err(|why| why.to_string())

@@ -54,7 +54,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::AttachmentLost => &[LeaseTakesKeys, ReplicaEquality, Linearizability],
         Bug::NegativeLeasesForgotten => &[ReplicaEquality, LeaseTakesKeys, RowsSuffice],
         Bug::KeysOfLeaseUnsorted => &[ReplicaEquality],
-        Bug::TombstoneAtMarkRemoved => &[WatchReliable, WatchResumable, Assertion],
+        Bug::TombstoneAtMarkRemoved => &[WatchReliable, WatchResumable],
         Bug::TxnCheckedAsItGoes => &[Linearizability],
         Bug::GenerationsMixed => &[MemberMustStart, ReplicaEquality, Linearizability, WatchPrevKv],
         Bug::RevisionFromRecords => &[RevisionMonotonicity, ReplicaEquality, Assertion],

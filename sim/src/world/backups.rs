@@ -2,16 +2,23 @@
 //!
 //! ```text
 //!   begin: note what the store holds --a step at each tick--> file --restore--> the same?
+//!                                                             \--with a raised revision--> a watch from there?
 //! ```
 //! A backup that its member does not survive is never whole, and nobody can restore it.
 //!
 //! Not here: the file (core's `store/backup`).
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
+use quorate_core::actors::Watching;
+use quorate_core::api::Subject;
+use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::store::{
     Backup, BackupStep, Database, HashStep, KvHash, Restoration, Store, Summary,
 };
 use quorate_core::types::LeaseId;
+use quorate_core::watch::{Hub, StreamId, WatchInput};
 
 use super::liveness::Phase;
 use super::{Name, World};
@@ -23,6 +30,8 @@ use crate::verdict::{Invariant, Violation};
 const PAUSE: Micros = 200 * MILLI;
 /// Bytes of records in a step, while there are faults: then whoever takes a backup is slow as well.
 const STEP: usize = 300;
+/// So many of a million backups are restored a second time, with a raised revision.
+const RAISED: u32 = 200_000;
 
 /// A backup under way.
 #[derive(Debug)]
@@ -87,6 +96,10 @@ impl World {
         let size = done.file.len() as u64;
         let restored = Database::open(Bytes::from(done.file)).and_then(|database| {
             let told = Summary::read(&database)?;
+            if self.fate("raised").of(self.now).happens(RAISED) {
+                let raising = Restoration { bump: Some(1000), ..Restoration::default() };
+                self.watch_raised(member, &Store::restore(&database, raising)?);
+            }
             Ok((told, Store::restore(&database, Restoration::default())?))
         });
         let what = match restored {
@@ -104,5 +117,22 @@ impl World {
         };
         let what = format!("a backup of {} {what}", Name(member));
         self.fail(Violation { invariant: Invariant::Backups, what });
+    }
+
+    /// A client that was turned away watches from the compact revision (WA-7), which has no change here.
+    fn watch_raised(&mut self, member: usize, store: &Store) {
+        let (stream, start_revision) = (StreamId(1), store.compact_revision());
+        let (key, range_end) = (Bytes::from_static(b"\0"), Bytes::from_static(b"\0"));
+        let all = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+        let open = WatchInput::Open { stream, needs_leader: false, subject: Subject::Anonymous };
+        let mut inputs = VecDeque::from([open, WatchInput::Create(stream, all)]);
+        let hub = Hub::new(self.hub_settings(member), store.revision(), start_revision);
+        let mut watching = Watching::new(hub);
+        let told = watching.drain(&mut inputs, store).messages;
+        // It is created, or refused for want of a right, and that is all.
+        if told.len() != 1 || watching.hub().counts().slow > 0 {
+            let what = format!("a raised backup of {} tells a watcher {told:?}", Name(member));
+            self.fail(Violation { invariant: Invariant::Backups, what });
+        }
     }
 }

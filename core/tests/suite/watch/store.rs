@@ -16,8 +16,9 @@ use quorate_core::types::{Index, Term};
 use quorate_core::watch::{Hub, Settings, StreamId, WatchInput};
 
 use super::rig::{SETTINGS, watch, watch_from};
-use crate::store::support::Node;
+use crate::backup::{at_once, restore};
 use crate::store::support::copy::DiskCopy;
+use crate::store::support::{Node, put};
 
 fn entry(index: u64, action: Action) -> Entry {
     let command = Command { member: 7, boot: 9, n: index, caller: None, action: Some(action) };
@@ -98,4 +99,19 @@ fn the_disk_is_read_only_for_keys_that_are_watched() {
     assert!(told == [10, 9] && records <= 80, "{told:?} from {records} records");
     let (told, [reads, _]) = catch_up("busy", false);
     assert!(told == [2990, 0] && reads <= 40, "{told:?} from {reads} reads");
+}
+
+#[test]
+fn a_watcher_begins_at_a_raised_revision_that_has_no_change() {
+    let mut node = Node::new();
+    node.put("k", "old");
+    let mut store = restore(at_once(&node.store), Some(1000)).unwrap();
+    let hear = |store: &Store| {
+        let hub = Hub::new(SETTINGS, store.revision(), store.compact_revision());
+        let inputs = vec![open(1), WatchInput::Create(StreamId(1), watch_from("k", "", 1002))];
+        drain(&mut Watching::new(hub), store, inputs)
+    };
+    assert_eq!(hear(&store), ["s1 created watch=0 revision=1002"]);
+    let _ = store.apply(&[entry(2, Action::Put(put("k", "new")))]);
+    assert_eq!(hear(&store)[1..], ["s1 events watch=0 revision=1003, 1003 put k=new"]);
 }
