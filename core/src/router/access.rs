@@ -71,7 +71,7 @@ impl Access {
         self.state == State::Doubted
     }
 
-    /// The store has applied a read index that was requested after the call arrived.
+    /// The store has applied the index of a round that began after the call arrived.
     pub fn confirm(&mut self) {
         self.state = State::Confirmed;
     }

@@ -248,6 +248,8 @@ impl Route {
                 Stage::Done(Response::KeepAlive(renewed(lease, revision, life)))
             }
             (Stage::Inquire(ask), Answer::Lease(life)) => {
+                // The leader's round began after the call arrived, and the store has its index (lease N2).
+                self.access.confirm();
                 Stage::Read(Reading::TimeToLive(ask, life))
             }
             (Stage::Move(_), Answer::Moved) => Stage::Done(Response::Moved),

@@ -21,7 +21,7 @@ use quorate_core::request::{Answer, Request as Question, RequestLimits};
 use quorate_core::router::{self, Limits, Next, Room, Route};
 use quorate_core::store::Target;
 use quorate_core::tokens::Tokens;
-use quorate_core::types::{NodeId, RequestId, Seconds, Ticks};
+use quorate_core::types::{LeaseId, NodeId, RequestId, Seconds, Ticks};
 
 use crate::store::support::{Node, delete, load, outcome, put};
 
@@ -268,6 +268,19 @@ fn only_root_moves_leadership() {
     };
     assert_eq!(ask("ann"), Err(Refusal::PermissionDenied));
     assert!(ask("root").is_ok());
+}
+
+/// The leader's answer comes with a store that is as recent as a read index would make it.
+#[test]
+fn a_question_about_a_lease_is_refused_without_another_round() {
+    let node = checked();
+    let request = router::Request::TimeToLive(Default::default());
+    let mut route = Route::new(router::Call::of_client(request), true, &LIMITS).unwrap();
+    let id = RequestId { member: NodeId(1), boot: 1, n: 1 };
+    assert_eq!(route.ask(id, Room::ENDLESS, &LIMITS), Ok(Question::TimeToLive(LeaseId(0))));
+    route.answered(Answer::Lease(None)).unwrap();
+    let looked = route.look(&node.store, |_| None, || unreachable!(), &LIMITS);
+    assert_eq!(looked, Err(Refusal::UserEmpty));
 }
 
 #[test]
