@@ -43,15 +43,14 @@ impl<'a> KeyRange<'a> {
         }
     }
 
-    /// The rest of the range from `next` on, when all keys before it have been handled.
+    /// The rest of the range from its key `next` on, when all keys before that have been handled.
     #[must_use]
     pub fn going_on_at<'b>(self, next: &'b [u8]) -> KeyRange<'b>
     where
         'a: 'b,
     {
         match self {
-            // An empty interval: it ends where it begins.
-            Self::One(_) => KeyRange::Span(next, next),
+            Self::One(key) => KeyRange::One(key),
             Self::Span(_, end) => KeyRange::Span(next, end),
             Self::From(_) => KeyRange::From(next),
         }

@@ -36,9 +36,7 @@ impl KeySpace {
         if *budget == 0 && at < self.revision {
             return Counted { keys: 0, next: Some(first.to_vec()) };
         }
-        // A single key goes on nowhere: if it is the first, nothing was visited.
-        let range =
-            if matches!(range, KeyRange::One(_)) { range } else { range.going_on_at(first) };
+        let range = range.going_on_at(first);
         let mut keys = self.index.count(range);
         if at >= self.revision {
             return Counted { keys, next: None };
