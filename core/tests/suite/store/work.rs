@@ -1,4 +1,4 @@
-//! What reads of the past cost: steps of a budget, and reads of the disk.
+//! What reads of the past cost: steps of a budget.
 
 use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::store::{Step, StreamStep};

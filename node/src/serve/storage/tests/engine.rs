@@ -14,9 +14,9 @@ fn row(bytes: usize) -> Vec<Row> {
     vec![Row { key: "key".into(), value: Some(Bytes::from(vec![1; bytes])) }]
 }
 
-fn without_worker(path: &Path) -> Storage {
+fn without_worker(path: &Path, options: KeyspaceCreateOptions) -> Storage {
     let database = builder(path).worker_threads_unchecked(0).open().unwrap();
-    let rows = database.keyspace(KEYSPACE, KeyspaceCreateOptions::default).unwrap();
+    let rows = database.keyspace(KEYSPACE, || options).unwrap();
     Storage { path: path.into(), database, rows, cleared: None }
 }
 
@@ -64,7 +64,7 @@ fn batches_are_counted_on_after_all_rows_were_removed() {
 #[test]
 fn writes_go_on_while_the_worker_does_not_flush() {
     let directory = scratch();
-    let storage = without_worker(directory.path());
+    let storage = without_worker(directory.path(), KeyspaceCreateOptions::default());
     for bytes in 200_000..200_010 {
         storage.write(row(bytes)).unwrap();
         assert!(storage.rows.tree.sealed_memtable_count() < 4);
@@ -92,7 +92,7 @@ fn a_merge_takes_in_removals_that_are_on_their_way_to_a_table() {
 #[test]
 fn small_and_large_batches_go_on_beside_a_long_merge_and_are_found_after_it() {
     let directory = scratch();
-    let storage = without_worker(directory.path());
+    let storage = without_worker(directory.path(), KeyspaceCreateOptions::default());
     for bytes in 1..=40 {
         storage.write_batch(row(bytes), bytes % 2 == 1).unwrap();
     }
@@ -108,7 +108,7 @@ fn small_and_large_batches_go_on_beside_a_long_merge_and_are_found_after_it() {
 #[test]
 fn who_waits_for_a_merge_that_nobody_begins_does_it() {
     let directory = scratch();
-    let storage = without_worker(directory.path());
+    let storage = without_worker(directory.path(), KeyspaceCreateOptions::default());
     (1..=30).for_each(|bytes| storage.write_table(row(bytes)).unwrap());
     storage.write(Vec::new()).unwrap();
     assert_eq!(storage.rows.tree.l0_run_count(), 0);
@@ -119,9 +119,7 @@ fn who_waits_for_a_merge_that_nobody_begins_does_it() {
 #[cfg(target_os = "linux")]
 fn bytes_for_one_row(options: KeyspaceCreateOptions) -> u64 {
     let directory = scratch();
-    let database = builder(directory.path()).worker_threads_unchecked(0).open().unwrap();
-    let rows = database.keyspace(KEYSPACE, || options).unwrap();
-    let storage = Storage { path: directory.path().into(), database, rows, cleared: None };
+    let storage = without_worker(directory.path(), options);
     let value = Some(Bytes::from(vec![1; 500]));
     let row = |number: u32| Row { key: format!("{number:05}").into(), value: value.clone() };
     storage.write_table((0..20_000).map(row).collect()).unwrap();
