@@ -14,8 +14,9 @@ use super::Store;
 use super::apply::{Effects, Fact, Outcome};
 use super::rows::{Damage, Row, RowKey};
 use crate::api::etcdserverpb::{DowngradeInfo, DowngradeResponse};
-use crate::api::{Response, wire};
-use crate::version::{ClusterVersion, Release, Running};
+use crate::api::{Response, Unavailable, wire};
+use crate::types::NodeId;
+use crate::version::{ClusterVersion, Release, Releases, Running};
 
 /// The version; none if no entry was ever about versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -53,6 +54,15 @@ impl Store {
     #[must_use]
     pub fn needs_versions(&self) -> bool {
         self.version.0.is_some()
+    }
+
+    /// Whether an entry may be proposed that only members can read who know of versions. After the first one,
+    /// all others are turned away: so nobody is asked, and members may be down.
+    pub fn may_require_versions(&self, known: &Releases) -> Result<(), Unavailable> {
+        if self.needs_versions() {
+            return Ok(());
+        }
+        known.can_read_versions(self.members().iter().map(|member| NodeId(member.id)))
     }
 
     /// The answer to a call about a downgrade. Its version has two numbers.

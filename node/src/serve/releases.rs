@@ -40,8 +40,7 @@ impl KnownReleases {
 
     /// Whether all members of a store can read entries of the log about versions.
     pub fn can_read_versions(&self, store: &Store) -> Result<(), Unavailable> {
-        let members = store.members().iter().map(|member| NodeId(member.id));
-        self.told().can_read_versions(members)
+        store.may_require_versions(&self.told())
     }
 
     /// The version in the store has changed.

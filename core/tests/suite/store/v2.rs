@@ -4,13 +4,14 @@
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::v2_change::Change;
 use quorate_core::api::wire::{V2Change, V2Delete, V2Event, V2Node, V2Put};
-use quorate_core::api::{Response, V2Answer};
+use quorate_core::api::{Response, Unavailable, V2Answer};
 use quorate_core::random::Random;
 use quorate_core::request::{self, LARGEST_REQUEST_BYTES, RequestLimits};
 use quorate_core::store::{Fact, v2_path};
 use quorate_core::types::Seconds;
+use quorate_core::version::Releases;
 
-use crate::store::support::{Node, asker, load};
+use crate::store::support::{Node, asker, configuration, load};
 
 fn ask(node: &mut Node, path: &str, change: Change) -> V2Answer {
     let change = V2Change { path: v2_path(path), change: Some(change) };
@@ -108,6 +109,15 @@ fn members_that_do_not_know_them_are_turned_away_from_the_first_change_on() {
     assert!(first.facts.iter().any(|fact| matches!(fact, Fact::Version(_))));
     assert!(node.store.needs_versions());
     assert!(node.run(Action::V2Change(change)).facts.is_empty());
+}
+
+#[test]
+fn only_the_first_change_needs_all_members_to_be_known() {
+    let (mut node, nobody) = (Node::new(), Releases::default());
+    node.run(configuration(&[1, 2]));
+    assert_eq!(node.store.may_require_versions(&nobody), Err(Unavailable::UnknownRelease));
+    ask(&mut node, "/a", Change::Put(put("1")));
+    assert_eq!(node.store.may_require_versions(&nobody), Ok(()));
 }
 
 #[test]
