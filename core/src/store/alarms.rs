@@ -9,7 +9,7 @@
 //! until a client disarms it.
 //!
 //! **Departure**: leases still expire while data counts as corrupt. In etcd they live on, and so do
-//! the locks that hang on them.
+//! the locks that hang on them. Keys of API version 2 expire, too.
 //!
 //! Not here: who raises an alarm (`router/room.rs`).
 
@@ -24,6 +24,7 @@ use super::rows::{Row, RowKey};
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::{AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
 use crate::api::wire::command::Action;
+use crate::api::wire::v2_change;
 use crate::api::{Refusal, Response};
 use crate::planted;
 use crate::planted::Bug;
@@ -90,8 +91,8 @@ fn changes_data(action: &Action) -> bool {
         | Action::Txn(_)
         | Action::Compact(_)
         | Action::LeaseGrant(_)
-        | Action::LeaseRevoke(_)
-        | Action::V2Change(_) => true,
+        | Action::LeaseRevoke(_) => true,
+        Action::V2Change(change) => !matches!(change.change, Some(v2_change::Change::Expire(_))),
         Action::LeaseCheckpoint(_)
         | Action::LeaseEnd(_)
         | Action::Configuration(_)

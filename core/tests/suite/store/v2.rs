@@ -1,10 +1,11 @@
 //! The keys of API version 2 in the store: what each change does, who hears of it, and that a restart finds
 //! all of it again.
 
+use quorate_core::api::etcdserverpb::{AlarmMember, AlarmType};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::v2_change::Change;
 use quorate_core::api::wire::{V2Change, V2Delete, V2Event, V2Node, V2Put};
-use quorate_core::api::{Response, Unavailable, V2Answer};
+use quorate_core::api::{Refusal, Response, Unavailable, V2Answer};
 use quorate_core::random::Random;
 use quorate_core::request::{self, LARGEST_REQUEST_BYTES, RequestLimits};
 use quorate_core::store::{Fact, v2_path};
@@ -190,6 +191,18 @@ fn keys_end_in_order_and_a_hundred_at_a_time() {
     assert_eq!(node.store.v2_next_end(), Some(1000));
     let first = node.store.v2_event("/t", true, 152);
     assert_eq!(short(&first), "V2_EXPIRE /t/148 149<152 was /t/148= 149<149");
+}
+
+/// MA-3.
+#[test]
+fn keys_end_while_data_counts_as_corrupt() {
+    let mut node = Node::new();
+    ask(&mut node, "/a", Change::Put(V2Put { expiration: Some(5), ..put("") }));
+    node.run(Action::RaisedAlarm(AlarmMember { member_id: 1, alarm: AlarmType::Corrupt.into() }));
+    let change = V2Change { path: "/b".into(), change: Some(Change::Put(put("1"))) };
+    assert_eq!(node.answer(Action::V2Change(change)), Err(Refusal::Corrupt));
+    ask(&mut node, "/", Change::Expire(5));
+    assert_eq!(short(&node.store.v2_get("/a", false)), "Key not found /a");
 }
 
 fn any(random: &mut Random) -> (String, Change) {

@@ -331,6 +331,9 @@ const fn is_about_rights(why: Refusal) -> bool {
 
 /// Whether it changes keys, leases or history because a client asked (MA-3).
 fn is_for_clients(action: &Action) -> bool {
+    if let Action::V2Change(change) = action {
+        return !matches!(change.change, Some(v2_change::Change::Expire(_)));
+    }
     matches!(
         action,
         Action::Put(_)
@@ -339,7 +342,6 @@ fn is_for_clients(action: &Action) -> bool {
             | Action::Compact(_)
             | Action::LeaseGrant(_)
             | Action::LeaseRevoke(_)
-            | Action::V2Change(_)
     )
 }
 
