@@ -28,7 +28,7 @@ use crate::api::etcdserverpb::{
 use crate::api::wire::auth_command::Change;
 use crate::api::wire::command::Action;
 use crate::api::wire::{
-    AuthCommand, Caller, Command, Configuration, MemberChange, Publish, member_change,
+    AuthCommand, Caller, Command, Configuration, MemberChange, Publish, member_change, v2_change,
 };
 use crate::api::{Refusal, Response, Unavailable};
 use crate::digest::Digest;
@@ -49,6 +49,8 @@ pub const LARGEST_REQUEST_BYTES: usize = 32 << 20;
 /// own, which has its whole path for a key.
 const V2_PATH_BYTES: usize = 4096;
 const V2_LEVELS: usize = 100;
+/// What the path of an appended key adds to that of its directory: a slash and 20 digits.
+const V2_APPENDED_BYTES: usize = 21;
 /// The largest change of such a key. Its event is one row with the value before and the one after, and a row must fit
 /// a part of a snapshot.
 const V2_CHANGE_BYTES: usize = LARGEST_REQUEST_BYTES / 2;
@@ -309,8 +311,10 @@ fn check_within(action: &Action, txn_ops: usize) -> Result<(), Refusal> {
 /// Whether a command names something that is too long to keep, however large requests may be.
 fn is_too_long(action: &Action) -> bool {
     if let Action::V2Change(change) = action {
-        return change.path.len() > V2_PATH_BYTES
-            || change.path.matches('/').count() > V2_LEVELS
+        // The key that is appended to a directory must be within the limits, too.
+        let appends = usize::from(matches!(change.change, Some(v2_change::Change::Append(_))));
+        return change.path.len() + appends * V2_APPENDED_BYTES > V2_PATH_BYTES
+            || change.path.matches('/').count() + appends > V2_LEVELS
             || change.encoded_len() > V2_CHANGE_BYTES;
     }
     matches!(action, Action::MemberChange(MemberChange {

@@ -193,6 +193,24 @@ fn keys_end_in_order_and_a_hundred_at_a_time() {
     assert_eq!(short(&first), "V2_EXPIRE /t/148 149<152 was /t/148= 149<149");
 }
 
+/// Else nobody could change or delete it.
+#[test]
+fn no_key_is_appended_beyond_the_limits_of_a_path() {
+    let refusal = |path: String| {
+        let change = V2Change { path, change: Some(Change::Append(put(""))) };
+        request::command(
+            asker(1).into(),
+            Action::V2Change(change),
+            Seconds(1),
+            RequestLimits::USUAL,
+        )
+        .err()
+    };
+    let long = |bytes: usize| format!("/{}", "x".repeat(bytes - 1));
+    assert_eq!([long(4075), "/e".repeat(99)].map(refusal), [None; 2]);
+    assert_eq!([long(4076), "/e".repeat(100)].map(refusal), [Some(Refusal::TooLarge); 2]);
+}
+
 /// MA-3.
 #[test]
 fn keys_end_while_data_counts_as_corrupt() {
