@@ -232,9 +232,9 @@ impl Contender {
 
     fn entered(&mut self, txn: TxnResponse) {
         let revision = keys::revision(&txn.header);
-        let is_new = txn.succeeded;
         let mut parts = keys::pairs(txn.responses);
-        let before = parts.next().flatten().filter(|_| !is_new);
+        let before = parts.next().flatten();
+        let is_new = before.is_none();
         let oldest = parts.last().flatten();
         let (key, created) = (self.key(), before.map_or(revision, |own| own.create_revision));
         let is_first = oldest.is_none_or(|oldest| oldest.key == key);

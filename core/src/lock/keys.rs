@@ -68,15 +68,22 @@ pub fn read(ranges: impl IntoIterator<Item = RangeRequest>) -> Request {
     Request::Txn(TxnRequest { success, ..TxnRequest::default() })
 }
 
-/// Creates a key, or reads and puts it again. In both cases, which key is the oldest comes last.
+/// Reads a key, puts it, and reads which key is the oldest. With `keeps_value`, one that is there keeps its value.
 pub fn enter(name: &[u8], put: PutRequest, keeps_value: bool) -> Request {
-    let oldest = operation(Op::RequestRange(RangeRequest { keys_only: true, ..oldest(name) }));
-    let own = operation(Op::RequestRange(RangeRequest { keys_only: true, ..one(&put.key) }));
-    let compare = vec![created(&put.key, 0)];
-    let again = PutRequest { ignore_value: keeps_value, ..put.clone() };
-    let success = vec![operation(Op::RequestPut(put)), oldest.clone()];
-    let failure = vec![own, operation(Op::RequestPut(again)), oldest];
-    Request::Txn(TxnRequest { compare, success, failure })
+    let steps = |put: PutRequest| {
+        let keys_only = |range| Op::RequestRange(RangeRequest { keys_only: true, ..range });
+        [keys_only(one(&put.key)), Op::RequestPut(put), keys_only(oldest(name))]
+            .map(operation)
+            .into()
+    };
+    // Any other value is there only once, so that it may be as large as in any request.
+    let (compare, failure) = match keeps_value {
+        true => {
+            (vec![created(&put.key, 0)], steps(PutRequest { ignore_value: true, ..put.clone() }))
+        }
+        false => (Vec::new(), Vec::new()),
+    };
+    Request::Txn(TxnRequest { compare, success: steps(put), failure })
 }
 
 /// Does one thing if a condition holds.

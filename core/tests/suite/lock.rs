@@ -219,16 +219,16 @@ fn says(room: &mut Room, lines: &[&str]) {
 fn a_lock_is_handed_on_in_the_order_of_asking() {
     let mut room = Room::new();
     room.lock("a", 10);
-    says(&mut room, &["a: put l/a, read the first if it may", "a is told: l/a is yours"]);
+    says(&mut room, &["a: read l/a, put l/a, read the first if it may", "a is told: l/a is yours"]);
     room.lock("b", 11);
     says(
         &mut room,
-        &["b: put l/b, read the first if it may", "b: read l/b, read the last up to 2"],
+        &["b: read l/b, put l/b, read the first if it may", "b: read l/b, read the last up to 2"],
     );
     room.lock("c", 12);
     says(
         &mut room,
-        &["c: put l/c, read the first if it may", "c: read l/c, read the last up to 3"],
+        &["c: read l/c, put l/c, read the first if it may", "c: read l/c, read the last up to 3"],
     );
     room.begin("unlock", Request::Unlock(UnlockRequest { key: "l/a".into() }));
     says(
@@ -293,7 +293,10 @@ fn a_repeated_call_takes_no_second_place() {
     room.lock("b again", 11);
     says(
         &mut room,
-        &["b again: put l/b, read the first if it may", "b again: read l/b, read the last up to 2"],
+        &[
+            "b again: read l/b, put l/b, read the first if it may",
+            "b again: read l/b, read the last up to 2",
+        ],
     );
     room.calls.get_mut("b").unwrap().give_up();
     says(&mut room, &["b: delete l/b if it may"]);
@@ -349,7 +352,7 @@ fn a_lease_that_ends_takes_the_place_along() {
     says(
         &mut room,
         &[
-            "b: put l/b, read the first if it may",
+            "b: read l/b, put l/b, read the first if it may",
             "b is told: etcdserver: requested lease not found",
         ],
     );
@@ -375,7 +378,7 @@ fn a_lease_that_ends_just_before_its_turn_is_no_other_failure() {
         &mut room,
         &[
             "b: read l/b, read the last up to 2",
-            "b: put l/b, read the first if it may",
+            "b: read l/b, put l/b, read the first if it may",
             "b is told: mutex: session is expired",
             "b again: read l/b, read the last up to 2",
             "b again is told: mutex: session is expired",
@@ -416,7 +419,7 @@ fn a_call_without_a_lease_makes_one() {
         &mut room,
         &[
             "b: grant a lease for 60s",
-            "b: put l/63, read the first if it may",
+            "b: read l/63, put l/63, read the first if it may",
             "b: read l/63, read the last up to 2",
         ],
     );
@@ -436,9 +439,9 @@ fn an_election_is_observed() {
     says(
         &mut room,
         &[
-            "a: put e/a, read the first if it may",
+            "a: read e/a, put e/a, read the first",
             "a is told: you lead with e/a since 2",
-            "b: put e/b, read the first if it may",
+            "b: read e/b, put e/b, read the first",
             "b: read e/b, read the last up to 2",
             "o is told: e/a leads and says a",
         ],

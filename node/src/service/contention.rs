@@ -183,7 +183,9 @@ impl Task {
         }
         let body = WatchBody { stream, queue, watchers, listener: None }.into_body();
         let decoder = Codec::<WatchRequest, WatchResponse>::default().decoder();
-        let messages = Streaming::new_response(decoder, body, http::StatusCode::OK, None, None);
+        // The hub's messages are as large as the values that were taken.
+        let any_size = Some(usize::MAX);
+        let messages = Streaming::new_response(decoder, body, http::StatusCode::OK, None, any_size);
         Ok(Watches { requests, messages })
     }
 }

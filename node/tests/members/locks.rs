@@ -104,7 +104,8 @@ impl Client {
     }
 
     async fn observe(&self, name: &str) -> Streaming<LeaderResponse> {
-        let mut client = tonic::client::Grpc::new(self.0.clone());
+        let mut client =
+            tonic::client::Grpc::new(self.0.clone()).max_decoding_message_size(8 << 20);
         client.ready().await.unwrap();
         let request = Request::new(LeaderRequest { name: name.to_owned().into() });
         let path = PathAndQuery::from_static("/v3electionpb.Election/Observe");
@@ -215,6 +216,20 @@ async fn with_a_lock() -> (Server, Client) {
     }
     client.lock("a", 1).await.unwrap();
     (server, client)
+}
+
+#[tokio::test]
+async fn a_leader_may_say_as_much_as_a_request_may_hold() {
+    let mut server = Server::single().with("--max-request-bytes=5000000");
+    server.run();
+    let client = Client::to(&server.client_url);
+    client.grant(1, 60).await;
+    let leader = client.campaign("e", 1, &"x".repeat(4_500_000)).await.unwrap();
+    let mut leaders = client.observe("e").await;
+    let mut said = async || leaders.message().await.unwrap().unwrap().kv.unwrap().value.len();
+    assert_eq!(said().await, 4_500_000);
+    client.proclaim(Some(leader), &"y".repeat(4_600_000)).await.unwrap();
+    assert_eq!(said().await, 4_600_000);
 }
 
 #[tokio::test]
