@@ -2,7 +2,8 @@
 //!
 //! The network may repeat a forwarded command, however late. A leader remembers the ids that it
 //! admitted in its term. Forwards name the term, so a later leader ignores the repetition. The
-//! memory is bounded: ids far behind the newest of their origin are not admitted any more.
+//! memory is bounded: ids far behind the newest of their origin are not admitted any more, nor any behind
+//! the newest once another process of that member is heard.
 //!
 //! It is kept after the term, until this member leads again. So when a forward arrives after the
 //! term, the member can tell for certain that no copy of it was admitted, and return it. A member
@@ -31,6 +32,13 @@ struct Origin {
     taken: BTreeSet<u64>,
 }
 
+impl Origin {
+    /// Frees the ids: all up to the newest count as admitted.
+    fn close(&mut self) {
+        self.floor = core::mem::take(&mut self.taken).pop_last().unwrap_or(self.floor);
+    }
+}
+
 impl Admission {
     /// Remembers so many ids of each origin.
     pub fn new(window: usize) -> Self {
@@ -55,6 +63,10 @@ impl Admission {
     /// Admits `id` if it is new in this term and not too old to tell. Returns whether it did.
     pub fn admit(&mut self, term: Term, id: RequestId) -> bool {
         self.lead(term);
+        if !self.origins.contains_key(&(id.member, id.boot)) {
+            let earlier = self.origins.range_mut((id.member, 0)..=(id.member, u64::MAX));
+            earlier.for_each(|(_, origin)| origin.close());
+        }
         let origin = self.origins.entry((id.member, id.boot)).or_default();
         assert!(origin.taken.len() <= self.window, "M1: more ids are remembered than allowed");
         let fresh = id.n > origin.floor && origin.taken.insert(id.n);
@@ -62,5 +74,23 @@ impl Admission {
             origin.floor = origin.taken.pop_first().unwrap_or(origin.floor);
         }
         fresh
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_of_an_ended_process_are_freed_and_not_admitted_again() {
+        let (mut admission, term) = (Admission::new(100), Term(2));
+        let id = |member, boot, n| RequestId { member: NodeId(member), boot, n };
+        for id in [id(1, 9, 1), id(1, 9, 3), id(2, 9, 2), id(1, 5, 2), id(1, 5, 1)] {
+            assert!(admission.admit(term, id));
+        }
+        assert!(admission.origins[&(NodeId(1), 9)].taken.is_empty());
+        assert!(!admission.never_admitted(term, id(1, 9, 3)));
+        let late = [id(1, 9, 1), id(1, 9, 3), id(1, 9, 4), id(2, 9, 1)];
+        assert_eq!(late.map(|id| admission.admit(term, id)), [false, false, true, true]);
     }
 }
