@@ -1,10 +1,13 @@
 //! Signed tokens: JSON Web Tokens with the claims of etcd (AU-14).
 //!
 //! ```text
-//!   {"alg":"ES256","typ":"JWT"} . {"exp":1781000000,"revision":7,"username":"ann"} . signature
+//!   {"alg":"ES256","typ":"JWT"} . {"cluster":"..","exp":1781000000,"revision":7,"username":"ann"} . signature
 //! ```
 //! Members keep nothing of them, so they outlive restarts, and other programs can make them. With
 //! only the public key a member checks tokens and gives out none.
+//!
+//! **Departure**: a token names its cluster, and counts in no other. A restored cluster has the same keys and an older
+//! auth revision, so a new password would not end a token from before. Tokens without that claim count anywhere.
 //!
 //! The signatures are those of the library that TLS uses, since the usual crates for such tokens
 //! lack ES512.
@@ -22,6 +25,7 @@ use aws_lc_rs::signature::{
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use quorate_core::api::Login;
+use quorate_core::types::ClusterId;
 use serde_json::{Value, json};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer};
@@ -46,6 +50,8 @@ pub struct Jwt {
     method: String,
     ttl: Duration,
     key: Key,
+    /// The id of the cluster, as text: a number of JSON may lose digits.
+    cluster: String,
 }
 
 enum Key {
@@ -105,7 +111,7 @@ impl Method {
 
 impl Jwt {
     /// Reads the keys.
-    pub fn new(options: &JwtOptions) -> Result<Self, String> {
+    pub fn new(options: &JwtOptions, cluster: ClusterId) -> Result<Self, String> {
         let JwtOptions { method: name, public, private, ttl } = options;
         let method = Method::of(name).ok_or_else(|| {
             format!(
@@ -131,7 +137,7 @@ impl Jwt {
                 Key::pair(&method, public.as_deref(), private.as_deref())?
             }
         };
-        Ok(Self { method: name.clone(), ttl: *ttl, key })
+        Ok(Self { method: name.clone(), ttl: *ttl, key, cluster: cluster.to_string() })
     }
 
     /// A token; none if there is no private key.
@@ -139,7 +145,7 @@ impl Jwt {
         let header = json!({ "alg": self.method, "typ": "JWT" });
         let (user, revision) = (&*login.user, login.revision.unwrap_or(0));
         let until = (SystemTime::now() + self.ttl).duration_since(UNIX_EPOCH).ok()?.as_secs();
-        let claims = json!({ "username": user, "revision": revision, "exp": until });
+        let claims = json!({ "username": user, "revision": revision, "exp": until, "cluster": self.cluster });
         let [header, claims] = [header, claims].map(|part| BASE64.encode(part.to_string()));
         let signed = format!("{header}.{claims}");
         let signature = BASE64.encode(self.key.sign(signed.as_bytes())?);
@@ -161,7 +167,8 @@ impl Jwt {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?.as_secs_f64();
         let time = |name: &str| claims.get(name).map(|time| time.as_f64().unwrap_or(f64::NAN));
         let is_valid = time("exp").is_none_or(|until| now < until)
-            && time("nbf").is_none_or(|since| since <= now);
+            && time("nbf").is_none_or(|since| since <= now)
+            && claims.get("cluster").is_none_or(|cluster| *cluster == *self.cluster);
         // A number of JSON may be written as 7 or 7.0.
         let revision = claims.get("revision")?;
         let revision = revision.as_u64().or_else(|| Some(revision.as_f64()? as u64))?;
@@ -321,6 +328,10 @@ mod tests {
         JwtOptions { method: method.to_owned(), public, private, ttl: Duration::from_secs(9) }
     }
 
+    fn signer(options: &JwtOptions) -> Result<Jwt, String> {
+        Jwt::new(options, ClusterId(1))
+    }
+
     #[test]
     fn every_method_signs_what_its_public_key_verifies() {
         let ann = Login { user: "ann".into(), revision: Some(7) };
@@ -329,14 +340,14 @@ mod tests {
             let (private, public) = keys(method, directory.path());
             let is_secret = method.starts_with("HS");
             let public = (!is_secret).then_some(public);
-            let both = Jwt::new(&options(method, public.clone(), Some(private))).unwrap();
+            let both = signer(&options(method, public.clone(), Some(private))).unwrap();
             let token = both.sign(&ann).unwrap();
             assert_eq!(both.verify(&token), Some(ann.clone()), "{method}");
             assert_eq!(both.verify(&token.replace('.', "..")), None);
             let (head, _) = token.rsplit_once('.').unwrap();
             assert_eq!(both.verify(&format!("{head}.AAAA")), None, "{method}");
             if public.is_some() {
-                let reader = Jwt::new(&options(method, public, None)).unwrap();
+                let reader = signer(&options(method, public, None)).unwrap();
                 assert_eq!(reader.verify(&token), Some(ann.clone()), "{method}");
                 assert_eq!(reader.sign(&ann), None, "it has no private key");
             }
@@ -350,9 +361,9 @@ mod tests {
         let ann = Login { user: "ann".into(), revision: Some(7) };
         let past =
             JwtOptions { ttl: Duration::ZERO, ..options("HS256", None, Some(private.clone())) };
-        let past = Jwt::new(&past).unwrap();
+        let past = signer(&past).unwrap();
         assert_eq!(past.verify(&past.sign(&ann).unwrap()), None);
-        let other = Jwt::new(&options("HS512", None, Some(private))).unwrap();
+        let other = signer(&options("HS512", None, Some(private))).unwrap();
         assert_eq!(past.verify(&other.sign(&ann).unwrap()), None);
         for text in ["", ".", "..", "a.b.c", "e30.e30.", "\u{e9}.."] {
             assert_eq!(past.verify(text), None, "{text:?}");
@@ -360,10 +371,23 @@ mod tests {
     }
 
     #[test]
+    fn a_token_counts_in_its_own_cluster_or_names_none() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = options("HS256", None, Some(keys("HS256", directory.path()).0));
+        let [old, restored] = [1, 2].map(|id| Jwt::new(&options, ClusterId(id)).unwrap());
+        let ann = Login { user: "ann".into(), revision: Some(7) };
+        assert_eq!(restored.verify(&old.sign(&ann).unwrap()), None);
+        let parts = [r#"{"alg":"HS256"}"#, r#"{"revision":7,"username":"ann"}"#];
+        let signed = parts.map(|part| BASE64.encode(part)).join(".");
+        let signature = BASE64.encode(old.key.sign(signed.as_bytes()).unwrap());
+        assert_eq!(restored.verify(&format!("{signed}.{signature}")), Some(ann));
+    }
+
+    #[test]
     fn wrong_keys_are_named_at_start() {
         let directory = tempfile::tempdir().unwrap();
         let (private, public) = keys("ES256", directory.path());
-        let wrong = |options: &JwtOptions| Jwt::new(options).err().unwrap();
+        let wrong = |options: &JwtOptions| signer(options).err().unwrap();
         assert!(wrong(&options("ES257", None, None)).contains("no sign-method"));
         assert!(wrong(&options("ES256", None, None)).contains("missing"));
         assert!(wrong(&options("ES384", None, Some(private.clone()))).contains("not usable"));
@@ -381,7 +405,7 @@ mod tests {
     fn fuzz_tokens() {
         let directory = tempfile::tempdir().unwrap();
         let (secret, _) = keys("HS256", directory.path());
-        let jwt = Jwt::new(&options("HS256", None, Some(secret))).unwrap();
+        let jwt = signer(&options("HS256", None, Some(secret))).unwrap();
         let ann = Login { user: "ann".into(), revision: Some(7) };
         let (head, _) = jwt
             .sign(&ann)
@@ -393,7 +417,7 @@ mod tests {
         let claims = r#"{"exp":9e99,"nbf":0,"revision":7.0,"username":"ann"}"#;
         Fuzz::new("tokens")
             .seeds([claims])
-            .words(["exp", "nbf", "revision", "username", "-1"])
+            .words(["exp", "nbf", "revision", "username", "cluster", "-1"])
             .run(|input| {
                 let token = String::from_utf8_lossy(input);
                 let _ = jwt.verify(&token);

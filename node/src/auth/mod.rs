@@ -22,7 +22,7 @@ use http::{Extensions, HeaderMap};
 use quorate_core::api::{Credentials, Login, Refusal, TokenId};
 use quorate_core::store::Store;
 use quorate_core::tokens::Tokens;
-use quorate_core::types::{Index, Ticks};
+use quorate_core::types::{ClusterId, Index, Ticks};
 
 pub use self::jwt::{Jwt, JwtOptions};
 pub use self::passwords::{PasswordCheck, Passwords};
@@ -58,10 +58,10 @@ pub struct SimpleToken(String);
 
 impl Authenticator {
     /// Reads the keys that the options name.
-    pub fn new(options: &Options) -> Result<Self, String> {
+    pub fn new(options: &Options, cluster: ClusterId) -> Result<Self, String> {
         let ttl = u64::try_from(options.ttl.as_millis()).unwrap_or(u64::MAX / 2);
         Ok(Self {
-            jwt: options.jwt.as_ref().map(Jwt::new).transpose()?,
+            jwt: options.jwt.as_ref().map(|jwt| Jwt::new(jwt, cluster)).transpose()?,
             tokens: Mutex::new((Tokens::new(Ticks::from_millis(ttl)), Instant::now())),
             passwords: Passwords::new(options.cost),
             enabled: AtomicBool::new(false),

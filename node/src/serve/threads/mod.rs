@@ -113,7 +113,7 @@ impl Threads {
         let consensus = Consensus::new(consensus);
         let status = MemberStatus::new(consensus.view());
         let waiters = Waiters::new(identity.member, boot, answers);
-        let auth = Authenticator::new(&config.auth)?;
+        let auth = Authenticator::new(&config.auth, identity.cluster)?;
         let directories = vec![snap.clone(), disk.directory().to_owned()];
         let (space, tables) = (config.space, storage.tables());
         let space = Space::new(identity.member, space, tables, &store, directories);
