@@ -5,14 +5,13 @@
 //!
 //! Not here: who may change anything (`permit.rs`).
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Auth, PasswordHash, Permissions, ROOT, User};
+use super::{Auth, PasswordHash, Permissions, ROOT, Roles};
 use crate::api::authpb::Permission;
 use crate::api::etcdserverpb::{
     AuthRoleRevokePermissionRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
@@ -135,8 +134,7 @@ impl Auth {
         self.revision += 1;
         let certificate_only = add.options.as_ref().is_some_and(|options| options.no_password);
         let password = (!certificate_only).then(|| hash(&add.hashed_password));
-        let user = self.new_user(password, BTreeSet::new(), self.revision);
-        Ok(vec![self.put_user(&add.name, Some(user))])
+        Ok(vec![self.put_user(&add.name, password, Roles::new(), self.revision)])
     }
 
     fn delete_user(&mut self, name: &str) -> Changed {
@@ -147,7 +145,9 @@ impl Auth {
             return Err(Refusal::UserNotFound);
         }
         self.revision += 1;
-        Ok(vec![self.put_user(name, None)])
+        let before = self.user_row(name);
+        self.remove_user(name);
+        Ok(vec![(before, None)])
     }
 
     fn change_password(&mut self, change: &AuthUserChangePasswordRequest) -> Changed {
@@ -156,8 +156,7 @@ impl Auth {
         let password = user.password.as_ref().map(|_| hash(&change.hashed_password));
         let kept = planted!(self.planted, Bug::TokenOutlivesPassword);
         let since = if kept { user.since } else { self.revision };
-        let user = User { password, since, ..User::clone(user) };
-        Ok(vec![self.put_user(&change.name, Some(user))])
+        Ok(vec![self.put_user(&change.name, password, Roles::clone(&user.roles), since)])
     }
 
     fn grant_role(&mut self, name: &str, role: &str) -> Changed {
@@ -167,14 +166,13 @@ impl Auth {
             None if role == ROOT => Arc::from(ROOT),
             None => return Err(Refusal::RoleNotFound),
         };
-        let mut roles = user.roles.clone();
+        let mut roles = Roles::clone(&user.roles);
         if !roles.insert(role) {
             return Ok(Vec::new());
         }
         check_size(roles.iter().map(|role| ITEM_BYTES + role.len()).sum(), ROLES_BYTES)?;
-        let user = self.new_user(user.password.clone(), roles, user.since);
         self.revision += 1;
-        Ok(vec![self.put_user(name, Some(user))])
+        Ok(vec![self.put_user(name, user.password.clone(), roles, user.since)])
     }
 
     fn revoke_role(&mut self, name: &str, role: &str) -> Changed {
@@ -244,11 +242,7 @@ impl Auth {
         self.revision += 1;
         let replaced = self.put_role(name, Some(role));
         if !planted!(self.planted, Bug::RightsOutliveTheirRole) {
-            for user in self.users_with(name) {
-                let former = User::clone(&self.users[&user]);
-                let user_now = self.new_user(former.password, former.roles, former.since);
-                self.users.insert(user, Arc::new(user_now));
-            }
+            self.renew_rights(name);
         }
         vec![replaced]
     }
@@ -259,27 +253,20 @@ impl Auth {
     }
 
     fn take_role(&mut self, name: &str, role: &str) -> Replaced {
-        let User { password, mut roles, since, .. } = User::clone(&self.users[name]);
-        roles.remove(role);
-        let user = self.new_user(password, roles, since);
-        self.put_user(name, Some(user))
+        let user = &self.users[name];
+        let roles = user.roles.iter().filter(|other| ***other != *role).cloned().collect();
+        self.put_user(name, user.password.clone(), roles, user.since)
     }
 
-    fn new_user(
-        &self,
+    fn put_user(
+        &mut self,
+        name: &str,
         password: Option<PasswordHash>,
-        roles: BTreeSet<Arc<str>>,
+        roles: Roles,
         since: u64,
-    ) -> User {
-        User { password, rights: self.rights(&roles), roles, since }
-    }
-
-    fn put_user(&mut self, name: &str, user: Option<User>) -> Replaced {
+    ) -> Replaced {
         let before = self.user_row(name);
-        match user {
-            Some(user) => drop(self.users.insert(Arc::from(name), Arc::new(user))),
-            None => drop(self.users.remove(name)),
-        }
+        self.insert_user(name, password, Arc::new(roles), since);
         (before, self.user_row(name))
     }
 

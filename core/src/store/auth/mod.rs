@@ -3,7 +3,7 @@
 //! ```text
 //!   user ann   roles [dev, ops]           role dev   read  [a, c)     write "x"
 //!      |                                  role ops   read  [c, e)
-//!      +--> rights: read [a, e), write "x"                  merged, kept with the user
+//!      +--> rights: read [a, e), write "x"                  merged (`rights.rs`)
 //! ```
 //! While users are checked (`enabled`), a command is applied only if its caller may have that
 //! effect *at that position of the log*, on every member alike. Reads are checked in the same
@@ -23,9 +23,10 @@
 mod change;
 mod key_set;
 mod permit;
+mod rights;
 mod rows;
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec;
@@ -34,16 +35,15 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use self::key_set::KeySet;
+use self::rights::{Rights, Roles, SharedRights};
 use super::Store;
+use crate::api::Refusal;
 use crate::api::authpb::Permission;
 use crate::api::authpb::permission::Type;
 use crate::api::etcdserverpb::{
     AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse, AuthUserGetResponse,
     AuthUserListResponse,
 };
-use crate::api::{KeyRange, Refusal};
-use crate::planted;
 use crate::planted::Bug;
 
 pub use self::permit::{Target, command_target};
@@ -60,6 +60,7 @@ pub struct Auth {
     since: u64,
     users: BTreeMap<Arc<str>, Arc<User>>,
     roles: BTreeMap<Arc<str>, Arc<Permissions>>,
+    rights: SharedRights,
     planted: Option<Bug>,
 }
 
@@ -68,10 +69,10 @@ pub struct Auth {
 struct User {
     /// None if the user logs in with certificates only.
     password: Option<PasswordHash>,
-    roles: BTreeSet<Arc<str>>,
+    roles: Arc<Roles>,
     /// Log-ins before this auth revision do not count: the user is newer, or the password.
     since: u64,
-    rights: Rights,
+    rights: Arc<Rights>,
 }
 
 /// The permissions of a role: the kind of each, by key and range end.
@@ -80,14 +81,6 @@ type Permissions = BTreeMap<(Bytes, Bytes), i32>;
 /// The hash of a password, by the driver's function. It is never shown.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PasswordHash(pub Bytes);
-
-/// Which keys a user may read and write.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-struct Rights {
-    all: bool,
-    read: KeySet,
-    write: KeySet,
-}
 
 impl Auth {
     /// No users, and nobody is checked.
@@ -98,6 +91,7 @@ impl Auth {
             since: 0,
             users: BTreeMap::new(),
             roles: BTreeMap::new(),
+            rights: BTreeMap::new(),
             planted,
         }
     }
@@ -128,23 +122,6 @@ impl Auth {
         }
         let Some(user) = self.users.get(user) else { return Ok(None) };
         user.password.as_ref().map(Some).ok_or(Refusal::NoPasswordUser)
-    }
-
-    /// Computes the rights of a user anew (U2).
-    fn rights(&self, roles: &BTreeSet<Arc<str>>) -> Rights {
-        let permissions =
-            || roles.iter().filter_map(|role| self.roles.get(role)).flat_map(|it| &**it);
-        let of = |kinds: [Type; 2]| {
-            let given = permissions()
-                .filter(|(_, kind)| Type::try_from(**kind).is_ok_and(|kind| kinds.contains(&kind)));
-            let ranges = given.map(|((key, end), _)| KeyRange::new(key, end));
-            KeySet::new(ranges, planted!(self.planted, Bug::GapsGranted))
-        };
-        Rights {
-            all: roles.contains(ROOT),
-            read: of([Type::Read, Type::Readwrite]),
-            write: of([Type::Write, Type::Readwrite]),
-        }
     }
 
     fn role_response(&self, name: &str) -> Result<Vec<Permission>, Refusal> {
@@ -181,7 +158,7 @@ impl Store {
     /// The roles of a user.
     pub fn user(&self, name: &str) -> Result<AuthUserGetResponse, Refusal> {
         let user = self.auth.users.get(name).ok_or(Refusal::UserNotFound)?;
-        Ok(AuthUserGetResponse { header: self.header(), roles: names(&user.roles) })
+        Ok(AuthUserGetResponse { header: self.header(), roles: names(&*user.roles) })
     }
 
     /// All roles, by name.

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Auth, PasswordHash, Permissions, ROOT, User};
+use super::{Auth, PasswordHash, Permissions, ROOT, Roles, User};
 use crate::api::authpb::Permission;
 use crate::api::wire;
 use crate::store::rows::{Damage, Row, RowKey};
@@ -66,18 +66,12 @@ impl Auth {
             }
             RowKey::User(name) => {
                 let user = wire::User::decode(value).map_err(|_| damage("is not a user"))?;
-                let roles = user.roles.iter().map(|role| Arc::from(role.as_str())).collect();
-                let user = User {
-                    password: (!user.no_password).then(|| PasswordHash(copy(&user.password))),
-                    rights: self.rights(&roles),
-                    roles,
-                    since: user.since,
-                };
-                let exists = |role: &&Arc<str>| ***role == *ROOT || self.roles.contains_key(*role);
-                if !user.roles.iter().all(|role| exists(&role)) {
+                let roles: Roles = user.roles.iter().map(|role| Arc::from(role.as_str())).collect();
+                if !roles.iter().all(|role| **role == *ROOT || self.roles.contains_key(role)) {
                     return Err(damage("has a role that does not exist"));
                 }
-                self.users.insert(Arc::from(name), Arc::new(user));
+                let password = (!user.no_password).then(|| PasswordHash(copy(&user.password)));
+                self.insert_user(name, password, Arc::new(roles), user.since);
                 self.user_row(name)
             }
             RowKey::Position

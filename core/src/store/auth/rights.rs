@@ -1,0 +1,116 @@
+//! What a set of roles permits: merged once, and shared by all users who have exactly these roles.
+//!
+//! ```text
+//!   ann  [dev, ops] --+
+//!   bob  [dev, ops] --+--> read [a, e), write "x"
+//!   eve  [dev]      -----> read [a, c), write "x"
+//! ```
+//! So a check is one search, however many roles a user has. A change of a role merges once for each set that has it.
+//!
+//! Not here: which call needs which right (`permit.rs`).
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+
+use super::key_set::KeySet;
+use super::{Auth, PasswordHash, ROOT, User};
+use crate::api::KeyRange;
+use crate::api::authpb::permission::Type;
+use crate::planted;
+use crate::planted::Bug;
+
+/// The roles of a user, by name.
+pub type Roles = BTreeSet<Arc<str>>;
+
+/// The rights of each set of roles that a user has, and the number of such users.
+pub type SharedRights = BTreeMap<Arc<Roles>, (Arc<Rights>, usize)>;
+
+/// Which keys a user may read and write.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Rights {
+    /// Whether the user has the role `root`.
+    pub all: bool,
+    pub read: KeySet,
+    pub write: KeySet,
+}
+
+impl Auth {
+    /// Adds a user with the rights of these roles (U2), or replaces one.
+    pub(super) fn insert_user(
+        &mut self,
+        name: &str,
+        password: Option<PasswordHash>,
+        roles: Arc<Roles>,
+        since: u64,
+    ) {
+        let known = self.rights.get(&roles).cloned();
+        let (rights, users) = known.unwrap_or_else(|| (self.merge(&roles), 0));
+        self.rights.insert(Arc::clone(&roles), (Arc::clone(&rights), users + 1));
+        self.remove_user(name);
+        self.users.insert(Arc::from(name), Arc::new(User { password, roles, since, rights }));
+    }
+
+    /// Removes a user, if there is one, and its rights if nobody shares them.
+    pub(super) fn remove_user(&mut self, name: &str) {
+        let Some(user) = self.users.remove(name) else { return };
+        let (_, users) = self.rights.get_mut(&user.roles).expect("U2: a user has rights");
+        *users -= 1;
+        if *users == 0 {
+            self.rights.remove(&user.roles);
+        }
+    }
+
+    /// The permissions of a role have changed: so do the rights of all who have it (U2).
+    pub(super) fn renew_rights(&mut self, role: &str) {
+        let mut shared = core::mem::take(&mut self.rights);
+        for (roles, (rights, _)) in shared.iter_mut().filter(|(roles, _)| roles.contains(role)) {
+            *rights = self.merge(roles);
+        }
+        for user in self.users.values_mut().filter(|user| user.roles.contains(role)) {
+            Arc::make_mut(user).rights = Arc::clone(&shared[&user.roles].0);
+        }
+        self.rights = shared;
+    }
+
+    fn merge(&self, roles: &Roles) -> Arc<Rights> {
+        let permissions =
+            || roles.iter().filter_map(|role| self.roles.get(role)).flat_map(|it| &**it);
+        let of = |kinds: [Type; 2]| {
+            let given = permissions()
+                .filter(|(_, kind)| Type::try_from(**kind).is_ok_and(|kind| kinds.contains(&kind)));
+            let ranges = given.map(|((key, end), _)| KeyRange::new(key, end));
+            KeySet::new(ranges, planted!(self.planted, Bug::GapsGranted))
+        };
+        Arc::new(Rights {
+            all: roles.contains(ROOT),
+            read: of([Type::Read, Type::Readwrite]),
+            write: of([Type::Write, Type::Readwrite]),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    #[test]
+    fn users_with_the_same_roles_share_their_rights_until_the_last_one_goes() {
+        let mut auth = Auth::new(None);
+        for (user, role) in [("ann", "dev"), ("bob", "ops"), ("bob", "dev"), ("eve", "qa")] {
+            auth.insert_user(user, None, Arc::new([role.into()].into()), 1);
+        }
+        let permission = ((Bytes::from("a"), Bytes::new()), Type::Read.into());
+        auth.roles.insert("dev".into(), Arc::new([permission].into()));
+        auth.renew_rights("dev");
+        let [ann, bob, eve] = ["ann", "bob", "eve"].map(|user| &auth.users[user].rights);
+        assert!(Arc::ptr_eq(ann, bob));
+        assert_eq!([ann, eve].map(|rights| rights.read.covers(KeyRange::One(b"a"))), [true, false]);
+        let sets = ["ann", "bob", "eve"].map(|user| {
+            auth.remove_user(user);
+            auth.rights.len()
+        });
+        assert_eq!(sets, [2, 1, 0]);
+    }
+}
