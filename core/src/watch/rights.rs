@@ -1,15 +1,18 @@
 //! Ends the watchers whose clients have lost the right to read their keys.
 //!
+//! Only the watchers of users whose rights have changed are checked.
+//!
 //! **Departure**: in etcd, a watcher goes on for ever once it is created.
 //!
 //! Not here: who has which right (`store/auth`), new watchers (`mod.rs`).
 
+use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 use super::message::Message;
 use super::request::Refused;
+use super::stream::Stream;
 use super::{Hub, WatcherId};
 use crate::api::Refusal;
 use crate::api::etcdserverpb::WatchResponse;
@@ -24,12 +27,16 @@ impl Hub {
         if self.auth.as_ref().is_some_and(|known| !auth.is_newer_than(known)) {
             return;
         }
-        let denied = |(id, watcher): (&WatcherId, &super::Watcher)| {
-            let subject = &self.streams[&watcher.stream].subject;
-            let refusal = auth.permit_watcher(subject, watcher.keys.range()).err()?;
-            Some((*id, refusal))
-        };
-        let denied: Vec<_> = self.watchers.iter().filter_map(denied).collect();
+        let mut denied = BTreeMap::new();
+        for Stream { subject, watchers, .. } in self.streams.values() {
+            if self.auth.as_ref().is_some_and(|known| auth.keeps_rights(known, subject)) {
+                continue;
+            }
+            for id in watchers.values() {
+                let permitted = auth.permit_watcher(subject, self.watchers[id].keys.range());
+                denied.extend(permitted.err().map(|why| (*id, why)));
+            }
+        }
         self.auth = Some(auth);
         if !planted!(self.settings.planted, Bug::WatchOutlivesRight) {
             denied.into_iter().for_each(|(id, why)| self.end_as_denied(id, why));

@@ -13,6 +13,8 @@
 //!
 //! Not here: which call needs which right (`api/method.rs`).
 
+use alloc::sync::Arc;
+
 use super::key_set::KeySet;
 use super::{Auth, ROOT, Rights, User};
 use crate::api::etcdserverpb::request_op::Request as Op;
@@ -223,6 +225,16 @@ impl Auth {
         }
         self.find(subject)?;
         self.permit_watcher(subject, keys)
+    }
+
+    /// Whether a subject surely may still watch all that it could in an earlier state.
+    #[must_use]
+    pub fn keeps_rights(&self, earlier: &Self, subject: &Subject) -> bool {
+        let rights = |auth: &Self| {
+            let user = auth.users.get(&subject.login()?.user)?;
+            auth.enabled.then_some(Arc::as_ptr(&user.rights))
+        };
+        !self.enabled || rights(self).is_some_and(|now| rights(earlier) == Some(now))
     }
 
     /// Whether a watcher may go on. An expired token or another password does not end it, but the

@@ -245,6 +245,25 @@ fn all_of_a_transaction_and_the_keys_of_its_leases_are_checked() {
     assert!(as_ann(&mut node, revoke()).is_ok());
 }
 
+/// Only then the hub checks the watchers of a user.
+#[test]
+fn rights_are_kept_until_a_role_of_that_user_changes() {
+    let ann = Subject::User(Login { user: "ann".into(), revision: None });
+    let mut node = checked();
+    let mut keeps = |change| {
+        let earlier = node.store.auth().clone();
+        as_root(&mut node, change).unwrap();
+        node.store.auth().keeps_rights(&earlier, &ann)
+    };
+    for other in [add_role("ops"), allow("ops", 0, "o", ""), password("ann"), add_user("bob")] {
+        assert!(keeps(other));
+    }
+    for own in [allow("dev", 0, "z", ""), give("ann", "ops"), delete_role("ops")] {
+        assert!(!keeps(own));
+    }
+    assert_eq!([disable(), enable(), delete_user("ann")].map(keeps), [true, false, false]);
+}
+
 /// Nothing gets into the log for that, so the router alone can refuse it.
 #[test]
 fn only_root_moves_leadership() {
