@@ -136,6 +136,27 @@ fn members_from_different_backups_do_not_meet() {
     assert!(shown(&ctl, &members[1].client_url, "get k --print-value-only").starts_with("one\n"));
 }
 
+/// It begins at the same entry, and would delete the key again.
+#[test]
+fn the_log_from_before_a_restore_is_not_replayed_over_the_backup() {
+    let directory = tempfile::tempdir().unwrap();
+    let [file, wal, data] = ["backup", "wal", "data"].map(|name| directory.path().join(name));
+    let mut member = Server::single().with(&format!("--wal-dir={}", text(&wal)));
+    member.run();
+    let ctl = [env!("CARGO_BIN_EXE_quorate"), "ctl"];
+    for line in ["put k precious", &format!("snapshot save {}", text(&file)), "del k"] {
+        shown(&ctl, &member.client_url, line);
+    }
+    member.kill();
+    let member = member.with_instead(&format!("--data-dir={}", text(&data)));
+    restore(&member, &file, &[]);
+    let (code, said) = member.refused();
+    assert!(code == Some(1) && said.contains("but the log in"), "{said}");
+    let mut member = member.without("--wal-dir");
+    member.run();
+    assert!(shown(&ctl, &member.client_url, "get k").contains("precious"));
+}
+
 #[test]
 fn a_restored_member_says_that_it_is_started_with_another_token() {
     let mut member = Server::single();

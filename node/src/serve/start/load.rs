@@ -36,6 +36,7 @@ use crate::serve::start::member_list::{
 };
 use crate::serve::start::mend::read_or_mend;
 use crate::serve::start::others::Others;
+use crate::serve::start::owner;
 use crate::serve::start::repair::repair;
 use crate::serve::storage::{Recovery, Storage};
 use crate::serve::threads::fresh;
@@ -138,6 +139,7 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
     check_member(config, data.root(), recovered.identity, &members)?;
     check_release(&store)?;
     // From here on nothing refuses the start, so files may be changed.
+    owner::note(data.member(), recovered.identity.cluster)?;
     repair_log(&mut disk, &recovered)?;
     let (recovered, is_cut_off) = match config.force_new_cluster {
         true => force_new_cluster(data, &mut disk, recovered, (&store, &members))?,
@@ -209,6 +211,7 @@ fn is_empty(log: &Recovered) -> bool {
 pub fn read_stopped(data: &DataDir) -> Result<Store, String> {
     let log = read_log(&Disk::new(&data.wal()))?;
     let log = log.ok_or_else(|| format!("there is no log in {}", data.wal().display()))?;
+    owner::check(data, log.identity.cluster)?;
     Ok(replayed(Contents::read(data, &log)?.store, &log))
 }
 

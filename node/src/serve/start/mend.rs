@@ -17,6 +17,7 @@ use super::datadir::DataDir;
 use super::existing::others;
 use super::key_space::{refused, unwritten};
 use super::load::{LAYOUT, damaged, or_replace};
+use super::owner;
 use crate::serve::config::Config;
 use crate::serve::disk::Disk;
 use crate::serve::storage::{Recovery, StorageError};
@@ -30,13 +31,16 @@ pub fn read_or_mend(
     loop {
         match wal::recover(disk, LAYOUT) {
             Ok(Found::Nothing) => return Ok(None),
-            Ok(Found::Log(recovered)) => return Ok(Some(recovered)),
+            Ok(Found::Log(recovered)) => {
+                return owner::check(data, recovered.identity.cluster).map(|()| Some(recovered));
+            }
             Err(damage) => mend(config, data, disk, &damage)?,
         }
     }
 }
 
 fn mend(config: &Config, data: &DataDir, disk: &mut Disk, damage: &Damage) -> Result<(), String> {
+    wal::owner(disk).map_or(Ok(()), |log| owner::check(data, log.cluster))?;
     let beyond_repair = |damage| or_replace(config, disk, damaged(disk, damage));
     let key_space = KeySpace::read(data)?;
     let mending = wal::mend(disk, LAYOUT, key_space.stored, damage).map_err(beyond_repair)?;

@@ -9,6 +9,7 @@
 //!   key_space.rs           finds the key space              member_list.rs  finds the members
 //!   founders.rs            the founding members, as flags name them
 //!   existing.rs            finds a running cluster that this member was added to
+//!   owner.rs               refuses a log that is of another cluster than the key space
 //!   mend.rs                mends a damaged log
 //!   repair.rs              replaces a damaged key space     others.rs  asks other members for that
 //!   waiting.rs             what clients are told while a start waits for other members
@@ -36,6 +37,7 @@ pub mod load;
 pub mod member_list;
 pub mod mend;
 pub mod others;
+pub mod owner;
 pub mod publish;
 pub mod repair;
 pub mod restored;

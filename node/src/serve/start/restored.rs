@@ -22,6 +22,7 @@ use quorate_core::wal::{Identity, Wal};
 use super::founders::Founders;
 use super::ids::restored_cluster_id;
 use super::load::LAYOUT;
+use super::owner;
 use crate::serve::disk::{Disk, remove_all_if_there};
 use crate::serve::storage::Storage;
 
@@ -87,6 +88,7 @@ impl Target {
         let (mut plan, mut disk) = (Vec::new(), Disk::new(&wal));
         Wal::create_behind(identity, LAYOUT, RESTORED, &mut plan);
         plan.iter().try_for_each(|op| disk.execute(op)).map_err(|error| error.to_string())?;
+        owner::note(&draft, identity.cluster)?;
         let synced = sync(&draft).and_then(|()| fs::rename(&draft, &member));
         let synced = synced.and_then(|()| sync(&self.data));
         synced.map_err(|error| failed(&member, &error))
