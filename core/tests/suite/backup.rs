@@ -143,6 +143,17 @@ fn loaded(store: &Store) -> Store {
 }
 
 #[test]
+fn no_revision_is_raised_so_far_that_changes_would_overflow_it() {
+    let file = at_once(&Node::new().store);
+    let raised = |bump| restore(file.clone(), Some(bump)).map(|store| store.revision());
+    let highest = 9 * 10i64.pow(18);
+    assert_eq!(raised(highest - 1), Ok(highest));
+    for bump in [highest, i64::MAX - 1, i64::MAX] {
+        assert!(raised(bump).unwrap_err().contains("no room for further changes"));
+    }
+}
+
+#[test]
 fn what_is_restored_is_what_was_backed_up() {
     for seed in 0..60 {
         let mut random = Random::new(seed);

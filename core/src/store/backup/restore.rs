@@ -33,6 +33,10 @@ use crate::store::rows::{Position, Row, RowKey};
 use crate::store::{Damage, Loader, Span, Store};
 use crate::types::{Index, LeaseId, LogId, NodeId, Seconds, Term};
 
+/// The highest revision at which a store may begin, and the highest to which one is raised. Those between and behind
+/// them last for thousands of years.
+const HIGHEST_REVISIONS: (i64, i64) = (9_100_000_000_000_000_000, 9_000_000_000_000_000_000);
+
 /// The entry at which a restored store stands, and behind which its log begins.
 pub const RESTORED: LogId = LogId { index: Index(1), term: Term(1) };
 
@@ -100,10 +104,12 @@ fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Posi
     let compacted = scheduled.map(|pair| main_of(&pair.value)).filter(|revision| *revision > 0);
     // If everything was deleted and compacted, no record is left of the newest revision.
     let revision = newest.max(compacted.unwrap_or(1));
-    let raised = bump.map(|bump| revision.checked_add(bump).filter(|raised| *raised > 0));
-    let raised =
-        raised.map(|raised| raised.ok_or_else(|| damage("no revision is so large".into())));
-    let raised = raised.transpose()?;
+    let raised = bump.map(|bump| revision.saturating_add(bump));
+    let highest = if bump.is_some() { HIGHEST_REVISIONS.1 } else { HIGHEST_REVISIONS.0 };
+    if !(1..=highest).contains(&raised.unwrap_or(revision)) {
+        let what = format!("a revision above {highest} leaves no room for further changes");
+        return Err(damage(what));
+    }
     // Removal begins anew: how far another program has come with it does not matter.
     Ok(Position {
         applied: RESTORED,
