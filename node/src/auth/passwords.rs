@@ -87,6 +87,7 @@ impl Passwords {
         let (mut turn, begin) = self.enter(check)?;
         self.begin_due();
         begin.await.map_err(|_| Unavailable::Stopped)?;
+        let hash = hash.filter(|hash| !hash.0.is_empty());
         let hash = hash.and_then(|hash| String::from_utf8(hash.0.to_vec()).ok());
         let (password, cost) = (check.password.clone(), self.0.cost);
         let passwords = self.clone();

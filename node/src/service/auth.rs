@@ -104,7 +104,10 @@ impl auth_server::Auth for Auth {
     ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
         let change = request.get_mut();
         let password = take_password(&mut change.password, &mut change.hashed_password)?;
-        request.get_mut().hashed_password = self.hash(&request, password).await?;
+        // AU-23: no password has the empty hash.
+        if !password.is_empty() {
+            request.get_mut().hashed_password = self.hash(&request, password).await?;
+        }
         let header = self.change(request, Change::UserChangePassword).await?;
         Ok(Response::new(AuthUserChangePasswordResponse { header }))
     }

@@ -471,6 +471,22 @@ async fn signed_tokens_outlive_a_restart_and_only_who_has_the_key_signs() {
     ann.tell("KV/Put", put).await.unwrap();
 }
 
+/// AU-23.
+#[tokio::test]
+async fn a_change_to_the_empty_password_lets_nobody_in() {
+    let mut server = Server::single().with("--bcrypt-cost=4");
+    server.run();
+    let nobody = Caller::to(&server.client_url);
+    set_up(&nobody).await;
+    let root = nobody.log_in("root", "root's").await.unwrap();
+    let change = AuthUserChangePasswordRequest { name: "ann".to_owned(), ..Default::default() };
+    root.tell("Auth/UserChangePassword", change).await.unwrap();
+    for password in ["", "ann's"] {
+        let refused = nobody.log_in("ann", password).await.err().unwrap();
+        assert!(refused.message().contains("authentication failed"), "{refused}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn who_guesses_passwords_waits_and_others_do_not() {
     let mut server = Server::single().with("--bcrypt-cost=4");
