@@ -16,7 +16,7 @@
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use quorate_core::actors::{RECEIVING_TIME, Receiving};
 use quorate_core::api::Unavailable;
@@ -53,8 +53,8 @@ enum State {
 struct Reader {
     body: Body,
     method: &'static Method,
-    /// What has come and is not decoded.
-    text: Vec<u8>,
+    /// What has come and is not decoded. Taking an object from its beginning moves nothing.
+    text: BytesMut,
     scan: Scan,
     /// How long a text may be, and how long this one will be if its client has said so.
     limit: usize,
@@ -81,7 +81,7 @@ impl JsonRequests {
         Self(State::Idle(Box::new(Reader {
             body,
             method,
-            text: Vec::new(),
+            text: BytesMut::new(),
             scan: Scan::default(),
             limit: letters(limit),
             length,
@@ -187,7 +187,7 @@ impl Reader {
         let length = u32::try_from(out.len() - PREFIX);
         let length = length.map_err(|_| Status::resource_exhausted("a message of 4 GiB"))?;
         out[1..PREFIX].copy_from_slice(&length.to_be_bytes());
-        self.text.drain(..end);
+        self.text.advance(end);
         (self.scan, self.due, self.has_read) = (Scan::default(), None, true);
         Ok(out.into())
     }
@@ -223,5 +223,26 @@ impl Scan {
             }
         }
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::Full;
+
+    use super::*;
+
+    /// Else a message of many small objects would cost the square of its length.
+    #[tokio::test]
+    async fn the_text_behind_an_object_stays_where_it_is() {
+        let body = Body::new(Full::new(Bytes::from("{}".repeat(100))));
+        let method = Method::at("/etcdserverpb.Watch/Watch").unwrap();
+        let State::Idle(mut reader) = JsonRequests::new(body, method, 1000, None).0 else {
+            panic!()
+        };
+        reader.next().await.unwrap().unwrap();
+        let third = reader.text[2..].as_ptr();
+        reader.next().await.unwrap().unwrap();
+        assert_eq!(reader.text.as_ptr(), third);
     }
 }
