@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::reload::Reloaded;
@@ -48,6 +49,8 @@ fn configure(options: &Options, protocol: &[u8]) -> Result<ClientConfig, String>
             .with_client_auth_cert(files::certificates(&pair.certificate)?, files::key(&pair.key)?)
             .map_err(|error| super::server::mismatch(pair, &error))?,
     };
+    // A resumed session shows no certificate, and would outlive it.
+    config.resumption = Resumption::disabled();
     if !protocol.is_empty() {
         config.alpn_protocols = vec![protocol.to_vec()];
     }

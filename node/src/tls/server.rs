@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::{self};
 
 use super::explain::of_certificate;
@@ -60,6 +61,11 @@ fn configure(options: &Options) -> Result<ServerConfig, String> {
     let mut config = builder
         .with_single_cert(certificates, files::key(&pair.key)?)
         .map_err(|error| mismatch(pair, &error))?;
+    if options.asks_clients {
+        // A resumed session shows no certificate, and would outlive it.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+    }
     config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
     Ok(config)
 }

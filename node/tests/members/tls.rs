@@ -2,10 +2,19 @@
 //! are renewed, and that members make for themselves.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::Arc;
 
 use rcgen::SerialNumber;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{
+    ClientConfig, ClientConnection, HandshakeKind, RootCertStore, StreamOwned,
+};
 
 use crate::common::cluster::start_all;
 use crate::common::tls::{Authority, LOCAL, QUORATE, members, params, secure};
@@ -92,6 +101,32 @@ fn certificates_that_are_marked_as_an_authoritys_are_accepted_and_revoked_ones_a
     let (code, text) = authority.ctl(&QUORATE, &url, Some("bad"), "get a");
     assert!(code != Some(0) && text.contains("says that our certificate was revoked"), "{text}");
     assert!(servers[0].log().contains("its certificate was revoked"), "{}", servers[0].log());
+}
+
+/// Who resumes a session shows no certificate, so that could have expired.
+#[test]
+fn a_client_shows_its_certificate_for_each_connection() {
+    let authority = Authority::new("authority");
+    authority.issue("member", &LOCAL);
+    let flags = authority.mutual("member");
+    let mut servers = members(1, &flags.each_ref().map(String::as_str));
+    start_all(&mut servers);
+    let mut roots = RootCertStore::empty();
+    roots.add(authority.issuer.der().clone()).unwrap();
+    let own = CertificateDer::from_pem_file(authority.path("member.crt")).unwrap();
+    let key = PrivateKeyDer::from_pem_file(authority.path("member.key")).unwrap();
+    let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
+    let config =
+        config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
+    let config = Arc::new(config.with_client_auth_cert(vec![own], key).unwrap());
+    for _ in 0..2 {
+        let session = ClientConnection::new(Arc::clone(&config), "localhost".try_into().unwrap());
+        let socket = TcpStream::connect(servers[0].client_url.trim_start_matches("http://"));
+        let mut stream = StreamOwned::new(session.unwrap(), socket.unwrap());
+        stream.write_all(b"GET /version HTTP/1.1\r\nhost: m\r\n\r\n").unwrap();
+        stream.read_exact(&mut [0; 12]).unwrap();
+        assert_ne!(stream.conn.handshake_kind().unwrap(), HandshakeKind::Resumed);
+    }
 }
 
 #[test]
