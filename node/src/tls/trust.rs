@@ -120,7 +120,8 @@ impl<Chain: ?Sized> Trust<Chain> {
         } else {
             marked::check(certificate, between, &self.listed, (purpose, now))?;
         }
-        if issue(certificate).is_some_and(|issue| self.revoked.contains(&issue)) {
+        let mut issues = between.iter().chain([certificate]).filter_map(issue);
+        if issues.any(|issue| self.revoked.contains(&issue)) {
             return Err(Error::InvalidCertificate(CertificateError::Revoked));
         }
         self.allowed.check(certificate)?;

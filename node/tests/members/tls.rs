@@ -74,6 +74,8 @@ fn certificates_that_are_marked_as_an_authoritys_are_accepted_and_revoked_ones_a
     let mut bad = params("bad", &[]);
     bad.serial_number = Some(SerialNumber::from(77u64));
     authority.issue_as("bad", bad);
+    authority.issue_below(77, "below-bad");
+    authority.issue_below(78, "below-good");
     authority.revoke(77);
     let stranger = Authority::new("stranger");
     stranger.revoke(77);
@@ -97,9 +99,14 @@ fn certificates_that_are_marked_as_an_authoritys_are_accepted_and_revoked_ones_a
     assert!(log.contains("does not have TLS_RSA_WITH_AES_128_CBC_SHA"), "{log}");
     assert!(log.contains("CN=stranger") && !log.contains("CN=authority"), "{log}");
     let url = secure(&servers[0].client_url);
-    assert_eq!(authority.ctl(&QUORATE, &url, Some("client"), "put a b").0, Some(0));
-    let (code, text) = authority.ctl(&QUORATE, &url, Some("bad"), "get a");
-    assert!(code != Some(0) && text.contains("says that our certificate was revoked"), "{text}");
+    for (good, bad) in [("client", "bad"), ("below-good", "below-bad")] {
+        assert_eq!(authority.ctl(&QUORATE, &url, Some(good), "put a b").0, Some(0));
+        let (code, text) = authority.ctl(&QUORATE, &url, Some(bad), "get a");
+        assert!(
+            code != Some(0) && text.contains("says that our certificate was revoked"),
+            "{text}"
+        );
+    }
     assert!(servers[0].log().contains("its certificate was revoked"), "{}", servers[0].log());
 }
 

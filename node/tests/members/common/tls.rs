@@ -57,6 +57,18 @@ impl Authority {
         fs::write(self.path(&format!("{name}.crt")), certificate.pem()).unwrap();
     }
 
+    /// The same by way of an intermediate authority of this number, whose certificate follows in the file.
+    pub fn issue_below(&self, serial: u64, name: &str) {
+        let mut middle = params("intermediate", &[]);
+        middle.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        middle.serial_number = Some(serial.into());
+        let [own, key] = [(); 2].map(|()| KeyPair::generate().unwrap());
+        let middle = CertifiedIssuer::signed_by(middle, own, &self.issuer).unwrap();
+        let certificate = params(name, &[]).signed_by(&key, &middle).unwrap();
+        fs::write(self.path(&format!("{name}.key")), key.serialize_pem()).unwrap();
+        fs::write(self.path(&format!("{name}.crt")), certificate.pem() + &middle.pem()).unwrap();
+    }
+
     /// Writes `revoked.pem`, a list with the certificate of this number.
     pub fn revoke(&self, serial: u64) {
         let revoked = RevokedCertParams {
