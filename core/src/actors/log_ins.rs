@@ -24,7 +24,8 @@ use crate::types::Ticks;
 
 /// The first pause after a wrong password, and the longest one: etcdctl waits 2 s for a log-in.
 const PAUSES: (Ticks, Ticks) = (Ticks::from_millis(100), Ticks::from_millis(1000));
-/// Attempts of one source that may wait.
+/// Attempts of one source that may wait. Users who were wrong leave their places slowly: once half are taken, they
+/// get one each.
 const WAITING_EACH: usize = 64;
 /// Sources that may have something waiting.
 const SOURCES: usize = 4096;
@@ -93,12 +94,15 @@ impl LogIns {
             return Err(Crowded);
         }
         let queue = self.waiting.entry(source).or_default();
-        if queue.len() >= WAITING_EACH {
-            return Err(Crowded);
-        }
         let mut digest = Digest::new(0);
         digest.bytes(user.as_bytes());
-        queue.push_back((attempt, digest.finish()));
+        let user = digest.finish();
+        let was_wrong = self.failures.contains_key(&(source, user));
+        let insists = was_wrong && queue.iter().any(|(_, waiting)| *waiting == user);
+        if queue.len() >= if insists { WAITING_EACH / 2 } else { WAITING_EACH } {
+            return Err(Crowded);
+        }
+        queue.push_back((attempt, user));
         Ok(())
     }
 

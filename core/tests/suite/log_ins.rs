@@ -67,6 +67,21 @@ fn what_waits_is_bounded_and_who_leaves_makes_room() {
     assert_eq!(log_ins.begin(), None, "its check goes on");
 }
 
+/// As a fleet behind one proxy does after its password was changed.
+#[test]
+fn who_is_wrong_again_and_again_leaves_places_for_others() {
+    let mut log_ins = LogIns::new(1);
+    arrive(&mut log_ins, &[(0, A, "ann")]);
+    assert_eq!(log_ins.begin(), Some(Attempt(0)));
+    log_ins.finish(Attempt(0), false);
+    let taken = (1..100).filter(|attempt| log_ins.arrive(Attempt(*attempt), A, "ann").is_ok());
+    assert_eq!(taken.count(), 32);
+    arrive(&mut log_ins, &[(100, A, "root")]);
+    assert_eq!(log_ins.begin(), Some(Attempt(100)));
+    log_ins.finish(Attempt(100), false);
+    assert_eq!(log_ins.arrive(Attempt(101), A, "root"), Ok(()), "after a typo");
+}
+
 /// Whoever guesses at that many users makes the member forget the first failure, and no other one.
 #[test]
 fn only_so_many_failures_are_remembered() {
