@@ -56,7 +56,7 @@ async fn a_watch_request_that_cannot_be_read_or_passed_on_ends_its_own_stream() 
     let end = garbled.next::<WatchResponse>().await.unwrap_err().message();
     assert!(end.contains("varint"), "{end}");
     let mut large = Stream::open(&proxy.url()).await;
-    large.create(one(&"k".repeat(2 << 20)));
+    large.create(one(&"k".repeat(512 << 10)));
     assert_eq!(large.next().await.unwrap_err().code(), Code::ResourceExhausted);
     hears(&proxy, &mut witness).await;
 }

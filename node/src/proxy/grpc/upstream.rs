@@ -116,9 +116,9 @@ impl Upstream {
         lock(&self.endpoints).replace(endpoints);
     }
 
-    /// Refuses a message that is too large to be sent, as etcd's library says it.
-    pub fn check_size(&self, bytes: usize) -> Result<(), Status> {
-        let most = self.limits.send;
+    /// Refuses a message that is larger than `most`, or too large to be sent, as etcd's library says it.
+    pub fn check_size(&self, bytes: usize, most: usize) -> Result<(), Status> {
+        let most = most.min(self.limits.send);
         let why = || format!("trying to send message larger than max ({bytes} vs. {most})");
         if bytes > most { Err(Status::resource_exhausted(why())) } else { Ok(()) }
     }
@@ -131,7 +131,7 @@ impl Upstream {
         message: Bytes,
         is_harmless: bool,
     ) -> Result<Response<Bytes>, Status> {
-        self.check_size(message.len())?;
+        self.check_size(message.len(), usize::MAX)?;
         self.call((path, metadata, message), is_harmless, |mut member, request, path| async move {
             member.unary(request, path, Whole).await
         })

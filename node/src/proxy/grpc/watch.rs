@@ -38,6 +38,8 @@ static PATH: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Watch/Watch
 
 /// The most that the machine adds to a client's request: an id, a revision and flags.
 const ADDED: usize = 64;
+/// The largest request that every member takes, whatever its `--max-request-bytes` is.
+const LARGEST: usize = 512 << 10;
 
 /// The streams of watches, by the rights of their clients.
 pub type WatchLines = Lines<FromClient>;
@@ -208,7 +210,9 @@ impl Task {
             FromClient::Request(stream, RequestUnion::CreateRequest(create)) => {
                 let create = self.proxy.namespace.inside(create);
                 // Sending it would break the stream of all clients.
-                if let Err(status) = self.proxy.upstream.check_size(create.encoded_len() + ADDED) {
+                if let Err(status) =
+                    self.proxy.upstream.check_size(create.encoded_len() + ADDED, LARGEST)
+                {
                     return self.end(stream, status);
                 }
                 WatchInput::Request(stream, RequestUnion::CreateRequest(create))
