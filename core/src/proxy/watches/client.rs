@@ -35,6 +35,9 @@ pub struct Watch {
     pub share: Option<WatchId>,
     /// The first revision that it still needs, if that is not behind what the watcher has delivered.
     pub from: i64,
+    /// The revision of the last answer to its client's request for progress. Only a compaction makes it go on from
+    /// there: etcd before 3.5.8 gives that answer ahead of events.
+    pub told: i64,
     /// Whether it gets progress messages.
     pub progress: bool,
     /// Whether its messages are split.

@@ -7,6 +7,7 @@
 //!   progress  to those that want it; with id -1: to those that have asked, if nothing is on its way
 //! ```
 
+use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
@@ -15,9 +16,10 @@ use prost::Message;
 use super::client::{Waiting, Watch};
 use super::join::{Share, WatchKey};
 use super::{WatchOutput, Watches};
+use crate::api::Refusal;
 use crate::api::etcdserverpb::{ResponseHeader, WatchResponse};
 use crate::api::mvccpb::Event;
-use crate::watch::{Refused, StreamId, WatchId};
+use crate::watch::{Ending, Refused, StreamId, WatchId};
 
 /// The id in messages that are about no single watch.
 const NO_WATCH: i64 = -1;
@@ -80,7 +82,9 @@ impl Watches {
                 let share = self.shares.get_mut(&id).expect("it was answered");
                 share.watches.insert((stream, name));
                 let (wish, share) = (share.wish.clone(), Some(id));
-                client.watches.insert(name, Watch { wish, share, from, progress, fragment });
+                client
+                    .watches
+                    .insert(name, Watch { wish, share, from, told: 0, progress, fragment });
                 self.watches += 1;
                 self.tell(stream, WatchResponse { watch_id: name.0, ..response.clone() });
             }
@@ -111,7 +115,16 @@ impl Watches {
             self.tell(stream, WatchResponse { watch_id: NO_WATCH, ..response.clone() });
             return self.go_on(stream);
         }
-        // The clients know their watches already.
+        // The clients know their watches already. Their libraries log in again only for a new stream.
+        let lost =
+            [Refusal::InvalidToken, Refusal::OldToken].map(|why| Refused::Denied(why).reason());
+        if lost.contains(&response.cancel_reason.as_str()) {
+            let streams = self.shares[&id].watches.iter().map(|(stream, _)| *stream);
+            for stream in streams.collect::<BTreeSet<_>>() {
+                self.close(stream);
+                self.out.push(WatchOutput::End(stream, Ending::Stopped));
+            }
+        }
         self.canceled(id, &WatchResponse { created: false, ..response.clone() });
     }
 
@@ -121,6 +134,9 @@ impl Watches {
             let watch = self.watch_mut((stream, name));
             watch.share = None;
             watch.from = watch.from.max(next.unwrap_or(0));
+            if watch.from < response.compact_revision {
+                watch.from = watch.from.max(watch.told + 1);
+            }
             if response.compact_revision > 0 && watch.from >= response.compact_revision {
                 self.resume((stream, name));
                 continue;
@@ -216,6 +232,8 @@ impl Watches {
             .collect();
         for stream in told {
             self.progress.remove(&stream);
+            let client = self.clients.get_mut(&stream).expect("only open streams wait");
+            client.watches.values_mut().for_each(|watch| watch.told = header.revision);
             let watch_id = NO_WATCH;
             self.tell(
                 stream,

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, VecDeque};
 use prost::Message;
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::{
-    WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchResponse,
+    ResponseHeader, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchResponse,
 };
 use quorate_core::api::mvccpb::Event;
 use quorate_core::proxy::{WatchInput, WatchLimits, WatchOutput, Watches};
 use quorate_core::random::Random;
-use quorate_core::watch::StreamId;
+use quorate_core::watch::{Ending, StreamId};
 
 use super::member::Member;
 
@@ -344,4 +344,58 @@ fn the_id_of_a_compacted_watch_is_not_chosen_for_another() {
     }
     assert_eq!(world.compacted, 1);
     assert_eq!(world.clients[&stream].watches.keys().collect::<Vec<_>>(), [&0, &2]);
+}
+
+/// A watch from revision 2 that was told of progress up to 21; then the member is lost, and another one says this.
+fn after_a_restart(said: &[WatchResponse]) -> Vec<WatchOutput> {
+    let (mut proxy, stream, mut out) = (Watches::default(), StreamId(1), Vec::new());
+    let at = |revision| Some(ResponseHeader { revision, ..Default::default() });
+    let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
+    for input in [
+        WatchInput::Open(stream),
+        WatchInput::Connected,
+        WatchInput::Request(stream, RequestUnion::CreateRequest(create)),
+        WatchInput::Told(WatchResponse {
+            header: at(1),
+            watch_id: 1,
+            created: true,
+            ..Default::default()
+        }),
+        WatchInput::Request(stream, RequestUnion::ProgressRequest(Default::default())),
+        WatchInput::Told(WatchResponse { header: at(21), watch_id: -1, ..Default::default() }),
+        WatchInput::Lost,
+        WatchInput::Connected,
+    ] {
+        proxy.step(input, &mut out);
+    }
+    out.clear();
+    for response in said {
+        proxy
+            .step(WatchInput::Told(WatchResponse { header: at(30), ..response.clone() }), &mut out);
+    }
+    out
+}
+
+#[test]
+fn a_watch_outlives_a_compaction_of_what_its_client_was_told_to_have() {
+    let compacted = |compact_revision| {
+        let about = WatchResponse { watch_id: 1, ..Default::default() };
+        let created = WatchResponse { created: true, ..about.clone() };
+        after_a_restart(&[created, WatchResponse { canceled: true, compact_revision, ..about }])
+    };
+    let [WatchOutput::Ask(ask)] = &compacted(22)[..] else { panic!("it does not go on") };
+    assert!(
+        matches!(&ask.request_union, Some(RequestUnion::CreateRequest(it)) if it.start_revision == 22)
+    );
+    assert!(matches!(&compacted(23)[..], [WatchOutput::Tell(_, told)] if told.canceled));
+}
+
+#[test]
+fn a_stream_ends_when_the_next_member_does_not_know_its_token() {
+    let cancel_reason =
+        "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token".into();
+    let refused =
+        WatchResponse { created: true, canceled: true, cancel_reason, ..Default::default() };
+    let out = after_a_restart(&[refused]);
+    assert_eq!(out.last(), Some(&WatchOutput::End(StreamId(1), Ending::Stopped)));
 }
