@@ -24,7 +24,7 @@ mod responses;
 mod schema;
 #[cfg(test)]
 mod tests;
-mod websocket;
+pub mod websocket;
 
 use std::sync::Arc;
 

@@ -7,6 +7,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::mvccpb::Event;
 
+use crate::common::cluster::start_all;
 use crate::common::cluster::started;
 use crate::common::dns::Dns;
 use crate::common::etcd::free_address;
@@ -328,6 +329,18 @@ async fn the_old_flag_for_a_proxy_makes_one() {
     assert_eq!(http_post(&readonly.url(), "/v3/kv/put", body).0, 501);
     assert_eq!(http_post(&readonly.url(), "/v3/kv/range", body).0, 200);
     assert_eq!(reader.get("a").await.unwrap().unwrap(), "2");
+}
+
+#[test]
+fn pages_come_from_another_member_as_soon_as_one_has_died() {
+    let mut members = Server::cluster(2);
+    start_all(&mut members);
+    let proxy = Front::start("grpc-proxy", &urls(&members), &[]);
+    for gone in &mut members {
+        gone.kill();
+        assert_eq!(http_get(&proxy.url(), "/metrics").0, 200);
+        gone.run();
+    }
 }
 
 /// Calls stay with the learner once the other endpoint has failed, which is the voter.

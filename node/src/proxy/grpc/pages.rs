@@ -25,8 +25,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use super::{Proxy, watch};
-use crate::ctl::client::place;
-use crate::ctl::connector::{Connector, Trouble};
+use crate::gateway::websocket;
 use crate::http::{METRICS, NOT_FOUND, PROFILE, TEXT, profile, text, with_type};
 
 /// The key that is read: it need not exist.
@@ -114,6 +113,9 @@ impl Pages {
             let why = "this proxy is for reading only (--proxy=readonly)\n";
             return text(StatusCode::NOT_IMPLEMENTED, why);
         }
+        if websocket::is_wanted(request.headers()) {
+            return text(StatusCode::NOT_IMPLEMENTED, "a proxy has no websockets: ask a member\n");
+        }
         match self.send(request).await {
             Ok(mut response) => {
                 OF_CONNECTION.iter().for_each(|name| drop(response.headers_mut().remove(name)));
@@ -133,12 +135,7 @@ impl Pages {
         B::Data: Send,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let upstream = &self.proxy.upstream;
-        let address = upstream.current().ok_or("there is no member")?;
-        let place = place(&address, upstream.settings(), b"http/1.1");
-        let place = place.map_err(crate::ctl::Failure::into_text)?;
-        let connector = Connector { place, trouble: Trouble::default() };
-        let stream = connector.connect().await.map_err(|error| error.to_string())?;
+        let (address, stream) = self.proxy.upstream.connect_for_page().await?;
         let (mut sender, connection) =
             http1::handshake(stream).await.map_err(|error| error.to_string())?;
         // It ends when the response is read, or given up.

@@ -14,8 +14,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::uri::PathAndQuery;
+use hyper_util::rt::TokioIo;
 use quorate_core::api::Unavailable;
 use quorate_core::proxy::{Endpoint, Endpoints, Trouble};
+use tokio::time::timeout;
 use tokio_stream::Stream;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataMap;
@@ -25,7 +27,7 @@ use tonic::{Code, ConnectError, Extensions, Request, Response, Status, Streaming
 use super::bytes::Whole;
 use crate::ctl::Failure;
 use crate::ctl::client::{cause, endpoint, is_unprocessed, place};
-use crate::ctl::connector::{Connector, Trouble as Reason};
+use crate::ctl::connector::{Connector, Trouble as Reason, Watched};
 use crate::ctl::settings::Settings;
 use crate::proxy::{Clock, ticks};
 
@@ -95,19 +97,26 @@ impl Upstream {
         })
     }
 
-    /// How a member is reached.
-    pub fn settings(&self) -> &Settings {
-        &self.settings
-    }
-
     /// The endpoints, in the order of the list.
     pub fn endpoints(&self) -> Vec<Endpoint> {
         lock(&self.endpoints).iter().cloned().collect()
     }
 
-    /// The member that calls go to.
-    pub fn current(&self) -> Option<Arc<str>> {
-        lock(&self.endpoints).stay(&[])
+    /// A connection for HTTP/1 to the member that calls go to, or to the next one that accepts it.
+    pub async fn connect_for_page(&self) -> Result<(Arc<str>, TokioIo<Watched>), String> {
+        let (mut tried, mut why) = (Vec::new(), "there is no member".to_owned());
+        loop {
+            let Some(address) = lock(&self.endpoints).stay(&tried) else { return Err(why) };
+            let place = place(&address, &self.settings, b"http/1.1").map_err(Failure::into_text)?;
+            let connector = Connector { place, trouble: Reason::default() };
+            why = match timeout(self.settings.dial_timeout, connector.connect()).await {
+                Ok(Ok(stream)) => return Ok((address, stream)),
+                Ok(Err(error)) => error.to_string(),
+                Err(late) => late.to_string(),
+            };
+            self.note(&address, Some(Trouble::Unsent));
+            tried.push(address);
+        }
     }
 
     /// Takes over another list of endpoints. Connections to others end with their last call.
