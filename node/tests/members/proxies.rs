@@ -201,6 +201,21 @@ async fn serializable_reads_are_answered_again_and_never_go_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_read_goes_back_behind_a_streamed_range() {
+    let mut server = Server::single();
+    server.run();
+    let flags = ["--experimental-serializable-ordering"];
+    let proxy = Front::start("grpc-proxy", &[&server.client_url], &flags);
+    let (client, direct) = (Client::connect(&proxy.url()).await, server.client().await);
+    let get = RangeRequest { key: "a".into(), serializable: true, ..RangeRequest::default() };
+    client.range(get.clone()).await.unwrap();
+    direct.put("a", "new").await.unwrap();
+    let mut pages = client.kv.clone().range_stream(get.clone()).await.unwrap().into_inner();
+    while pages.message().await.unwrap().is_some() {}
+    assert_eq!(client.range(get).await.unwrap().count, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_namespace_hides_its_prefix_everywhere() {
     let mut server = Server::single();
     server.run();

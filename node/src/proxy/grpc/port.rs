@@ -115,7 +115,7 @@ impl Kind {
         match path {
             WATCH => Self::Watch,
             KEEP_ALIVE => Self::KeepAlive,
-            RANGE_STREAM => Self::Stream((inside::<RangeRequest>, outside::<RangeStreamResponse>)),
+            RANGE_STREAM => Self::Stream((inside::<RangeRequest>, page_outside)),
             OBSERVE => Self::Stream((inside::<LeaderRequest>, outside::<LeaderResponse>)),
             path if STREAMING.contains(&path) => Self::Stream((same, same)),
             _ => Self::One,
@@ -133,6 +133,15 @@ fn inside<M: Message + Default + Keyed>(proxy: &Proxy, message: Bytes) -> Result
 
 fn outside<M: Message + Default + Keyed>(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
     Ok(proxy.namespace.outside(decoded::<M>(message)?).encode_to_vec().into())
+}
+
+/// A page of a range. Later reads are not to be answered with anything older.
+fn page_outside(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
+    let page: RangeStreamResponse = decoded(message)?;
+    if let Some(header) = page.range_response.as_ref().and_then(|range| range.header) {
+        proxy.cache().seen(header);
+    }
+    Ok(proxy.namespace.outside(page).encode_to_vec().into())
 }
 
 impl Proxy {
