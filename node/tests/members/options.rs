@@ -187,6 +187,32 @@ fn the_log_can_have_a_directory_of_its_own() {
     assert_eq!(ctl(&["get", "key"]), "key\nvalue\n");
 }
 
+/// Both clusters have the same id, and entries of the same terms.
+#[test]
+fn the_log_of_an_earlier_cluster_with_the_same_flags_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let flag = |kind, name| format!("--{kind}-dir={}/{name}-{kind}", directory.path().display());
+    let mut server = Server::single();
+    for name in ["old", "new"] {
+        server = server.with_instead(&flag("data", name)).with_instead(&flag("wal", name));
+        server.run();
+        server.kill();
+    }
+    let server = server.with_instead(&flag("wal", "old"));
+    let (code, text) = server.refused();
+    assert!(code == Some(1) && text.contains("of another data directory"), "{text}");
+    let server = server.without("--wal-dir");
+    let (code, text) = server.refused();
+    assert!(code == Some(1) && text.contains("give the --wal-dir that it had"), "{text}");
+    let mut inside = server.with_instead(&flag("data", "third"));
+    inside.run();
+    inside.kill();
+    let log = format!("{}/member/wal", flag("wal", "third").replace("third-wal", "third-data"));
+    let server = inside.with_instead(&flag("data", "new")).with(&log);
+    assert!(server.refused().1.contains("of another data directory"));
+    server.with_instead(&flag("wal", "new")).run();
+}
+
 #[test]
 fn only_the_named_web_sites_may_read_the_pages() {
     let mut server = Server::single().with("--cors=https://a.example,https://b.example");

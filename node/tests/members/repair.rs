@@ -41,6 +41,7 @@ fn damage(path: &Path, at: usize) {
 fn files(directory: &Path) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> =
         fs::read_dir(directory).unwrap().map(|file| file.unwrap().path()).collect();
+    files.retain(|path| path.metadata().unwrap().len() > 0);
     files.sort();
     files
 }

@@ -151,7 +151,7 @@ fn the_log_from_before_a_restore_is_not_replayed_over_the_backup() {
     let member = member.with_instead(&format!("--data-dir={}", text(&data)));
     restore(&member, &file, &[]);
     let (code, said) = member.refused();
-    assert!(code == Some(1) && said.contains("but the log in"), "{said}");
+    assert!(code == Some(1) && said.contains("does not belong to"), "{said}");
     let mut member = member.without("--wal-dir");
     member.run();
     assert!(shown(&ctl, &member.client_url, "get k").contains("precious"));

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   <data-dir>/member/        mode 0700
-//!     cluster-<id>            empty; which cluster this is of
+//!     cluster-<id>-<number>   empty: whose this is; also beside the log
 //!     identity                which directory this is, and which ones the other members have
 //!     lock                    held exclusively while the process lives
 //!     wal/                    the log: what the member promised; elsewhere with --wal-dir

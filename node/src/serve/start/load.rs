@@ -139,7 +139,7 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
     check_member(config, data.root(), recovered.identity, &members)?;
     check_release(&store)?;
     // From here on nothing refuses the start, so files may be changed.
-    owner::note(data.member(), recovered.identity.cluster)?;
+    owner::note(data, recovered.identity.cluster)?;
     repair_log(&mut disk, &recovered)?;
     let (recovered, is_cut_off) = match config.force_new_cluster {
         true => force_new_cluster(data, &mut disk, recovered, (&store, &members))?,
@@ -237,7 +237,7 @@ fn read_roster(data: &DataDir, log: Option<&Recovered>) -> Result<Roster, String
     Roster::start(remembered, promised, Incarnation(fresh()), fresh()).map_err(|LogLost| {
         format!(
             "{root} is of a member that took part in its cluster, but {} holds no log: what it \
-             promised is lost, so it must not start; put the log back",
+             promised is lost, so it must not start; give the --wal-dir that it had, or put the log back",
             data.wal().display()
         )
     })

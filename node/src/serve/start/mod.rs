@@ -9,7 +9,7 @@
 //!   key_space.rs           finds the key space              member_list.rs  finds the members
 //!   founders.rs            the founding members, as flags name them
 //!   existing.rs            finds a running cluster that this member was added to
-//!   owner.rs               refuses a log that is of another cluster than the key space
+//!   owner.rs               refuses a log that does not belong to the key space
 //!   mend.rs                mends a damaged log
 //!   repair.rs              replaces a damaged key space     others.rs  asks other members for that
 //!   waiting.rs             what clients are told while a start waits for other members

@@ -1,61 +1,97 @@
-//! Keeps a log and a key space of different clusters apart.
+//! Keeps a log and a key space apart that do not belong together.
 //!
 //! ```text
-//!   restored/member/cluster-5e1f..      the key space is of this cluster
-//!   --wal-dir: cluster 8c02..           the log from before the restore: refused
+//!   restored/member/cluster-5e1f..-77b1..      the id of the cluster, and a random number
+//!   --wal-dir: a log of cluster 8c02..         from before the restore: refused
+//!   --wal-dir: cluster-5e1f..-4d02..           of another data directory: refused
 //! ```
 //! With `--wal-dir` they are in two places, and every cluster begins at the same entry. So a log may seem to fit a key
-//! space that it has nothing to do with, and would be replayed over it. The id is the name of an empty file: that is
-//! there whole or not at all.
+//! space that it has nothing to do with, and would be replayed over it. The id alone does not tell: clusters that are
+//! founded with the same flags have the same one.
+//!
+//! The mark is the name of an empty file, which is there whole or not at all. A directory without one takes that of
+//! the other: it is of release 0.1.0, or was emptied. A mark of another cluster beside a log is left from an earlier one.
 //!
 //! Not here: whether the entries of a log fit the key space (core's `actors::fit`).
 
 use std::fs::{self, File};
-use std::io;
 use std::path::Path;
 
 use quorate_core::types::ClusterId;
 
 use super::datadir::DataDir;
+use crate::serve::threads::fresh;
 
-const PREFIX: &str = "cluster-";
-
-/// Refuses a log of this cluster if the data directory is of another one.
-pub fn check(data: &DataDir, log: ClusterId) -> Result<(), String> {
-    let noted = noted(data.member())
-        .map_err(|error| format!("cannot list {}: {error}", data.member().display()))?;
-    match noted.iter().find(|id| **id != log.to_string()) {
-        None => Ok(()),
-        Some(own) => Err(format!(
-            "{} is of cluster {own}, but the log in {} is of cluster {log}; nothing was changed: give \
-             the --wal-dir with which this data directory was made or restored, or none if it had none",
-            data.root().display(),
-            data.wal().display()
-        )),
-    }
+/// Whose a directory is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Mark {
+    cluster: ClusterId,
+    number: u64,
 }
 
-/// Notes durably in the directory `member` that it is of this cluster, and of no other.
-pub fn note(member: &Path, cluster: ClusterId) -> Result<(), String> {
-    let write = || {
-        let (noted, path) = (noted(member)?, |id: &str| member.join(format!("{PREFIX}{id}")));
-        if noted == [cluster.to_string()] {
-            return Ok(());
-        }
-        noted.iter().try_for_each(|id| fs::remove_file(path(id)))?;
-        File::create(path(&cluster.to_string()))?.sync_all()?;
-        File::open(member)?.sync_all()
+/// Refuses the log, which is of this cluster, if it does not belong to the data directory.
+pub fn check(data: &DataDir, cluster: ClusterId) -> Result<(), String> {
+    let Some(own) = Mark::read(data.member())? else { return Ok(()) };
+    let whose = if own.cluster != cluster {
+        format!("cluster {cluster}, and not of {}", own.cluster)
+    } else if Mark::read(&data.wal())?.is_some_and(|log| log.cluster == cluster && log != own) {
+        "another data directory".to_owned()
+    } else {
+        return Ok(());
     };
-    write().map_err(|error| format!("cannot write to {}: {error}", member.display()))
+    Err(format!(
+        "the log in {} does not belong to {}: it is of {whose}; nothing was changed; give the --wal-dir \
+         with which this data directory was made or restored, or none if it had none",
+        data.wal().display(),
+        data.root().display()
+    ))
 }
 
-/// The ids that are noted. Release 0.1.0 notes none.
-fn noted(member: &Path) -> io::Result<Vec<String>> {
-    let mut ids = Vec::new();
-    for file in fs::read_dir(member)? {
-        let name = file?.file_name();
-        let id = name.to_str().and_then(|name| name.strip_prefix(PREFIX));
-        ids.extend(id.filter(|id| u64::from_str_radix(id, 16).is_ok()).map(str::to_owned));
+/// Marks a data directory, and the directory of its log.
+pub fn note(data: &DataDir, cluster: ClusterId) -> Result<(), String> {
+    let found = [Mark::read(data.member())?, Mark::read(&data.wal())?];
+    let mark = found.into_iter().flatten().find(|mark| mark.cluster == cluster);
+    let mark = mark.unwrap_or_else(|| Mark::new(cluster));
+    mark.write(&data.wal())?;
+    mark.write(data.member())
+}
+
+/// Marks the directories of a restored member.
+pub fn note_restored(directories: [&Path; 2], cluster: ClusterId) -> Result<(), String> {
+    let mark = Mark::new(cluster);
+    directories.into_iter().try_for_each(|directory| mark.write(directory))
+}
+
+impl Mark {
+    fn new(cluster: ClusterId) -> Self {
+        Self { cluster, number: fresh() }
     }
-    Ok(ids)
+
+    fn read(directory: &Path) -> Result<Option<Self>, String> {
+        let files = fs::read_dir(directory)
+            .map_err(|error| format!("cannot list {}: {error}", directory.display()))?;
+        Ok(files.flatten().find_map(|file| Self::parse(file.file_name().to_str()?)))
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        let (cluster, number) = name.strip_prefix("cluster-")?.split_once('-')?;
+        let [cluster, number] = [cluster, number].map(|it| u64::from_str_radix(it, 16).ok());
+        Some(Self { cluster: ClusterId(cluster?), number: number? })
+    }
+
+    fn name(self) -> String {
+        format!("cluster-{}-{:x}", self.cluster, self.number)
+    }
+
+    /// Makes it the durable mark of a directory, instead of one that an emptied directory has kept.
+    fn write(self, directory: &Path) -> Result<(), String> {
+        let path = directory.join(self.name());
+        let written = match Self::read(directory)? {
+            Some(old) if old == self => return Ok(()),
+            Some(old) => fs::rename(directory.join(old.name()), &path),
+            None => File::create(&path).and_then(|file| file.sync_all()),
+        };
+        let synced = written.and_then(|()| File::open(directory)?.sync_all());
+        synced.map_err(|error| format!("cannot write {}: {error}", path.display()))
+    }
 }

@@ -88,7 +88,7 @@ impl Target {
         let (mut plan, mut disk) = (Vec::new(), Disk::new(&wal));
         Wal::create_behind(identity, LAYOUT, RESTORED, &mut plan);
         plan.iter().try_for_each(|op| disk.execute(op)).map_err(|error| error.to_string())?;
-        owner::note(&draft, identity.cluster)?;
+        owner::note_restored([&draft, &wal], identity.cluster)?;
         let synced = sync(&draft).and_then(|()| fs::rename(&draft, &member));
         let synced = synced.and_then(|()| sync(&self.data));
         synced.map_err(|error| failed(&member, &error))

@@ -234,7 +234,8 @@ fn try_with(
     damage.make(&file, &fs::read(&file).unwrap());
     // Where a directory lost its only file, nobody knows what that was called.
     let directory = file.parent().unwrap();
-    let is_empty = fs::read_dir(directory).unwrap().next().is_none();
+    let is_mark = |file: fs::DirEntry| file.file_name().as_encoded_bytes().starts_with(b"cluster-");
+    let is_empty = fs::read_dir(directory).unwrap().flatten().all(is_mark);
     let name = if is_empty { directory } else { &file }.to_str().unwrap();
     let before = files(&root);
     match start(&root, others) {
