@@ -158,6 +158,15 @@ fn the_log_from_before_a_restore_is_not_replayed_over_the_backup() {
 }
 
 #[test]
+fn no_empty_cluster_is_founded_where_a_restore_was_interrupted() {
+    let member = Server::single();
+    fs::create_dir_all(member.data.join("member.new/store")).unwrap();
+    let (code, said) = member.refused();
+    assert!(code == Some(1) && said.contains("a restore that is not finished"), "{said}");
+    assert!(!member.data.join("member").exists());
+}
+
+#[test]
 fn a_restored_member_says_that_it_is_started_with_another_token() {
     let mut member = Server::single();
     member.run();

@@ -1,4 +1,4 @@
-//! Refuses data directories of other servers, which were given to this one by mistake.
+//! Refuses data directories of other servers, which were given to this one by mistake, and half-restored ones.
 //!
 //! The refusal says whose data it is, and nothing is changed. If the member started there with an
 //! empty store, it would look as if the data were lost.
@@ -7,6 +7,8 @@
 
 use std::fs;
 use std::path::Path;
+
+use super::restored;
 
 /// Files by which the data of other servers is known, and what that data is.
 const MARKS: [(&str, &str); 8] = [
@@ -28,6 +30,13 @@ pub fn refuse_foreign(root: &Path) -> Result<(), String> {
             "{shown} holds the data of an etcd member; nothing was changed there. To go on with its keys, \
              stop that etcd, and run\n  quorate utl migrate --data-dir {shown} --new-data-dir \
              {shown}.quorate\n  quorate --data-dir {shown}.quorate   (and the other flags)"
+        ));
+    }
+    if root.join(restored::DRAFT).exists() && !root.join("member").exists() {
+        return Err(format!(
+            "{shown} holds a restore that is not finished; nothing was changed there. Run it again, \
+             or remove {shown}/{} to start without its keys",
+            restored::DRAFT
         ));
     }
     if root.join("wal").is_dir() && root.join("store").is_dir() {

@@ -5,8 +5,8 @@
 //!                           store/  all keys
 //!   whole and synced  -->   <data-dir>/member/
 //! ```
-//! So a directory that a crash has left half made never looks like a member, and the next attempt
-//! removes it.
+//! So a directory that a crash has left half made never looks like a member. A start refuses it, and the
+//! next attempt removes it.
 //!
 //! The member has promised nothing, and asks the others before it votes, as one that founds a
 //! cluster. The cluster's id tells from which backup it comes.
@@ -26,7 +26,8 @@ use super::owner;
 use crate::serve::disk::{Disk, remove_all_if_there};
 use crate::serve::storage::Storage;
 
-const DRAFT: &str = "member.new";
+/// What `member` is called until it is whole.
+pub const DRAFT: &str = "member.new";
 
 /// Where a restored member's data goes.
 #[derive(Clone, Debug)]
