@@ -7,10 +7,10 @@
 //! a thread syncs what is there while more comes.
 
 use std::ffi::OsString;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
@@ -167,9 +167,7 @@ impl Draft {
     /// Begins the file at `path`, which only its owner may read.
     pub fn create(path: &Path) -> Result<Self, Failure> {
         let part = PathBuf::from(format!("{}.part", path.display()));
-        let mut options = OpenOptions::new();
-        let file = options.create(true).write(true).truncate(true).mode(0o600).open(&part);
-        let opened = file.and_then(|file| Ok((file.try_clone()?, file)));
+        let opened = open_alone(&part).and_then(|file| Ok((file.try_clone()?, file)));
         let (same, file) = opened
             .map_err(|why| unwritten(format!("could not open {} ({why})", part.display())))?;
         let thread = Some(SyncThread::spawn(same));
@@ -212,9 +210,26 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        // There is none if it has its name.
-        let _ = fs::remove_file(&self.part);
+        if has_name(&self.file, &self.part) {
+            let _ = fs::remove_file(&self.part);
+        }
     }
+}
+
+/// Opens an empty file that no other backup is written to.
+fn open_alone(path: &Path) -> io::Result<File> {
+    let file =
+        OpenOptions::new().create(true).write(true).truncate(false).mode(0o600).open(path)?;
+    // Another error: this file system has no locks. Another name: the other backup has just become whole.
+    if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) || !has_name(&file, path) {
+        return Err(io::Error::other("another backup is being saved there"));
+    }
+    file.set_len(0).map(|()| file)
+}
+
+fn has_name(file: &File, path: &Path) -> bool {
+    let [opened, named] = [file.metadata(), path.metadata()].map(|it| it.ok().map(|it| it.ino()));
+    opened == named
 }
 
 fn unwritten(text: String) -> Failure {

@@ -167,6 +167,24 @@ fn no_empty_cluster_is_founded_where_a_restore_was_interrupted() {
 }
 
 #[test]
+fn two_backups_are_not_written_into_one_file() {
+    let mut member = Server::single();
+    member.run();
+    member.kill();
+    let [file, part] = ["backup", "backup.part"].map(|name| member.data.with_file_name(name));
+    fs::write(&part, vec![1; 1 << 20]).unwrap();
+    let other = fs::File::open(&part).unwrap();
+    other.lock().unwrap();
+    let save = ["snapshot", "save", "--data-dir", text(&member.data), text(&file)];
+    let (code, said) = utl(save);
+    assert!(code != Some(0) && said.contains("another backup is being saved"), "{said}");
+    assert_eq!(part.metadata().unwrap().len(), 1 << 20);
+    other.unlock().unwrap();
+    done(save);
+    done(["snapshot", "status", text(&file)]);
+}
+
+#[test]
 fn a_restored_member_says_that_it_is_started_with_another_token() {
     let mut member = Server::single();
     member.run();
