@@ -1,13 +1,14 @@
 //! Signed tokens: JSON Web Tokens with the claims of etcd (AU-14).
 //!
 //! ```text
-//!   {"alg":"ES256","typ":"JWT"} . {"cluster":"..","exp":1781000000,"revision":7,"username":"ann"} . signature
+//!   {"alg":"ES256","typ":"JWT"} . {"exp":1781000000,"revision":7,"username":"ann",..} . signature
 //! ```
 //! Members keep nothing of them, so they outlive restarts, and other programs can make them. With
 //! only the public key a member checks tokens and gives out none.
 //!
-//! **Departure**: a token names its cluster, and counts in no other. A restored cluster has the same keys and an older
-//! auth revision, so a new password would not end a token from before. Tokens without that claim count anywhere.
+//! **Departure**: a token names its cluster (`quorate_cluster`), and counts in no other. A restored cluster has the same
+//! keys and an older auth revision, so a new password would not end a token from before. Tokens without that claim
+//! count anywhere.
 //!
 //! The signatures are those of the library that TLS uses, since the usual crates for such tokens
 //! lack ES512.
@@ -145,7 +146,7 @@ impl Jwt {
         let header = json!({ "alg": self.method, "typ": "JWT" });
         let (user, revision) = (&*login.user, login.revision.unwrap_or(0));
         let until = (SystemTime::now() + self.ttl).duration_since(UNIX_EPOCH).ok()?.as_secs();
-        let claims = json!({ "username": user, "revision": revision, "exp": until, "cluster": self.cluster });
+        let claims = json!({ "username": user, "revision": revision, "exp": until, "quorate_cluster": self.cluster });
         let [header, claims] = [header, claims].map(|part| BASE64.encode(part.to_string()));
         let signed = format!("{header}.{claims}");
         let signature = BASE64.encode(self.key.sign(signed.as_bytes())?);
@@ -168,7 +169,7 @@ impl Jwt {
         let time = |name: &str| claims.get(name).map(|time| time.as_f64().unwrap_or(f64::NAN));
         let is_valid = time("exp").is_none_or(|until| now < until)
             && time("nbf").is_none_or(|since| since <= now)
-            && claims.get("cluster").is_none_or(|cluster| *cluster == *self.cluster);
+            && claims.get("quorate_cluster").is_none_or(|cluster| *cluster == *self.cluster);
         // A number of JSON may be written as 7 or 7.0.
         let revision = claims.get("revision")?;
         let revision = revision.as_u64().or_else(|| Some(revision.as_f64()? as u64))?;
@@ -417,7 +418,7 @@ mod tests {
         let claims = r#"{"exp":9e99,"nbf":0,"revision":7.0,"username":"ann"}"#;
         Fuzz::new("tokens")
             .seeds([claims])
-            .words(["exp", "nbf", "revision", "username", "cluster", "-1"])
+            .words(["exp", "nbf", "revision", "username", "quorate_cluster", "-1"])
             .run(|input| {
                 let token = String::from_utf8_lossy(input);
                 let _ = jwt.verify(&token);
