@@ -172,9 +172,10 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// Takes the place of a socket that a process has left there.
+/// Takes the place of a socket that a process has left there, unless that still listens.
 fn bind_file(path: &Path) -> io::Result<UnixListener> {
-    if fs::symlink_metadata(path).is_ok_and(|data| data.file_type().is_socket()) {
+    let is_socket = fs::symlink_metadata(path).is_ok_and(|data| data.file_type().is_socket());
+    if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
         fs::remove_file(path)?;
     }
     UnixListener::bind(path)
@@ -303,4 +304,19 @@ fn builder(limits: Http2) -> auto::Builder<InConnection> {
         .keep_alive_interval(limits.ping)
         .keep_alive_timeout(limits.patience);
     builder
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_socket_file_is_taken_over_only_when_nobody_listens() {
+        let directory = tempfile::tempdir().unwrap();
+        let (live, left) = (directory.path().join("live"), directory.path().join("left"));
+        let _listener = bind_file(&live).unwrap();
+        assert_eq!(bind_file(&live).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        let _takes_no_connections = std::os::unix::net::UnixDatagram::bind(&left).unwrap();
+        bind_file(&left).unwrap();
+    }
 }
