@@ -357,6 +357,7 @@ impl Member {
     pub fn note_members(&self, store: &Store) {
         self.is_learner.store(store.is_learner(self.identity.member), Ordering::Relaxed);
         self.members_changed.notify_one();
+        self.change_old_members(|old| old.retain(|member| !store.has_removed(*member)));
         if store.has_removed(self.identity.member) {
             self.removed.notify_one();
         }
@@ -398,12 +399,15 @@ impl Member {
 
     /// Notes which protocol another member speaks: it tells which commands its release knows.
     pub fn note_protocol(&self, member: NodeId, protocol: u64) {
+        let is_old = !link::knows_users(protocol);
+        self.change_old_members(|old| {
+            _ = if is_old { old.insert(member) } else { old.remove(&member) }
+        });
+    }
+
+    fn change_old_members(&self, change: impl FnOnce(&mut BTreeSet<NodeId>)) {
         let mut old = self.old_members.lock().unwrap_or_else(PoisonError::into_inner);
-        if link::knows_users(protocol) {
-            old.remove(&member);
-        } else {
-            old.insert(member);
-        }
+        change(&mut old);
         self.has_old_members.store(!old.is_empty(), Ordering::Relaxed);
     }
 

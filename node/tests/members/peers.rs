@@ -119,6 +119,19 @@ async fn whoever_connects_and_says_nothing_makes_room_for_members() {
 }
 
 #[tokio::test]
+async fn a_member_of_the_first_release_holds_nothing_up_once_it_is_removed() {
+    let (members, _, greeting) = without_one().await;
+    assert!(greeting.say(&members[0].peer_url).1.starts_with("HTTP/1.1 101 "));
+    let add_role = || members[0].post("/v3/auth/role/add", r#"{"name":"r"}"#).1;
+    wait("the refusal", || add_role().contains("0.1.0").then_some(()));
+    let remove = format!(r#"{{"ID":"{}"}}"#, greeting.from);
+    wait("the removal", || {
+        (members[1].post("/v3/cluster/member/remove", &remove).0 == 200).then_some(())
+    });
+    wait("the refusal to end", || (!add_role().contains("0.1.0")).then_some(()));
+}
+
+#[tokio::test]
 async fn a_stream_ends_where_it_makes_no_sense_and_says_so() {
     let (members, client, greeting) = without_one().await;
     let ended = |bytes: &[u8]| {
