@@ -121,7 +121,7 @@ const EXPERIMENTAL: &str = "experimental-";
 pub fn add_to(command: Command) -> Command {
     let flag = |(name, is_switch): (String, bool)| {
         let arg = Arg::new(name.clone()).long(name).hide(true).require_equals(is_switch);
-        arg.num_args(0..=1).default_missing_value("true").allow_hyphen_values(true)
+        arg.num_args(0..=1).default_missing_value("true").allow_negative_numbers(true)
     };
     let names = FLAGS.iter().flat_map(|(name, ..)| {
         let is_switch = SWITCHES.contains(name);
@@ -172,12 +172,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_switch_does_not_swallow_the_next_flag() {
+    fn none_swallows_the_next_flag() {
         let command = add_to(Command::new("x")).arg(
             Arg::new("client-cert-auth").long("client-cert-auth").action(clap::ArgAction::SetTrue),
         );
-        for name in SWITCHES {
-            assert!(FLAGS.iter().any(|(flag, ..)| *flag == name), "{name}");
+        assert!(SWITCHES.iter().all(|name| FLAGS.iter().any(|(flag, ..)| flag == name)));
+        for (name, ..) in FLAGS {
             let line = ["x", &format!("--{name}"), "--client-cert-auth"];
             let matches = command.clone().get_matches_from(line);
             assert!(matches.get_flag("client-cert-auth"), "{name}");
