@@ -2,6 +2,8 @@
 //!
 //! As in etcd, the form comes before the query, and the first of several values counts.
 
+use std::collections::BTreeMap;
+
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
 use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
@@ -13,8 +15,26 @@ use super::Asked;
 use crate::received::{Share, after};
 use crate::serve::config::bool_of;
 
-/// The parameters, in the order in which they count.
-pub struct Form(Vec<(String, String)>);
+/// The parameters that mean something. Others take no memory.
+const NAMES: [&str; 14] = [
+    "dir",
+    "noValueOnSuccess",
+    "prevExist",
+    "prevIndex",
+    "prevValue",
+    "quorum",
+    "recursive",
+    "refresh",
+    "sorted",
+    "stream",
+    "ttl",
+    "value",
+    "wait",
+    "waitIndex",
+];
+
+/// The value of each of them that counts.
+pub struct Form(BTreeMap<&'static str, String>);
 
 /// Reads a body when there is room for it. An error: the status of the response, and its text.
 pub async fn read(
@@ -68,16 +88,21 @@ impl Form {
         let body = String::from_utf8_lossy(if has_form { &asked.body } else { &[] });
         let pairs = body.trim_end_matches(['\r', '\n']).split('&').chain(asked.query.split('&'));
         let decoded = |text: &str| decoded(&text.replace('+', " "));
-        let pairs = pairs.filter(|pair| !pair.is_empty()).map(|pair| {
+        let mut values = BTreeMap::new();
+        for pair in pairs {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (decoded(name), decoded(value))
-        });
-        Self(pairs.collect())
+            let is_meant = |known: &&str| percent_decode_str(name).eq(known.bytes());
+            if let Some(name) = NAMES.into_iter().find(is_meant) {
+                values.entry(name).or_insert_with(|| decoded(value));
+            }
+        }
+        Self(values)
     }
 
     /// A parameter as it was given.
     pub fn text(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str())
+        assert!(NAMES.contains(&name), "{name} is not kept");
+        self.0.get(name).map(String::as_str)
     }
 
     /// A number; none if the parameter was not given. An error: it is none.
@@ -102,10 +127,11 @@ mod tests {
 
     #[test]
     fn the_form_comes_before_the_query() {
-        let put = form(Method::PUT, "value=query&dir=true&x", "value=a+b%26c%3D&value=2&ttl=5\n");
+        let put =
+            form(Method::PUT, "value=query&dir=true&x&wa%69t", "value=a+b%26c%3D&value=2&ttl=5\n");
         assert_eq!(put.text("value"), Some("a b&c="));
         assert_eq!((put.number("ttl"), put.truth("dir")), (Ok(Some(5)), Ok(Some(true))));
-        assert_eq!((put.text("x"), put.text("y")), (Some(""), None));
+        assert_eq!((put.text("wait"), put.text("quorum"), put.0.len()), (Some(""), None, 4));
         assert_eq!((put.number("dir"), put.truth("ttl")), (Err(()), Err(())));
         assert_eq!(form(Method::DELETE, "", "value=1").text("value"), None);
     }
