@@ -5,21 +5,18 @@
 //!
 //! Not here: how TLS begins (`tls/server.rs`), HTTP (`listener.rs`).
 
-use std::fmt;
 use std::io;
-use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::serve::observe::throttle::Throttle;
 use crate::stream::Stream;
 use crate::tls::server::SharedServer;
 
 /// How long TLS may take to begin.
 const TIME: Duration = Duration::from_secs(10);
-/// So many refused connections are logged in a second, and then only counted: anybody can cause them.
-const LINES: u32 = 10;
 /// The first byte of TLS: a record with a handshake.
 const TLS: u8 = 0x16;
 
@@ -30,7 +27,7 @@ const ANSWER: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n
 pub struct Handshake {
     accepts: Accepts,
     tls: Option<SharedServer>,
-    log: Mutex<Log>,
+    log: Throttle,
 }
 
 /// What the URLs of a port ask for.
@@ -42,15 +39,6 @@ pub enum Accepts {
     Tls,
     /// Either.
     Both,
-}
-
-struct Log {
-    /// When the present second began.
-    since: Instant,
-    /// How many lines were written in it.
-    lines: u32,
-    /// How many were refused since the last line.
-    silent: u64,
 }
 
 impl Accepts {
@@ -72,8 +60,7 @@ enum Refused {
 impl Handshake {
     /// For a port whose URLs ask for this.
     pub fn new(accepts: Accepts, tls: Option<SharedServer>) -> Self {
-        let log = Mutex::new(Log { since: Instant::now(), lines: 0, silent: 0 });
-        Self { accepts, tls, log }
+        Self { accepts, tls, log: Throttle::default() }
     }
 
     /// Waits for the first bytes, and begins TLS if the URL says so. None: the connection is closed,
@@ -116,30 +103,8 @@ impl Handshake {
     }
 
     fn log(&self, from: &str, why: &str) {
-        let mut log = self.log.lock().unwrap_or_else(PoisonError::into_inner);
-        if log.since.elapsed() >= Duration::from_secs(1) {
-            (log.since, log.lines) = (Instant::now(), 0);
-        }
-        if log.lines == LINES {
-            log.silent += 1;
-            return;
-        }
-        log.lines += 1;
-        let silent = std::mem::take(&mut log.silent);
-        drop(log);
-        let others = Others(silent);
-        tracing::warn!(remote_addr = from, "refused a connection: {why}{others}");
-    }
-}
-
-/// How many more were refused.
-struct Others(u64);
-
-impl fmt::Display for Others {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            0 => Ok(()),
-            more => write!(f, " ({more} more were refused before)"),
+        if let Some(others) = self.log.line() {
+            tracing::warn!(remote_addr = from, "refused a connection: {why}{others}");
         }
     }
 }

@@ -7,3 +7,4 @@ pub mod profile;
 pub mod slow;
 pub mod status;
 pub mod systemd;
+pub mod throttle;
