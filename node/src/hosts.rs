@@ -18,16 +18,22 @@ use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body_util::Full;
 use tonic::body::Body;
 
+use crate::serve::observe::throttle::Throttle;
+
 /// The names that are accepted; if there are none, all.
 #[derive(Clone, Default, Debug)]
-pub struct Hosts(Arc<[String]>);
+pub struct Hosts(Arc<[String]>, Arc<Throttle>);
 
 impl Hosts {
     /// Accepts these names; `*`: all.
     pub fn new(names: Vec<String>) -> Self {
         let names = names.into_iter().map(|name| name.trim().to_owned());
         let names: Vec<String> = names.filter(|name| !name.is_empty()).collect();
-        if names.iter().any(|name| name == "*") { Self::default() } else { Self(names.into()) }
+        if names.iter().any(|name| name == "*") {
+            Self::default()
+        } else {
+            Self(names.into(), Arc::default())
+        }
     }
 
     /// The response to a request for another host, in etcd's words. Boxed, since there is hardly
@@ -42,7 +48,14 @@ impl Hosts {
         if self.0.iter().any(|name| name == host) {
             return None;
         }
-        tracing::warn!(host, "refused an HTTP request for a host that is not in --host-whitelist");
+        // No name in DNS is longer.
+        let host = &host[..host.floor_char_boundary(255)];
+        if let Some(others) = self.1.line() {
+            tracing::warn!(
+                host,
+                "refused an HTTP request for a host that is not in --host-whitelist{others}"
+            );
+        }
         let text = format!(
             "\netcd received your request, but the Host header was unrecognized.\n\n\
              To fix this, choose one of the following options:\n\
