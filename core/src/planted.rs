@@ -660,6 +660,9 @@ bugs! {
     /// A follower takes entries however many wait for its store. Found in this project. Takes: a store that stands
     /// still. Caught by: bounded memory.
     AppendsPileUp = "appends-pile-up",
+    /// A step for watchers that catch up reads so many changes, however large they are. Found in this project.
+    /// Caught by: bounded memory.
+    LargeChangesReadAtOnce = "large-changes-read-at-once",
 }
 
 impl fmt::Display for Bug {

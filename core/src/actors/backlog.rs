@@ -136,6 +136,5 @@ impl Load {
 
 /// The memory that a change occupies if the store no longer shares it.
 fn weight(change: &Written) -> usize {
-    let before = change.previous.as_ref().map_or(0, |record| record.as_ref().len());
-    size_of::<Written>() + change.record.as_ref().len() + before
+    size_of::<Written>() + change.bytes()
 }

@@ -113,7 +113,7 @@ pub struct Fetch {
     pub from: i64,
     /// The last revision.
     pub to: i64,
-    /// About how many changes to visit. At least one revision is read, and none in part.
+    /// About how many changes to visit, and KiB to read. At least one revision is read, and none in part.
     pub budget: usize,
 }
 

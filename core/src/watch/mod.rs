@@ -98,7 +98,7 @@ pub struct Settings {
     pub message: usize,
     /// Bytes from which on a message is split for watchers that want fragments (WA-13).
     pub fragment: usize,
-    /// About how many changes are read from the history in one step.
+    /// About how many changes, and KiB, are read from the history in one step.
     pub fetch: usize,
     /// How many unsynced watchers get their turn in one step.
     pub watchers_per_step: usize,

@@ -174,7 +174,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::CampaignsWithoutEntries => &[LeaderCompleteness],
         Bug::DeleteShowsUnchecked => &[Rights],
         Bug::TimedOutCommandKept => &[NothingKept],
-        Bug::AppendsPileUp => &[BoundedMemory],
+        Bug::AppendsPileUp | Bug::LargeChangesReadAtOnce => &[BoundedMemory],
         Bug::KeptPartToldOnce => &[Promptness],
         Bug::UntoldLockStays => &[NothingLeft],
         Bug::FormerLeaderAsked => &[Promptness, CallsSucceed],

@@ -11,13 +11,14 @@
 //!
 //! Not here: the client's end (`clients/streams.rs`).
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 
-use quorate_core::actors::{BACKLOG_BYTES, Backlog, Dispatch, Load, Watching};
+use quorate_core::actors::{BACKLOG_BYTES, Backlog, Dispatch, Load, StoreAccess, Watching};
 use quorate_core::api::etcdserverpb::WatchResponse;
 use quorate_core::store::{Store, Written};
 use quorate_core::types::{Term, Ticks};
-use quorate_core::watch::{Hub, Settings, WatchInput};
+use quorate_core::watch::{Audience, Fetch, Hub, Settings, WatchInput};
 
 use super::boot::setting_or;
 use super::led_streams::{LedStreams, Note};
@@ -52,6 +53,36 @@ pub struct HubActor {
     idles: bool,
     /// When it last had watchers that were behind.
     pub behind_at: Option<Micros>,
+}
+
+/// A store that notes when it reads too much history in one step.
+struct Weighed<'a> {
+    store: &'a Store,
+    /// The bytes before the last revision of such a piece, and how many there may be.
+    excess: Cell<Option<(usize, usize)>>,
+}
+
+impl StoreAccess for Weighed<'_> {
+    fn now(&self) -> [WatchInput; 2] {
+        self.store.now()
+    }
+
+    fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
+        let read = fetch.read(self.store, audience);
+        if let WatchInput::History(past) = &read {
+            let last = past.changes.last().map_or(0, |change| change.at.main);
+            let bytes = past
+                .changes
+                .iter()
+                .filter(|change| change.at.main < last)
+                .map(Written::bytes)
+                .sum();
+            if bytes > fetch.budget << 10 {
+                self.excess.set(Some((bytes, fetch.budget << 10)));
+            }
+        }
+        read
+    }
 }
 
 impl HubActor {
@@ -180,7 +211,13 @@ impl World {
     pub(super) fn run_hub(&mut self, member: usize) -> Result<(), Violation> {
         let Some(running) = self.hosts[member].running() else { return Ok(()) };
         let hub = &mut running.hub;
-        let dispatch = hub.drain(&running.store);
+        let store = Weighed { store: &running.store, excess: Cell::default() };
+        let dispatch = hub.drain(&store);
+        if let Some((bytes, most)) = store.excess.get() {
+            let what =
+                format!("{} reads {bytes} bytes of history at once, not {most}", Name(member));
+            return Violation::of(Invariant::BoundedMemory, what);
+        }
         if let Some(what) = hub.wrong.take() {
             let what = format!("{} {what}", Name(member));
             return Violation::of(Invariant::LedStreams, what);
@@ -251,7 +288,7 @@ impl HubActor {
     }
 
     /// Handles what it took, and then the time that has passed.
-    fn drain(&mut self, store: &Store) -> Dispatch {
+    fn drain(&mut self, store: &Weighed<'_>) -> Dispatch {
         self.begin();
         let ticks = std::mem::take(&mut self.ticks);
         if ticks > 0 {

@@ -18,6 +18,11 @@ use alloc::vec::Vec;
 
 use super::{KeySpace, Kind, Record, Revision, Written};
 use crate::api::Refusal;
+use crate::planted;
+use crate::planted::Bug;
+
+/// So many bytes that are read count for a budget like one more change.
+const BYTES_PER_CHANGE: usize = 1024;
 
 /// The result of a step.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,7 +44,7 @@ pub enum Detail {
 
 impl KeySpace {
     /// What somebody `needs` of the changes of all main revisions in `from..=to`, never a part of one. Ends with the
-    /// revision in which it has visited `budget` changes.
+    /// revision in which it has visited `budget` changes; a large one counts as many ([`BYTES_PER_CHANGE`]).
     pub fn events(
         &self,
         from: i64,
@@ -52,17 +57,22 @@ impl KeySpace {
         }
         let (mut changes, mut reader, mut last) = (Vec::new(), self.reader(), to);
         let records = self.records.since(Revision { main: from, sub: 0 });
-        for (visited, (at, stored)) in records.take_while(|(at, _)| at.main <= to).enumerate() {
-            if visited >= budget && last < at.main {
+        let mut spent = 0;
+        for (at, stored) in records.take_while(|(at, _)| at.main <= to) {
+            if spent >= budget && last < at.main {
                 return Ok(Events { changes, next: Some(at) });
             }
-            last = at.main;
+            (last, spent) = (at.main, spent + 1);
             let Some(detail) = needs(at, stored.key()) else { continue };
             let record = reader.load(at, stored).into_owned();
-            changes.push(match detail {
+            let change = match detail {
                 Detail::Alone => Written { at, record, previous: None },
                 Detail::WithPrevious => self.with_previous(at, record),
-            });
+            };
+            if !planted!(self.planted, Bug::LargeChangesReadAtOnce) {
+                spent += change.bytes() / BYTES_PER_CHANGE;
+            }
+            changes.push(change);
         }
         Ok(Events { changes, next: None })
     }

@@ -109,6 +109,15 @@ pub struct Written {
     pub previous: Option<Record>,
 }
 
+impl Written {
+    /// The size of its records.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.record.as_ref().len()
+            + self.previous.as_ref().map_or(0, |record| record.as_ref().len())
+    }
+}
+
 /// All keys with their history.
 #[derive(Clone, Debug)]
 pub struct KeySpace {

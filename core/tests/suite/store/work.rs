@@ -1,7 +1,7 @@
 //! What reads of the past cost: steps of a budget.
 
 use quorate_core::api::etcdserverpb::RangeRequest;
-use quorate_core::store::{Step, StreamStep};
+use quorate_core::store::{Detail, Step, StreamStep};
 
 use crate::store::support::{Node, all, span};
 
@@ -55,4 +55,13 @@ fn so_does_a_streamed_range() {
         }
     }
     panic!("all keys are visited");
+}
+
+#[test]
+fn a_step_through_large_changes_ends_after_a_kib_for_each_of_its_budget() {
+    let mut node = Node::new();
+    (0..100).for_each(|_| _ = node.put("k", &"v".repeat(10_000)));
+    let read = |detail| node.store.some_events(10, i64::MAX, BUDGET, |_, _| Some(detail)).unwrap();
+    let steps = [Detail::Alone, Detail::WithPrevious].map(|detail| read(detail).changes.len());
+    assert_eq!(steps, [5, 3]);
 }

@@ -42,7 +42,7 @@ pub const LEAST_QUEUE: usize = 32 << 10;
 const REQUESTS: usize = 16_384;
 /// Bytes of a message with events of several revisions. Many clients take no more than 4 MiB.
 const MESSAGE: usize = 256 << 10;
-/// Changes that are read while the store is locked once, for watchers that catch up.
+/// Changes, and KiB, that are read while the store is locked once, for watchers that catch up.
 const FETCH: usize = 1000;
 /// Watchers that catch up together, with the same changes.
 const WATCHERS_PER_STEP: usize = 512;
