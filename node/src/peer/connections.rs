@@ -257,7 +257,7 @@ impl PeerConnections {
         self.changed.notify_one();
         let peer = self.link.peer;
         tracing::debug!(%peer, "{id} is open, protocol {protocol}");
-        self.member.note_protocol(peer, protocol);
+        self.member.releases.note_protocol(peer, protocol);
         let mut reader = Reader::new(&self.member, &self.link, protocol >= TWO_WAY, &said);
         let ended = async {
             match id {

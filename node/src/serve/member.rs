@@ -8,7 +8,6 @@
 //! ```
 //! Not here: any decision. Core's router says what a call needs next.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -17,7 +16,6 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use quorate_core::actors::{self, INBOX_BYTES, LastCalls, Load, Urgency};
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::api::{Failure, Header, Method, Subject, TokenId, Unavailable};
-use quorate_core::link;
 use quorate_core::member::{Config, Input};
 use quorate_core::raft::Envelope;
 use quorate_core::request::{Answer, Request as ConsensusRequest, RequestLimits};
@@ -87,10 +85,6 @@ pub struct Member {
     turns_away: AtomicBool,
     /// Told when this member has been removed.
     removed: Notify,
-    /// Members that are known to run the first release.
-    old_members: Mutex<BTreeSet<NodeId>>,
-    /// Whether there are any, which can be read without the lock.
-    has_old_members: AtomicBool,
     /// What takes too long, for the log.
     pub slow: SlowLog,
     /// Told whenever keys of API version 2 may have changed; true: they will not any more.
@@ -161,8 +155,6 @@ impl Member {
             is_learner,
             turns_away: AtomicBool::new(false),
             removed: Notify::new(),
-            old_members: Mutex::default(),
-            has_old_members: AtomicBool::new(false),
             v2_changes: watch::Sender::new(false),
             v2_counts: v2::Counts::new(),
             metrics,
@@ -357,7 +349,7 @@ impl Member {
     pub fn note_members(&self, store: &Store) {
         self.is_learner.store(store.is_learner(self.identity.member), Ordering::Relaxed);
         self.members_changed.notify_one();
-        self.change_old_members(|old| old.retain(|member| !store.has_removed(*member)));
+        self.releases.forget_removed(store);
         if store.has_removed(self.identity.member) {
             self.removed.notify_one();
         }
@@ -395,20 +387,6 @@ impl Member {
             passed = Ticks(1);
             tokio::time::sleep(TICK).await;
         }
-    }
-
-    /// Notes which protocol another member speaks: it tells which commands its release knows.
-    pub fn note_protocol(&self, member: NodeId, protocol: u64) {
-        let is_old = !link::knows_users(protocol);
-        self.change_old_members(|old| {
-            _ = if is_old { old.insert(member) } else { old.remove(&member) }
-        });
-    }
-
-    fn change_old_members(&self, change: impl FnOnce(&mut BTreeSet<NodeId>)) {
-        let mut old = self.old_members.lock().unwrap_or_else(PoisonError::into_inner);
-        change(&mut old);
-        self.has_old_members.store(!old.is_empty(), Ordering::Relaxed);
     }
 
     /// Whether the client of a stream of keep-alives may renew a lease.
@@ -461,7 +439,7 @@ impl Member {
     fn standing(&self, call: &Call) -> MemberState {
         let asks = matches!(call.caller, Caller::Client { needs_leader: true, .. });
         let led = !asks || self.status.view().leader.is_some();
-        let outdated = self.has_old_members.load(Ordering::Relaxed);
+        let outdated = self.releases.has_old_members();
         let versions = match call.request.needs_versions() {
             true => self.releases.can_read_versions(&self.store()),
             false => Ok(()),
@@ -474,7 +452,7 @@ impl Member {
     /// metrics.
     fn ask(&self, route: &mut Route) -> Result<(PendingRequest<'_>, Asked, DueRound<'_>), Failure> {
         let pending = self.waiters.begin(route.weight())?;
-        let outdated = self.has_old_members.load(Ordering::Relaxed);
+        let outdated = self.releases.has_old_members();
         let room = self.space.room().among_old_members(outdated);
         let request = route.ask(pending.id(), room, &self.limits)?;
         let asked = match request {
