@@ -366,13 +366,10 @@ impl Store {
     /// revision before it; none for a creation, and none if that revision is compacted (WA-9).
     /// Never returns a part of a main revision: it ends with the one in which it reaches `budget`
     /// changes.
-    pub fn events(&self, from: i64, to: i64, budget: usize) -> Result<Events, Refusal> {
-        self.some_events(from, to, budget, |_, _| Some(Detail::WithPrevious))
-    }
-
-    /// The same, but `needs` is asked about the revision and the key of each change, and only what it names is read.
-    /// Changes that are left out count for the budget.
-    pub fn some_events(
+    ///
+    /// `needs` is asked about the revision and the key of each change, and only what it names is read. Changes that are
+    /// left out count for the budget.
+    pub fn events(
         &self,
         from: i64,
         to: i64,

@@ -150,7 +150,7 @@ impl Fetch {
             visited.extend((at.main >= whole_from).then_some(at));
             audience.needs(key)
         };
-        match store.some_events(from, to, budget, needs) {
+        match store.events(from, to, budget, needs) {
             Ok(Events { changes, next }) => {
                 let to = next.map_or(to, |next| next.main - 1);
                 check_batch(visited.iter().copied(), whole_from, to);

@@ -19,7 +19,7 @@ use quorate_core::store::{HashStep, KvHash, Left, Revision, Step, Store, TxnStep
 use crate::store::support::copy::DiskCopy;
 use crate::store::support::draw::Draw;
 use crate::store::support::model::{Change, Model, repeats};
-use crate::store::support::{Node, all, load, read, read_in_steps, read_txn};
+use crate::store::support::{Node, all, load, read, read_in_steps, read_txn, whole};
 
 /// Both members, the model, and who draws.
 struct Trial {
@@ -248,7 +248,7 @@ fn at(key: &[u8]) -> (i64, u64) {
 fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
     let mark = model.mark.unwrap_or(0);
     if from < mark {
-        assert_eq!(store.events(from, i64::MAX, budget), Err(Refusal::Compacted));
+        assert_eq!(store.events(from, i64::MAX, budget, whole), Err(Refusal::Compacted));
         return;
     }
     let to = model.revision - 1;
@@ -256,10 +256,10 @@ fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
     let mut told = Vec::new();
     while let Some(start) = next {
         assert_eq!(start.sub, 0, "a revision was split");
-        let step = store.events(start.main, to, budget).unwrap();
+        let step = store.events(start.main, to, budget, whole).unwrap();
         let mains = step.changes.iter().map(|change| change.at.main);
-        let whole: std::collections::BTreeSet<i64> = mains.collect();
-        assert!(step.changes.len() < budget + 8 || whole.len() == 1);
+        let mains: std::collections::BTreeSet<i64> = mains.collect();
+        assert!(step.changes.len() < budget + 8 || mains.len() == 1);
         told.extend(step.changes);
         next = step.next;
     }

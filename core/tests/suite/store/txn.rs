@@ -328,9 +328,9 @@ mod planted {
         let past =
             vec![Action::Put(put("a", "")), Action::DeleteRange(delete("a", "")), compact(3)];
         let mut store = with(Bug::TombstoneAtMarkRemoved, past);
-        assert_eq!(store.events(3, 3, 9).unwrap().changes.len(), 1);
+        assert_eq!(store.events(3, 3, 9, support::whole).unwrap().changes.len(), 1);
         while store.sweep(9).left == Left::More {}
-        assert_eq!(store.events(3, 3, 9).unwrap().changes.len(), 0);
+        assert_eq!(store.events(3, 3, 9, support::whole).unwrap().changes.len(), 0);
     }
 
     #[test]

@@ -61,7 +61,7 @@ fn so_does_a_streamed_range() {
 fn a_step_through_large_changes_ends_after_a_kib_for_each_of_its_budget() {
     let mut node = Node::new();
     (0..100).for_each(|_| _ = node.put("k", &"v".repeat(10_000)));
-    let read = |detail| node.store.some_events(10, i64::MAX, BUDGET, |_, _| Some(detail)).unwrap();
+    let read = |detail| node.store.events(10, i64::MAX, BUDGET, |_, _| Some(detail)).unwrap();
     let steps = [Detail::Alone, Detail::WithPrevious].map(|detail| read(detail).changes.len());
     assert_eq!(steps, [5, 3]);
 }

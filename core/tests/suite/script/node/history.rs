@@ -20,6 +20,7 @@ use quorate_core::types::RequestId;
 
 use super::{Node, pair};
 use crate::script::{Words, number};
+use crate::store::support::whole;
 
 impl Node {
     /// Carries out a command about transactions, compaction or the past.
@@ -46,7 +47,7 @@ impl Node {
                 self.lines.push(format!("past{past}"));
             }
             "changes" => {
-                let told = self.store.events(number(words.next()?)?, i64::MAX, usize::MAX);
+                let told = self.store.events(number(words.next()?)?, i64::MAX, usize::MAX, whole);
                 let told = told.map(|events| events.changes.iter().map(change).collect::<String>());
                 self.lines.push(match told {
                     Ok(told) => format!("changes{told}"),

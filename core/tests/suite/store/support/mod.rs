@@ -21,7 +21,8 @@ use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::request::Answer;
 use quorate_core::store::{
-    Batch, Damage, Effects, Image, InParts, Left, Loader, Row, Step, Store, TxnStep,
+    Batch, Damage, Detail, Effects, Image, InParts, Left, Loader, Revision, Row, Step, Store,
+    TxnStep,
 };
 use quorate_core::types::{Index, NodeId, RequestId, Term};
 
@@ -262,4 +263,9 @@ pub fn keys(response: &RangeResponse) -> Vec<&str> {
 /// Picks one of several.
 pub fn pick<'a, T>(random: &mut Random, of: &'a [T]) -> &'a T {
     &of[random.below(of.len() as u64) as usize]
+}
+
+/// For [`Store::events`]: all of every change.
+pub fn whole(_: Revision, _: &[u8]) -> Option<Detail> {
+    Some(Detail::WithPrevious)
 }
