@@ -17,7 +17,7 @@
 //! That a lease is dead is proven by its revoke, by the log
 //! ([`LeaseEnd`](crate::history::LeaseEnd)), and by every answer that says so: a keep-alive with 0
 //! s, a question for the time left with -1 s, a put or a revoke that is refused because there is no
-//! such lease.
+//! such lease. So does a read that misses a key which nothing else can have removed.
 //!
 //! Not here: the order of grants, puts and revokes (`linearizable/`), and who holds a lock
 //! (`lock.rs`).
@@ -29,6 +29,7 @@ use crate::linearizable::Witness;
 
 mod evidence;
 mod removal;
+mod vanished;
 
 use evidence::{Evidence, Latest, Statement};
 

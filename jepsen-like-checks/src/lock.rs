@@ -9,7 +9,8 @@
 //! - **K2** Nothing is written under a lock after the next holder has it.
 //!
 //! Where a history shows the put of a lock's key, K1 is also held against what later revisions are
-//! proven to have changed. One whose changes are unknown may have removed the key.
+//! proven to have changed. One whose changes are unknown may have removed the key, unless a
+//! later read shows it.
 //!
 //! No lock can keep a client from *believing* that it holds it: a client may be paused for longer
 //! than its lease lives. So no rule speaks of time. The revisions say what happened in which order,
@@ -21,7 +22,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::history::{
-    EventKind, HeldLock, History, Lease, OpNumber, Operation, Request, Response, Revision,
+    EventKind, Exchange, HeldLock, History, Lease, OpNumber, Operation, Request, Response, Revision,
 };
 use crate::linearizable::Witness;
 use crate::watch::proven_changes::{ProvenChanges, RevisionChanges};
@@ -110,7 +111,7 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
     let changes = ProvenChanges::new(history);
     let operations: BTreeMap<OpNumber, &Operation> =
         history.operations().iter().map(|operation| (operation.number, operation)).collect();
-    let ends = Ends::of(history);
+    let (ends, shown) = (Ends::of(history), last_shown(history));
     let mut names: BTreeMap<&[u8], Vec<&HeldLock>> = BTreeMap::new();
     for lock in history.locks() {
         counters.locks += 1;
@@ -120,7 +121,7 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
     }
     for locks in names.values_mut() {
         locks.sort_by_key(|lock| lock.created);
-        check_name(locks, &operations, &changes, &mut counters)?;
+        check_name(locks, &operations, (&changes, &shown), &mut counters)?;
     }
     Ok(counters)
 }
@@ -129,7 +130,7 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
 fn check_name(
     locks: &[&HeldLock],
     operations: &BTreeMap<OpNumber, &Operation>,
-    changes: &ProvenChanges<'_>,
+    (changes, shown): (&ProvenChanges<'_>, &Shown<'_>),
     counters: &mut Counters,
 ) -> Result<(), Box<Fault>> {
     let mut next: Option<&HeldLock> = None;
@@ -137,6 +138,7 @@ fn check_name(
         for (lock, next) in holders.iter().filter_map(|lock| Some((*lock, next?))) {
             check_holder(lock, next, operations, counters)?;
             check_removed(lock, next, changes)?;
+            check_not_shown(lock, next, shown)?;
         }
         let first = holders.iter().copied().chain(next).min_by_key(|lock| lock.revision);
         next = first;
@@ -210,6 +212,35 @@ fn check_removed(
         lock.created.0, next.created.0, next.revision.0,
     );
     Err(fault(Rule::OneHolder, lock, witness(lock), witness(next), what))
+}
+
+/// For the key of each lock and the revision that created it: the newest state in which a read shows it.
+type Shown<'h> = BTreeMap<(&'h [u8], Revision), Option<(Revision, &'h Operation)>>;
+
+fn last_shown(history: &History) -> Shown<'_> {
+    let mut shown: Shown<'_> =
+        history.locks().iter().map(|lock| ((&lock.key[..], lock.created), None)).collect();
+    for operation in history.operations() {
+        let Some(Exchange::Range(asked, told)) = operation.exchange() else { continue };
+        let at = asked.revision.unwrap_or(told.revision);
+        for pair in &told.kvs {
+            if let Some(last) = shown.get_mut(&(&pair.key[..], pair.create_revision)) {
+                *last = last.filter(|(newest, _)| *newest >= at).or(Some((at, operation)));
+            }
+        }
+    }
+    shown
+}
+
+/// K1: no read shows its key as of the next grant or later.
+fn check_not_shown(lock: &HeldLock, next: &HeldLock, shown: &Shown<'_>) -> Result<(), Box<Fault>> {
+    let last = shown[&(&lock.key[..], lock.created)];
+    let Some((at, read)) = last.filter(|(at, _)| *at >= next.revision) else { return Ok(()) };
+    let what = format!(
+        "a lock has one holder, but the key of number {} was there at revision {}, and number {} had got it as of revision {}",
+        lock.created.0, at.0, next.created.0, next.revision.0,
+    );
+    Err(fault(Rule::OneHolder, lock, witness(next), Witness::from(read), what))
 }
 
 fn changes_key(proven: &RevisionChanges<'_>, lock: &HeldLock, kind: EventKind) -> bool {

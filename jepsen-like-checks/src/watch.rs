@@ -24,6 +24,7 @@ use crate::history::{History, Micros, OpNumber, Revision, WatchNumber};
 mod against_changes;
 mod against_others;
 mod against_past;
+mod against_requests;
 mod messages;
 pub(crate) mod proven_changes;
 
@@ -236,5 +237,9 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
         against_past::check(checked, &past, &mut counters)?;
     }
     against_others::check(&watches, &mut counters)?;
+    let requests = against_requests::Requests::new(history);
+    for checked in &watches {
+        against_requests::check(checked, &requests, &proven_changes)?;
+    }
     Ok(counters)
 }

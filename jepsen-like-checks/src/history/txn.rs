@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::message::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    is_empty,
+    Request, is_empty,
 };
 use super::{ByteString, KeyRange, Revision};
 
@@ -212,4 +212,28 @@ pub fn changed(responses: &[TxnResult]) -> bool {
         TxnResult::DeleteRange(delete) => delete.deleted > 0,
         TxnResult::Txn(nested) => changed(&nested.responses),
     })
+}
+
+impl Request {
+    /// All puts that it may do, whichever branches run.
+    pub(crate) fn puts(&self) -> impl Iterator<Item = &PutRequest> {
+        let own = if let Self::Put(put) = self { Some(put) } else { None };
+        own.into_iter().chain(
+            self.of_txn()
+                .filter_map(|it| if let TxnOperation::Put(put) = it { Some(put) } else { None }),
+        )
+    }
+
+    /// All deletes that it may do.
+    pub(crate) fn deletes(&self) -> impl Iterator<Item = &DeleteRangeRequest> {
+        let own = if let Self::DeleteRange(delete) = self { Some(delete) } else { None };
+        own.into_iter().chain(self.of_txn().filter_map(|it| {
+            if let TxnOperation::DeleteRange(delete) = it { Some(delete) } else { None }
+        }))
+    }
+
+    fn of_txn(&self) -> impl Iterator<Item = &TxnOperation> {
+        let txn = if let Self::Txn(txn) = self { Some(txn) } else { None };
+        txn.into_iter().flat_map(TxnRequest::operations)
+    }
 }

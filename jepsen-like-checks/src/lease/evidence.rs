@@ -112,6 +112,12 @@ pub(super) fn of_leases(history: &History) -> BTreeMap<Lease, Evidence<'_>> {
         }
         add_shown_leases(&mut all, operation);
     }
+    for (lease, read) in super::vanished::reads(history) {
+        // Of several leases with one id, the key may have gone with any.
+        if let Some(evidence) = all.get_mut(&lease).filter(|evidence| evidence.grants.len() == 1) {
+            evidence.deaths.push(statement(read, 0));
+        }
+    }
     for end in history.lease_ends() {
         if let Some(evidence) = all.get_mut(&end.lease) {
             let at = end.at;

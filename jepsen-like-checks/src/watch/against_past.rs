@@ -48,6 +48,10 @@ pub(super) fn check<'h>(
             let key = &event.kv.key[..];
             let held = past.before(event.revision(), key).or_else(|| told.get(key).copied());
             check_event(checked, *place, event, held, counters)?;
+            let last = past.last_change(event.revision(), key).flatten();
+            if let Some(put) = last.filter(|(_, change)| change.kind == EventKind::Put) {
+                check_after_put(checked, (*place, event), put)?;
+            }
         }
         for (place, event) in group.iter().filter(|_| all) {
             let pair = (event.kind == EventKind::Put).then_some(&event.kv);
@@ -73,11 +77,8 @@ impl<'c, 'h> Past<'c, 'h> {
 
     /// What a key held before a revision, if all of that is proven.
     fn before(&self, revision: Revision, key: &[u8]) -> Option<Held<'h>> {
-        let doubt = *self.doubts.get(&Revision(revision.0.saturating_sub(1)).max(EMPTY))?;
-        let changes = self.changes.get(key).map_or(&[][..], Vec::as_slice);
-        let last = changes[..changes.partition_point(|(at, _)| *at < revision)].last();
-        let Some((_, change)) = last.filter(|(at, _)| Some(*at) >= doubt) else {
-            return doubt.is_none().then_some((None, Evidence::Log(EMPTY)));
+        let Some((_, change)) = self.last_change(revision, key)? else {
+            return Some((None, Evidence::Log(EMPTY)));
         };
         match (change.kind, change.put) {
             (EventKind::Delete, _) => Some((None, change.by)),
@@ -86,6 +87,42 @@ impl<'c, 'h> Past<'c, 'h> {
             (EventKind::Put, Put::Asked(..) | Put::Unknown) => None,
         }
     }
+
+    /// The last change of a key before a revision, or that there was none; none if that is not proven.
+    fn last_change(
+        &self,
+        revision: Revision,
+        key: &[u8],
+    ) -> Option<Option<(Revision, &'c Change<'h>)>> {
+        let doubt = *self.doubts.get(&Revision(revision.0.saturating_sub(1)).max(EMPTY))?;
+        let changes = self.changes.get(key).map_or(&[][..], Vec::as_slice);
+        let last = changes[..changes.partition_point(|(at, _)| *at < revision)].last();
+        let last = last.copied().filter(|(at, _)| Some(*at) >= doubt);
+        (last.is_some() || doubt.is_none()).then_some(last)
+    }
+}
+
+/// Holds an event against the put before it, of whose pair only a part may be known.
+fn check_after_put(
+    checked: &CheckedWatch<'_>,
+    (message, event): (usize, &WatchEvent),
+    (revision, put): (Revision, &Change<'_>),
+) -> Result<(), Box<Fault>> {
+    let is_other = |prev: &KeyValue| {
+        prev.mod_revision != revision
+            || matches!(put.put, Put::Asked(value, lease) if (&prev.value, prev.lease) != (value, lease))
+    };
+    let (guarantee, wrong) = if event.kind == EventKind::Put && event.is_create() {
+        (Guarantee::IsCreate, "as the beginning of its life, though the key held")
+    } else if event.prev_kv.as_ref().is_some_and(is_other) {
+        (Guarantee::PrevKv, "with another pair before than")
+    } else {
+        return Ok(());
+    };
+    let what =
+        format!("of {}, {wrong} the one that was put in revision {}", Named(event), revision.0);
+    let (watch, at) = (checked.watch.number, checked.watch.messages[message].at);
+    Err(Box::new(Fault { guarantee, watch, message, at, evidence: put.by, what }))
 }
 
 fn check_event(

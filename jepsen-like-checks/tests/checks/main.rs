@@ -10,6 +10,7 @@
 //! watches       hand-made watches, one for each guarantee that they break; random correct ones
 //! leases        the rules of time, each broken by name; random correct leases
 //! locks         mutual exclusion and fencing, in histories as text
+//! clients_alone what is found without a look into the store
 //! explaining    what people read of broken histories, as snapshots
 //! both_judges   both judges on thousands of random histories, legal and corrupted
 //!
@@ -22,6 +23,7 @@
 mod arbitrary;
 mod both_judges;
 mod build;
+mod clients_alone;
 mod explaining;
 mod format;
 mod fuzz;

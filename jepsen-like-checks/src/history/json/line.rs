@@ -73,6 +73,10 @@ impl Seeming {
         if bytes.starts_with(br#"{"op":"#) {
             return Self::Record(Kind::Operation);
         }
+        // Also if the line is cut short, and cannot be looked into.
+        if bytes.starts_with(br#"{"watch":"#) {
+            return Self::Record(Kind::Watch);
+        }
         Self::Record(match serde_json::from_slice(bytes) {
             Ok(KindFields { watch: Some(_), .. }) => Kind::Watch,
             Ok(KindFields { lease_end: Some(_), .. }) => Kind::LeaseEnd,

@@ -1,0 +1,123 @@
+//! What clients alone prove, without a look into the store: each history beside one that differs little and is legal.
+
+use std::slice::from_ref;
+
+use quorate_checks::examine_all;
+use quorate_checks::explain::explain_any;
+use quorate_checks::history::History;
+use quorate_checks::lease::Bounds;
+use serde_json::{Value, json};
+
+/// An operation that takes 10 us, by a client of its own. Without an answer, its outcome is unknown.
+fn op(at: u64, kind: &str, request: &Value, answer: Option<Value>) -> Value {
+    let mut line = json!({"op": at, "client": at, "invoked": at, "request": {kind: request}});
+    line["outcome"] = json!({"unknown": "timeout"});
+    if let Some(answer) = answer {
+        (line["returned"], line["outcome"]) = (json!(at + 10), json!({"ok": {kind: answer}}));
+    }
+    line
+}
+
+fn put(at: u64, value: &str, revision: Option<i64>) -> Value {
+    let answer = revision.map(|revision| json!({"revision": revision}));
+    op(at, "put", &json!({"key": "a", "value": value}), answer)
+}
+
+fn get(at: u64, key: &str, revision: i64, kvs: &[Value]) -> Value {
+    let answer = json!({"revision": revision, "count": kvs.len(), "kvs": kvs});
+    op(at, "range", &json!({"key": key}), Some(answer))
+}
+
+fn pair(value: &str, created: i64, modified: i64) -> Value {
+    let version = modified - created + 1;
+    json!({"key": "a", "value": value, "create_revision": created, "mod_revision": modified, "version": version})
+}
+
+/// A watch of `a` that is told of one put.
+fn watch(at: u64, kv: &Value, prev_kv: Option<&Value>) -> Value {
+    let revision = &kv["mod_revision"];
+    let request = json!({"key": "a", "start_revision": revision, "prev_kv": prev_kv.is_some()});
+    let event = json!({"kind": "put", "kv": kv, "prev_kv": prev_kv});
+    let messages = json!([{"at": 1, "revision": 1, "created": true}, {"at": at, "revision": revision, "events": [event]}]);
+    json!({"watch": 1, "client": 0, "stream": 1, "invoked": 0, "request": request, "messages": messages, "end": "running"})
+}
+
+/// Each history is legal, or is explained with these words.
+fn judged(cases: &[(&[Value], Option<&str>)]) {
+    for (lines, wrong) in cases {
+        let header = json!({"format": "quorate-history", "version": 2});
+        let text: Vec<String> = [&header].into_iter().chain(*lines).map(Value::to_string).collect();
+        let history = History::read(text.join("\n").as_bytes()).expect("a history");
+        match (examine_all(&history, Bounds::default()), wrong) {
+            (Ok(_), None) => {}
+            (Err(finding), Some(wrong)) => {
+                let page = explain_any(&history, &finding).to_string();
+                let words: Vec<&str> = page.split_whitespace().collect();
+                assert!(words.join(" ").contains(wrong), "{page}");
+            }
+            (verdict, _) => panic!("{verdict:?} of {text:#?}"),
+        }
+    }
+}
+
+#[test]
+fn a_put_that_a_watch_sees_was_asked_for_and_is_not_forgotten() {
+    let seen = watch(50, &pair("x", 2, 2), None);
+    let mut refused = put(20, "x", Some(2));
+    refused["outcome"] =
+        json!({"refused": {"code": "Unavailable", "message": "etcdserver: too many requests"}});
+    let without_cause = Some("no put that was sent by then");
+    judged(&[
+        (from_ref(&seen), None),
+        (&[put(20, "x", None), seen.clone(), get(45, "b", 1, &[])], None),
+        (&[put(20, "x", None), seen.clone(), get(60, "b", 1, &[])], Some("was sent later")),
+        (&[put(20, "y", None), seen.clone()], without_cause),
+        (&[put(60, "x", None), seen.clone()], without_cause),
+        (&[refused, seen.clone()], without_cause),
+        (&[put(20, "x", Some(2)), watch(50, &pair("x", 2, 3), None)], without_cause),
+    ]);
+}
+
+#[test]
+fn an_event_follows_from_the_put_before_it_though_nobody_has_read_that() {
+    let after = |kv, prev_kv: Option<&Value>| {
+        [put(10, "x", Some(2)), put(30, "y", Some(3)), watch(50, &kv, prev_kv)]
+    };
+    judged(&[
+        (&after(pair("y", 2, 3), Some(&pair("x", 2, 2))), None),
+        (&after(pair("y", 2, 3), Some(&pair("z", 2, 2))), Some("with another pair before")),
+        (&after(pair("y", 3, 3), None), Some("as the beginning of its life")),
+    ]);
+}
+
+#[test]
+fn a_key_that_only_its_lease_can_have_removed_shows_an_early_end() {
+    let granted = json!({"revision": 1, "lease": 7, "ttl": 60});
+    let grant = op(10, "lease_grant", &json!({"ttl": 60, "lease": 7}), Some(granted));
+    let attach = op(30, "put", &json!({"key": "a", "lease": 7}), Some(json!({"revision": 2})));
+    let gone = |at| get(at, "a", 3, &[]);
+    let before = |other: Value| [grant.clone(), attach.clone(), other, gone(90)];
+    judged(&[
+        (&[grant.clone(), attach.clone(), gone(61_000_000)], None),
+        (&before(op(50, "delete_range", &json!({"key": "a", "range_end": "b"}), None)), None),
+        (&before(op(50, "lease_revoke", &json!({"lease": 7}), None)), None),
+        (
+            &before(op(50, "delete_range", &json!({"key": "b"}), None)),
+            Some("cannot have ended before"),
+        ),
+    ]);
+}
+
+#[test]
+fn a_read_shows_that_the_former_holder_of_a_lock_is_still_there() {
+    let contender = |who: u64| op(10 * who, "put", &json!({"key": format!("j/{who}")}), None);
+    let lock = |who: u64| {
+        let (key, revision) = (format!("j/{who}"), who + 1);
+        json!({"lock": {"client": who, "key": key, "lease": who, "created": revision, "revision": revision, "invoked": 10 * who, "returned": 10 * who + 5}})
+    };
+    let first = json!({"key": "j/1", "create_revision": 2, "mod_revision": 2, "version": 1});
+    let read = |at, revision| {
+        [contender(1), contender(2), lock(1), lock(2), get(at, "j/1", revision, from_ref(&first))]
+    };
+    judged(&[(&read(15, 2), None), (&read(40, 3), Some("was there at revision 3"))]);
+}
