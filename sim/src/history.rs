@@ -30,11 +30,15 @@ impl History {
     /// That of a store whose rows are not written yet. So many of its last changes stay in memory; 0: all.
     pub fn of(store: &mut Store, recent: u64) -> Arc<Self> {
         let history = Arc::new(Self { is_read: recent > 0, ..Self::default() });
-        if history.is_read {
-            let recent = Recent { changes: recent, bytes: u64::MAX };
+        if let Some(recent) = Self::recent(recent) {
             store.archive_in(Arc::clone(&history) as Arc<dyn Archive>, recent);
         }
         history
+    }
+
+    /// What stays in memory by that setting; none: all.
+    pub fn recent(changes: u64) -> Option<Recent> {
+        (changes > 0).then_some(Recent { changes, bytes: u64::MAX })
     }
 
     /// All rows up to this revision are there.

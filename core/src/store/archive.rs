@@ -15,7 +15,7 @@ use alloc::sync::Arc;
 use bytes::Bytes;
 
 use super::Store;
-use super::mvcc::{Archive, Kind, Recent, Revision};
+use super::mvcc::{Archive, Kind, Recent, Record, Revision};
 use super::rows::{RowKey, hash_of};
 
 /// The key of a pair's row in the durable copy.
@@ -48,6 +48,11 @@ impl Store {
     /// Takes a step: visits at most `budget` changes, and gives up the memory of the pairs that they
     /// have replaced. Returns how many it has visited: less than `budget` if there is nothing left to do.
     pub fn archive(&mut self, budget: usize) -> usize {
-        self.space.archive(budget, |at, record| hash_of(&pair_key(at), record.as_ref()))
+        self.space.archive(budget, hash_of_pair)
     }
+}
+
+/// The hash of a pair's row.
+pub(super) fn hash_of_pair(at: Revision, record: &Record) -> u64 {
+    hash_of(&pair_key(at), record.as_ref())
 }

@@ -27,11 +27,12 @@ use alloc::vec::Vec;
 
 use super::Store;
 use super::alarms::Alarms;
+use super::archive::hash_of_pair;
 use super::auth::Auth;
 use super::bugs::Planted;
 use super::cluster::Cluster;
 use super::lease::{Leases, Span};
-use super::mvcc::{KeySpace, Kind, Record, Removal, Revision, View};
+use super::mvcc::{KeySpace, Kind, Loading, Recent, Record, Removal, Revision, View};
 use super::rows::{Damage, Position, RowKey, Tally};
 use super::v2::V2Keys;
 use super::versions::Version;
@@ -44,6 +45,8 @@ use crate::types::{LeaseId, NodeId};
 pub struct Loader {
     table: Option<Table>,
     last_key: Vec<u8>,
+    /// How much replaced history stays in memory; none: all.
+    recent: Option<Recent>,
     planted: Planted,
 }
 
@@ -71,7 +74,7 @@ impl Loader {
     /// Before the first row.
     #[must_use]
     pub fn new() -> Self {
-        Self { table: None, last_key: Vec::new(), planted: Planted::default() }
+        Self { table: None, last_key: Vec::new(), recent: None, planted: Planted::default() }
     }
 
     /// The same for a store with a planted bug, if any. Some bugs are only in the stores of some
@@ -79,6 +82,13 @@ impl Loader {
     #[must_use]
     pub fn with_planted(planted: Option<Bug>, member: NodeId) -> Self {
         Self { planted: Planted { bug: planted, member: Some(member) }, ..Self::new() }
+    }
+
+    /// Has it keep only recent replaced pairs in memory, so that a start takes no more than the member did before. The
+    /// store must not be asked for its past before [`Store::archive_in`] gives it the durable copy with these rows.
+    #[must_use]
+    pub fn keeping(self, recent: Option<Recent>) -> Self {
+        Self { recent, ..self }
     }
 
     /// For rows that no store has written, so that nobody knows their sums yet. `position` tells all
@@ -98,7 +108,10 @@ impl Loader {
         match (RowKey::parse(key)?, &mut self.table) {
             (RowKey::Position, _) => {
                 let leases = Leases::new(self.planted);
-                let table = Table::at(Position::parse(value)?, leases, self.planted.bug);
+                let mut table = Table::at(Position::parse(value)?, leases, self.planted.bug);
+                if let Some(recent) = self.recent {
+                    table.space.archive_in(Arc::new(Loading), recent);
+                }
                 self.table = Some(table);
             }
             (_, None) => return Err(Damage::row(key, "has no position before it")),
@@ -189,6 +202,9 @@ impl Table {
         self.tally.add(key, value);
         self.note_lease(&view);
         self.space.restore(at, record);
+        if self.space.has_to_archive() {
+            self.space.archive(usize::MAX, hash_of_pair);
+        }
         self.newest = Some(at);
         Ok(())
     }

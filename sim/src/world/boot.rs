@@ -9,6 +9,7 @@
 //! Not here: who may take part (`startup.rs`), the parts themselves (`host.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use quorate_core::actors::{self, Connections, Consensus, INBOX_BYTES, Inbox};
 use quorate_core::member::{Config, FORWARDS, Input};
@@ -119,7 +120,8 @@ impl World {
     ) -> Result<(), Violation> {
         let log_model = LogModel::new(recovered.hard, recovered.base, &recovered.entries);
         let promised = recovered.promised;
-        let loader = Loader::with_planted(self.planted, id(member));
+        let recent = History::recent(self.plan.settings.recent);
+        let loader = Loader::with_planted(self.planted, id(member)).keeping(recent);
         let opened = self.hosts[member].data.open_store(recovered.base, loader, self.planted);
         let mut others = None;
         let (mut store, snapshot_files, installed) = match opened {
@@ -138,6 +140,8 @@ impl World {
             Err(why) => return must_start(member, &why),
         };
         store.keep_v2_events(self.v2_limits());
+        let history = History::of(&mut store, self.plan.settings.recent);
+        history.fill(&self.hosts[member].data.store, store.revision());
         self.counters.add(Counter::SnapshotsResumed, u64::from(installed.is_some()));
         let applied = store.applied();
         let line = format_args!(
@@ -152,10 +156,11 @@ impl World {
         self.check_log(member, log_model, promised)?;
         self.oracle.on_load(member, applied.index, State::from(&store))?;
         let lacks_store = others.is_some();
-        let running = match self.assemble(member, recovered, (store, others), snapshot_files) {
-            Ok(running) => running,
-            Err(why) => return must_start(member, &why),
-        };
+        let running =
+            match self.assemble(member, recovered, (store, history, others), snapshot_files) {
+                Ok(running) => running,
+                Err(why) => return must_start(member, &why),
+            };
         if let Some(process) = &mut self.hosts[member].process {
             process.stage = Stage::Running(Box::new(running));
         }
@@ -197,12 +202,10 @@ impl World {
         &mut self,
         member: usize,
         mut recovered: Recovered,
-        (mut store, others): (Store, Option<Vec<NodeId>>),
+        (store, history, others): (Store, Arc<History>, Option<Vec<NodeId>>),
         snapshot_files: SnapshotFiles,
     ) -> Result<Running, String> {
         let config = self.config(member);
-        let history = History::of(&mut store, self.plan.settings.recent);
-        history.fill(&self.hosts[member].data.store, store.revision());
         let (boot, lease_floor) = (config.boot, config.lease_floor());
         let LogId { index: applied, .. } = store.applied();
         let (revision, mark) = (store.revision(), store.compact_revision());

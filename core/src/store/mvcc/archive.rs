@@ -27,8 +27,9 @@ use core::fmt;
 
 use bytes::Bytes;
 
+use super::history::History;
 use super::records::Stored;
-use super::{KeySpace, Record, Revision};
+use super::{BYTES_PER_CHANGE, KeySpace, Record, Revision};
 use crate::planted;
 use crate::planted::Bug;
 
@@ -80,6 +81,20 @@ pub struct Archiving {
     bytes: u64,
 }
 
+/// The durable copy while a store is loaded from it: it has every record, and cannot be read yet.
+#[derive(Debug)]
+pub struct Loading;
+
+impl Archive for Loading {
+    fn written(&self) -> i64 {
+        i64::MAX
+    }
+
+    fn read(&self, from: Revision, _: usize) -> Vec<(Revision, Bytes)> {
+        panic!("X1: {from} is read before the store that was loaded has its archive")
+    }
+}
+
 impl Archiving {
     /// A change was written, with a record of so many bytes.
     pub fn note(&mut self, record: &Record) {
@@ -104,6 +119,10 @@ impl Archiving {
 impl KeySpace {
     /// From now on, replaced pairs are archived there, but for recent ones.
     pub fn archive_in(&mut self, archive: Arc<dyn Archive>, recent: Recent) {
+        if let Some(archiving) = &mut self.archiving {
+            (archiving.archive, archiving.recent) = (archive, recent);
+            return;
+        }
         let next = Revision { main: 0, sub: 0 };
         let mut archiving = Archiving { archive, recent, next, changes: 0, bytes: 0 };
         for (_, stored) in self.records.iter() {
@@ -153,6 +172,17 @@ impl KeySpace {
     pub(super) fn record(&self, at: Revision) -> Cow<'_, Record> {
         let mut reader = Reader { most: 1, ..self.reader() };
         reader.load(at, self.records.get(at))
+    }
+
+    /// What it takes of a step's budget to read a key at a revision: more if a large pair comes from the archive.
+    pub(super) fn cost_of(&self, history: &History, at: i64) -> usize {
+        if history.last().at().main <= at {
+            return 1; // X1
+        }
+        match history.at(at).map(|pair| self.records.get(pair)) {
+            Some(Stored::Archived(archived)) => 1 + archived.len / BYTES_PER_CHANGE,
+            Some(Stored::Held(_)) | None => 1,
+        }
     }
 
     /// For reading records in order.

@@ -16,13 +16,10 @@
 
 use alloc::vec::Vec;
 
-use super::{KeySpace, Kind, Record, Revision, Written};
+use super::{BYTES_PER_CHANGE, KeySpace, Kind, Record, Revision, Written};
 use crate::api::Refusal;
 use crate::planted;
 use crate::planted::Bug;
-
-/// So many bytes that are read count for a budget like one more change.
-const BYTES_PER_CHANGE: usize = 1024;
 
 /// The result of a step.
 #[derive(Clone, PartialEq, Eq, Debug)]

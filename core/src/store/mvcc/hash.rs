@@ -24,7 +24,7 @@ use super::history::History;
 use super::pins::Pin;
 use super::record::{Kind, Record};
 use super::records::Stored;
-use super::{KeySpace, Revision, Window};
+use super::{BYTES_PER_CHANGE, KeySpace, Revision, Window};
 use crate::api::Refusal;
 use crate::planted;
 use crate::planted::Bug;
@@ -79,7 +79,7 @@ struct Hasher {
 }
 
 impl KeySpace {
-    /// Hashes from the beginning, or continues at `cursor`. Visits at most `budget` records. A
+    /// Hashes from the beginning, or continues at `cursor`. Visits at most `budget` records, and about as many KiB. A
     /// revision of 0 means the current one.
     pub fn hash(
         &self,
@@ -114,17 +114,18 @@ impl KeySpace {
         if !self.removal.keeps(cursor.window.compacted()) {
             return Err(Refusal::Compacted); // The store was replaced between two steps.
         }
-        let (mut records, mut reader) = (self.records.since(cursor.next), self.reader());
-        for (at, stored) in records.by_ref().take(budget) {
+        let (mut reader, mut spent) = (self.reader(), 0);
+        for (at, stored) in self.records.since(cursor.next) {
+            if spent >= budget {
+                return Ok(HashStep::More(HashCursor { next: at, ..cursor }));
+            }
             if at.main > cursor.at {
                 return Ok(HashStep::Done(cursor.finish()));
             }
             self.add(at, stored, &mut reader, &mut cursor);
+            spent += 1 + stored.len() / BYTES_PER_CHANGE;
         }
-        match records.next() {
-            None => Ok(HashStep::Done(cursor.finish())),
-            Some((next, _)) => Ok(HashStep::More(HashCursor { next, ..cursor })),
-        }
+        Ok(HashStep::Done(cursor.finish()))
     }
 
     fn begin_hash(&self, revision: i64) -> Result<HashCursor, Refusal> {

@@ -56,6 +56,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
+pub(super) use self::archive::Loading;
 pub use self::archive::{Archive, Recent};
 pub use self::compact::{Left, Removal};
 pub use self::events::{Detail, Events};
@@ -118,6 +119,9 @@ impl Written {
     }
 }
 
+/// So many bytes that are read count for the budget of a step like one more change.
+const BYTES_PER_CHANGE: usize = 1024;
+
 /// All keys with their history.
 #[derive(Clone, Debug)]
 pub struct KeySpace {
@@ -160,6 +164,7 @@ impl KeySpace {
             Kind::Put | Kind::Tombstone => Change::put(at),
         };
         self.index.change(record.key(), change);
+        self.archiving.iter_mut().for_each(|archiving| archiving.note(&record));
         self.records.push(at, record);
     }
 

@@ -190,7 +190,7 @@ impl KeySpace {
             && let Some(history) = walk.next()
         {
             self.visit(plan, cursor, history);
-            *budget -= 1;
+            *budget = budget.saturating_sub(self.cost_of(history, cursor.at));
         }
         let left = walk.next().filter(|_| !cursor.is_complete(plan));
         let Some(next) = left.map(|history| self.key_of(history)) else { return NextKey::Done };

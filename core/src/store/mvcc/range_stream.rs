@@ -100,7 +100,7 @@ impl KeySpace {
         let (mut pairs, mut left) = (Pairs::default(), budget);
         while left > 0 && pairs.bytes() < PAGE && cursor.sent < wanted(request) {
             let Some(history) = walk.next() else { break };
-            left -= 1;
+            left = left.saturating_sub(self.cost_of(history, cursor.at));
             let Some(at) = history.at(cursor.at) else { continue };
             let record = self.record(at);
             let record =

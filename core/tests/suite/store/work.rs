@@ -1,9 +1,13 @@
-//! What reads of the past cost: steps of a budget.
+//! What reads of the past cost: steps of a budget, and records from the disk.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use quorate_core::api::etcdserverpb::RangeRequest;
-use quorate_core::store::{Detail, Step, StreamStep};
+use quorate_core::store::{Detail, HashStep, Loader, Recent, Step, Store, StreamStep};
 
-use crate::store::support::{Node, all, span};
+use crate::store::support::copy::DiskCopy;
+use crate::store::support::{Node, all, load_with, read, span};
 
 const KEYS: i64 = 20_000;
 const BUDGET: usize = 50;
@@ -64,4 +68,37 @@ fn a_step_through_large_changes_ends_after_a_kib_for_each_of_its_budget() {
     let read = |detail| node.store.events(10, i64::MAX, BUDGET, |_, _| Some(detail)).unwrap();
     let steps = [Detail::Alone, Detail::WithPrevious].map(|detail| read(detail).changes.len());
     assert_eq!(steps, [5, 3]);
+}
+
+/// A store in which 20 values of 10 kB were replaced after the revision that comes with it, as a start finds it.
+fn started_again() -> (Store, Arc<DiskCopy>, i64) {
+    let mut node = Node::new();
+    (0..20).for_each(|number| _ = node.put(&key(number), &"v".repeat(10_000)));
+    let then = node.store.revision();
+    (0..40).for_each(|number| _ = node.put(&key(number), "w"));
+    node.flush();
+    let loader = Loader::new().keeping(Some(Recent { changes: 10, bytes: u64::MAX }));
+    let mut store = load_with(loader, &node.disk).unwrap();
+    let copy = DiskCopy::of(&mut store, 10);
+    copy.follow(&node.disk, store.revision());
+    (store, copy, then)
+}
+
+#[test]
+fn a_start_leaves_replaced_pairs_on_the_disk() {
+    let (store, copy, then) = started_again();
+    let old = read(&store, &RangeRequest { revision: then, ..all() }).unwrap();
+    assert_eq!(old.kvs.iter().map(|pair| pair.value.len()).collect::<Vec<_>>(), [10_000; 20]);
+    assert_eq!(copy.records.load(Ordering::Relaxed), 20);
+}
+
+#[test]
+fn large_pairs_on_the_disk_are_read_and_hashed_a_few_in_each_step() {
+    let (store, copy, then) = started_again();
+    let keys = RangeRequest { revision: then, keys_only: true, ..all() };
+    assert!(matches!(store.find(&keys, None, BUDGET), Ok(Step::More(_))));
+    assert_eq!(copy.records.swap(0, Ordering::Relaxed), 5);
+    assert!(store.stream(&keys, None, BUDGET).is_ok());
+    assert_eq!(copy.records.swap(0, Ordering::Relaxed), 5);
+    assert!(matches!(store.hash_kv(then, None, BUDGET), Ok(HashStep::More(_))));
 }

@@ -35,6 +35,9 @@ impl From<String> for Unusable {
     }
 }
 
+/// How much of the durable copy is taken into memory.
+type Load = fn(&Recovery) -> Result<Store, StorageError>;
+
 /// The key space in a data directory, and what belongs to it.
 pub struct Contents {
     /// Its files.
@@ -52,13 +55,22 @@ pub struct Contents {
 }
 
 impl Contents {
-    /// Reads all of it. It must fit the log.
+    /// Reads it for a member that runs, and leaves older history on the disk. It must fit the log.
     pub fn read(data: &DataDir, recovered: &Recovered) -> Result<Self, Unusable> {
+        Self::read_by(Recovery::load_recent, data, recovered)
+    }
+
+    /// The same with all history in memory.
+    pub fn read_whole(data: &DataDir, recovered: &Recovered) -> Result<Self, Unusable> {
+        Self::read_by(Recovery::load, data, recovered)
+    }
+
+    fn read_by(load: Load, data: &DataDir, recovered: &Recovered) -> Result<Self, Unusable> {
         let found = Recovery::read(&data.store()).map_err(|error| refused(data, &error))?;
         let snap = Disk::new(&data.snap());
         let mut leftovers = Vec::new();
         let snapshot_files = SnapshotFiles::open(&snap, &mut leftovers)?;
-        let (store, resumed) = load_store(data, &found, &snapshot_files, recovered)?;
+        let (store, resumed) = load_store(data, (&found, load), &snapshot_files, recovered)?;
         actors::fit(recovered, &store).map_err(|misfit| {
             let (log, store) = (data.wal(), data.store());
             format!("{} and {}: {misfit}; nothing was changed", log.display(), store.display())
@@ -79,7 +91,7 @@ impl Contents {
 /// the file of that snapshot, whose name is returned.
 fn load_store(
     data: &DataDir,
-    found: &Recovery,
+    (found, load): (&Recovery, Load),
     snapshot_files: &SnapshotFiles,
     recovered: &Recovered,
 ) -> Result<(Store, Option<String>), Unusable> {
@@ -91,7 +103,7 @@ fn load_store(
         refused(StorageError::damage(found.flaw().unwrap_or(gap)))
     });
     match opening? {
-        Opening::UseStore => Ok((found.load().map_err(refused)?, None)),
+        Opening::UseStore => Ok((load(found).map_err(refused)?, None)),
         Opening::Install { snapshot, name } => {
             tracing::info!(%snapshot, "installing the snapshot behind which the log begins");
             let file = data.snap().join(&name);

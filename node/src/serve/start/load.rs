@@ -212,7 +212,7 @@ pub fn read_stopped(data: &DataDir) -> Result<Store, String> {
     let log = read_log(&Disk::new(&data.wal()))?;
     let log = log.ok_or_else(|| format!("there is no log in {}", data.wal().display()))?;
     owner::check(data, log.identity.cluster)?;
-    Ok(replayed(Contents::read(data, &log)?.store, &log))
+    Ok(replayed(Contents::read_whole(data, &log)?.store, &log))
 }
 
 /// Gives the room of what was deleted back to the file system, while the member does not run.

@@ -79,7 +79,7 @@ impl KeySpace {
     fn read(data: &DataDir) -> Result<Self, String> {
         let read = || {
             let found = Recovery::read(&data.store())?;
-            let store = found.load()?;
+            let store = found.load_recent()?;
             Ok((found, store))
         };
         match read() {

@@ -17,7 +17,7 @@ use quorate_core::store::{Archive, Recent, Revision, Store, pair_at, pair_key};
 use crate::serve::observe::logging::die;
 
 /// What stays in memory: enough for watchers that are a little behind.
-const RECENT: Recent = Recent { changes: 10_000, bytes: 4 << 20 };
+pub(super) const RECENT: Recent = Recent { changes: 10_000, bytes: 4 << 20 };
 
 /// Bytes after which nothing more is read ahead.
 const AHEAD_BYTES: usize = 256 << 10;

@@ -118,7 +118,15 @@ impl Recovery {
 
     /// The whole store.
     pub fn load(&self) -> Result<Store, StorageError> {
-        let mut loader = Loader::new();
+        self.load_with(Loader::new())
+    }
+
+    /// The store without its older replaced pairs, which it reads from the [`History`](super::History) later.
+    pub fn load_recent(&self) -> Result<Store, StorageError> {
+        self.load_with(Loader::new().keeping(Some(super::history::RECENT)))
+    }
+
+    fn load_with(&self, mut loader: Loader) -> Result<Store, StorageError> {
         self.rows(&[], &[u8::MAX], |key, value| Ok(loader.row(key, value)?))?;
         Ok(loader.finish()?)
     }
