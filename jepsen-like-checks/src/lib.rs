@@ -67,6 +67,7 @@ pub mod linearizable;
 pub mod lock;
 pub mod model;
 pub mod revision;
+mod suffix_min;
 pub mod watch;
 
 use explain::{AnyFinding, Finding};

@@ -14,18 +14,18 @@ use crate::history::{Exchange, History, KeyRange, Lease, Operation, Outcome};
 /// The first read that misses each key which nothing but the end of a lease can have removed, with that lease.
 pub(super) fn reads(history: &History) -> Vec<(Lease, &Operation)> {
     let keys = keys_of_one_lease(history);
+    if keys.is_empty() {
+        return Vec::new();
+    }
     let (mut puts, mut reads) = (Vec::new(), Vec::new());
-    for operation in history.operations().iter().filter(|_| !keys.is_empty()) {
-        match (operation.exchange(), operation.returned()) {
-            (Some(Exchange::Put(put, _)), Some(returned)) => {
-                puts.extend(keys.get(&put.key[..]).map(|lease| (returned, &put.key[..], *lease)));
-            }
-            (Some(Exchange::Range(asked, told)), _) => {
-                let is_present = !asked.serializable && asked.revision.is_none();
-                let is_whole = !(told.more || asked.count_only || asked.is_filtered());
-                reads.extend((is_present && is_whole).then_some((operation, asked, told)));
-            }
-            _ => {}
+    for operation in history.operations() {
+        let exchange = operation.exchange();
+        if let (Some(Exchange::Put(put, _)), Some(returned)) = (&exchange, operation.returned()) {
+            puts.extend(keys.get(&put.key[..]).map(|lease| (returned, &put.key[..], *lease)));
+        } else if let Some(Exchange::Range(asked, told)) = exchange {
+            let is_present = !asked.serializable && asked.revision.is_none();
+            let is_whole = !(told.more || asked.count_only || asked.is_filtered());
+            reads.extend((is_present && is_whole).then_some((operation, asked, told)));
         }
     }
     puts.sort_unstable();

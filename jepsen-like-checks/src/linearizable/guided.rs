@@ -22,7 +22,7 @@
 //!
 //! ```text
 //! index  role  partial_index  keys  txn_keys        the history sorted by revision
-//! order  refusals  suffix_min                       rules that need no state
+//! order  refusals                                   rules that need no state
 //! gaps  effects                                     revisions without an answered write
 //! search  store_state  lease_states  answers        the replay, and what it compares
 //!   state_dependent  diagnose
@@ -62,7 +62,6 @@ mod role;
 mod search;
 mod state_dependent;
 mod store_state;
-mod suffix_min;
 mod txn_keys;
 mod uncertain_keys;
 

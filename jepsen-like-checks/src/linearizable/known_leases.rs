@@ -38,15 +38,8 @@ impl KnownLeases {
         let mut known_leases = Self { granted: granted(operations), ..Self::default() };
         let named: BTreeSet<Lease> = known_leases.granted.iter().map(|(lease, _)| *lease).collect();
         let unnamed = || -> BTreeSet<Lease> {
-            let mut unnamed = BTreeSet::new();
-            for operation in operations {
-                each_used(&operation.request, &mut |lease| {
-                    if !named.contains(&lease) {
-                        unnamed.insert(lease);
-                    }
-                });
-            }
-            unnamed
+            let used = operations.iter().flat_map(|operation| used_by(&operation.request));
+            used.filter(|lease| !named.contains(lease)).collect()
         };
         let recorded = operations.iter().any(|operation| {
             matches!(operation.request, Request::LeaseGrant(_) | Request::LeaseRevoke(_))
@@ -69,7 +62,7 @@ impl KnownLeases {
             return Some(reason);
         }
         let unrecorded =
-            used_by(&operation.request).iter().any(|lease| self.always_alive.contains(lease));
+            used_by(&operation.request).any(|lease| self.always_alive.contains(&lease));
         (!unrecorded).then_some(reason)
     }
 }
@@ -97,36 +90,11 @@ fn nameless(operations: &[Operation]) -> Option<Micros> {
     nameless.map(|operation| operation.invoked).min()
 }
 
-/// Whether a request needs a lease.
-pub(super) fn uses_any(request: &Request) -> bool {
-    let mut uses = false;
-    each_used(request, &mut |_| uses = true);
-    uses
-}
-
 /// The leases that a request needs.
-pub(super) fn used_by(request: &Request) -> Vec<Lease> {
-    let mut leases = Vec::new();
-    each_used(request, &mut |lease| leases.push(lease));
-    leases
-}
-
-fn each_used(request: &Request, see: &mut impl FnMut(Lease)) {
-    match request {
-        Request::Put(put) => put.lease.into_iter().for_each(see),
-        Request::Txn(txn) => txn.operations().for_each(|operation| match operation {
-            TxnOperation::Put(put) => put.lease.into_iter().for_each(&mut *see),
-            TxnOperation::Range(_) | TxnOperation::DeleteRange(_) | TxnOperation::Txn(_) => {}
-        }),
-        Request::LeaseRevoke(revoke) => see(revoke.lease),
-        Request::Range(_)
-        | Request::DeleteRange(_)
-        | Request::Compact(_)
-        | Request::LeaseGrant(_)
-        | Request::LeaseKeepAlive(_)
-        | Request::LeaseTimeToLive(_)
-        | Request::LeaseLeases(_) => {}
-    }
+pub(super) fn used_by(request: &Request) -> impl Iterator<Item = Lease> {
+    let revoked =
+        if let Request::LeaseRevoke(revoke) = request { Some(revoke.lease) } else { None };
+    request.puts().filter_map(|put| put.lease).chain(revoked)
 }
 
 /// The leases that a transaction needed, by its answer.

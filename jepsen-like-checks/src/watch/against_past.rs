@@ -46,10 +46,10 @@ pub(super) fn check<'h>(
     for group in groups(checked) {
         for (place, event) in group {
             let key = &event.kv.key[..];
-            let held = past.before(event.revision(), key).or_else(|| told.get(key).copied());
+            let last = past.last_change(event.revision(), key);
+            let held = last.and_then(held_after).or_else(|| told.get(key).copied());
             check_event(checked, *place, event, held, counters)?;
-            let last = past.last_change(event.revision(), key).flatten();
-            if let Some(put) = last.filter(|(_, change)| change.kind == EventKind::Put) {
+            if let Some(put) = last.flatten().filter(|(_, change)| change.kind == EventKind::Put) {
                 check_after_put(checked, (*place, event), put)?;
             }
         }
@@ -75,19 +75,6 @@ impl<'c, 'h> Past<'c, 'h> {
         past
     }
 
-    /// What a key held before a revision, if all of that is proven.
-    fn before(&self, revision: Revision, key: &[u8]) -> Option<Held<'h>> {
-        let Some((_, change)) = self.last_change(revision, key)? else {
-            return Some((None, Evidence::Log(EMPTY)));
-        };
-        match (change.kind, change.put) {
-            (EventKind::Delete, _) => Some((None, change.by)),
-            (EventKind::Put, Put::Pair(pair)) => Some((Some(pair), change.by)),
-            // That it holds a pair is known, but not all of that pair.
-            (EventKind::Put, Put::Asked(..) | Put::Unknown) => None,
-        }
-    }
-
     /// The last change of a key before a revision, or that there was none; none if that is not proven.
     fn last_change(
         &self,
@@ -99,6 +86,17 @@ impl<'c, 'h> Past<'c, 'h> {
         let last = changes[..changes.partition_point(|(at, _)| *at < revision)].last();
         let last = last.copied().filter(|(at, _)| Some(*at) >= doubt);
         (last.is_some() || doubt.is_none()).then_some(last)
+    }
+}
+
+/// What a key holds after its last change, or without any, if all of that is proven.
+fn held_after<'h>(last: Option<(Revision, &Change<'h>)>) -> Option<Held<'h>> {
+    let Some((_, change)) = last else { return Some((None, Evidence::Log(EMPTY))) };
+    match (change.kind, change.put) {
+        (EventKind::Delete, _) => Some((None, change.by)),
+        (EventKind::Put, Put::Pair(pair)) => Some((Some(pair), change.by)),
+        // That it holds a pair is known, but not all of that pair.
+        (EventKind::Put, Put::Asked(..) | Put::Unknown) => None,
     }
 }
 

@@ -18,6 +18,7 @@ use super::{Evidence, Fault, Guarantee};
 use crate::history::{
     EventKind, History, Micros, OpNumber, Operation, Outcome, Request, Revision, WatchEvent,
 };
+use crate::suffix_min::SuffixMin;
 
 /// A put by its key, its value unless it keeps the old one, and its revision if it was answered.
 type Cause<'h> = (&'h [u8], Option<&'h [u8]>, Option<Revision>);
@@ -27,7 +28,7 @@ pub(super) struct Requests<'h> {
     /// When each put that may have taken effect was first sent; none if there are no puts at all.
     causes: Option<HashMap<Cause<'h>, Micros>>,
     /// When requests were sent that must be up to date, each with the lowest answer to it and all later ones.
-    answers: Vec<(Micros, (Revision, OpNumber))>,
+    answers: SuffixMin<Micros, (Revision, OpNumber)>,
 }
 
 impl<'h> Requests<'h> {
@@ -45,11 +46,7 @@ impl<'h> Requests<'h> {
                 }
             }
         }
-        let mut answers: Vec<_> = history.operations().iter().filter_map(up_to_date).collect();
-        answers.sort_unstable();
-        for later in (1..answers.len()).rev() {
-            answers[later - 1].1 = answers[later - 1].1.min(answers[later].1);
-        }
+        let answers = SuffixMin::of(history.operations().iter().filter_map(up_to_date).collect());
         Self { causes, answers }
     }
 
@@ -63,12 +60,6 @@ impl<'h> Requests<'h> {
         values
             .into_iter()
             .any(|value| is_sent(value, Some(event.revision())) || is_sent(value, None))
-    }
-
-    /// The lowest revision in an answer to what was sent after this moment.
-    fn lowest_after(&self, at: Micros) -> Option<(Revision, OpNumber)> {
-        let later = self.answers.partition_point(|(sent, _)| *sent <= at);
-        self.answers.get(later).map(|(_, lowest)| *lowest)
     }
 }
 
@@ -103,7 +94,8 @@ pub(super) fn check(
                 "no put that was sent by then can have made that",
             );
         }
-        if let Some((lowest, op)) = requests.lowest_after(at).filter(|it| it.0 < event.revision()) {
+        if let Some((lowest, op)) = requests.answers.after(&at).filter(|it| it.0 < event.revision())
+        {
             let what = format!(
                 "operation {} was sent later, and found the store at revision {}",
                 op.0, lowest.0

@@ -13,8 +13,7 @@ use super::gaps::{SeenPair, each_shown};
 use super::index::{By, HistoryIndex};
 use super::store_state::StoreState;
 use crate::history::{
-    ByteString, KeyValue, Lease, Operation, Outcome, PutRequest, RangeRequest, Request, Response,
-    Revision, TxnOperation,
+    ByteString, KeyValue, Lease, Operation, Outcome, RangeRequest, Request, Response, Revision,
 };
 
 /// Where a mismatch came up: an answer, and the revision whose state it must show.
@@ -55,7 +54,7 @@ fn origin(index: &HistoryIndex<'_>, op: usize, pair: &KeyValue) -> Option<Flaw> 
     let mut keys_only = false;
     each_shown(&index.operations[op], &mut |_, only| keys_only |= only);
     let wrote = |operation: &&Operation| {
-        puts(&operation.request).any(|put| {
+        operation.request.puts().any(|put| {
             let value = keys_only || put.ignore_value || put.value == pair.value;
             put.key == pair.key && value
         })
@@ -212,28 +211,6 @@ impl MismatchContext<'_, '_> {
         let by = answered.map(|at| writes[at].by).or(placed.map(|at| self.placed[at].1))?;
         Some(Witness { revision: Some(Revision(revision)), ..self.index.witness(by) })
     }
-}
-
-/// The puts of a request, in a transaction those of both branches.
-fn puts(request: &Request) -> impl Iterator<Item = &PutRequest> {
-    let one = match request {
-        Request::Put(put) => Some(put),
-        Request::Range(_)
-        | Request::DeleteRange(_)
-        | Request::Txn(_)
-        | Request::Compact(_)
-        | Request::LeaseGrant(_)
-        | Request::LeaseRevoke(_)
-        | Request::LeaseKeepAlive(_)
-        | Request::LeaseTimeToLive(_)
-        | Request::LeaseLeases(_) => None,
-    };
-    let txn = if let Request::Txn(txn) = request { Some(txn) } else { None };
-    let inner = txn.into_iter().flat_map(|txn| txn.operations());
-    one.into_iter().chain(inner.filter_map(|operation| match operation {
-        TxnOperation::Put(put) => Some(put),
-        TxnOperation::Range(_) | TxnOperation::DeleteRange(_) | TxnOperation::Txn(_) => None,
-    }))
 }
 
 /// A version or create revision that is wrong in an otherwise right pair.

@@ -20,9 +20,9 @@
 use super::super::{OrderFault, Rejection};
 use super::index::{By, HistoryIndex};
 use super::role::Role;
-use super::suffix_min::SuffixMin;
 use crate::history::{Micros, Operation, Request, Revision};
 use crate::model::kv::Refused;
+use crate::suffix_min::SuffixMin;
 
 /// A revision, and whether it is the place behind the write of it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -160,7 +160,9 @@ impl<'h> PartialIndex<'h> {
         if matches!(request, Request::Compact(_)) {
             self.compactions.push(op);
         }
-        if matches!(request, Request::LeaseGrant(_)) || known_leases::uses_any(request) {
+        if matches!(request, Request::LeaseGrant(_))
+            || known_leases::used_by(request).next().is_some()
+        {
             self.lease_users.push(op);
         }
     }

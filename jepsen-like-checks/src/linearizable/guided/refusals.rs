@@ -26,10 +26,10 @@ use super::fast_map::FastMap;
 use super::index::{Answer, By, HistoryIndex};
 use super::order::Order;
 use super::role::Role;
-use super::suffix_min::SuffixMin;
 use crate::history::{Lease, Micros, Operation, Outcome, Request, Response};
 use crate::linearizable::known_leases;
 use crate::model::kv::Refused;
+use crate::suffix_min::SuffixMin;
 
 /// A compaction that took effect, or may have.
 #[derive(Clone, Copy)]
@@ -326,9 +326,7 @@ impl EvidenceByLease {
             let (Some(returned), Some(_)) = (operation.returned(), operation.response()) else {
                 continue;
             };
-            let mut leases = known_leases::used_by(&operation.request);
-            leases.extend(granted);
-            for lease in leases {
+            for lease in known_leases::used_by(&operation.request).chain(granted) {
                 let evidence = collected.entry(lease).or_default();
                 if shows_alive(operation) {
                     let first = evidence.first_alive.get_or_insert(returned);

@@ -14,10 +14,10 @@
 //! Not here: what the keys and values stand for.
 
 /// Sorted keys, each with the smallest value of it and all later ones.
-pub(super) struct SuffixMin<K, V>(Vec<(K, V)>);
+pub(crate) struct SuffixMin<K, V>(Vec<(K, V)>);
 
 impl<K: Ord, V: Ord + Copy> SuffixMin<K, V> {
-    pub(super) fn of(mut pairs: Vec<(K, V)>) -> Self {
+    pub(crate) fn of(mut pairs: Vec<(K, V)>) -> Self {
         pairs.sort_unstable();
         let mut least = None;
         for (_, value) in pairs.iter_mut().rev() {
@@ -28,12 +28,12 @@ impl<K: Ord, V: Ord + Copy> SuffixMin<K, V> {
     }
 
     /// The smallest value from a key on.
-    pub(super) fn from(&self, key: &K) -> Option<V> {
+    pub(crate) fn from(&self, key: &K) -> Option<V> {
         self.at(self.0.partition_point(|(other, _)| other < key))
     }
 
     /// The smallest value behind a key.
-    pub(super) fn after(&self, key: &K) -> Option<V> {
+    pub(crate) fn after(&self, key: &K) -> Option<V> {
         self.at(self.0.partition_point(|(other, _)| other <= key))
     }
 
