@@ -79,11 +79,14 @@ impl RequestLimits {
     /// Those of commands that no client makes.
     pub const LARGEST: Self = Self { bytes: LARGEST_REQUEST_BYTES, txn_ops: usize::MAX };
 
-    /// Bytes that a client's whole message may have: as in etcd, 512 KiB more. One below that may still
-    /// be refused as too large, with etcd's own text.
+    /// Bytes by which a message may exceed the limit of requests, as in etcd.
+    pub const OVERHEAD: usize = 512 << 10;
+
+    /// Bytes that a client's whole message may have. One below that may still be refused as too large, with
+    /// etcd's own text.
     #[must_use]
     pub const fn message_bytes(&self) -> usize {
-        self.bytes + (512 << 10)
+        self.bytes + Self::OVERHEAD
     }
 
     const fn of_bytes(bytes: usize) -> Self {

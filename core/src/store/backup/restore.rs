@@ -33,9 +33,10 @@ use crate::store::rows::{Position, Row, RowKey};
 use crate::store::{Damage, Loader, Span, Store};
 use crate::types::{Index, LeaseId, LogId, NodeId, Seconds, Term};
 
-/// The highest revision at which a store may begin, and the highest to which one is raised. Those between and behind
-/// them last for thousands of years.
-const HIGHEST_REVISIONS: (i64, i64) = (9_100_000_000_000_000_000, 9_000_000_000_000_000_000);
+/// The highest revision at which a store may begin. Those behind it last for thousands of years.
+const HIGHEST: i64 = 9_100_000_000_000_000_000;
+/// The highest to which a store is raised: so its own backups can be restored for as long.
+const HIGHEST_RAISED: i64 = 9_000_000_000_000_000_000;
 
 /// The entry at which a restored store stands, and behind which its log begins.
 pub const RESTORED: LogId = LogId { index: Index(1), term: Term(1) };
@@ -105,7 +106,7 @@ fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Posi
     // If everything was deleted and compacted, no record is left of the newest revision.
     let revision = newest.max(compacted.unwrap_or(1));
     let raised = bump.map(|bump| revision.saturating_add(bump));
-    let highest = if bump.is_some() { HIGHEST_REVISIONS.1 } else { HIGHEST_REVISIONS.0 };
+    let highest = if bump.is_some() { HIGHEST_RAISED } else { HIGHEST };
     if !(1..=highest).contains(&raised.unwrap_or(revision)) {
         let what = format!("a revision above {highest} leaves no room for further changes");
         return Err(damage(what));

@@ -164,8 +164,7 @@ impl KeySpace {
             Kind::Put | Kind::Tombstone => Change::put(at),
         };
         self.index.change(record.key(), change);
-        self.archiving.iter_mut().for_each(|archiving| archiving.note(&record));
-        self.records.push(at, record);
+        self.push(at, record);
     }
 
     /// The current revision.

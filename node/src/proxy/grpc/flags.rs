@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
+use quorate_core::request::RequestLimits;
 use tracing_subscriber::filter::LevelFilter;
 
 use super::cluster::Registered;
@@ -23,10 +24,8 @@ use crate::serve::config::url::Url;
 use crate::tls::generated::load_or_make;
 use crate::tls::{Options, Pair};
 
-/// Bytes that a message of a client may have with etcd's library, and what a request takes besides its
-/// content.
+/// Bytes that a message of a client may have with etcd's library.
 const RECEIVED: usize = 4 << 20;
-const OVERHEAD: usize = 512 << 10;
 /// How long a member may take to accept a connection.
 const DIAL: Duration = Duration::from_secs(5);
 /// Time until a silent member is asked whether it is there, if the flag says 0. **Departure**: etcd's
@@ -261,7 +260,7 @@ impl GrpcProxyFlags {
             patience: self.grpc_keepalive_timeout,
         };
         let sync = self.endpoints_auto_sync_interval;
-        let message = RECEIVED.max(self.max_send_bytes.saturating_add(OVERHEAD));
+        let message = RECEIVED.max(self.max_send_bytes.saturating_add(RequestLimits::OVERHEAD));
         let members = self.members()?;
         Ok(Config {
             listen_metrics: self.metrics_addr.iter().cloned().collect(),

@@ -21,6 +21,7 @@ use prost::Message;
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use quorate_core::proxy::{Reopening, WatchInput, WatchLimits, WatchOutput, Watches};
+use quorate_core::request::RequestLimits;
 use quorate_core::watch::StreamId;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::task::AbortHandle;
@@ -39,7 +40,7 @@ static PATH: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Watch/Watch
 /// The most that the machine adds to a client's request: an id, a revision and flags.
 const ADDED: usize = 64;
 /// The largest request that every member takes, whatever its `--max-request-bytes` is.
-const LARGEST: usize = 512 << 10;
+const LARGEST: usize = RequestLimits::OVERHEAD;
 
 /// The streams of watches, by the rights of their clients.
 pub type WatchLines = Lines<FromClient>;
