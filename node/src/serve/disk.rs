@@ -7,9 +7,9 @@
 //! Not here: which operations, and in which order (core's planners).
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -51,7 +51,7 @@ impl Disk {
             FileOp::Sync { name } => self.file(name).and_then(|file| file.sync_data()),
             FileOp::Rename { from, to } => self.rename(from, to),
             FileOp::Remove { name } => self.remove(name),
-            FileOp::SyncDir => File::open(&self.directory).and_then(|file| file.sync_all()),
+            FileOp::SyncDir => sync_directory(&self.directory),
         };
         done.map_err(|error| {
             let what = describe(op);
@@ -143,6 +143,24 @@ impl std::fmt::Display for Failed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)
     }
+}
+
+/// Makes a directory for this user alone, and those above it that are missing. They survive a power cut.
+pub fn make_directory(directory: &Path) -> io::Result<()> {
+    let directory = std::path::absolute(directory)?;
+    let missing = directory.ancestors().take_while(|above| !above.exists()).count();
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+    let mut parents = directory.ancestors().skip(1).take(missing);
+    parents.try_for_each(|parent| match sync_directory(parent) {
+        // A user may be allowed to write a directory, and not to read it.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(()),
+        synced => synced,
+    })
+}
+
+/// Makes the names in a directory durable.
+pub fn sync_directory(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
 }
 
 /// Removes a file, if there is one.

@@ -18,7 +18,8 @@ use crate::serve::config::texts;
 use crate::serve::config::url::Url;
 use crate::serve::start::datadir::DataDir;
 use crate::serve::start::founders::Founders;
-use crate::serve::start::load::{defragment_stopped, read_stopped};
+use crate::serve::start::key_space::defragment_stopped;
+use crate::serve::start::load::read_stopped;
 use crate::serve::start::restored::Target;
 
 /// Bytes of records that are written at once.

@@ -19,7 +19,7 @@ use quorate_core::wal::Recovered;
 
 use super::datadir::DataDir;
 use super::member_list::replayed;
-use crate::serve::disk::Disk;
+use crate::serve::disk::{Disk, sync_directory};
 use crate::serve::storage::Storage;
 
 /// The file that notes it.
@@ -74,7 +74,7 @@ pub fn cut_off(
 fn note_done(data: &DataDir) -> Result<(), String> {
     let done = data.member().join(DONE);
     let noted = File::create(&done).and_then(|file| file.sync_all());
-    let noted = noted.and_then(|()| File::open(data.member())?.sync_all());
+    let noted = noted.and_then(|()| sync_directory(data.member()));
     noted.map_err(|error| format!("cannot write {}: {error}", done.display()))
 }
 

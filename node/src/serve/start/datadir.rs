@@ -12,16 +12,18 @@
 //!
 //! Not here: what is in the files.
 
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::serve::disk::remove_if_there;
+use crate::serve::disk::{make_directory, remove_if_there};
 use crate::serve::start::foreign::refuse_foreign;
 use crate::serve::storage::remove_tables;
 
 const LOCK: &str = "lock";
+/// An empty disk with ext4 has this directory.
+pub const LOST_AND_FOUND: &str = "lost+found";
 
 /// A data directory that this process has locked.
 #[derive(Debug)]
@@ -44,7 +46,7 @@ impl DataDir {
         for directory in
             [root.to_owned(), member.clone()].iter().chain(wal.map(Path::to_owned).iter())
         {
-            make(directory).map_err(|error| {
+            make_directory(directory).map_err(|error| {
                 format!("cannot make the data directory {}: {error}", directory.display())
             })?;
         }
@@ -54,12 +56,10 @@ impl DataDir {
         locks.extend(wal.map(lock_directory).transpose()?);
         let wal = wal.map_or_else(|| member.join("wal"), Path::to_owned);
         // Only now, since another process can have written there until we had the lock.
-        let was_empty = is_empty(&member)
-            .and_then(|is_empty_here| Ok(is_empty_here && (!wal.exists() || is_empty(&wal)?)))
-            .map_err(|error| format!("cannot look into {}: {error}", member.display()))?;
+        let was_empty = is_empty(&member)? && (!wal.exists() || is_empty(&wal)?);
         let founding = Founding { root: root.to_owned(), wal: wal.clone(), made_root, was_empty };
         for directory in [&wal, &member.join("store"), &member.join("snap")] {
-            make(directory)
+            make_directory(directory)
                 .map_err(|error| format!("cannot make {}: {error}", directory.display()))?;
         }
         Ok(Self { root: root.to_owned(), member, wal, founding, locks })
@@ -165,19 +165,18 @@ impl Drop for DataDir {
     }
 }
 
-/// Whether there is no file below a directory but the lock.
-fn is_empty(directory: &Path) -> io::Result<bool> {
-    for path in list(directory)? {
+/// Whether there is no file below a directory but the lock. What belongs to a disk that is mounted there does not
+/// count, and only root may look into it.
+fn is_empty(directory: &Path) -> Result<bool, String> {
+    let paths = list(directory);
+    let paths = paths.map_err(|error| format!("cannot look into {}: {error}", directory.display()));
+    for path in paths?.into_iter().filter(|path| !path.ends_with(LOST_AND_FOUND)) {
         let nothing = if path.is_dir() { is_empty(&path)? } else { path.ends_with(LOCK) };
         if !nothing {
             return Ok(false);
         }
     }
     Ok(true)
-}
-
-fn make(directory: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
 /// Warns if other users may read the data. As etcd, it does not change the mode.

@@ -6,7 +6,7 @@
 use quorate_core::actors;
 use quorate_core::snap::{Opening, SnapshotFiles, file_name};
 use quorate_core::store::Store;
-use quorate_core::wal::{FileOp, Identity, Recovered};
+use quorate_core::wal::{Identity, Recovered};
 
 use super::datadir::DataDir;
 use crate::serve::disk::Disk;
@@ -50,8 +50,6 @@ pub struct Contents {
     pub snap: Disk,
     /// Which snapshots are there.
     pub snapshot_files: SnapshotFiles,
-    /// Removes those that never became whole.
-    pub leftovers: Vec<FileOp>,
 }
 
 impl Contents {
@@ -68,23 +66,44 @@ impl Contents {
     fn read_by(load: Load, data: &DataDir, recovered: &Recovered) -> Result<Self, Unusable> {
         let found = Recovery::read(&data.store()).map_err(|error| refused(data, &error))?;
         let snap = Disk::new(&data.snap());
-        let mut leftovers = Vec::new();
-        let snapshot_files = SnapshotFiles::open(&snap, &mut leftovers)?;
+        let snapshot_files = SnapshotFiles::open(&snap, &mut Vec::new())?;
         let (store, resumed) = load_store(data, (&found, load), &snapshot_files, recovered)?;
         actors::fit(recovered, &store).map_err(|misfit| {
             let (log, store) = (data.wal(), data.store());
             format!("{} and {}: {misfit}; nothing was changed", log.display(), store.display())
         })?;
-        Ok(Self { found, store, resumed, snap, snapshot_files, leftovers })
+        Ok(Self { found, store, resumed, snap, snapshot_files })
     }
 
     /// An empty one, for a member that is to get that of another one.
     pub fn none(data: &DataDir) -> Result<Self, String> {
         let found = Recovery::read(&data.store()).map_err(|error| refused(data, &error))?;
-        let (snap, mut leftovers) = (Disk::new(&data.snap()), Vec::new());
-        let snapshot_files = SnapshotFiles::open(&snap, &mut leftovers)?;
-        Ok(Self { found, store: Store::new(), resumed: None, snap, snapshot_files, leftovers })
+        let snap = Disk::new(&data.snap());
+        let snapshot_files = SnapshotFiles::open(&snap, &mut Vec::new())?;
+        Ok(Self { found, store: Store::new(), resumed: None, snap, snapshot_files })
     }
+}
+
+/// Removes received snapshots that never became whole. One of them may have filled the disk, and even to read the key
+/// space takes some room.
+pub fn remove_drafts(data: &DataDir) -> Result<(), String> {
+    let (mut snap, mut drafts) = (Disk::new(&data.snap()), Vec::new());
+    SnapshotFiles::open(&snap, &mut drafts)?;
+    drafts.iter().try_for_each(|op| snap.execute(op)).map_err(|failed| failed.to_string())
+}
+
+/// Gives the room of what was deleted back to the file system, while the member does not run. Only the log could tell
+/// whether a flaw does harm, so a key space that has one is left as it is.
+pub fn defragment_stopped(data: &DataDir) -> Result<(), String> {
+    let found = Recovery::read(&data.store()).map_err(|error| refused(data, &error))?;
+    if let Some(flaw) = found.flaw() {
+        return Err(format!("{flaw}; nothing was changed; start the member first"));
+    }
+    if found.position().map_err(|error| refused(data, &error))?.is_none() {
+        return Ok(());
+    }
+    let storage = found.open().map_err(|error| unwritten(data, &error))?;
+    storage.tables().merge().map(drop).map_err(|error| unwritten(data, &error))
 }
 
 /// The store, from its durable copy; or, if a crash cut the installation of a snapshot short, from

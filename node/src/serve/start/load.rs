@@ -8,7 +8,7 @@
 //!   a snapshot     --> if a crash cut its installation short, it is installed again
 //! ```
 //! If these do not fit together, the start ends with a sentence that says what is wrong, and no
-//! file is changed.
+//! file is changed. Only a snapshot that was never received whole is removed in any case.
 //!
 //! Not here: what makes a log valid (core's `wal/recover.rs`) or a key space (core's `Loader`).
 
@@ -30,7 +30,7 @@ use crate::serve::start::alone;
 use crate::serve::start::datadir::DataDir;
 use crate::serve::start::directory_identity::{DirectoryIdentity, replacement};
 use crate::serve::start::existing::{Joining, others};
-use crate::serve::start::key_space::{Contents, Unusable, open_storage, refused, unwritten};
+use crate::serve::start::key_space::{Contents, Unusable, open_storage, remove_drafts, unwritten};
 use crate::serve::start::member_list::{
     changes_members, check_member, founders, lists, members, name_ignored_flags, replayed,
 };
@@ -38,7 +38,7 @@ use crate::serve::start::mend::read_or_mend;
 use crate::serve::start::others::Others;
 use crate::serve::start::owner;
 use crate::serve::start::repair::repair;
-use crate::serve::storage::{Recovery, Storage};
+use crate::serve::storage::Storage;
 use crate::serve::threads::fresh;
 use crate::serve::version;
 
@@ -89,6 +89,7 @@ pub fn check_release(store: &Store) -> Result<(), String> {
 }
 
 fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<DurableState, String> {
+    remove_drafts(data)?;
     let mut disk = Disk::new(&data.wal());
     let log = read_or_mend(config, data, &mut disk)?;
     let roster = read_roster(data, log.as_ref()).map_err(|why| or_replace(config, &disk, why))?;
@@ -127,7 +128,7 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
         }
         contents => (contents?, None),
     };
-    let Contents { found, mut store, resumed, mut snap, mut snapshot_files, leftovers } = contents;
+    let Contents { found, mut store, resumed, mut snap, mut snapshot_files } = contents;
     let mut members = match joining.as_ref().or(known.as_ref()) {
         Some(cluster) => cluster.members.clone(),
         None => members(data, &store, &recovered)?,
@@ -150,7 +151,7 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
         tracing::info!(bytes = recovered.torn, "cut off a batch that was never written whole");
     }
     let storage = open_storage(data, found, recovered.identity, resumed)?;
-    for step in snapshot_files.clear(leftovers) {
+    for step in snapshot_files.clear(Vec::new()) {
         match step {
             Clearing::SyncStore => storage.renew().map_err(|error| unwritten(data, &error))?,
             Clearing::Execute(op) => snap.execute(&op).map_err(|failed| failed.to_string())?,
@@ -213,13 +214,6 @@ pub fn read_stopped(data: &DataDir) -> Result<Store, String> {
     let log = log.ok_or_else(|| format!("there is no log in {}", data.wal().display()))?;
     owner::check(data, log.identity.cluster)?;
     Ok(replayed(Contents::read_whole(data, &log)?.store, &log))
-}
-
-/// Gives the room of what was deleted back to the file system, while the member does not run.
-pub fn defragment_stopped(data: &DataDir) -> Result<(), String> {
-    let found = Recovery::read(&data.store()).map_err(|error| refused(data, &error))?;
-    let storage = found.open().map_err(|error| unwritten(data, &error))?;
-    storage.tables().merge().map(drop).map_err(|error| unwritten(data, &error))
 }
 
 /// Which data directory this is, and which ones the other members have. A new one gets its random

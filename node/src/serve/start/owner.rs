@@ -20,6 +20,7 @@ use std::path::Path;
 use quorate_core::types::ClusterId;
 
 use super::datadir::DataDir;
+use crate::serve::disk::sync_directory;
 use crate::serve::threads::fresh;
 
 /// Whose a directory is.
@@ -91,7 +92,7 @@ impl Mark {
             Some(old) => fs::rename(directory.join(old.name()), &path),
             None => File::create(&path).and_then(|file| file.sync_all()),
         };
-        let synced = written.and_then(|()| File::open(directory)?.sync_all());
+        let synced = written.and_then(|()| sync_directory(directory));
         synced.map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 }

@@ -11,19 +11,19 @@
 //! The member has promised nothing, and asks the others before it votes, as one that founds a
 //! cluster. The cluster's id tells from which backup it comes.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs;
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use quorate_core::store::{RESTORED, Store};
 use quorate_core::wal::{Identity, Wal};
 
+use super::datadir::LOST_AND_FOUND;
 use super::founders::Founders;
 use super::ids::restored_cluster_id;
 use super::load::LAYOUT;
 use super::owner;
-use crate::serve::disk::{Disk, remove_all_if_there};
+use crate::serve::disk::{Disk, make_directory, remove_all_if_there, sync_directory};
 use crate::serve::storage::Storage;
 
 /// What `member` is called until it is whole.
@@ -42,8 +42,10 @@ impl Target {
     /// Refuses directories that hold something.
     pub fn check(&self) -> Result<(), String> {
         let data = self.data.display();
+        let is_no_data =
+            |file: fs::DirEntry| file.file_name() == DRAFT || file.file_name() == LOST_AND_FOUND;
         let is_free = match fs::read_dir(&self.data) {
-            Ok(mut files) => files.all(|file| file.is_ok_and(|file| file.file_name() == DRAFT)),
+            Ok(mut files) => files.all(|file| file.is_ok_and(is_no_data)),
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
         if !is_free {
@@ -82,20 +84,15 @@ impl Target {
         let (wal, rows) =
             (self.wal.clone().unwrap_or_else(|| draft.join("wal")), draft.join("store"));
         for directory in [&draft, &wal, &rows, &draft.join("snap")] {
-            let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
-            made.map_err(|error| failed(directory, &error))?;
+            make_directory(directory).map_err(|error| failed(directory, &error))?;
         }
         Storage::create(&rows, identity.cluster, store).map_err(|error| failed(&rows, &error))?;
         let (mut plan, mut disk) = (Vec::new(), Disk::new(&wal));
         Wal::create_behind(identity, LAYOUT, RESTORED, &mut plan);
         plan.iter().try_for_each(|op| disk.execute(op)).map_err(|error| error.to_string())?;
         owner::note_restored([&draft, &wal], identity.cluster)?;
-        let synced = sync(&draft).and_then(|()| fs::rename(&draft, &member));
-        let synced = synced.and_then(|()| sync(&self.data));
+        let synced = sync_directory(&draft).and_then(|()| fs::rename(&draft, &member));
+        let synced = synced.and_then(|()| sync_directory(&self.data));
         synced.map_err(|error| failed(&member, &error))
     }
-}
-
-fn sync(directory: &Path) -> io::Result<()> {
-    File::open(directory)?.sync_all()
 }

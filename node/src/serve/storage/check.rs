@@ -40,12 +40,7 @@ pub fn check(store: &Path) -> Result<Option<PathBuf>, StorageError> {
     if !keyspaces.exists() || list(&keyspaces)?.is_empty() {
         return Ok(Some(keyspaces));
     }
-    let version = store.join(VERSION);
-    if read(&version)? != FORMAT {
-        // Not damage: a later release may have written all of it.
-        let what = "it does not name the format that this release reads";
-        return Err(StorageError::Failed(format!("{}: {what}", version.display())));
-    }
+    check_format(&store.join(VERSION))?;
     let mut missing = None;
     for keyspace in list(&keyspaces)?.into_iter().filter(|path| path.is_dir()) {
         if !is_number(&keyspace) {
@@ -84,6 +79,15 @@ pub fn remove_tables(store: &Path) -> io::Result<()> {
 /// A temporary directory beside a store. If this process leaves it behind, the next one removes it.
 pub fn aside(store: &Path) -> PathBuf {
     store.with_extension("check")
+}
+
+fn check_format(version: &Path) -> Result<(), StorageError> {
+    let (named, what) = (read(version)?, "it does not name the format that this release reads");
+    if named.starts_with(&FORMAT[..3]) && named.get(3) > FORMAT.last() {
+        // Not damage: a later release may have written all of it.
+        return Err(StorageError::Failed(format!("{}: {what}", version.display())));
+    }
+    if named == FORMAT { Ok(()) } else { Err(damaged(version, what)) }
 }
 
 fn check_keyspace(keyspace: &Path, current: &Path) -> Result<(), StorageError> {

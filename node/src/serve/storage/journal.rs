@@ -207,6 +207,10 @@ impl Reader {
         if last.is_some_and(|last| number <= last) {
             return Err(Stop::Torn("a batch is older than the one before it"));
         }
+        // No checksum covers the number, and fjall would run out of them.
+        if number >= 1 << 62 {
+            return Err(Stop::Torn("no batch has so high a number"));
+        }
         self.sum.reset();
         let mut changes = Vec::new();
         for _ in 0..count {

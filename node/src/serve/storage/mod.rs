@@ -26,8 +26,8 @@
 //!   opened, fjall does again what its journals say, and would remove that table, too.
 //! - T2. Whoever fills the memtable begins the next one. fjall would ask its worker with each write, and that
 //!   waits for ever on its own queue if it finds it full.
-//! - T3. The numbers of batches grow within the journals. After all rows were removed, fjall would count from
-//!   the beginning, and panic when it replays such a journal as an older one.
+//! - T3. The numbers of batches grow within journals and tables. After all rows were removed, fjall would count
+//!   from the beginning, and panic when it replays such a journal as an older one.
 //! - T4. Memtables do not pile up while fjall's worker merges tables, or waits for a merge. Four would halt all writes.
 //!
 //! Not here: what the rows mean (core's `Loader`).
@@ -43,7 +43,6 @@ mod snapshot;
 mod tables;
 mod thread;
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use fjall::config::PartitioningPolicy;
@@ -60,6 +59,7 @@ pub use self::recover::Recovery;
 pub use self::snapshot::read as read_snapshot;
 pub use self::tables::Tables;
 pub use self::thread::{StorageThread, Task};
+use crate::serve::disk::sync_directory;
 use crate::serve::start::descriptors;
 
 /// The name of fjall's keyspace. It is part of the format.
@@ -173,7 +173,7 @@ impl Storage {
         if self.cleared.as_ref().is_some_and(|journal| journal.exists()) {
             return self.write(batch); // T1
         }
-        File::open(&self.path)?.sync_all()?; // T1: fjall does not sync the removal of a journal.
+        sync_directory(&self.path)?; // T1: fjall does not sync the removal of a journal.
         // The table would take the memtable along, but only a flush lets fjall end a journal.
         self.flush()?;
         self.wait_to_write_table()?;

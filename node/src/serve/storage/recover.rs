@@ -146,6 +146,8 @@ impl Recovery {
         let Self { path, tables, journals, next_batch, .. } = self;
         if tables.is_none() {
             clear(&path)?;
+        } else {
+            create_empty_files(&path, journals.is_empty())?;
         }
         drop(tables);
         journals.iter().try_for_each(Journal::cut)?;
@@ -213,8 +215,7 @@ impl Links {
         let links = Self(aside(store));
         remove_all_if_there(&links.0)?; // A start that was killed may have left it.
         link(store, &links.0)?;
-        File::create(links.0.join(LOCK))?;
-        File::create(links.0.join(FIRST_JOURNAL))?;
+        create_empty_files(&links.0, true)?;
         Ok(links)
     }
 }
@@ -225,6 +226,13 @@ impl Drop for Links {
             tracing::warn!("cannot remove {}, which is of no use: {error}", self.0.display());
         }
     }
+}
+
+/// Creates the files that fjall needs beside its tables, though they may be empty. Without a journal it would number
+/// batches from the beginning, and new rows would count as older than those in the tables (T3).
+fn create_empty_files(store: &Path, lacks_journal: bool) -> io::Result<()> {
+    let mut names = [LOCK].into_iter().chain(lacks_journal.then_some(FIRST_JOURNAL));
+    names.try_for_each(|name| File::create(store.join(name)).map(drop))
 }
 
 /// Links all files but those that fjall changes in place.

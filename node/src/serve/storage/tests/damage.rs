@@ -31,6 +31,7 @@ use crate::serve::config::{self, Config, Task};
 use crate::serve::disk::Disk;
 use crate::serve::start::datadir::DataDir;
 use crate::serve::start::existing::Joining;
+use crate::serve::start::key_space::defragment_stopped;
 use crate::serve::start::load::{DurableState, LAYOUT, load_or_found};
 use crate::serve::start::others::Others;
 
@@ -313,4 +314,39 @@ fn a_lost_key_space_comes_from_the_log_or_another_member() {
     drop((member, data));
     fs::remove_dir_all(root.join("member/store")).unwrap();
     assert_eq!(start(&root, &None), Ok(hash), "the log has everything");
+}
+
+#[test]
+fn only_a_later_format_keeps_a_key_space_from_being_replaced() {
+    for (version, is_replaced) in [("", true), ("FJL", true), ("GJL\x04", true), ("FJL\x04", false)]
+    {
+        let (directory, hash, given) = killed(false);
+        let root = directory.path().join("data");
+        fs::write(root.join("member/store/version"), version).unwrap();
+        assert_eq!(start(&root, &given).ok(), is_replaced.then_some(hash), "{version:?}");
+    }
+}
+
+#[test]
+fn a_key_space_with_a_flaw_is_not_defragmented() {
+    let (directory, hash, _) = killed(false);
+    let root = directory.path().join("data");
+    let stranger = root.join("member/store/keyspaces/2");
+    fs::create_dir(&stranger).unwrap();
+    let said = defragment_stopped(&DataDir::open(&root, None).unwrap()).unwrap_err();
+    assert!(said.contains("keyspaces/2/current is missing"), "{said}");
+    fs::remove_dir(stranger).unwrap();
+    assert_eq!(start(&root, &None), Ok(hash));
+}
+
+/// It may have filled the disk.
+#[test]
+fn half_a_snapshot_is_removed_before_the_key_space_is_read() {
+    let (directory, ..) = killed(false);
+    let root = directory.path().join("data");
+    let name = file_name(LogId { index: Index(200), term: Term(1) });
+    let draft = root.join("member/snap").join(name).with_extension("tmp");
+    fs::write(&draft, "half").unwrap();
+    fs::remove_dir_all(root.join("member/store")).unwrap();
+    assert!(start(&root, &None).is_err() && !draft.exists());
 }

@@ -60,6 +60,34 @@ fn batches_are_counted_on_after_all_rows_were_removed() {
     assert_eq!(open().rows.get("key").unwrap().as_deref(), Some(&[1, 1][..]));
 }
 
+/// T3
+#[test]
+fn rows_replace_those_of_the_tables_after_the_journals_and_the_lock_were_lost() {
+    let directory = scratch();
+    let open = || Recovery::read(directory.path()).unwrap().open().unwrap();
+    let storage = open();
+    (0..100).for_each(|_| storage.write(row(1)).unwrap());
+    storage.rows.rotate_memtable_and_wait().unwrap();
+    drop(storage);
+    let lost = journal::list(directory.path()).unwrap().into_iter();
+    lost.chain([directory.path().join("lock")]).for_each(|file| fs::remove_file(file).unwrap());
+    open().write(row(2)).unwrap();
+    assert_eq!(open().rows.get("key").unwrap().as_deref(), Some(&[1, 1][..]));
+}
+
+#[test]
+fn a_batch_with_the_highest_number_counts_as_torn() {
+    let directory = scratch();
+    let open = || Recovery::read(directory.path()).unwrap().open().unwrap();
+    open().write(row(1)).unwrap();
+    let path = directory.path().join("0.jnl");
+    let journal = File::options().write(true).open(path).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&journal, &[0x80], 12).unwrap();
+    let flaw = Recovery::read(directory.path()).unwrap().flaw().unwrap();
+    assert!(flaw.ends_with("0.jnl at byte 0: no batch has so high a number"), "{flaw}");
+    open().write(row(2)).unwrap();
+}
+
 /// T4. Without a worker, the fourth full memtable would halt the writer for ever.
 #[test]
 fn writes_go_on_while_the_worker_does_not_flush() {
