@@ -136,7 +136,7 @@ impl Hub {
             let mut lists = Lists::new(&places, self.message_limit());
             for id in members {
                 let filter = self.filter_in_the_past(self.watchers[&id].filter);
-                let missed = self.deliver(id, lists.pieces(batch, from(id), filter));
+                let missed = self.deliver(id, (from(id), filter), &mut lists, batch);
                 let cut = planted!(self.settings.planted, Bug::StarvedWatcherSkips);
                 if let Some(missed) = missed.filter(|_| !cut) {
                     self.regroup(id, missed);

@@ -105,15 +105,29 @@ impl<'a> Lists<'a> {
         &self.made[place].1
     }
 
-    fn make(&self, batch: &mut Batch<'_>, from: i64, filter: Filter) -> Vec<Piece> {
-        let changes = batch.changes;
-        let wanted = self.hits.iter().copied().filter(|at| {
+    /// The revision of the first of these pieces. Nothing is encoded for that.
+    pub fn first(&self, batch: &Batch<'_>, from: i64, filter: Filter) -> Option<i64> {
+        self.wanted(batch.changes, from, filter).next().map(|at| batch.changes[at].at.main)
+    }
+
+    /// The places of the changes that a watcher gets.
+    fn wanted(
+        &self,
+        changes: &[Written],
+        from: i64,
+        filter: Filter,
+    ) -> impl Iterator<Item = usize> {
+        self.hits.iter().copied().filter(move |at| {
             let Written { at, record, .. } = &changes[*at];
             at.main >= from && filter.accepts(record.kind())
-        });
+        })
+    }
+
+    fn make(&self, batch: &mut Batch<'_>, from: i64, filter: Filter) -> Vec<Piece> {
+        let changes = batch.changes;
         let (mut pieces, mut list, mut bytes) = (Vec::new(), Vec::new(), 0);
         let (mut first, mut last) = (0, 0);
-        for at in wanted {
+        for at in self.wanted(changes, from, filter) {
             let main = changes[at].at.main;
             if !list.is_empty() && main != last && bytes >= self.limit {
                 pieces.push(Piece { first, events: Events::new(core::mem::take(&mut list)) });

@@ -35,6 +35,8 @@ pub struct Stream {
     pub latest_start: Option<i64>,
     /// Bytes that were sent and not read.
     queued: usize,
+    /// Bytes of the last message.
+    last_message: usize,
     /// How many requests came since the stream is full.
     requests: usize,
     /// Whether the stream ends when there is no leader for long (NL-2).
@@ -71,6 +73,7 @@ impl Stream {
     /// Notes that a message was sent.
     pub fn send(&mut self, bytes: usize) {
         self.queued += bytes;
+        self.last_message = bytes;
     }
 
     /// Notes what the client has read.
@@ -87,6 +90,11 @@ impl Stream {
     /// Whether lagging watchers may go on.
     pub fn has_room(&self, limit: usize) -> bool {
         self.queued <= limit / 2
+    }
+
+    /// How many messages like the last one it takes until it is full.
+    pub fn messages_until_full(&self, limit: usize) -> usize {
+        limit.saturating_sub(self.queued).div_ceil(self.last_message.max(1))
     }
 
     /// Bytes that were sent and not read.

@@ -10,11 +10,11 @@
 //!
 //! Not here: lagging watchers (`lagging.rs`).
 
-use super::events::{Batch, Lists, Piece};
+use super::events::{Batch, Lists};
 use super::group::Watcher;
 use super::index::Hit;
 use super::message::{Events, Message};
-use super::{Hub, StreamId, WatcherId};
+use super::{Filter, Hub, StreamId, WatcherId};
 use crate::api::etcdserverpb::WatchResponse;
 use crate::planted;
 use crate::planted::Bug;
@@ -32,8 +32,8 @@ impl Hub {
         for Hit { places, members } in self.synced.hits(keys(changes)) {
             let mut lists = Lists::new(&places, self.message_limit());
             for id in members {
-                let pieces = lists.pieces(&mut batch, first, self.watchers[&id].filter);
-                if let Some(missed) = self.deliver(id, pieces) {
+                let wish = (first, self.watchers[&id].filter);
+                if let Some(missed) = self.deliver(id, wish, &mut lists, &mut batch) {
                     self.regroup(id, missed);
                 }
             }
@@ -43,9 +43,18 @@ impl Hub {
 
     /// Sends a watcher as many pieces as its stream has room for. Returns the first revision that
     /// was not sent, if there is one.
-    pub(super) fn deliver(&mut self, id: WatcherId, pieces: &[Piece]) -> Option<i64> {
+    pub(super) fn deliver(
+        &mut self,
+        id: WatcherId,
+        (from, filter): (i64, Filter),
+        lists: &mut Lists<'_>,
+        batch: &mut Batch<'_>,
+    ) -> Option<i64> {
         let limit = self.queue_limit();
-        for piece in pieces {
+        if self.streams[&self.watchers[&id].stream].is_full(limit) {
+            return lists.first(batch, from, filter);
+        }
+        for piece in lists.pieces(batch, from, filter) {
             let watcher = self.watchers.get_mut(&id).expect("T1: a watcher of an interest exists");
             let stream = &self.streams[&watcher.stream];
             if stream.is_full(limit) {

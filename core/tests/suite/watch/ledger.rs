@@ -26,6 +26,8 @@ pub struct Ledger {
     pub mark: i64,
     /// How many pieces of history the hub has asked for.
     pub reads: Cell<usize>,
+    /// How many changes that has given.
+    pub given: Cell<usize>,
     pairs: BTreeMap<&'static str, KeyValue>,
 }
 
@@ -119,6 +121,7 @@ impl StoreAccess for Ledger {
             if change.at.main - 1 < self.mark || detail == Detail::Alone {
                 change.previous = None;
             }
+            self.given.update(|given| given + 1);
             changes.push(change);
         }
         WatchInput::History(Past { from, changes, to })

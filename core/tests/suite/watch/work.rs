@@ -51,6 +51,18 @@ fn a_watcher_behind_the_sweep_is_served_by_the_next_one() {
     rig.settle();
 }
 
+/// The client reads a message whenever the hub has nothing to do.
+fn read_slowly(rig: &mut Rig) {
+    while rig.watching.hub().counts().slow > 0 {
+        if rig.more {
+            rig.catch_up();
+        } else {
+            rig.read(1).expect("watchers wait only for a client that has something to read");
+        }
+    }
+    rig.settle();
+}
+
 #[test]
 fn a_small_queue_for_many_watchers_does_not_stir_all_of_them_each_time_it_is_read() {
     let mut rig = Rig::planted(None);
@@ -60,14 +72,25 @@ fn a_small_queue_for_many_watchers_does_not_stir_all_of_them_each_time_it_is_rea
         rig.read_all(1);
     }
     rig.put("a", "for all");
-    while rig.watching.hub().counts().slow > 0 {
-        if rig.more {
-            rig.catch_up();
-        } else {
-            rig.read(1).expect("watchers wait only for a client that has something to read");
-        }
-    }
-    rig.settle();
+    read_slowly(&mut rig);
     let reads = rig.ledger.reads.get();
     assert!(reads <= 2 * TURNS, "{reads} reads");
+}
+
+#[test]
+fn large_events_of_one_revision_are_not_read_again_for_each_message() {
+    let mut rig = Rig::new(Settings { watchers_per_step: WATCHERS, ..SETTINGS });
+    rig.open(1);
+    let mut puts = Vec::new();
+    for number in 0..WATCHERS {
+        let key = format!("key {number}").leak();
+        rig.create(1, watch(key, ""));
+        rig.read_all(1);
+        puts.push(Op::Put(key, "v".repeat(SETTINGS.queue / 3)));
+    }
+    rig.transact(&puts);
+    rig.publish();
+    read_slowly(&mut rig);
+    let given = rig.ledger.given.get();
+    assert!((WATCHERS / 2..=2 * WATCHERS).contains(&given), "{given} changes");
 }
