@@ -2,7 +2,7 @@
 //!
 //! Not here: what is asked of the member (`mod.rs`).
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Limits;
 use super::join::Wish;
@@ -16,8 +16,8 @@ pub struct Client {
     pub watches: BTreeMap<WatchId, Watch>,
     /// Its requests, from the first one on that the member has not answered yet.
     pub waiting: VecDeque<Waiting>,
-    /// Whether watches wait until it has read.
-    pub is_lagging: bool,
+    /// The watches that wait until it has read, by the first revision that they need.
+    lagging: BTreeSet<(i64, WatchId)>,
     /// Which ids may still be chosen.
     ids: Ids,
     /// Bytes that it was told and has not read.
@@ -79,6 +79,25 @@ impl Client {
         self.ids.name(wanted, |name| self.watches.contains_key(&name))
     }
 
+    /// Removes a watch that it has canceled.
+    pub fn cancel(&mut self, name: WatchId) -> Option<Watch> {
+        self.watches.remove(&name).inspect(|watch| _ = self.lagging.remove(&(watch.from, name)))
+    }
+
+    /// Has a watch wait with the events from a revision on. Returns the watcher that it had.
+    pub fn lag(&mut self, name: WatchId, from: i64) -> Option<WatchId> {
+        self.lagging.insert((from, name));
+        let watch =
+            self.watches.get_mut(&name).expect("a watcher knows only watches that are there");
+        watch.from = from;
+        watch.share.take()
+    }
+
+    /// Takes the waiting watch that is furthest behind, if at most so many bytes are not read.
+    pub fn next_lagging(&mut self, unread: usize) -> Option<WatchId> {
+        (self.queued <= unread).then(|| self.lagging.pop_first()).flatten().map(|(_, name)| name)
+    }
+
     /// Removes a watch that the member has ended.
     pub fn end(&mut self, name: WatchId) {
         self.watches.remove(&name);
@@ -96,11 +115,10 @@ impl Client {
         self.queued += bytes;
     }
 
-    /// Notes that it has read so many. Returns whether watches that wait can go on.
-    pub fn read(&mut self, bytes: usize, limit: usize) -> bool {
+    /// Notes that it has read so many.
+    pub fn read(&mut self, bytes: usize) {
         let left = self.queued.checked_sub(bytes);
         self.queued = left.expect("a client reads no more than it was told");
-        self.queued <= limit / 2 && core::mem::take(&mut self.is_lagging)
     }
 
     /// Whether it gets no more events (P4).

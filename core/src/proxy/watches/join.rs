@@ -57,6 +57,15 @@ pub struct Share {
     pub watches: BTreeSet<WatchKey>,
 }
 
+/// The watchers with one wish.
+#[derive(Debug, Default)]
+pub struct Alike {
+    /// All of them.
+    pub all: BTreeSet<WatchId>,
+    /// The one that takes the watches of the others: the only one that is synced.
+    main: Option<WatchId>,
+}
+
 impl Wish {
     /// In memory of its own, so that the buffer of the request can go.
     pub fn of(create: &WatchCreateRequest) -> Self {
@@ -107,7 +116,6 @@ impl Watches {
     pub(super) fn add_share(&mut self, share: Share) -> WatchId {
         self.last += 1;
         let id = WatchId(self.last);
-        self.alike.entry(share.wish.clone()).or_default().insert(id);
         self.shares.insert(id, share);
         self.ask(id);
         id
@@ -116,10 +124,12 @@ impl Watches {
     /// Forgets a watcher. The member may still speak of it.
     pub(super) fn remove_share(&mut self, id: WatchId) -> Option<Share> {
         let share = self.shares.remove(&id)?;
-        let alike = self.alike.get_mut(&share.wish).expect("each is known by its wish");
-        alike.remove(&id);
-        if alike.is_empty() {
-            self.alike.remove(&share.wish);
+        if let Some(alike) = self.alike.get_mut(&share.wish) {
+            alike.all.remove(&id);
+            alike.main.take_if(|main| *main == id);
+            if alike.all.is_empty() {
+                self.alike.remove(&share.wish);
+            }
         }
         Some(share)
     }
@@ -164,32 +174,37 @@ impl Watches {
         }
     }
 
-    /// Moves watches with this wish to the watcher that all can share.
-    pub(super) fn join(&mut self, wish: &Wish) {
-        let Some(alike) = self.alike.get(wish).filter(|alike| alike.len() > 1) else { return };
-        let synced = alike.iter().filter_map(|id| {
-            let share = &self.shares[id];
-            let is_ready = share.is_answered && share.is_synced && !share.watches.is_empty();
-            is_ready.then(|| (share.next.expect("it is answered"), *id))
-        });
-        if let Some((next, main)) = synced.min() {
-            let others = alike.iter().filter(|id| **id != main && self.shares[id].is_answered);
-            let others: Vec<WatchId> = others.copied().collect();
-            for other in others {
-                self.move_watches(other, main, next);
-            }
+    /// A watcher has come further: moves its watches to the one that all can share, or those of all others to it.
+    pub(super) fn join(&mut self, id: WatchId) {
+        let Some(share) = self.shares.get(&id).filter(|share| share.is_answered) else { return };
+        let wish = share.wish.clone();
+        let alike = self.alike.get_mut(&wish).expect("an answered one is known by its wish");
+        if share.is_synced && alike.main.is_none_or(|main| share.next < self.shares[&main].next) {
+            alike.main = Some(id);
+            let others: Vec<WatchId> = alike.all.iter().copied().filter(|it| *it != id).collect();
+            others.into_iter().for_each(|other| self.move_watches(other, id));
+        } else if let Some(main) = alike.main.filter(|main| *main != id) {
+            self.move_watches(id, main);
         }
-        let left = self.alike.get(wish).into_iter().flatten().map(|id| &self.shares[id]);
-        if left.clone().count() > 1 && left.clone().any(|it| it.is_answered && !it.is_synced) {
-            // Perhaps it has caught up, and nobody has noticed.
+        if self.alike[&wish].all.len() > 1 {
+            // Perhaps one has caught up, and nobody has noticed.
             self.ask_progress_once();
         }
     }
 
-    /// Moves those that need nothing before `next`.
-    fn move_watches(&mut self, from: WatchId, to: WatchId, next: i64) {
-        let share = self.shares.get(&from).expect("it was listed");
-        let delivered = share.next.expect("it is answered");
+    /// All watchers are synced. Those furthest behind come first, so that no watch is moved twice.
+    pub(super) fn join_all(&mut self) {
+        let all = self.alike.values().flat_map(|alike| &alike.all);
+        let mut all: Vec<_> = all.map(|id| (self.shares[id].next, *id)).collect();
+        all.sort_unstable();
+        all.into_iter().for_each(|(_, id)| self.join(id));
+    }
+
+    /// Moves those that need nothing before the next revision of the other watcher.
+    fn move_watches(&mut self, from: WatchId, to: WatchId) {
+        let share = &self.shares[&from];
+        let [delivered, next] =
+            [share, &self.shares[&to]].map(|it| it.next.expect("it is answered"));
         let watches: Vec<WatchKey> = share.watches.iter().copied().collect();
         for key in watches {
             let watch = self.watch_mut(key);

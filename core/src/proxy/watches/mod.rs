@@ -11,7 +11,9 @@
 //! with the same wishes share ([`join`](self)), and its own one is canceled.
 //!
 //! A client that does not read keeps no events, only the revision that it needs next. When it has
-//! read, it gets a watcher of its own again, and catches up. After a lost connection everybody does.
+//! read, its watches get watchers of their own again, and catch up: one for each message that it reads, and one more
+//! whenever the member makes one while the client has nothing to read. If all went on at once, the member would
+//! send most of their events in vain. After a lost connection everybody catches up.
 //! If the revision is compacted by then, the member says so, and the client is told.
 //!
 //! Invariants:
@@ -20,6 +22,7 @@
 //!   watch is moved only to one that is not ahead of it.
 //! - P3. Requests of a client are answered in order.
 //! - P4. Events go only to a client whose queue is below its limit.
+//! - P5. While watches of a client wait, it has something to read, or the member has to answer for one of its watches.
 //!
 //! Not here: connections. One machine serves clients with the same rights only.
 
@@ -27,11 +30,11 @@ mod client;
 mod join;
 mod tell;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use self::client::{Client, Waiting};
-use self::join::{Share, Wish};
+use self::join::{Alike, Share, Wish};
 use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::api::etcdserverpb::{
     ResponseHeader, WatchCancelRequest, WatchProgressRequest, WatchRequest, WatchResponse,
@@ -66,7 +69,7 @@ pub enum WatchInput {
     Close(StreamId),
     /// A client requests something.
     Request(StreamId, RequestUnion),
-    /// A client has read so many bytes, as `encoded_len` counts them.
+    /// A client has read a message of so many bytes, as `encoded_len` counts them.
     Read(StreamId, usize),
     /// There is a new stream to a member.
     Connected,
@@ -105,8 +108,8 @@ pub struct Watches {
     watches: usize,
     /// The watchers at the member, by the ids that they have there.
     shares: BTreeMap<WatchId, Share>,
-    /// The same by what they are to watch.
-    alike: BTreeMap<Wish, BTreeSet<WatchId>>,
+    /// Those that the member has answered for, by what they watch.
+    alike: BTreeMap<Wish, Alike>,
     /// The last id that was given. The member would choose one itself for 0.
     last: i64,
     is_connected: bool,
@@ -224,7 +227,7 @@ impl Watches {
 
     fn cancel(&mut self, stream: StreamId, name: WatchId) {
         let client = self.clients.get_mut(&stream).expect("it is open");
-        let Some(watch) = client.watches.remove(&name) else { return };
+        let Some(watch) = client.cancel(name) else { return };
         self.watches -= 1;
         self.leave(watch.share, (stream, name));
         let response = WatchResponse { canceled: true, ..self.response(name) };
@@ -234,6 +237,7 @@ impl Watches {
 
     fn connect(&mut self) {
         self.is_connected = true;
+        self.alike.clear();
         // In the order of the ids, which is that of the clients' requests (P3).
         let all: Vec<WatchId> = self.shares.keys().copied().collect();
         all.into_iter().for_each(|share| self.ask(share));

@@ -56,14 +56,17 @@ impl Watches {
         let is_in_the_future = share.next.is_some_and(|next| next > revision);
         let next = *share.next.get_or_insert(revision + 1);
         share.is_synced = next > revision || (share.is_early && next == revision);
-        let wish = share.wish.clone();
+        self.alike.entry(share.wish.clone()).or_default().all.insert(id);
         let owners: Vec<StreamId> = share.watches.iter().map(|(stream, _)| *stream).collect();
         if let Some(creator) = share.creator.take() {
             self.begin((creator, id), next, response);
         }
         // What was asked before this watcher was there says nothing about it.
-        owners.into_iter().for_each(|stream| self.ask_progress_again(stream));
-        self.join(&wish);
+        for stream in owners {
+            self.ask_progress_again(stream);
+            self.resume_lagging(stream, 0);
+        }
+        self.join(id);
         if is_in_the_future {
             self.begin_earlier(id, revision);
         }
@@ -151,14 +154,14 @@ impl Watches {
     fn deliver(&mut self, id: WatchId, response: &WatchResponse) {
         let Some(share) = self.shares.get_mut(&id) else { return };
         let watches: Vec<WatchKey> = share.watches.iter().copied().collect();
-        let (delivered, wish) = (share.next.unwrap_or(0), share.wish.clone());
+        let delivered = share.next.unwrap_or(0);
         for key in watches {
             self.deliver_to(key, delivered, response);
         }
         let last = response.events.iter().map(revision_of).max().unwrap_or(0);
         if let Some(share) = self.shares.get_mut(&id) {
             share.advance(last + 1);
-            self.join(&wish);
+            self.join(id);
         }
     }
 
@@ -171,10 +174,7 @@ impl Watches {
         let client = self.clients.get_mut(&key.0).expect("it has the watch");
         if client.is_full(limit) {
             // P4: it goes on from here when the client has read.
-            client.is_lagging = true;
-            let watch = self.watch_mut(key);
-            watch.from = first;
-            let share = watch.share.take();
+            let share = client.lag(key.1, first);
             return self.leave(share, key);
         }
         let events: Vec<Event> = response.events.iter().filter(is_new).cloned().collect();
@@ -198,8 +198,7 @@ impl Watches {
         let Some(share) = self.shares.get_mut(&id) else { return };
         share.is_synced = true;
         share.advance(header.revision + 1);
-        let (watches, wish) = (share.watches.clone(), share.wish.clone());
-        for (stream, name) in watches {
+        for (stream, name) in share.watches.clone() {
             let watch = self.watch_mut((stream, name));
             let wants_it = watch.progress && watch.from <= header.revision + 1;
             if wants_it && !self.clients[&stream].is_full(self.limits.queue) {
@@ -210,7 +209,7 @@ impl Watches {
                 );
             }
         }
-        self.join(&wish);
+        self.join(id);
     }
 
     /// All that the member has been asked to watch is told up to this revision.
@@ -219,9 +218,7 @@ impl Watches {
         for share in self.shares.values_mut().filter(|share| share.is_answered) {
             share.is_synced = true;
         }
-        let wishes = self.alike.iter().filter(|(_, alike)| alike.len() > 1);
-        let wishes: Vec<_> = wishes.map(|(wish, _)| wish.clone()).collect();
-        wishes.iter().for_each(|wish| self.join(wish));
+        self.join_all();
         let told: Vec<StreamId> = self
             .progress
             .iter()
@@ -251,15 +248,18 @@ impl Watches {
         })
     }
 
+    /// A client has read a message.
     pub(super) fn read(&mut self, stream: StreamId, bytes: usize) {
-        let limit = self.limits.queue;
         let Some(client) = self.clients.get_mut(&stream) else { return };
-        if !client.read(bytes, limit) {
-            return;
+        client.read(bytes);
+        self.resume_lagging(stream, self.limits.queue / 2);
+    }
+
+    /// Lets one more watch of a client go on, unless it has more than so many bytes to read (P5).
+    fn resume_lagging(&mut self, stream: StreamId, unread: usize) {
+        if let Some(name) = self.clients.get_mut(&stream).and_then(|it| it.next_lagging(unread)) {
+            self.resume((stream, name));
         }
-        let waiting = client.watches.iter().filter(|(_, watch)| watch.share.is_none());
-        let waiting: Vec<WatchId> = waiting.map(|(name, _)| *name).collect();
-        waiting.into_iter().for_each(|name| self.resume((stream, name)));
     }
 
     pub(super) fn response(&self, name: WatchId) -> WatchResponse {

@@ -288,6 +288,33 @@ fn a_thousand_new_watches_become_one_watcher() {
 }
 
 #[test]
+fn the_member_does_not_send_all_events_again_whenever_a_slow_client_has_read() {
+    let (mut world, stream, keys) = (World::new(1), StreamId(1), Vec::from_iter(1..=200));
+    world.change_connection();
+    world.member.is_quiet = true;
+    world.open();
+    for key in &keys {
+        let create = WatchCreateRequest { key: vec![*key].into(), ..Default::default() };
+        world.clients.get_mut(&stream).unwrap().asked.push_back(create.clone());
+        world.step(WatchInput::Request(stream, RequestUnion::CreateRequest(create)));
+        world.work();
+    }
+    world.member.put(&keys);
+    let mut sent = 0;
+    for _ in &keys {
+        world.asking.drain(..).for_each(|request| world.member.ask(request));
+        (0..1000).for_each(|_| world.member.work(&mut world.random));
+        while let Some(response) = world.member.say() {
+            sent += response.events.len();
+            world.step(WatchInput::Told(response));
+        }
+        world.read(stream);
+    }
+    world.finish();
+    assert!((keys.len()..=3 * keys.len()).contains(&sent), "{sent} events");
+}
+
+#[test]
 fn a_watch_in_the_future_keeps_progress_from_its_own_client_alone() {
     let mut world = World::new(1);
     world.change_connection();
