@@ -11,9 +11,14 @@
 //!
 //! Not here: anything that could be wrong in a distributed way. That is the core's.
 
+#![warn(clippy::print_stderr, reason = "it can panic: use `to_stderr!`")]
+
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
+
+#[macro_use]
+mod stderr;
 
 #[cfg(all(debug_assertions, not(test)))]
 mod allocations;

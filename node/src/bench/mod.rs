@@ -226,7 +226,7 @@ fn write_stdout(text: &str) {
 }
 
 fn complain(text: &str) -> ExitCode {
-    eprintln!("quorate bench: {text}");
+    to_stderr!("quorate bench: {text}");
     ExitCode::FAILURE
 }
 
@@ -448,7 +448,7 @@ async fn measure_run(
     let outcome = run.await?;
     let client = Span { before: before.0, after: Usage::of(&own)? };
     // If the server has died under the load, the rest of the result still counts.
-    let after = Usage::of(pids).inspect_err(|why| eprintln!("quorate bench: {why}")).ok();
+    let after = Usage::of(pids).inspect_err(|why| to_stderr!("quorate bench: {why}")).ok();
     let server = after.map(|after| Span { before: before.1, after });
     Ok(Summary::new(title, &outcome, &client, server.filter(|_| !pids.is_empty()).as_ref()))
 }

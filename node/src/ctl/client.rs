@@ -5,9 +5,10 @@
 //!                      after c again a, until the command times out
 //! ```
 //!
+//! The kernel accepts connections for a process that hangs, so an endpoint is reached only when it has said something.
 //! If an endpoint cannot be reached, any command can be sent to the next one. But after the answer
 //! "unavailable", or if the connection breaks during a call, the command may have been carried out:
-//! then only reads are repeated.
+//! then only reads are repeated. Those that need a leader go first to a member that has one.
 //!
 //! Streams outlive their connections. The commands that use them open them again at the next
 //! endpoint ([`Client::connect`]) if [`is_transient`] says that this may help.
@@ -20,6 +21,8 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -57,15 +60,17 @@ const NO_LEADER: &str = "etcdserver: no leader";
 /// A client of a cluster.
 #[derive(Clone)]
 pub struct Client {
-    endpoints: Vec<(Endpoint, Connector)>,
+    endpoints: Vec<(Endpoint, Place)>,
+    /// The endpoint that was reached last: the next call begins there.
+    first: Arc<AtomicUsize>,
     trouble: Trouble,
-    /// The endpoints that could not be reached when they were last tried, and why.
-    unreached: Arc<Mutex<BTreeMap<String, String>>>,
+    /// The endpoints that could not be reached when they were last tried, and why, unless that was told.
+    unreached: Arc<Mutex<BTreeMap<String, Option<String>>>>,
     /// How long a call may take, with all its attempts. None: for ever.
     limit: Option<Duration>,
     /// The user, if the calls are somebody's.
     login: Option<Login>,
-    /// How long the login may take.
+    /// How long it may take to reach an endpoint, and to log in there.
     dial_timeout: Duration,
 }
 
@@ -85,8 +90,17 @@ pub struct Connected {
 pub enum Repeat {
     /// It changes nothing.
     Harmless,
+    /// The same, and a member answers it without a leader.
+    Local,
     /// It would change something twice.
     Never,
+}
+
+impl Repeat {
+    /// That of a read.
+    pub fn of_read(is_serializable: bool) -> Self {
+        if is_serializable { Self::Local } else { Self::Harmless }
+    }
 }
 
 impl Client {
@@ -116,15 +130,14 @@ impl Client {
             Some(login) if login.ask_password()? => Some(login.clone()),
             Some(_) | None => None,
         };
-        let trouble = Trouble::default();
         let endpoints = endpoints.iter().map(|text| {
-            let connector =
-                Connector { place: place(text, settings, b"h2")?, trouble: trouble.clone() };
-            Ok((endpoint(text, &connector.place, settings)?, connector))
+            let place = place(text, settings, b"h2")?;
+            Ok((endpoint(text, &place, settings)?, place))
         });
         Ok(Self {
             endpoints: endpoints.collect::<Result<_, _>>()?,
-            trouble,
+            first: Arc::default(),
+            trouble: Trouble::default(),
             unreached: Arc::default(),
             limit: Some(settings.command_timeout),
             login,
@@ -202,18 +215,20 @@ impl Client {
     /// Why there was no answer in time, as far as that is known.
     fn log_delay(&self) {
         self.log_trouble();
-        for (endpoint, why) in std::mem::take(&mut *self.unreached()) {
-            log("warn", &format!("cannot connect to {endpoint}: {why}"));
+        for (endpoint, why) in self.unreached().iter_mut() {
+            if let Some(why) = why.take() {
+                log("warn", &format!("cannot connect to {endpoint}: {why}"));
+            }
         }
     }
 
-    fn unreached(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, String>> {
+    fn unreached(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Option<String>>> {
         self.unreached.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits for `work`, but no longer than a call may take.
     pub async fn in_time<Done>(&self, work: impl Future<Output = Done>) -> Result<Done, Failure> {
-        let Some(limit) = self.limit else { return Ok(work.await) };
+        let Some(limit) = self.limit else { return Ok(self.without_limit(work).await) };
         let late = |_| {
             self.log_delay();
             Failure::new(Exit::Error, LATE)
@@ -221,10 +236,22 @@ impl Client {
         tokio::time::timeout(limit, work).await.map_err(late)
     }
 
+    /// Waits for `work` however long it takes, and says so if no endpoint can be reached.
+    async fn without_limit<Done>(&self, work: impl Future<Output = Done>) -> Done {
+        let mut work = pin!(work);
+        loop {
+            match tokio::time::timeout(self.dial_timeout.max(TLS_PAUSE), &mut work).await {
+                Ok(done) => return done,
+                Err(_) if self.unreached().len() == self.endpoints() => self.log_delay(),
+                Err(_) => {}
+            }
+        }
+    }
+
     /// Connects to the first endpoint that can be reached from the one at `place` on, however
     /// long that takes, for a stream. The error is the refusal of the login.
     pub async fn connect(&self, place: usize) -> Result<Connected, Status> {
-        let connected = self.reach(place).await;
+        let connected = self.without_limit(self.reach(place)).await;
         // A token expires if it is not used for minutes, and a stream uses it at its beginning only.
         self.login.iter().for_each(Login::forget);
         connected
@@ -255,8 +282,8 @@ impl Client {
     async fn reach(&self, place: usize) -> Result<Connected, Status> {
         for place in place.. {
             let place = place % self.endpoints.len();
-            if let Some(channel) = self.open(place).await? {
-                return Ok(Connected { channel, place });
+            if let Some((channel, token)) = self.open(place).await? {
+                return Ok(Connected { channel: InterceptedService::new(channel, token), place });
             }
             if place + 1 == self.endpoints.len() {
                 let pause = self.pause();
@@ -276,48 +303,66 @@ impl Client {
     where
         Waiting: Future<Output = Result<Response<Answer>, Status>>,
     {
+        let (count, first) = (self.endpoints(), self.first.load(Ordering::Relaxed));
+        let mut needs_leader = count > 1 && repeat == Repeat::Harmless;
         loop {
-            for place in 0..self.endpoints.len() {
-                let Some(channel) = self.open(place).await? else { continue };
+            for place in (first..count).chain(0..first) {
+                let Some((channel, token)) = self.open(place).await? else { continue };
+                let channel = InterceptedService::new(channel, token.needing_leader(needs_leader));
                 let mut answer = ask(channel.clone()).await;
                 // Whoever has no other member to ask is told why if he insists.
                 if self.endpoints.len() == 1 && answer.as_ref().is_err_and(is_unprocessed) {
                     answer = ask(channel).await;
                 }
                 match answer {
-                    Err(status) if is_unanswered(&status) && repeat == Repeat::Harmless => {}
+                    Err(status) if is_unanswered(&status) && repeat != Repeat::Never => {}
                     Err(status) if is_unprocessed(&status) => {}
                     answer => return answer,
                 }
             }
+            needs_leader = false;
             tokio::time::sleep(self.pause()).await;
         }
     }
 
     /// Connects to one endpoint, and logs in there if that is not done. None if it does not answer.
-    async fn open(&self, place: usize) -> Result<Option<UserChannel>, Status> {
-        let (endpoint, connector) = &self.endpoints[place];
-        let name = connector.place.to_string();
-        let channel = match endpoint.connect_with_connector(connector.clone()).await {
+    async fn open(&self, place: usize) -> Result<Option<(Channel, Token)>, Status> {
+        let name = self.endpoints[place].1.to_string();
+        let channel = match self.dial(place).await {
             Ok(channel) => channel,
-            Err(error) => {
+            Err(why) => {
                 // What is wrong with TLS is told in its own words.
                 if !self.trouble.is_set() {
-                    self.unreached().insert(name, cause(&error));
+                    self.unreached().entry(name).or_insert(Some(why));
                 }
                 return Ok(None);
             }
         };
         self.unreached().remove(&name);
+        self.first.store(place, Ordering::Relaxed);
         let token = match &self.login {
             Some(login) => login.token(channel.clone()).await,
             None => Ok(Token::default()),
         };
         match token {
-            Ok(token) => Ok(Some(InterceptedService::new(channel, token))),
+            Ok(token) => Ok(Some((channel, token))),
             Err(status) if is_unanswered(&status) => Ok(None),
             Err(status) => Err(status),
         }
+    }
+
+    /// Connects to one endpoint. If there are others, waits for its first bytes, too.
+    async fn dial(&self, place: usize) -> Result<Channel, String> {
+        let (endpoint, place) = &self.endpoints[place];
+        let connector = Connector::new(place.clone(), self.trouble.clone());
+        let heard = Arc::clone(&connector.heard);
+        let channel = endpoint.connect_with_connector(connector).await;
+        let channel = channel.map_err(|error| cause(&error))?;
+        if self.endpoints() > 1 {
+            let heard = tokio::time::timeout(self.dial_timeout, heard.notified()).await;
+            heard.map_err(|_| "it accepts a connection, and says nothing")?;
+        }
+        Ok(channel)
     }
 }
 
@@ -366,7 +411,11 @@ pub fn endpoint(text: &str, place: &Place, settings: &Settings) -> Result<Endpoi
 
 /// A request that a member without a leader refuses, instead of letting it wait.
 pub fn with_leader<Message>(message: Message) -> Request<Message> {
-    let mut request = Request::new(message);
+    require_leader(Request::new(message))
+}
+
+/// Makes a request such a one.
+pub fn require_leader<Message>(mut request: Request<Message>) -> Request<Message> {
     let value = tonic::metadata::MetadataValue::from_static("true");
     request.metadata_mut().insert("hasleader", value);
     request

@@ -16,6 +16,7 @@ use std::task::{Context, Poll};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::Notify;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 
@@ -30,6 +31,8 @@ pub struct Connector {
     pub place: Place,
     /// The last TLS connection that did not come about, and why.
     pub trouble: Trouble,
+    /// Told when something has come from the server, or its connection has ended.
+    pub heard: Arc<Notify>,
 }
 
 /// Where an endpoint is.
@@ -77,6 +80,8 @@ impl Trouble {
 pub struct Watched {
     stream: Stream,
     trouble: Trouble,
+    /// None once it is told.
+    heard: Option<Arc<Notify>>,
 }
 
 impl AsyncRead for Watched {
@@ -90,6 +95,9 @@ impl AsyncRead for Watched {
             && let Some(why) = tls::refusal(error)
         {
             self.trouble.set(format!("the TLS connection has ended: {why}"));
+        }
+        if let Some(heard) = self.heard.take_if(|_| result.is_ready()) {
+            heard.notify_one();
         }
         result
     }
@@ -114,6 +122,11 @@ impl AsyncWrite for Watched {
 }
 
 impl Connector {
+    /// One that notes its trouble there.
+    pub fn new(place: Place, trouble: Trouble) -> Self {
+        Self { place, trouble, heard: Arc::default() }
+    }
+
     /// Connects, and begins TLS if the place asks for it.
     pub async fn connect(self) -> io::Result<TokioIo<Watched>> {
         let stream = match self.place {
@@ -130,7 +143,7 @@ impl Connector {
                 }
             }
         };
-        Ok(TokioIo::new(Watched { stream, trouble: self.trouble }))
+        Ok(TokioIo::new(Watched { stream, trouble: self.trouble, heard: Some(self.heard) }))
     }
 }
 

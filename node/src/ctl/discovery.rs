@@ -34,7 +34,7 @@ pub async fn find_endpoints(settings: &mut Settings, flags: &Flags) -> Result<()
         endpoints.extend(plain.iter().map(Record::url));
     } else {
         for record in &plain {
-            eprintln!("ignoring discovered insecure endpoint \"{}\"", record.url());
+            to_stderr!("ignoring discovered insecure endpoint \"{}\"", record.url());
         }
     }
     if endpoints.is_empty() {

@@ -73,7 +73,7 @@ pub async fn status(
         match status_of(&endpoint, settings).await {
             Ok(status) => list.push(EndpointStatus { endpoint, status }),
             Err(failure) => {
-                eprintln!("Failed to get the status of endpoint {endpoint} ({})", failure.text);
+                to_stderr!("Failed to get the status of endpoint {endpoint} ({})", failure.text);
                 failed = true;
             }
         }
@@ -102,7 +102,7 @@ pub async fn health(
     if settings.format == Format::Simple {
         for EndpointHealth { endpoint, error, .. } in &list {
             if let Some(error) = error {
-                eprintln!("{endpoint} is unhealthy: failed to commit proposal: {error}");
+                to_stderr!("{endpoint} is unhealthy: failed to commit proposal: {error}");
             }
         }
     }
@@ -125,7 +125,7 @@ pub async fn hash_kv(
         match hash_of(&endpoint, flags.int("rev"), settings).await {
             Ok(hash) => list.push(EndpointHash { endpoint, hash }),
             Err(failure) => {
-                eprintln!("Failed to get the hash of endpoint {endpoint} ({})", failure.text);
+                to_stderr!("Failed to get the hash of endpoint {endpoint} ({})", failure.text);
                 failed = Err(failure);
             }
         }

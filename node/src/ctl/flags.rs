@@ -2,7 +2,7 @@
 //! `--name=value`, until `--`. A bool takes a value only in the form `--name=value`.
 //!
 //! A flag is declared once, in a table. Its value is checked when it is read from the command line,
-//! and kept as text. Defaults are not kept, so it is known whether a value was given.
+//! and kept as it was given. Defaults are not kept, so it is known whether a value was given.
 //!
 //! Not here: which flags there are (`settings.rs`, `mod.rs`).
 
@@ -40,6 +40,8 @@ pub enum Kind {
     Duration,
     /// Any text.
     Text,
+    /// Any bytes: a key, or a part of one.
+    Bytes,
     /// Texts separated by commas. If the flag is given again, they are added.
     List,
 }
@@ -47,7 +49,7 @@ pub enum Kind {
 /// The flags that a command knows, with the values given to them.
 pub struct Flags {
     known: Vec<&'static Flag>,
-    given: BTreeMap<&'static str, String>,
+    given: BTreeMap<&'static str, Vec<u8>>,
     before_dashes: Option<usize>,
 }
 
@@ -82,13 +84,18 @@ impl Flag {
         self
     }
 
-    fn check(&self, value: &str) -> Result<(), String> {
+    fn check(&self, value: &[u8]) -> Result<(), String> {
+        let value = match str::from_utf8(value) {
+            Ok(value) => value,
+            Err(_) if self.kind == Kind::Bytes => return Ok(()),
+            Err(_) => return Err("it is not valid UTF-8".to_owned()),
+        };
         match self.kind {
             Kind::Bool => go::parse_bool(value).map(drop),
             Kind::Int => go::parse_int(value).map(drop),
             Kind::Unsigned => go::parse_unsigned(value).map(drop),
             Kind::Duration => go::parse_duration(value).map(drop),
-            Kind::Text | Kind::List => Ok(()),
+            Kind::Text | Kind::Bytes | Kind::List => Ok(()),
         }
     }
 }
@@ -110,7 +117,7 @@ impl Flags {
                     others.extend(args.map(<[u8]>::to_vec));
                     break;
                 }
-                [b'-', b'-', long @ ..] => self.take_long(&text(long), &mut args)?,
+                [b'-', b'-', long @ ..] => self.take_long(long, &mut args)?,
                 [b'-', letters @ ..] if !letters.is_empty() => {
                     self.take_letters(&text(letters), &mut args)?;
                 }
@@ -143,7 +150,7 @@ impl Flags {
     }
 
     /// Sets a flag from somewhere else than the command line.
-    pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+    pub fn set(&mut self, name: &str, value: &[u8]) -> Result<(), String> {
         let flag = self.flag(name);
         self.store(flag, value)
     }
@@ -155,8 +162,13 @@ impl Flags {
 
     /// The value of a text.
     pub fn text(&self, name: &str) -> &str {
+        str::from_utf8(self.bytes(name)).expect("checked when it was set")
+    }
+
+    /// The value as it was given.
+    pub fn bytes(&self, name: &str) -> &[u8] {
         let flag = self.flag(name);
-        self.given.get(flag.name).map_or(flag.default, String::as_str)
+        self.given.get(flag.name).map_or(flag.default.as_bytes(), Vec::as_slice)
     }
 
     /// The value of a switch.
@@ -174,30 +186,28 @@ impl Flags {
         go::parse_duration(self.text(name)).expect("checked when it was set")
     }
 
-    /// The values of a list.
+    /// The values of a list, without blanks and quotes around them.
     pub fn list(&self, name: &str) -> Vec<String> {
-        let text = self.text(name);
-        text.split(',').filter(|part| !part.is_empty()).map(str::to_owned).collect()
+        let parts = self.text(name).split(',').map(|part| part.trim().trim_matches('"'));
+        parts.filter(|part| !part.is_empty()).map(str::to_owned).collect()
     }
 
     fn take_long<'a>(
         &mut self,
-        long: &str,
+        long: &[u8],
         rest: &mut impl Iterator<Item = &'a [u8]>,
     ) -> Result<(), Refused> {
-        let (name, value) = match long.split_once('=') {
-            Some((name, value)) => (name, Some(value.to_owned())),
-            None => (long, None),
-        };
+        let mut parts = long.splitn(2, |byte| *byte == b'=');
+        let (name, value) = (parts.next().map(text).unwrap_or_default(), parts.next());
         if name.is_empty() || name.starts_with('-') {
-            return Err(Refused::Bad(format!("bad flag syntax: --{long}")));
+            return Err(Refused::Bad(format!("bad flag syntax: --{}", text(long))));
         }
         let Some(flag) = self.known.iter().copied().find(|flag| flag.name == name) else {
             return Err(unknown(name == "help", || format!("unknown flag: --{name}")));
         };
         let missing = || format!("flag needs an argument: --{name}");
         let value = value_of(flag, value, rest).ok_or_else(|| Refused::Bad(missing()))?;
-        self.store_or_refuse(flag, &value)
+        self.store_or_refuse(flag, value)
     }
 
     /// `-w json`, `-w=json` or `-wjson`. Switches may precede it in the same argument: `-dwjson`.
@@ -215,14 +225,14 @@ impl Flags {
                 return Err(unknown(letter == 'h', text));
             };
             let value = match left.strip_prefix('=') {
-                Some(value) => Some(value.to_owned()),
+                Some(value) => Some(value.as_bytes()),
                 None if flag.kind == Kind::Bool || left.is_empty() => None,
-                None => Some(left.to_owned()),
+                None => Some(left.as_bytes()),
             };
             let is_last = value.is_some() || flag.kind != Kind::Bool;
             let missing = || format!("flag needs an argument: '{letter}' in -{letters}");
             let value = value_of(flag, value, rest).ok_or_else(|| Refused::Bad(missing()))?;
-            self.store_or_refuse(flag, &value)?;
+            self.store_or_refuse(flag, value)?;
             if is_last {
                 break;
             }
@@ -230,21 +240,20 @@ impl Flags {
         Ok(())
     }
 
-    fn store_or_refuse(&mut self, flag: &'static Flag, value: &str) -> Result<(), Refused> {
+    fn store_or_refuse(&mut self, flag: &'static Flag, value: &[u8]) -> Result<(), Refused> {
         self.store(flag, value).map_err(|why| {
             let letter = flag.short.map_or(String::new(), |letter| format!("-{letter}, "));
-            let value = go::quote(value.as_bytes());
-            let name = flag.name;
-            Refused::Bad(format!("invalid argument {value} for \"{letter}--{name}\" flag: {why}"))
+            let (name, value) = (flag.name, quoted(value));
+            Refused::Bad(format!("invalid argument {value}for \"{letter}--{name}\" flag: {why}"))
         })
     }
 
-    fn store(&mut self, flag: &'static Flag, value: &str) -> Result<(), String> {
+    fn store(&mut self, flag: &'static Flag, value: &[u8]) -> Result<(), String> {
         flag.check(value)?;
         match self.given.get_mut(flag.name) {
             Some(list) if flag.kind == Kind::List => {
-                list.push(',');
-                list.push_str(value);
+                list.push(b',');
+                list.extend_from_slice(value);
             }
             Some(_) | None => drop(self.given.insert(flag.name, value.to_owned())),
         }
@@ -268,18 +277,17 @@ fn unknown(asks_for_help: bool, text: impl FnOnce() -> String) -> Refused {
     if asks_for_help { Refused::Help } else { Refused::Bad(text()) }
 }
 
-fn value_of<'a>(
+/// A refused value and a blank behind it. One that is refused because it is no text is left out: it may be a password.
+pub fn quoted(value: &[u8]) -> String {
+    str::from_utf8(value).map_or(String::new(), |_| go::quote(value) + " ")
+}
+
+fn value_of<'a: 'b, 'b>(
     flag: &Flag,
-    attached: Option<String>,
+    attached: Option<&'b [u8]>,
     rest: &mut impl Iterator<Item = &'a [u8]>,
-) -> Option<String> {
-    match (attached, flag.kind) {
-        (Some(value), _) => Some(value),
-        (None, Kind::Bool) => Some("true".to_owned()),
-        (None, Kind::Int | Kind::Unsigned | Kind::Duration | Kind::Text | Kind::List) => {
-            rest.next().map(text)
-        }
-    }
+) -> Option<&'b [u8]> {
+    attached.or_else(|| if flag.kind == Kind::Bool { Some(b"true") } else { rest.next() })
 }
 
 #[cfg(test)]
@@ -343,5 +351,23 @@ mod tests {
         for (args, expected) in table {
             assert_eq!(refusal(&args), expected);
         }
+    }
+
+    #[test]
+    fn only_a_key_may_be_no_text() {
+        use std::os::unix::ffi::OsStringExt;
+        static KEY: Flag = Flag::new("key", Kind::Bytes, "", "");
+        let mut flags = Flags::new(FLAGS.iter().chain([&KEY]).collect());
+        let mut parse = |arg: &[u8]| flags.parse(&[OsString::from_vec(arg.to_vec())]);
+        let refused = "invalid argument for \"-w, --write-out\" flag: it is not valid UTF-8";
+        assert_eq!(parse(b"--write-out=p\xe4ss"), Err(Refused::Bad(refused.to_owned())));
+        assert_eq!(parse(b"--key=\xff="), Ok(Vec::new()));
+        assert_eq!(flags.bytes("key"), b"\xff=");
+    }
+
+    #[test]
+    fn a_list_may_have_blanks_and_quotes() {
+        let (flags, _) = parse(&["--endpoints", "a, \"b\",c\r"]).unwrap();
+        assert_eq!(flags.list("endpoints"), ["a", "b", "c"]);
     }
 }

@@ -148,10 +148,16 @@ pub fn quote(bytes: &[u8]) -> String {
     let mut quoted = String::from("\"");
     for chunk in bytes.utf8_chunks() {
         chunk.valid().chars().for_each(|c| quote_char(c, &mut quoted));
-        chunk.invalid().iter().for_each(|byte| escape(&mut quoted, format_args!("\\x{byte:02x}")));
+        quoted.extend(chunk.invalid().iter().flat_map(|byte| escaped(*byte)).map(char::from));
     }
     quoted.push('"');
     quoted
+}
+
+/// A byte as `\x` and two digits.
+pub fn escaped(byte: u8) -> [u8; 4] {
+    let digit = |value: u8| b"0123456789abcdef"[usize::from(value)];
+    [b'\\', b'x', digit(byte >> 4), digit(byte & 15)]
 }
 
 fn quote_char(c: char, quoted: &mut String) {
@@ -173,10 +179,13 @@ fn quote_char(c: char, quoted: &mut String) {
     }
 }
 
-/// Rust's `escape_debug` escapes what Go calls unprintable. It also escapes quotes, and a combining
+/// Rust's `escape_debug` escapes what Go calls unprintable. It also escapes a combining
 /// mark without a letter before it: hence the `a`.
 fn is_printable(c: char) -> bool {
-    c == '\'' || format!("a{c}").escape_debug().count() == 2
+    if c.is_ascii() {
+        return !c.is_ascii_control();
+    }
+    format!("a{c}").escape_debug().count() == 2
 }
 
 fn escape(quoted: &mut String, text: std::fmt::Arguments<'_>) {

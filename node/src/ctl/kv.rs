@@ -107,7 +107,7 @@ async fn get_in_pages(
 ) -> Result<(), Failure> {
     let client = Client::new(settings)?;
     let mut pages = client
-        .call(Repeat::Harmless, |channel| async move {
+        .call(Repeat::of_read(request.serializable), |channel| async move {
             let mut service = KvClient::new(channel).max_decoding_message_size(usize::MAX);
             service.range_stream(request.clone()).await
         })
@@ -153,7 +153,7 @@ pub async fn del(
     if let [first, end] = args
         && !flags.bool("range")
     {
-        eprintln!(
+        to_stderr!(
             "Warning: Keys between {} and {} will be deleted. Please interrupt the command within \
              next 2 seconds to cancel. You can provide `--range` flag to avoid the delay.",
             go::quote(first),
@@ -179,7 +179,7 @@ pub async fn del(
 /// Reads keys.
 pub async fn range(client: &Client, request: RangeRequest) -> Result<RangeResponse, Failure> {
     let answer =
-        client.call(Repeat::Harmless, |channel| {
+        client.call(Repeat::of_read(request.serializable), |channel| {
             let request = request.clone();
             async move {
                 KvClient::new(channel).max_decoding_message_size(usize::MAX).range(request).await

@@ -84,7 +84,7 @@ pub async fn time_to_live(
 /// `lease list`
 pub async fn list(settings: &Settings, printer: &mut Printer<impl Write>) -> Result<(), Failure> {
     let answer = Client::with_given_timeout(settings)?
-        .call(Repeat::Harmless, |channel| async move {
+        .call(Repeat::Local, |channel| async move {
             LeaseClient::new(channel)
                 .max_decoding_message_size(usize::MAX)
                 .lease_leases(LeaseLeasesRequest {})

@@ -15,12 +15,15 @@ use std::io::BufRead;
 
 use super::{Exit, Failure, go};
 
+/// What some editors put at the beginning of a file.
+pub const BYTE_ORDER_MARK: &str = "\u{feff}";
+
 /// Reads one line, without its newline. Text without one counts as the end of the input.
 pub fn read(input: &mut impl BufRead) -> Result<Vec<u8>, String> {
     let mut line = Vec::new();
     input.read_until(b'\n', &mut line).map_err(|why| why.to_string())?;
     match line.pop() {
-        Some(b'\n') => Ok(line),
+        Some(b'\n') => Ok(line.strip_prefix(BYTE_ORDER_MARK.as_bytes()).unwrap_or(&line).to_vec()),
         Some(_) | None => Err("EOF".to_owned()),
     }
 }

@@ -21,6 +21,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use super::Failure;
+use super::client::require_leader;
 use super::password::{self, Password};
 use super::settings::log;
 use crate::rpc::etcdserverpb::auth_client::AuthClient;
@@ -55,7 +56,11 @@ struct State {
 
 /// What the server has given for name and password: nothing if it lets everybody in.
 #[derive(Clone, Default, Debug)]
-pub struct Token(Option<MetadataValue<Ascii>>);
+pub struct Token {
+    value: Option<MetadataValue<Ascii>>,
+    /// Whether the calls that carry it ask for a leader.
+    needs_leader: bool,
+}
 
 impl Login {
     /// From the values of `--user` and `--password`: the name can have the password behind it, if
@@ -126,21 +131,26 @@ impl Login {
 }
 
 impl Token {
+    /// The same for calls that a member without a leader is to refuse, or not.
+    pub fn needing_leader(self, needs_leader: bool) -> Self {
+        Self { needs_leader, ..self }
+    }
+
     fn new(text: &str) -> Result<Self, Status> {
         let mut value: MetadataValue<Ascii> =
             text.parse().map_err(|_| Status::internal("the server has sent an invalid token"))?;
         // `Debug` hides it then.
         value.set_sensitive(true);
-        Ok(Self(Some(value)))
+        Ok(Self { value: Some(value), needs_leader: false })
     }
 }
 
 impl Interceptor for Token {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(token) = &self.0 {
+        if let Some(token) = &self.value {
             request.metadata_mut().insert("token", token.clone());
         }
-        Ok(request)
+        Ok(if self.needs_leader { require_leader(request) } else { request })
     }
 }
 

@@ -149,7 +149,7 @@ pub async fn list(
 /// Asks the cluster for its members.
 pub async fn ask(settings: &Settings, linearizable: bool) -> Result<MemberListResponse, Failure> {
     Client::new(settings)?
-        .call(Repeat::Harmless, |channel| async move {
+        .call(Repeat::of_read(!linearizable), |channel| async move {
             ClusterClient::new(channel).member_list(MemberListRequest { linearizable }).await
         })
         .await

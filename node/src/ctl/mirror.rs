@@ -43,11 +43,11 @@ pub static FLAGS: [Flag; 11] = [
     Flag::new("dest-insecure-transport", Kind::Bool, "true", "connect there without TLS"),
     Flag::new("dest-key", Kind::Text, "", "private key of that certificate"),
     Flag::new("dest-password", Kind::Text, "", "password of --dest-user"),
-    Flag::new("dest-prefix", Kind::Text, "", "beginning of the copies, in the place of --prefix"),
+    Flag::new("dest-prefix", Kind::Bytes, "", "beginning of the copies, in the place of --prefix"),
     Flag::new("dest-user", Kind::Text, "", "name[:password] to log in with at the destination"),
     Flag::new("max-txn-ops", Kind::Unsigned, "128", "most operations in one transaction"),
     Flag::switch("no-dest-prefix", "copy without --prefix at the beginning of the keys"),
-    Flag::new("prefix", Kind::Text, "", "copy only keys that begin with this"),
+    Flag::new("prefix", Kind::Bytes, "", "copy only keys that begin with this"),
     Flag::new("rev", Kind::Int, "0", "copy only changes, from this revision on"),
 ];
 
@@ -68,15 +68,15 @@ pub async fn make_mirror(
     printer: &mut Printer<impl Write>,
 ) -> Result<(), Failure> {
     let [endpoint] = texts(args, "make-mirror takes one destination argument")?;
-    let prefix = flags.text("prefix");
-    let copies = match (flags.bool("no-dest-prefix"), flags.text("dest-prefix")) {
-        (true, "") => "",
+    let prefix = flags.bytes("prefix");
+    let copies = match (flags.bool("no-dest-prefix"), flags.bytes("dest-prefix")) {
+        (true, []) => &[],
         (true, _) => {
             let text = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, \
                         choose one";
             return Err(Failure::new(Exit::Arguments, text));
         }
-        (false, "") => prefix,
+        (false, []) => prefix,
         (false, other) => other,
     };
     // The destination first: if both passwords are missing, they are asked for in this order.
@@ -90,9 +90,9 @@ pub async fn make_mirror(
     };
     let mut mirror = Mirror {
         source,
-        prefix: prefix.as_bytes(),
+        prefix,
         destination: Destination { client: destination, channel: None },
-        copies: copies.as_bytes(),
+        copies,
         most_operations,
         copied: &copied,
     };

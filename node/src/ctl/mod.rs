@@ -89,6 +89,8 @@ pub enum Exit {
     Arguments,
     /// Ctrl-C, in a program whose starter ignores that signal. Shells show the same for the signal.
     CtrlC,
+    /// The same for `SIGTERM`.
+    Terminated,
     /// The code of the program that was run.
     Program(u8),
 }
@@ -105,6 +107,7 @@ impl Exit {
             Self::Output => 6,
             Self::Arguments => 128,
             Self::CtrlC => 130,
+            Self::Terminated => 143,
             Self::Program(code) => code,
         }
     }
@@ -136,8 +139,8 @@ pub fn run(args: &[OsString]) -> ExitCode {
             let near = find::near(&word)
                 .map_or(String::new(), |near| format!("\nDid you mean this?\n\t{near}\n\n"));
             let program = called("etcdctl", "quorate ctl");
-            eprint!("Error: unknown command \"{word}\" for \"etcdctl\"\n{near}");
-            eprintln!("Run '{program} --help' for usage.");
+            to_stderr!("Error: unknown command \"{word}\" for \"etcdctl\"");
+            to_stderr!("{near}Run '{program} --help' for usage.");
             ExitCode::from(Exit::Error.code())
         }
     }
@@ -153,7 +156,7 @@ pub fn called(etcds: &'static str, own: &'static str) -> &'static str {
 pub fn finish(result: Result<(), Failure>) -> ExitCode {
     let Err(failure) = result else { return ExitCode::SUCCESS };
     if !failure.text.is_empty() {
-        eprintln!("Error: {}", failure.text);
+        to_stderr!("Error: {}", failure.text);
     }
     ExitCode::from(failure.exit.code())
 }

@@ -20,6 +20,7 @@ use rustix::termios::{
     LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr,
 };
 
+use super::line::BYTE_ORDER_MARK;
 use super::{Exit, Failure};
 
 /// A password, which no output shows.
@@ -91,7 +92,7 @@ fn read_line(input: &mut impl BufRead) -> io::Result<Vec<u8>> {
 
 fn password(line: Vec<u8>) -> Result<Password, Failure> {
     let text = String::from_utf8(line).map_err(|_| bad("the password is not valid UTF-8"))?;
-    Ok(Password::new(text.trim()))
+    Ok(Password::new(text.trim_start_matches(BYTE_ORDER_MARK).trim()))
 }
 
 fn check_given(password: &Password) -> Result<(), Failure> {

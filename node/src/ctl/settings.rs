@@ -107,7 +107,7 @@ impl Settings {
         take_variables(flags, variables)?;
         if flags.bool("debug") {
             for flag in &GLOBAL {
-                eprintln!("{}={}", variable(flag.name), shown(flag, flags.text(flag.name)));
+                to_stderr!("{}={}", variable(flag.name), shown(flag, flags.text(flag.name)));
             }
         }
         for name in NOT_YET {
@@ -213,7 +213,7 @@ fn take_variables(
             }
             continue;
         };
-        let value = value.to_string_lossy();
+        let value = value.as_encoded_bytes();
         if flags.is_given(flag.name) {
             let text = "conflicting environment variable is shadowed by corresponding \
                         command-line flag (either unset environment variable or disable flag))";
@@ -221,10 +221,10 @@ fn take_variables(
             return Err(Failure::silent(Exit::Error));
         }
         if !value.is_empty() {
-            flags.set(flag.name, &value).map_err(|why| {
+            flags.set(flag.name, value).map_err(|why| {
                 Failure::new(
                     Exit::Arguments,
-                    format!("invalid value \"{value}\" for {name}: {why}"),
+                    format!("invalid value {}for {name}: {why}", super::flags::quoted(value)),
                 )
             })?;
         }
@@ -234,13 +234,13 @@ fn take_variables(
 
 /// A line in the form of etcdctl's log.
 pub fn log(level: &str, text: &str) {
-    eprintln!("{{\"level\":\"{level}\",\"msg\":{}}}", serde_json::Value::from(text));
+    to_stderr!("{{\"level\":\"{level}\",\"msg\":{}}}", serde_json::Value::from(text));
 }
 
 /// The same about a variable.
 fn log_variable(level: &str, text: &str, variable: &str) {
     let variable = serde_json::Value::from(variable);
-    eprintln!("{{\"level\":\"{level}\",\"msg\":\"{text}\",\"environment-variable\":{variable}}}");
+    to_stderr!("{{\"level\":\"{level}\",\"msg\":\"{text}\",\"environment-variable\":{variable}}}");
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ use super::settings::Settings;
 use super::user::texts;
 use super::{Exit, Failure, progress};
 use crate::rpc::etcdserverpb::maintenance_client::MaintenanceClient;
+use crate::serve::wait_for_signal;
 use crate::utl;
 
 /// Bytes of a file that are written before its disk is told to take them.
@@ -46,17 +47,27 @@ pub async fn save(
             format!("snapshot must be requested to one selected node, not multiple [{all}]"),
         ));
     }
+    let client = Client::new(settings)?;
     let mut draft = Draft::create(Path::new(&path))?;
-    let version = receive(settings, &mut draft).await?;
+    let version = tokio::select! {
+        version = receive(&client, settings, &mut draft) => version?,
+        // The codes that a shell shows for these signals. But the draft is removed.
+        Ok(signal) = wait_for_signal() => {
+            return Err(Failure::silent(if signal == "SIGINT" { Exit::CtrlC } else { Exit::Terminated }));
+        }
+    };
     draft.finish()?;
     printer.line(&format!("Snapshot saved at {path}"))?;
     printer.line(&format!("Server version {version}"))
 }
 
 /// Writes the pieces to the file. Returns the version that the server tells.
-async fn receive(settings: &Settings, draft: &mut Draft) -> Result<String, Failure> {
-    let client = Client::new(settings)?;
-    let mut member = MaintenanceClient::new(connect(&client, &settings.endpoints).await?);
+async fn receive(
+    client: &Client,
+    settings: &Settings,
+    draft: &mut Draft,
+) -> Result<String, Failure> {
+    let mut member = MaintenanceClient::new(connect(client, &settings.endpoints).await?);
     let pieces = client.in_time(member.snapshot(SnapshotRequest {})).await?;
     let mut pieces: Streaming<SnapshotResponse> =
         pieces.map_err(|status| refusal(&status))?.into_inner();

@@ -53,7 +53,7 @@ fn push_flags(page: &mut String, title: &str, flags: &[Flag]) {
         let letter = flag.short.map_or("    ".to_owned(), |letter| format!("-{letter}, "));
         let default = match flag.kind {
             Kind::Bool => format!("[={}]", flag.default),
-            Kind::Text => format!("={}", go::quote(flag.default.as_bytes())),
+            Kind::Text | Kind::Bytes => format!("={}", go::quote(flag.default.as_bytes())),
             Kind::List => format!("=[{}]", flag.default),
             Kind::Int | Kind::Unsigned | Kind::Duration => format!("={}", flag.default),
         };

@@ -175,21 +175,21 @@ impl<W: Write> Session<'_, W> {
         let (command, args) = match words.split_first() {
             Some((command, args)) => (command.as_slice(), args),
             None => {
-                eprintln!("Invalid command: {shown} (watch and progress supported)");
+                to_stderr!("Invalid command: {shown} (watch and progress supported)");
                 return Ok(());
             }
         };
         match command {
             b"watch" if args.is_empty() && self.variables.key.is_empty() => {
-                eprintln!("Invalid command {shown} (command type or key is not provided)");
+                to_stderr!("Invalid command {shown} (command type or key is not provided)");
             }
             b"watch" => {
                 if let Err(why) = self.execute_watch(args)? {
-                    eprintln!("Invalid command {shown} ({why})");
+                    to_stderr!("Invalid command {shown} ({why})");
                 }
             }
             b"progress" => self.watchers.ask_progress(),
-            _ => eprintln!("Invalid command {shown} (only support watch)"),
+            _ => to_stderr!("Invalid command {shown} (only support watch)"),
         }
         Ok(())
     }
@@ -209,7 +209,7 @@ impl<W: Write> Session<'_, W> {
     async fn show(&mut self, news: News) -> Result<bool, Failure> {
         let News { watcher, answer } = news;
         if answer.canceled {
-            eprintln!("watch was canceled ({})", reason(&answer));
+            to_stderr!("watch was canceled ({})", reason(&answer));
         }
         self.printer.watch(&answer)?;
         let program = &self.programs[watcher];
@@ -253,7 +253,7 @@ fn command(name: &OsStr, args: &[OsString], revision: i64, event: &Event) -> Com
 async fn run(command: Command, words: &[OsString]) -> Result<(), Failure> {
     let Err(program::Failed { why, .. }) = program::run(command).await else { return Ok(()) };
     let words: Vec<_> = words.iter().map(|word| go::quote(word.as_bytes())).collect();
-    eprintln!("command [{}] error ({why})", words.join(" "));
+    to_stderr!("command [{}] error ({why})", words.join(" "));
     Err(Failure::silent(Exit::Error))
 }
 

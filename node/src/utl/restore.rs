@@ -49,7 +49,7 @@ pub fn restore(flags: Restore) -> Result<(), Failure> {
     let store = Store::restore(&database, restoration).map_err(wrong)?;
     target.make(&founders, &store).map_err(failed)?;
     let wal = target.wal.as_ref().map(|wal| format!(" --wal-dir {}", wal.display()));
-    eprintln!(
+    to_stderr!(
         "restored {} keys at revision {} for member {name}: start it with --data-dir {}{}",
         store.keys(),
         store.revision(),

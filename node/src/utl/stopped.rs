@@ -38,7 +38,7 @@ pub fn save(data: &Path, wal: Option<&Path>, path: &Path) -> Result<(), Failure>
     draft.finish()?;
     println!("Snapshot saved at {}", path.display());
     // Not the revision: a leader that was cut off has a high one, of writes that nobody was told of.
-    eprintln!("The log ends in term {}, at index {}", term.0, index.0);
+    to_stderr!("The log ends in term {}, at index {}", term.0, index.0);
     Ok(())
 }
 
@@ -63,7 +63,7 @@ pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Re
     let founders = Founders { name, urls, all: &members, token };
     let store = begin_anew(&store, founders.members(), &target.data)?;
     target.make(&founders, &store).map_err(failed)?;
-    eprintln!(
+    to_stderr!(
         "took over {} keys at revision {} as member {name}: start it with --data-dir {}",
         store.keys(),
         store.revision(),

@@ -1,6 +1,9 @@
 //! `quorate ctl` and `etcdctl` with three members of Quorate: leaders that are moved, and watches
 //! and leases that outlive the member that served them.
 
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read};
+use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 
 use crate::common::cluster::started;
@@ -122,6 +125,53 @@ fn a_lease_outlives_a_member_that_falls_silent() {
     assert_eq!(keeper.next_lines(1), alive);
     servers[0].signal("STOP");
     assert_eq!(keeper.next_lines(1), alive);
+}
+
+#[test]
+fn an_endpoint_that_says_nothing_or_has_no_leader_is_passed_over() {
+    let mut healthy = Server::single();
+    healthy.run();
+    let mut others = started(&[]);
+    others[1].signal("STOP");
+    others[2].kill();
+    assert!(ctl(&[&others[1], &healthy], "put a 1 --dial-timeout=500ms").status.success());
+    wait("no leader", || others[0].get("/metrics").1.contains("has_leader 0").then_some(()));
+    assert_eq!(ctl(&[&others[0], &healthy], "get a").stdout, b"a\n1\n");
+    let alone = ctl(&[&others[0], &healthy], "get a --consistency=s");
+    assert_eq!((alone.status.code(), alone.stdout), (Some(0), Vec::new()), "this needs no leader");
+}
+
+#[test]
+fn a_command_without_a_time_limit_names_an_endpoint_that_it_cannot_reach() {
+    let mut command = quorate();
+    command.args(["ctl", &format!("--endpoints=127.0.0.1:{}", free_port()), "watch", "a"]);
+    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+    let line = BufReader::new(child.stderr.take().unwrap()).lines().next().unwrap().unwrap();
+    child.kill().and_then(|()| child.wait()).unwrap();
+    assert!(line.contains("cannot connect to 127.0.0.1:"), "{line}");
+}
+
+#[test]
+fn a_full_stderr_changes_no_exit_code() {
+    let mut command = quorate();
+    command.args(["ctl", "get"]).stderr(File::create("/dev/full").unwrap());
+    assert_eq!(command.status().unwrap().code(), Some(128));
+}
+
+#[test]
+fn an_interrupted_backup_leaves_no_file() {
+    let (directory, silent) =
+        (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let mut command = quorate();
+    command.args(["ctl", &format!("--endpoints={}", silent.local_addr().unwrap())]);
+    command.args(["snapshot", "save", "file"]).current_dir(&directory);
+    let mut saving =
+        Stream::new(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap(), "save");
+    // By its first bytes it waits for signals.
+    let (mut connection, _) = silent.accept().unwrap();
+    connection.read_exact(&mut [0]).unwrap();
+    saving.signal("TERM");
+    assert_eq!((saving.end().0, directory.path().read_dir().unwrap().count()), (Some(143), 0));
 }
 
 #[test]

@@ -27,7 +27,7 @@ pub async fn of(endpoint: &str, settings: &Settings) -> Result<f64, String> {
 
 async fn fetch(endpoint: &str, settings: &Settings) -> Result<String, String> {
     let place = client::place(endpoint, settings, b"http/1.1").map_err(|failure| failure.text)?;
-    let connector = Connector { place, trouble: Default::default() };
+    let connector = Connector::new(place, Default::default());
     let stream = connector.connect().await.map_err(|why| why.to_string())?;
     let (mut sender, connection) = http1::handshake(stream).await.map_err(|why| why.to_string())?;
     tokio::spawn(connection);

@@ -268,7 +268,7 @@ fn push_pair(text: &mut Vec<u8>, pair: &KeyValue, hex: bool) {
 
 fn push_line(text: &mut Vec<u8>, bytes: &[u8], hex: bool) {
     if hex {
-        bytes.iter().for_each(|byte| text.extend(format!("\\x{byte:02x}").bytes()));
+        text.extend(bytes.iter().flat_map(|byte| go::escaped(*byte)));
     } else {
         text.extend_from_slice(bytes);
     }

@@ -108,7 +108,7 @@ impl Upstream {
         loop {
             let Some(address) = lock(&self.endpoints).stay(&tried) else { return Err(why) };
             let place = place(&address, &self.settings, b"http/1.1").map_err(Failure::into_text)?;
-            let connector = Connector { place, trouble: Reason::default() };
+            let connector = Connector::new(place, Reason::default());
             why = match timeout(self.settings.dial_timeout, connector.connect()).await {
                 Ok(Ok(stream)) => return Ok((address, stream)),
                 Ok(Err(error)) => error.to_string(),
@@ -308,7 +308,7 @@ impl Upstream {
         let endpoint = endpoint(address, &place, &self.settings).map_err(Failure::into_text)?;
         let endpoint = endpoint.initial_connection_window_size(CONNECTION_WINDOW);
         let reason = Reason::default();
-        let connector = Connector { place, trouble: reason.clone() };
+        let connector = Connector::new(place, reason.clone());
         let connected = endpoint.connect_with_connector(connector).await;
         connected.map_err(|error| reason.take().unwrap_or_else(|| cause(&error)))
     }

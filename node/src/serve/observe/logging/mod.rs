@@ -122,7 +122,7 @@ pub fn say_why(what: impl fmt::Display) {
     if !IS_ON_TERMINAL.load(Ordering::Relaxed) {
         tracing::error!("{what}");
     }
-    eprintln!("quorate: {what}");
+    to_stderr!("quorate: {what}");
 }
 
 /// Ends the process, because going on could break a promise. There is nothing to clean up: the
