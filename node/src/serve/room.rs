@@ -185,6 +185,7 @@ impl Disks {
         self.last.store(self.now(), Ordering::Relaxed);
         // A file system that does not tell has all the room that is needed.
         let disks = self.directories.iter().filter_map(|directory| statvfs(directory).ok());
+        let disks = disks.filter(|disk| disk.f_blocks > 0);
         let room = disks.map(|disk| (disk.f_frsize * disk.f_bavail, disk.f_frsize * disk.f_blocks));
         let (free, size) = room.min().unwrap_or((u64::MAX, u64::MAX));
         self.size.store(size, Ordering::Relaxed);

@@ -20,6 +20,9 @@ use crate::listener::Http2;
 /// More causes a warning, as in etcd.
 const RECOMMENDED_REQUEST_BYTES: usize = 10 << 20;
 
+/// Five of the shortest heartbeats. With fewer ticks, members would depose each other for ever.
+const SHORTEST_ELECTION: Ticks = Ticks(5);
+
 /// What the flags come to.
 pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
     let (heartbeat, election) = (flags.heartbeat_interval, flags.election_timeout);
@@ -72,7 +75,7 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
         may_found: flags.initial_cluster_state == "new",
         token: flags.initial_cluster_token,
         heartbeat: Ticks::from_millis(heartbeat),
-        election: Ticks::from_millis(election),
+        election: Ticks::from_millis(election).max(SHORTEST_ELECTION),
         snapshot_count: flags.snapshot_count,
         watch_progress: progress(
             flags
