@@ -2,7 +2,7 @@
 //! answers.
 //!
 //! ```text
-//!   requests --read always--> waiting --> asked: so many at a time --> answers --> the client,
+//!   requests --read at once--> waiting --> asked: so many at a time --> answers --> the client,
 //!      |                      one place                                            at its pace
 //!      |                      for a lease                                              |
 //!      +-- of a lease that has a place: counted there; one more question for all of them --+
@@ -16,16 +16,18 @@
 //! - S1. A request is answered with the result of a question that was sent after the request
 //!   arrived: only that shows that the lease was renewed since then.
 //! - S2. Each request gets one answer, in the order of the questions.
-//! - S3. A lease has one place. The number of places is limited.
+//! - S3. A lease has one place. The number of places is limited: while all are taken, no request is read.
 //!
 //! Not here: how the leader answers a question (`member/lease.rs`); sockets.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use crate::api::Unavailable;
 use crate::planted;
 use crate::planted::Bug;
 use crate::types::{LeaseId, LeaseLife};
+
+/// Of the room that a member has left for calls, a stream takes one of so many parts.
+const PARTS: usize = 128;
 
 /// The limits of a stream of keep-alives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -97,30 +99,35 @@ impl KeepAlives {
         Self { limits, places: BTreeMap::new(), waiting, asked, answers, planted }
     }
 
-    /// The client asks to renew a lease. If there is no place for it, the stream has to end.
-    pub fn request(&mut self, lease: LeaseId) -> Result<(), Unavailable> {
+    /// Whether another request may be read.
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        self.places.len() < self.limits.leases
+    }
+
+    /// The client asks to renew a lease.
+    pub fn request(&mut self, lease: LeaseId) {
+        assert!(self.has_room(), "S3: a request was read without a place for it");
         if let Some(place) = self.places.get_mut(&lease) {
             let late = place.is_asked && !planted!(self.planted, Bug::RepeatJoinsTheAsked);
             *(if late { &mut place.later } else { &mut place.covered }) += 1;
-            return Ok(());
-        }
-        if self.places.len() >= self.limits.leases {
-            return Err(Unavailable::TooManyRequests);
+            return;
         }
         self.places.insert(lease, Place { covered: 1, ..Place::default() });
         self.waiting.push_back(lease);
-        Ok(())
     }
 
-    /// Whether there is a question to send now.
+    /// Whether there is a question to send now. `room` tells how many more calls may wait at the member. Beyond its
+    /// first question a stream takes a small part of that: so streams leave room for each other, and for other calls.
     #[must_use]
-    pub fn has_question(&self) -> bool {
-        !self.waiting.is_empty() && self.asked.len() < self.limits.asked
+    pub fn has_question(&self, room: impl FnOnce() -> usize) -> bool {
+        let most = || self.limits.asked.min(room() / PARTS);
+        !self.waiting.is_empty() && (self.asked.is_empty() || self.asked.len() < most())
     }
 
     /// The next question to send, while the store is at `revision`.
     pub fn question(&mut self, revision: i64) -> Option<LeaseId> {
-        let lease = self.has_question().then(|| self.waiting.pop_front()).flatten()?;
+        let lease = self.has_question(|| usize::MAX).then(|| self.waiting.pop_front()).flatten()?;
         self.place(lease).is_asked = true;
         self.asked.push_back(Question { lease, revision, life: None });
         Some(lease)

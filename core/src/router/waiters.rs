@@ -165,6 +165,12 @@ impl<T> Waiters<T> {
         core::mem::take(&mut self.waiting).into_values().map(|(_, waiter)| waiter)
     }
 
+    /// How many more calls may wait.
+    #[must_use]
+    pub fn room(&self) -> usize {
+        self.room.calls - self.waiting.len()
+    }
+
     /// How many calls wait.
     #[must_use]
     pub fn len(&self) -> usize {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_core::actors::{KeepAliveLimits, KeepAlives, KeptAlive};
-use quorate_core::api::Unavailable;
 use quorate_core::random::Random;
 use quorate_core::types::{LeaseId, LeaseLife, Seconds};
 
@@ -28,11 +27,11 @@ fn answers(stream: &mut KeepAlives) -> Vec<(i64, i64)> {
 fn a_repeat_waits_for_a_question_behind_it_and_every_request_is_answered() {
     let mut stream = stream();
     for lease in [7, 8, 7, 9] {
-        stream.request(LeaseId(lease)).unwrap();
+        stream.request(LeaseId(lease));
     }
     assert_eq!(questions(&mut stream, 100), [7, 8], "so many at a time");
-    stream.request(LeaseId(8)).unwrap();
-    stream.request(LeaseId(8)).unwrap();
+    stream.request(LeaseId(8));
+    stream.request(LeaseId(8));
     stream.answered(LeaseId(8), None);
     assert!(!stream.has_answer(), "the answer to an older question is missing");
     stream.answered(LeaseId(7), None);
@@ -48,16 +47,16 @@ fn a_repeat_waits_for_a_question_behind_it_and_every_request_is_answered() {
 fn a_client_that_never_reads_holds_a_place_for_each_lease_and_no_more() {
     let mut stream = stream();
     for round in 0..10_000 {
-        for lease in 0..4 {
-            stream.request(LeaseId(lease)).unwrap();
+        for lease in 0..3 {
+            stream.request(LeaseId(lease));
         }
         for lease in questions(&mut stream, round) {
             stream.answered(LeaseId(lease), None);
         }
-        assert_eq!(stream.leases(), 4);
+        assert_eq!(stream.leases(), 3);
     }
-    assert_eq!(stream.request(LeaseId(4)), Err(Unavailable::TooManyRequests));
-    assert_eq!(stream.request(LeaseId(3)), Ok(()), "this one has a place");
+    stream.request(LeaseId(3));
+    assert!(!stream.has_room());
     let mut read = 0;
     while !stream.is_idle() {
         read += answers(&mut stream).len();
@@ -65,7 +64,16 @@ fn a_client_that_never_reads_holds_a_place_for_each_lease_and_no_more() {
             stream.answered(LeaseId(lease), None);
         }
     }
-    assert_eq!(read, 40_001);
+    assert_eq!((read, stream.has_room()), (30_001, true));
+}
+
+#[test]
+fn a_stream_asks_one_question_at_a_time_while_the_member_has_little_room() {
+    let mut stream = stream();
+    (0..3).for_each(|lease| stream.request(LeaseId(lease)));
+    assert!(stream.has_question(|| 1));
+    stream.question(0);
+    assert_eq!([255, 256].map(|room| stream.has_question(|| room)), [false, true]);
 }
 
 /// Whatever comes in whatever order: an answer tells of a renewal behind its request.
@@ -77,9 +85,9 @@ pub fn world(seed: u64) {
     for step in 0..400 {
         now += 1;
         match random.below(4) {
-            0 if step < 300 => {
+            0 if step < 300 && stream.has_room() => {
                 let lease = random.below(4) as i64;
-                stream.request(LeaseId(lease)).unwrap();
+                stream.request(LeaseId(lease));
                 open.entry(lease).or_default().push_back(now);
             }
             1 => asked.extend(stream.question(now).map(|lease| lease.0)),

@@ -4,8 +4,8 @@
 //!   requests  --> KeepAlives --> renewals --> consensus
 //!   responses <--            <-- answers  <--
 //! ```
-//! Requests are read even while many renewals are under way. Unread ones would count against the
-//! whole connection (`listener.rs`), and could end the watches of the same client with it.
+//! Requests are read even while many renewals are under way. Unread ones count against the whole
+//! connection (`listener.rs`), and those of several streams could end the watches of the same client with it.
 //!
 //! Not here: which renewals wait, and the order of the responses (core's `KeepAlives`).
 
@@ -71,7 +71,7 @@ async fn serve(
     let mut stopped = pin!(member.waiters.stopped());
     while open || !stream.is_idle() {
         let mut due = DueRound::default();
-        while stream.has_question() {
+        while stream.has_question(|| member.waiters.room()) {
             let revision = member.store().revision();
             let Some(lease) = stream.question(revision) else { break };
             member.permit_renewal(client, lease).await.map_err(status)?;
@@ -80,6 +80,7 @@ async fn serve(
             due.join(round);
         }
         due.run().await;
+        let reads = open && stream.has_room();
         tokio::select! {
             // What happens only once is looked for when there is nothing else.
             biased;
@@ -93,7 +94,7 @@ async fn serve(
                     room.send(Ok(response(member, answer)));
                 }
             }
-            more = poll_fn(|context| read_requests(&mut requests, &mut stream, context)), if open => {
+            more = poll_fn(|context| read_requests(&mut requests, &mut stream, context)), if reads => {
                 let calls = &member.metrics.calls;
                 open = more.inspect_err(|why| calls.count_bad_stream(StreamKind::KeepAlive, why))?;
             }
@@ -104,7 +105,7 @@ async fn serve(
     Ok(())
 }
 
-/// Waits for a request, and reads all that have come. Returns false at the end of the stream.
+/// Waits for a request, and reads all that have come and have room. Returns false at the end of the stream.
 fn read_requests(
     requests: &mut Streaming<LeaseKeepAliveRequest>,
     stream: &mut KeepAlives,
@@ -112,10 +113,13 @@ fn read_requests(
 ) -> Poll<Result<bool, Status>> {
     for count in 0..AT_ONCE {
         match Pin::new(&mut *requests).poll_next(context) {
-            Poll::Ready(Some(request)) => stream.request(LeaseId(request?.id)).map_err(status)?,
+            Poll::Ready(Some(request)) => stream.request(LeaseId(request?.id)),
             Poll::Ready(None) => return Poll::Ready(Ok(false)),
             Poll::Pending if count == 0 => return Poll::Pending,
             Poll::Pending => break,
+        }
+        if !stream.has_room() {
+            break;
         }
     }
     Poll::Ready(Ok(true))

@@ -67,6 +67,18 @@ async fn forty_thousand_keep_alives_at_once_are_all_answered() {
     witness.hears(&member).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn keep_alives_of_more_leases_than_a_stream_has_places_for_are_all_answered() {
+    let mut member = Server::single();
+    member.run();
+    let mut connection = Connection::open(&member.client_url).await;
+    let mut stream = connection.stream(KEEP_ALIVE).await;
+    (1..=75_000).for_each(|id| stream.send(&LeaseKeepAliveRequest { id }));
+    for id in 1..=75_000 {
+        assert_eq!(stream.next::<LeaseKeepAliveResponse>().await.unwrap().id, id);
+    }
+}
+
 /// What etcd's own client does with 1,250 leases: each of them again, every half second.
 #[tokio::test(flavor = "multi_thread")]
 async fn keep_alives_without_a_leader_end_their_stream_and_not_the_connection() {

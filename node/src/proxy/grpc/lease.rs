@@ -98,8 +98,8 @@ async fn serve_client(
             asked.push_back((lease, renew(proxy, metadata, lease)));
         }
         tokio::select! {
-            request = requests.message(), if open => match request? {
-                Some(request) => stream.request(LeaseId(request.id)).map_err(status)?,
+            request = requests.message(), if open && stream.has_room() => match request? {
+                Some(request) => stream.request(LeaseId(request.id)),
                 None => open = false,
             },
             (lease, answer) = first(asked.front_mut()) => {

@@ -81,6 +81,11 @@ impl Waiters {
         self.ready.load(Ordering::Relaxed)
     }
 
+    /// How many more requests may wait.
+    pub fn room(&self) -> usize {
+        self.lock().room()
+    }
+
     /// Puts a request with a command of so many bytes into the table, if there is room.
     pub fn begin(&self, bytes: usize) -> Result<PendingRequest<'_>, Unavailable> {
         let (sender, answer) = oneshot::channel();

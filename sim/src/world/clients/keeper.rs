@@ -33,6 +33,8 @@ const LIMITS: KeepAliveLimits = KeepAliveLimits { asked: 1, leases: 8 };
 #[derive(Debug, Default)]
 pub struct KeepAliveStreams {
     open: BTreeMap<u64, KeepAlives>,
+    /// The requests that each has not read yet.
+    unread: BTreeMap<u64, VecDeque<LeaseId>>,
     /// Which stream asked about which lease.
     asked: BTreeMap<RequestId, (u64, LeaseId)>,
 }
@@ -96,11 +98,8 @@ impl World {
         stream.open.push_back((lease, asked));
         let (member, number) = (stream.member, stream.number);
         let Some(running) = self.hosts[member].running() else { return };
-        let Some(keep_alives) = running.keep_alives.open.get_mut(&number) else { return };
-        match keep_alives.request(lease) {
-            Ok(()) => self.put_questions(member, number),
-            Err(why) => self.end_keeper(client, why.status().1),
-        }
+        running.keep_alives.unread.entry(number).or_default().push_back(lease);
+        self.put_questions(member, number);
     }
 
     fn open_keeper(&mut self, client: usize, member: usize) -> bool {
@@ -120,6 +119,10 @@ impl World {
     fn put_questions(&mut self, member: usize, number: u64) {
         let Some(running) = self.hosts[member].running() else { return };
         let Some(stream) = running.keep_alives.open.get_mut(&number) else { return };
+        let unread = running.keep_alives.unread.entry(number).or_default();
+        while let Some(lease) = unread.pop_front_if(|_| stream.has_room()) {
+            stream.request(lease);
+        }
         let mut asks = false;
         while let Some(lease) = stream.question(running.store.revision()) {
             asks = true;
@@ -201,6 +204,7 @@ impl World {
         let Some(stream) = self.clients.keepers.streams.remove(&client) else { return };
         if let Some(running) = self.hosts[stream.member].running() {
             running.keep_alives.open.remove(&stream.number);
+            running.keep_alives.unread.remove(&stream.number);
         }
         self.clients.record.extend(stream.into_record(why));
     }
