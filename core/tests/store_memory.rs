@@ -10,13 +10,14 @@
 mod support;
 
 use std::alloc::{GlobalAlloc, Layout, System};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::PutRequest;
 use quorate_core::api::wire::command::Action;
 use quorate_core::random::Random;
-use quorate_core::store::Store;
+use quorate_core::store::{Recent, Store};
 use support::copy::DiskCopy;
 use support::entry;
 
@@ -85,6 +86,7 @@ pub fn measure(pairs: u64) {
         assert!(rounded <= 400, "{name}: {rounded} bytes a pair with rounding");
     }
     measure_replaced(100_000);
+    measure_deleted();
 }
 
 /// Holds replaced pairs to taking 270 bytes less once they are only on the disk: what is known of the row stays,
@@ -102,6 +104,25 @@ fn measure_replaced(changes: u64) {
     while node.store.archive(1000) > 0 {}
     let freed = (before - REQUESTED.load(Ordering::Relaxed)) as u64 / changes;
     assert!(freed >= 270, "{freed} bytes less a pair of 276");
+}
+
+/// Holds large pairs to leaving the memory when they are deleted, though their tombstones are few and small.
+fn measure_deleted() {
+    let (mut node, copy) = (support::Node::new(), Arc::new(DiskCopy::default()));
+    node.store.archive_in(Arc::clone(&copy) as _, Recent { changes: 1000, bytes: 100_000 });
+    let mut archive = |change: &dyn Fn(&mut support::Node)| {
+        change(&mut node);
+        node.flush();
+        copy.follow(&node.disk, node.store.revision());
+        let before = REQUESTED.load(Ordering::Relaxed);
+        while node.store.has_to_archive() {
+            node.store.archive(10);
+        }
+        before.saturating_sub(REQUESTED.load(Ordering::Relaxed))
+    };
+    archive(&|node| (0..100).for_each(|n| _ = node.put(&format!("k{n}"), &"x".repeat(10_000))));
+    let freed = archive(&|node| _ = node.delete("k", "l"));
+    assert!(freed >= 900_000, "{freed} bytes less");
 }
 
 #[test]

@@ -11,6 +11,9 @@
 //! all that was written since, with the pairs that it replaced. Whoever reads the present, or watches
 //! and is a little behind, needs no disk.
 //!
+//! A tombstone is small, whatever it has replaced. So whenever deleted pairs alone have as many bytes as may stay, the sweep
+//! goes on to the last of their tombstones.
+//!
 //! Of an archived pair, its key stays in memory: compaction needs that, and the sums over all rows.
 //! The rest is read again by who asks for the past.
 //!
@@ -79,6 +82,9 @@ pub struct Archiving {
     /// The changes from there on, and their bytes.
     changes: u64,
     bytes: u64,
+    /// A tombstone that the sweep is to pass, and the bytes of the pairs that were deleted behind it.
+    goal: Option<Revision>,
+    deleted: u64,
 }
 
 /// The durable copy while a store is loaded from it: it has every record, and cannot be read yet.
@@ -102,6 +108,14 @@ impl Archiving {
         self.bytes += record.as_ref().len() as u64;
     }
 
+    /// A pair of so many bytes was deleted.
+    pub fn note_deleted(&mut self, len: usize, tombstone: Revision) {
+        self.deleted += len as u64;
+        if self.deleted > self.recent.bytes {
+            (self.goal, self.deleted) = (Some(tombstone), 0);
+        }
+    }
+
     /// A record was removed by compaction.
     pub fn forget(&mut self, at: Revision, len: usize) {
         if at >= self.next {
@@ -112,7 +126,9 @@ impl Archiving {
 
     /// Whether more is in memory than this part of what is recent.
     fn exceeds(&self, part: u64) -> bool {
-        self.changes > self.recent.changes / part || self.bytes > self.recent.bytes / part
+        self.changes > self.recent.changes / part
+            || self.bytes > self.recent.bytes / part
+            || (self.changes > 0 && self.goal >= Some(self.next))
     }
 }
 
@@ -124,7 +140,8 @@ impl KeySpace {
             return;
         }
         let next = Revision { main: 0, sub: 0 };
-        let mut archiving = Archiving { archive, recent, next, changes: 0, bytes: 0 };
+        let mut archiving =
+            Archiving { archive, recent, next, changes: 0, bytes: 0, goal: None, deleted: 0 };
         for (_, stored) in self.records.iter() {
             archiving.changes += 1;
             archiving.bytes += stored.len() as u64;

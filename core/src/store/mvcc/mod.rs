@@ -163,7 +163,12 @@ impl KeySpace {
             Kind::Tombstone if !planted!(self.planted, Bug::GenerationsMixed) => Change::delete(at),
             Kind::Put | Kind::Tombstone => Change::put(at),
         };
-        self.index.change(record.key(), change);
+        let before = self.index.change(record.key(), change);
+        if let (Kind::Tombstone, Some(before), Some(archiving)) =
+            (record.kind(), before, &mut self.archiving)
+        {
+            archiving.note_deleted(self.records.get(before).len(), at);
+        }
         self.push(at, record);
     }
 
@@ -289,6 +294,9 @@ impl KeySpace {
         let before = self.index.change(previous.key(), Change::delete(at));
         assert!(before.is_some(), "M3: {at} deletes a key that exists");
         let record = Record::new(&View::tombstone(previous.key()), &mut self.scratch);
+        if let Some(archiving) = &mut self.archiving {
+            archiving.note_deleted(previous.as_ref().len(), at);
+        }
         self.push(at, record.clone());
         Written { at, record, previous: Some(previous) }
     }
