@@ -663,6 +663,17 @@ bugs! {
     /// A step for watchers that catch up reads so many changes, however large they are. Found in this project.
     /// Caught by: bounded memory.
     LargeChangesReadAtOnce = "large-changes-read-at-once",
+    /// A leader whose disk hangs leads on. Found in this project. Caught by: a leader keeps up.
+    LeadsWithoutDisk = "leads-without-disk",
+    /// The same if only its store stands still. Found in this project. Takes: seconds of that. Caught by: a leader
+    /// keeps up.
+    LeadsWithoutStore = "leads-without-store",
+    /// A follower says nothing while it makes a whole snapshot durable, and its leader begins another one. Found in this
+    /// project. Takes: a slow disk at the last part. Caught by: calls are prompt.
+    SilentAtLastPart = "silent-at-last-part",
+    /// Questions about leases wait until a hand-over is over. Found in this project. Takes: one that fails. Caught by:
+    /// calls are prompt.
+    LeasesAwaitHandover = "leases-await-handover",
 }
 
 impl fmt::Display for Bug {

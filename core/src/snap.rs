@@ -252,11 +252,11 @@ impl SnapshotFiles {
         }
     }
 
-    /// Plans to remove everything, `litter` included, because the store's durable copy is as new as
+    /// Plans to remove everything, because the store's durable copy is as new as
     /// the log needs it. But a process that was killed may have written it without a sync, so it is
     /// synced first (N2).
-    pub fn clear(&mut self, litter: Vec<FileOp>) -> Vec<Clearing> {
-        let mut files = litter;
+    pub fn clear(&mut self) -> Vec<Clearing> {
+        let mut files = Vec::new();
         self.drop_draft(&mut files);
         let early = planted!(self.planted, Bug::SnapshotClearedEarly);
         let first = (!self.whole.is_empty() && !early).then_some(Clearing::SyncStore);

@@ -76,7 +76,12 @@ impl Snapshotter {
             return None;
         }
         assert_eq!(capture.offset(), offset, "Y1: parts come in order");
-        Some(Input::Captured { outgoing, chunk: capture.next(store, self.budget) })
+        let chunk = capture.next(store, self.budget);
+        if chunk.last {
+            // Its receiver may take any time from here on, and must not hold up removal.
+            self.release(outgoing);
+        }
+        Some(Input::Captured { outgoing, chunk })
     }
 
     /// An outgoing snapshot is over.

@@ -273,7 +273,7 @@ impl Oracle {
     }
 
     /// A turn is over, and time may have passed for the member. A leader gives up after two election timeouts
-    /// without a quorum.
+    /// without a quorum, and after three without its disk.
     pub fn on_contact(
         &mut self,
         member: usize,
@@ -291,6 +291,13 @@ impl Oracle {
                     "n{n} leads term {term}, two election timeouts after it heard a quorum"
                 );
                 return Violation::of(Invariant::LeaderIsHeard, what);
+            }
+            let [log, store] = contact.standstill(&turn.after);
+            if log.max(store.saturating_sub(Ticks::from_millis(3000).0)) > 3 * election.0 + 1 {
+                let n = member + 1;
+                let what =
+                    format!("n{n} leads; its log has stood for {log} ticks, its store for {store}");
+                return Violation::of(Invariant::LeaderKeepsUp, what);
             }
         }
         Ok(())

@@ -154,6 +154,9 @@ invariants! {
     ClusterVersion = "version of the cluster",
     /// A leader that hears no quorum for two election timeouts leads no longer, by its own view either.
     LeaderIsHeard = "a leader hears a quorum",
+    /// Nor does one whose own log stands still for three election timeouts while the others commit, or whose
+    /// store does for 3 s longer.
+    LeaderKeepsUp = "a leader keeps up",
     /// Once the cluster has settled, another member leads only because somebody asked for that.
     LeaderStays = "a healthy leader stays",
     /// Without faults every call succeeds.

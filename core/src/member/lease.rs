@@ -181,11 +181,7 @@ impl Member {
         if self.leases.calls.has_fresh() {
             self.put_lease_questions();
         }
-        // During a hand-over nothing can be proposed: what is due waits until that has succeeded or
-        // failed.
-        if !self.raft.is_handing_over() {
-            self.act_for_leases();
-        }
+        self.act_for_leases();
         if self.raft.leads()
             && let Some(round) = self.leases.rounds.ask(self.now)
         {
@@ -201,8 +197,7 @@ impl Member {
     /// Whether [`Member::process_leases`] should run again in this flush.
     pub(super) fn has_lease_work(&self) -> bool {
         let rounds = &self.leases.rounds;
-        let ready = rounds.has_ready(self.raft.applied_index());
-        rounds.wants_to_ask() || (ready && !self.raft.is_handing_over())
+        rounds.wants_to_ask() || rounds.has_ready(self.raft.applied_index())
     }
 
     /// Whether anything about leases waits for the store to apply more.
@@ -213,8 +208,11 @@ impl Member {
     }
 
     fn act_for_leases(&mut self) {
-        if self.leases.clocks.is_check_due(self.now) && !self.is_overloaded() {
-            self.check_leases();
+        if !self.raft.is_handing_over() {
+            self.leases.rounds.resume();
+            if self.leases.clocks.is_check_due(self.now) && !self.is_overloaded() {
+                self.check_leases();
+            }
         }
         for batch in self.leases.rounds.take_ready(self.raft.applied_index()) {
             self.act_on(batch);
@@ -326,7 +324,16 @@ impl Member {
 
     /// A quorum has confirmed this leader since these calls arrived, and the index of a round since
     /// then is applied.
-    fn act_on(&mut self, batch: Batch) {
+    fn act_on(&mut self, mut batch: Batch) {
+        if self.raft.is_handing_over() {
+            // Nothing can be proposed. Other renewals must not wait: if the hand-over fails, no new leader gives time.
+            let Leases { clocks, rounds, .. } = &mut self.leases;
+            let all = planted!(self.planted, Bug::LeasesAwaitHandover);
+            let waits =
+                |call: &mut Call| all || (call.renew && clocks.needs_entry(call.lease, self.now));
+            let calls = batch.calls.extract_if(.., waits).map(Call::covered);
+            rounds.postpone(calls, core::mem::take(&mut batch.over));
+        }
         batch.over.into_iter().for_each(|lease| self.propose_end(lease));
         if self.now.0 - batch.began.0 > self.leases.election.0 {
             let calls = batch.calls.into_iter().map(Call::covered).collect();

@@ -115,8 +115,12 @@ impl ChunkWindow {
         Some(chunk.clone())
     }
 
-    /// The receiver has kept all bytes up to `end`. The last chunk stays until its snapshot is over.
+    /// The receiver has kept all bytes up to `end`. The last chunk stays until its snapshot is over, and
+    /// an answer to it shows that the receiver is still at work (install J5).
     pub fn acknowledge(&mut self, end: u64) {
+        if self.chunks.front().is_some_and(|chunk| chunk.last && chunk.offset == end) {
+            (self.silent, self.repeated) = (Ticks(0), None);
+        }
         let newest = self.chunks.iter().position(|chunk| chunk.end() == end && !chunk.last);
         let Some(newest) = newest else { return };
         if let Some(flight) = self.flights.get(newest) {

@@ -233,6 +233,7 @@ impl Raft {
             since_heartbeat: self.config.heartbeat, // Due at once.
             since_quorum_check: Ticks(0),
             handover: None,
+            stalls: Default::default(),
         });
         self.leader = Some(self.config.id);
         self.log.append(self.hard.term, Bytes::new());

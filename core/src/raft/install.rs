@@ -27,6 +27,8 @@
 //! - J4. A chunk behind a gap is answered with how much is kept. Mostly the chunk before it was lost, and comes
 //!   again. But a late copy of the first chunk may have begun the snapshot anew, after a restart: the sender has
 //!   no acknowledged chunks any more, and must learn that it is to begin another one.
+//! - J5. So is the last chunk when it comes again: the larger a snapshot is, the longer it takes to make it durable,
+//!   and the sender must not give it up meanwhile.
 //!
 //! Not here: the files (`snap.rs`), the sending end (`outgoing.rs`).
 
@@ -166,6 +168,12 @@ impl Raft {
             self.tell_kept(arrival); // The answer was lost.
         } else if chunk.offset > arrival.arrived && chunk.snapshot == arrival.snapshot {
             self.tell_kept(arrival); // J4
+        } else if chunk.last
+            && chunk.end() == arrival.arrived
+            && !planted!(self.config.planted, Bug::SilentAtLastPart)
+        {
+            self.part_arrived();
+            self.tell_kept(arrival); // J5
         }
         self.incoming = IncomingSnapshot::Receiving(arrival);
     }

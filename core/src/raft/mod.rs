@@ -46,6 +46,8 @@
 //! not turn away a new member whose vote or log everybody needs. Members that do not count get the
 //! log like all others.
 //!
+//! **Disks.** A leader whose own log or store does not keep up gives way ([`stalls`]).
+//!
 //! **Damaged logs.** A node that has lost entries remembers how far its log had come, and helps only
 //! those to win who hold them ([`forgotten`]).
 //!
@@ -72,6 +74,7 @@ mod read;
 mod receive;
 mod replication;
 mod retention;
+mod stalls;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -126,6 +129,7 @@ struct Leadership {
     since_heartbeat: Ticks,
     since_quorum_check: Ticks,
     handover: Option<Handover>,
+    stalls: stalls::Stalls,
 }
 
 /// One Raft node.

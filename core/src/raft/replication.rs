@@ -52,6 +52,7 @@ impl Raft {
             }
         }
         self.tick_handover();
+        self.tick_stalls();
         let Role::Leader(leadership) = &mut self.role else { return };
         if leadership.since_quorum_check >= self.config.election {
             leadership.since_quorum_check = Ticks(0);

@@ -1,4 +1,4 @@
-//! Whether a leader still hears a quorum (thesis §6.2).
+//! Whether a leader still hears a quorum (thesis §6.2), and its own disk.
 //!
 //! A leader that is cut off must notice that by itself: its clients wait for it, and would be answered
 //! elsewhere. Time is counted as a member counts it for elections, so that a pause is one tick, however
@@ -9,7 +9,8 @@
 use std::collections::BTreeMap;
 
 use quorate_core::quorum::Configuration;
-use quorate_core::types::{NodeId, Ticks};
+use quorate_core::raft::View;
+use quorate_core::types::{Index, NodeId, Ticks};
 
 /// When a leader has heard whom, in ticks of its own.
 #[derive(Debug, Default)]
@@ -19,6 +20,8 @@ pub struct Contact {
     /// Since when it leads, and these count.
     since: u64,
     counts: Configuration,
+    /// Where its durable log and its store end, and since when each has had more to do.
+    stuck: [Option<(Index, u64)>; 2],
 }
 
 impl Contact {
@@ -30,6 +33,18 @@ impl Contact {
     /// The member does not lead, or has just begun to: it had the votes of a quorum.
     pub fn begin(&mut self) {
         self.since = self.now;
+        self.stuck = [None; 2];
+    }
+
+    /// For how long the leader's log and its store have stood still before an entry that each could take.
+    pub fn standstill(&mut self, view: &View) -> [u64; 2] {
+        let parts = [(view.durable, view.commit), (view.applied, view.commit.min(view.durable))];
+        for (stuck, (reached, goal)) in self.stuck.iter_mut().zip(parts) {
+            let before = stuck.filter(|(end, _)| *end == reached);
+            *stuck = (goal > reached).then(|| before.unwrap_or((reached, self.now)));
+        }
+        let is_alone = self.counts.all().count() == 1;
+        self.stuck.map(|stuck| stuck.filter(|_| !is_alone).map_or(0, |(_, since)| self.now - since))
     }
 
     /// A tick passes for a leader while these count.

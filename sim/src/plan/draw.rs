@@ -41,6 +41,7 @@ mod lease;
 mod led_streams;
 mod lifecycle;
 mod long_links;
+mod long_stalls;
 mod lost_renewals;
 mod lost_stores;
 mod many_keys;
@@ -169,6 +170,8 @@ pub(super) fn draw(seed: u64, density: Density) -> Plan {
     draw.late_answers();
     draw.lost_renewals();
     draw.known_to_removed(&mut ops);
+    draw.stalled_store();
+    draw.slow_last_part();
     draw.availability();
     draw.led_streams();
     let plan = Plan { settings: draw.settings, faults: draw.faults, ops, ..Plan::default() };

@@ -146,6 +146,8 @@ words! {
         Removes = "removes",
         /// The member has asked the leader about leases of its clients.
         AsksLeases = "asks-leases",
+        /// The last part of a snapshot has come, and is not stored yet.
+        Completes = "completes",
     }
 }
 

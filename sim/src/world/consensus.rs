@@ -186,6 +186,9 @@ impl World {
             running.snapshots.order(orders);
             running.snapshots.install = running.snapshots.install.or(round.install);
             running.entries.extend(round.apply);
+            if carries && running.snapshots.await_last_part() {
+                self.moment(member, Moment::Completes);
+            }
             if applies {
                 self.wake(member, Actor::Applier);
             }

@@ -240,6 +240,14 @@ impl World {
         self.wake(leader, Actor::Consensus);
     }
 
+    /// Whether a member leads, and has been asked before this time to let one lead that is cut off.
+    pub(super) fn hands_over_in_vain(&self, member: usize, at: Micros) -> bool {
+        let began = |it: Disturbance| it.until - STAGE * self.plan.settings.election;
+        let is_asked =
+            self.disturbance.is_some_and(|it| it.stage == Stage::Chosen && began(it) <= at);
+        is_asked && self.leader() == Some(member)
+    }
+
     /// Whether clients write at this member because another one is disturbed.
     pub(super) fn writes_undisturbed(&self, member: usize) -> bool {
         let spared = |it: Disturbance| it.stage != Stage::Over && it.follower != member;

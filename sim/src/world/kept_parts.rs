@@ -95,8 +95,10 @@ impl World {
         let Envelope { from, term, .. } = *envelope;
         let Some(running) = self.hosts[member].running() else { return Ok(()) };
         // Until it is stored, or while a snapshot takes the place of the log and the store, it has nothing to say.
-        let is_idle =
-            running.writes.is_empty() && running.unsynced.is_none() && running.snapshots.are_idle();
+        // But the last part takes as long as all others together.
+        let snapshots = &running.snapshots;
+        let may_speak = snapshots.are_idle() || (chunk.last && snapshots.await_last_part());
+        let may_speak = may_speak && running.writes.is_empty() && running.unsynced.is_none();
         if term < running.view.term {
             return Ok(());
         }
@@ -114,7 +116,7 @@ impl World {
             let what = format!("{} does not say whether it has kept {chunk}", Name(member));
             return Violation::of(Invariant::Promptness, what);
         }
-        last.unanswered += u32::from(last.is_kept || is_idle);
+        last.unanswered += u32::from(last.is_kept || may_speak);
         Ok(())
     }
 

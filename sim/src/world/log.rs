@@ -86,6 +86,7 @@ impl World {
         let Some(Process { ops, .. }) = &host.process else { return };
         if let Some(span) = ops.front().map(|op| self.latency(member, &host.data.log, op)) {
             self.note_disk_of_candidate(member, span);
+            self.note_disk_busy(member, span);
             self.wake_after(member, Actor::Log, span);
         }
     }

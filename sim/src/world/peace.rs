@@ -24,7 +24,7 @@ use quorate_core::router::{Request, Response};
 use quorate_core::types::Term;
 
 use super::liveness::Phase;
-use super::promptness::kind;
+use super::promptness::{LEASES, kind, usual_time};
 use super::{Name, World};
 use crate::clock::{Micros, SECOND};
 use crate::counters::Counter;
@@ -45,6 +45,8 @@ pub struct Peace {
     has_agreed: bool,
     /// When the members last disagreed about their leader.
     unsettled: Micros,
+    /// Until when a log is busy with what a fault has made slow.
+    slow_disk: Micros,
     /// When somebody last asked another member to lead.
     handover: Option<Micros>,
     /// Until when a disturbance may hold calls up.
@@ -81,12 +83,20 @@ impl World {
         if self.peace.term.is_some() {
             return;
         }
-        if !is_over || !self.agrees_on_leader() {
+        if !is_over || self.now < self.peace.slow_disk || !self.agrees_on_leader() {
             self.peace.unsettled = self.now;
         } else if self.now >= self.peace.unsettled.max(self.plan.settings.duration) + SETTLED {
             let leader = self.leader().and_then(|leader| self.hosts[leader].view());
             self.peace.term = leader.map(|view| view.term);
             self.counters.count(Counter::Settled);
+        }
+    }
+
+    /// The disk of a log begins an operation. If a fault makes that slow, it may outlast the fault, and cost a leader
+    /// its place.
+    pub(super) fn note_disk_busy(&mut self, member: usize, span: Micros) {
+        if !self.hosts[member].slow.is_empty() {
+            self.peace.slow_disk = self.peace.slow_disk.max(self.now + span);
         }
     }
 
@@ -161,6 +171,7 @@ impl World {
         let Some(call) = self.peace.calls.remove(&number) else { return };
         let Err(Failure::Unavailable(why)) = told else {
             let new_files = self.promptness.new_files_since(&call.new_files, self.now);
+            self.check_lease_question(&call, new_files);
             let kind = call.kind.filter(|_| self.peace.hindered.is_none_or(|to| to < call.since));
             return self.promptness.note(kind, self.now - call.since, new_files);
         };
@@ -185,6 +196,19 @@ impl World {
             let since = self.now - call.since;
             let what = format!("{} answers call {number} after {since} us: {why}", Name(member));
             self.fail(Violation { invariant, what });
+        }
+    }
+
+    /// A hand-over that fails does not hold up questions about leases: no new leader would make up for that time.
+    fn check_lease_question(&mut self, call: &JudgedCall, new_files: Micros) {
+        let (settings, took) = (&self.plan.settings, self.now - call.since);
+        let most = settings.election / 2 + 2 * usual_time(settings, true) + new_files;
+        if call.kind == Some(LEASES)
+            && took > most
+            && self.hands_over_in_vain(call.member, call.since)
+        {
+            let what = format!("{} answers about a lease after {took} us", Name(call.member));
+            self.fail(Violation { invariant: Invariant::Promptness, what });
         }
     }
 }

@@ -103,6 +103,7 @@ impl World {
         let Some(op) = helper.op() else { return };
         let times = if matches!(op, FileOp::Create { .. }) { FILLING } else { 1 };
         let span = self.latency(member, &self.hosts[member].data.log, &op) * times;
+        self.note_disk_busy(member, span);
         self.wake_after(member, Actor::Preallocator, span);
     }
 

@@ -26,6 +26,7 @@ use quorate_core::wal::FileOp;
 use super::host::{Process, Stage};
 use super::{Name, World};
 use crate::clock::{MILLI, Micros};
+use crate::plan::Settings;
 use crate::verdict::{Invariant, Violation};
 
 /// So many calls tell something.
@@ -33,6 +34,8 @@ const ENOUGH: usize = 12;
 
 /// Calls that also wait for disks.
 const PUTS: &str = "puts";
+/// Calls that need no entry, and so no leader that takes any.
+pub(super) const LEASES: &str = "questions about leases";
 
 /// How prompt members are.
 #[derive(Debug, Default)]
@@ -64,7 +67,7 @@ pub(super) fn kind(request: &Request) -> Option<&'static str> {
     match request {
         Request::Put(_) => Some(PUTS),
         Request::Range(range) if range.range_end.is_empty() => Some("reads"),
-        Request::TimeToLive(_) => Some("questions about leases"),
+        Request::TimeToLive(_) => Some(LEASES),
         _ => None,
     }
 }
@@ -134,14 +137,9 @@ impl World {
     /// Whether calls took no longer than they had to.
     pub(super) fn check_promptness(&mut self) -> Result<(), Violation> {
         let settings = &self.plan.settings;
-        let step = settings.service.max(settings.read_pause);
-        let message = settings.latency + settings.jitter / 2 + 2 * step;
-        // These are the shortest, and many take twice as long.
-        let write = 2 * (settings.disk_write + settings.disk_sync);
         for (kind, took) in self.promptness.took.iter_mut().filter(|(_, took)| took.len() >= ENOUGH)
         {
-            // To a member and its leader, to a quorum and back, once more if another round is under way, and home.
-            let most = 8 * message + if *kind == PUTS { 2 * write } else { 0 } + MILLI;
+            let most = usual_time(settings, *kind == PUTS);
             let half = took.len() / 2;
             let (_, median, _) = took.select_nth_unstable(half);
             if *median > most {
@@ -151,6 +149,16 @@ impl World {
         }
         Ok(())
     }
+}
+
+/// What a call takes while nothing is in its way.
+pub(super) fn usual_time(settings: &Settings, awaits_disks: bool) -> Micros {
+    let step = settings.service.max(settings.read_pause);
+    let message = settings.latency + settings.jitter / 2 + 2 * step;
+    // These are the shortest, and many take twice as long.
+    let write = 2 * (settings.disk_write + settings.disk_sync);
+    // To a member and its leader, to a quorum and back, once more if another round is under way, and home.
+    8 * message + if awaits_disks { 2 * write } else { 0 } + MILLI
 }
 
 /// Whether a log makes a new file, or waits for the one that is made ahead. The writes into it are like others.

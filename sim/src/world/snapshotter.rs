@@ -63,6 +63,12 @@ impl Snapshots {
             && refill.is_none()
     }
 
+    /// Whether the next thing to do is to store the last part of a snapshot that is still wanted.
+    pub fn await_last_part(&self) -> bool {
+        let is_last = |order: &Order| matches!(order, Order::Keep(piece) if piece.chunk.last);
+        self.orders.len() == 1 && self.orders.iter().all(is_last)
+    }
+
     pub fn new(
         member: usize,
         part: usize,
@@ -116,6 +122,7 @@ impl DataDirectory {
     ) -> Result<(Store, SnapshotFiles, Option<LogId>), String> {
         let mut litter = Vec::new();
         let opened = SnapshotFiles::open(&self.snapshots, &mut litter)?;
+        litter.iter().for_each(|op| self.snapshots.execute(op));
         let mut snapshot_files = opened.with_planted(planted);
         let position = self.store.get(&position_key());
         let position = position.map(|value| position_of(value)).transpose();
@@ -129,7 +136,7 @@ impl DataDirectory {
                 Some(snapshot)
             }
         };
-        for step in snapshot_files.clear(litter) {
+        for step in snapshot_files.clear() {
             match step {
                 Clearing::SyncStore => self.store.sync(),
                 Clearing::Execute(op) => self.snapshots.execute(&op),
@@ -150,8 +157,9 @@ impl DataDirectory {
     ) -> Result<(Store, SnapshotFiles), String> {
         let mut litter = Vec::new();
         let opened = SnapshotFiles::open(&self.snapshots, &mut litter)?;
+        litter.iter().for_each(|op| self.snapshots.execute(op));
         let mut snapshot_files = opened.with_planted(planted);
-        for step in snapshot_files.clear(litter) {
+        for step in snapshot_files.clear() {
             if let Clearing::Execute(op) = step {
                 self.snapshots.execute(&op);
             }

@@ -17,7 +17,7 @@
 //! Invariants:
 //! - C1. While this member is primary, every lease has a clock, one place in `ends` until it is
 //!   found to be over, and at most one in `checkpoints`.
-//! - C2. A deadline never moves backwards.
+//! - C2. A deadline moves backwards only when a renewal takes back what spreading has added (LE-7).
 //! - C3. A lease whose deadline has passed is not renewed.
 //! - C4. No checkpoint is written while an entry that makes one void is under way, nor within an
 //!   interval after it: the renewal that waits for that entry would have to begin again.
@@ -56,6 +56,8 @@ pub struct Clocks {
 #[derive(Clone, Debug)]
 struct Primary {
     term: Term,
+    /// The end of the grace: no TTL counts from before.
+    start: Ticks,
     clocks: BTreeMap<LeaseId, Clock>,
     /// When to end which lease.
     ends: BTreeSet<(Ticks, LeaseId)>,
@@ -168,7 +170,7 @@ impl Clocks {
             let shortened = span.remaining.is_some();
             (*id, Clock { shortened, ..Clock::new(deadline, now, self.interval) })
         });
-        self.primary = Some(Primary::new(term, now, clocks.collect()));
+        self.primary = Some(Primary::new(term, now, start, clocks.collect()));
     }
 
     /// This member is no longer primary.
@@ -189,7 +191,8 @@ impl Clocks {
         let Some(primary) = &mut self.primary else { return due };
         primary.next_check = Ticks(now.0 + CHECK_INTERVAL.0);
         while due.over.len() < ENDS_PER_CHECK
-            && let Some((_, id)) = primary.ends.first().copied().filter(|(at, _)| *at <= now)
+            && let Some((_, id)) =
+                primary.ends.first().copied().filter(|(at, _)| has_passed(*at, now))
         {
             primary.ends.pop_first();
             primary.clock(id).stage = Stage::Over;
@@ -240,21 +243,27 @@ impl Clocks {
         let primary = self.primary.as_mut().expect("N1: a renewal by a member that is not primary");
         let clock = primary.clock(id);
         let blind = planted!(self.planted, Bug::RenewAfterEnd);
-        if clock.deadline <= now && !blind {
+        if has_passed(clock.deadline, now) && !blind {
             return Renewal::Over;
         }
         let early = planted!(self.planted, Bug::RenewBeforeCheckpointIsVoid);
-        if (clock.shortened || clock.under_way > 0) && !early {
+        if clock.may_be_shortened() && !early {
             let void = LeaseRemaining { id: id.0, since: span.since.0, remaining: None };
             let needed = core::mem::take(&mut clock.shortened);
             clock.under_way += u32::from(needed);
             primary.plan_checkpoint(id, None); // C4
             return Renewal::Unsettled(needed.then_some(void));
         }
-        let deadline = clock.deadline.max(after(now, span.ttl));
+        let deadline = after(now.max(primary.start), span.ttl);
         primary.move_deadline(id, deadline);
         primary.plan_checkpoint(id, next_checkpoint(deadline, now, self.interval));
         Renewal::Renewed(LeaseLife { granted: span.ttl, left: span.ttl })
+    }
+
+    /// Whether a renewal would have to wait for an entry.
+    pub fn needs_entry(&self, id: LeaseId, now: Ticks) -> bool {
+        let clock = self.primary.as_ref().and_then(|primary| primary.clocks.get(&id));
+        clock.is_some_and(|clock| has_passed(clock.deadline, now) || clock.may_be_shortened())
     }
 
     /// What is left of a lease, in whole seconds; none if there is no such lease.
@@ -280,11 +289,11 @@ impl Clocks {
 
 impl Primary {
     /// Each table is built at once: no heartbeat leaves meanwhile, and there may be a million leases.
-    fn new(term: Term, now: Ticks, clocks: BTreeMap<LeaseId, Clock>) -> Self {
+    fn new(term: Term, now: Ticks, start: Ticks, clocks: BTreeMap<LeaseId, Clock>) -> Self {
         let ends = clocks.iter().map(|(id, clock)| (clock.deadline, *id)).collect();
         let checkpoints = clocks.iter().filter_map(|(id, clock)| Some((clock.checkpoint?, *id)));
         let checkpoints = checkpoints.collect();
-        Self { term, clocks, ends, checkpoints, next_check: now }
+        Self { term, start, clocks, ends, checkpoints, next_check: now }
     }
 
     fn start(&mut self, id: LeaseId, clock: Clock) {
@@ -309,7 +318,6 @@ impl Primary {
 
     fn move_deadline(&mut self, id: LeaseId, deadline: Ticks) {
         let clock = self.clock(id);
-        assert!(clock.deadline <= deadline, "C2: lease {id}");
         let before = core::mem::replace(&mut clock.deadline, deadline);
         clock.stage = Stage::Running; // It was, unless a planted bug breaks C3.
         let queued = self.ends.remove(&(before, id));
@@ -354,6 +362,11 @@ impl Clock {
         let checkpoint = next_checkpoint(deadline, now, interval);
         Self { deadline, stage: Stage::Running, checkpoint, shortened: false, under_way: 0 }
     }
+
+    /// Whether a new leader could find a checkpoint of it in force.
+    fn may_be_shortened(&self) -> bool {
+        self.shortened || self.under_way > 0
+    }
 }
 
 /// When to write the next checkpoint of a lease, if enough is left of it.
@@ -378,6 +391,11 @@ const PER_SECOND: u64 = Ticks::from_millis(1000).0;
 
 fn after(now: Ticks, span: Seconds) -> Ticks {
     Ticks(now.0 + span.0.unsigned_abs() * PER_SECOND)
+}
+
+/// A lease may have begun at the end of a tick, so its last one counts in full (LE-5).
+fn has_passed(deadline: Ticks, now: Ticks) -> bool {
+    deadline < now
 }
 
 fn ticks_left(deadline: Ticks, now: Ticks) -> u64 {

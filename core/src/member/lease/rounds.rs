@@ -87,6 +87,8 @@ pub struct Rounds {
     ready: VecDeque<(Index, Batch)>,
     /// The calls of confirmed rounds that need no index.
     covered: Vec<Batch>,
+    /// What needs an entry, while a hand-over lets none be proposed.
+    postponed: Batch,
 }
 
 impl Rounds {
@@ -104,6 +106,18 @@ impl Rounds {
     /// Leases that are over, for the next round.
     pub fn over(&mut self, leases: Vec<LeaseId>) {
         self.waiting.over.extend(leases);
+    }
+
+    /// Work that waits until a hand-over has failed.
+    pub fn postpone(&mut self, calls: impl Iterator<Item = Call>, over: Vec<LeaseId>) {
+        self.postponed.calls.extend(calls);
+        self.postponed.over.extend(over);
+    }
+
+    /// There is no hand-over: such work is for the next round.
+    pub fn resume(&mut self) {
+        self.waiting.calls.append(&mut self.postponed.calls);
+        self.waiting.over.append(&mut self.postponed.over);
     }
 
     /// Whether a round should begin.
@@ -143,10 +157,13 @@ impl Rounds {
     pub fn open(&self) -> usize {
         let batches =
             self.ready.iter().map(|(_, batch)| batch).chain(&self.covered).chain(&self.asked);
-        batches.chain([&self.waiting]).map(|batch| batch.calls.len() + batch.over.len()).sum()
+        batches
+            .chain([&self.waiting, &self.postponed])
+            .map(|batch| batch.calls.len() + batch.over.len())
+            .sum()
     }
 
-    /// Whether a confirmed round waits, for the store or for a hand-over to end.
+    /// Whether a confirmed round waits for the store.
     pub fn await_store(&self) -> bool {
         !self.ready.is_empty() || !self.covered.is_empty()
     }

@@ -44,7 +44,7 @@ fn a_lease_is_found_to_be_over_within_half_a_second_and_never_before() {
         let mut clocks = clocks(&[granted(7, ttl, None)]);
         let found = checks(&mut clocks, 0, 30 * SECOND);
         let deadline = ttl.unsigned_abs() * SECOND;
-        assert!((deadline..=deadline + 50).contains(&found[0].0), "{ttl}: {found:?}");
+        assert!((deadline + 1..=deadline + 50).contains(&found[0].0), "{ttl}: {found:?}");
         assert_eq!(found[0].1.over, [LeaseId(7)]);
         assert_eq!(found.len(), 1, "once, however long its end takes: {found:?}");
     }
@@ -54,11 +54,11 @@ fn a_lease_is_found_to_be_over_within_half_a_second_and_never_before() {
 #[test]
 fn the_end_of_a_lease_is_proposed_once_and_only_when_it_was_found_to_be_over() {
     let mut clocks = clocks(&[granted(7, 2, None)]);
-    assert_eq!(checks(&mut clocks, 0, 2 * SECOND).len(), 1);
-    clocks.learn(&Fact::LeaseRevoked(LeaseId(7)), Ticks(2 * SECOND));
-    clocks.learn(&granted(7, 2, None), Ticks(2 * SECOND));
+    assert_eq!(checks(&mut clocks, 0, 3 * SECOND).len(), 1);
+    clocks.learn(&Fact::LeaseRevoked(LeaseId(7)), Ticks(3 * SECOND));
+    clocks.learn(&granted(7, 2, None), Ticks(3 * SECOND));
     assert_eq!(clocks.end_of(LeaseId(7)), None);
-    assert_eq!(checks(&mut clocks, 2 * SECOND, 4 * SECOND).len(), 1);
+    assert_eq!(checks(&mut clocks, 3 * SECOND, 6 * SECOND).len(), 1);
     assert!(clocks.end_of(LeaseId(7)).is_some());
     assert_eq!(clocks.end_of(LeaseId(7)), None);
 }
@@ -67,13 +67,13 @@ fn the_end_of_a_lease_is_proposed_once_and_only_when_it_was_found_to_be_over() {
 fn a_renewal_moves_the_deadline_and_what_is_over_stays_over() {
     let mut clocks = clocks(&[granted(7, 2, None)]);
     let whole = LeaseLife { granted: Seconds(2), left: Seconds(2) };
-    assert_eq!(clocks.renew(LeaseId(7), Ticks(199)), Renewal::Renewed(whole));
-    assert_eq!(checks(&mut clocks, 200, 398), []);
+    assert_eq!(clocks.renew(LeaseId(7), Ticks(200)), Renewal::Renewed(whole));
+    assert_eq!(checks(&mut clocks, 200, 400), []);
     assert_eq!(clocks.life(LeaseId(7), Ticks(250)).unwrap().left, Seconds(1));
-    assert_eq!(clocks.renew(LeaseId(7), Ticks(399)), Renewal::Over);
-    assert_eq!(clocks.renew(LeaseId(8), Ticks(399)), Renewal::Gone);
-    clocks.learn(&Fact::LeaseRevoked(LeaseId(7)), Ticks(400));
-    assert_eq!(clocks.renew(LeaseId(7), Ticks(400)), Renewal::Gone);
+    assert_eq!(clocks.renew(LeaseId(7), Ticks(401)), Renewal::Over);
+    assert_eq!(clocks.renew(LeaseId(8), Ticks(401)), Renewal::Gone);
+    clocks.learn(&Fact::LeaseRevoked(LeaseId(7)), Ticks(402));
+    assert_eq!(clocks.renew(LeaseId(7), Ticks(402)), Renewal::Gone);
 }
 
 #[test]
@@ -84,7 +84,18 @@ fn a_new_leader_counts_from_what_is_left_and_adds_an_election_timeout() {
     clocks.promote(Term(2), Ticks(1000), Ticks(100));
     let found = checks(&mut clocks, 1000, 1000 + 33 * SECOND);
     let over = |id: i64| found.iter().find(|(_, due)| due.over.contains(&LeaseId(id))).unwrap().0;
-    assert_eq!((over(7), over(8)), (1000 + 21 * SECOND, 1000 + 31 * SECOND));
+    assert_eq!((over(7), over(8)), (1050 + 21 * SECOND, 1050 + 31 * SECOND));
+}
+
+#[test]
+fn a_renewal_takes_back_what_spreading_has_added_and_leaves_the_grace() {
+    let mut clocks = Clocks::new(FIVE_MINUTES, None);
+    (1..=8000).for_each(|id| clocks.learn(&granted(id, 2, None), Ticks(0)));
+    clocks.promote(Term(2), Ticks(0), Ticks(SECOND));
+    assert!(matches!(clocks.renew(LeaseId(8000), Ticks(1)), Renewal::Renewed(_)));
+    let found = checks(&mut clocks, 0, 20 * SECOND);
+    let over = |id: i64| found.iter().find(|(_, due)| due.over.contains(&LeaseId(id))).unwrap().0;
+    assert_eq!((over(8000), over(7999)), (3 * SECOND + 50, 13 * SECOND));
 }
 
 /// A lease with a checkpoint is renewed only when an entry has made that void.

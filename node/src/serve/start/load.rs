@@ -151,7 +151,7 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
         tracing::info!(bytes = recovered.torn, "cut off a batch that was never written whole");
     }
     let storage = open_storage(data, found, recovered.identity, resumed)?;
-    for step in snapshot_files.clear(Vec::new()) {
+    for step in snapshot_files.clear() {
         match step {
             Clearing::SyncStore => storage.renew().map_err(|error| unwritten(data, &error))?,
             Clearing::Execute(op) => snap.execute(&op).map_err(|failed| failed.to_string())?,

@@ -83,9 +83,9 @@ const ACTORS: [Actor; 8] = [
     Actor::Hub,
 ];
 
-/// Moments that any fault may wait for. The last five are drawn in `store_replacement.rs`,
-/// `membership.rs`, `removed_segments.rs` and `lost_renewals.rs`.
-const MOMENTS: &[Moment] = Moment::ALL.split_at(Moment::ALL.len() - 5).0;
+/// Moments that any fault may wait for. The last six are drawn in `store_replacement.rs`,
+/// `membership.rs`, `removed_segments.rs`, `lost_renewals.rs` and `long_stalls.rs`.
+const MOMENTS: &[Moment] = Moment::ALL.split_at(Moment::ALL.len() - 6).0;
 
 impl Draw {
     pub(super) fn faults(&mut self) {
@@ -332,6 +332,7 @@ impl Draw {
             | Moment::Opens
             | Moment::Reconfigures
             | Moment::Removes
+            | Moment::Completes
             | Moment::AsksLeases => 1,
             Moment::Votes => 2,
             Moment::Keeps => 6,
@@ -353,6 +354,7 @@ impl Draw {
             | Moment::Opens
             | Moment::Reconfigures
             | Moment::Removes
+            | Moment::Completes
             | Moment::AsksLeases => Who::Anyone,
             Moment::Accepts
             | Moment::Votes

@@ -1,0 +1,70 @@
+//! A leader whose own log or store does not keep up gives way.
+//!
+//! ```text
+//!   log     lacks a committed entry --2 election timeouts--------+
+//!                                                                +--> hand-over --an election timeout--> steps down
+//!   store   reports no progress ------2 of them and 3 s----------+
+//! ```
+//! A leader sends entries and heartbeats while its disk still writes (thesis §10.2.1), so its followers notice nothing
+//! if that disk hangs. But it applies only what is durable in its own log, and only as fast as its store is written. So
+//! it would answer no question about a lease, and soon take no more writes, for as long as it leads.
+//!
+//! Of the log, only committed entries count: a quorum without this node has written them, so it can do better. Nobody
+//! tells how far other stores are. The store gets more time, since large entries take as long on every node.
+//!
+//! Not here: the hand-over (`handover.rs`).
+
+use super::{Raft, Role};
+use crate::planted;
+use crate::planted::Bug;
+use crate::types::{Index, Ticks};
+
+/// What a store may take longer than a log.
+const LARGE_ENTRY: Ticks = Ticks::from_millis(3000);
+
+/// What a leader waits for.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Stalls {
+    log: Wait,
+    store: Wait,
+}
+
+/// The entry that a part is to reach, and for how long that has been so; none if it has nothing to do.
+#[derive(Clone, Copy, Debug, Default)]
+struct Wait(Option<(Index, u64)>);
+
+impl Wait {
+    /// A tick has passed. The part has come to `reached`; if it waits for nothing, `goal` is next. Returns the ticks.
+    fn tick(&mut self, reached: Index, goal: Index) -> u64 {
+        let waiting = self.0.filter(|(goal, _)| *goal > reached);
+        let waiting = waiting.or((goal > reached).then_some((goal, 0)));
+        self.0 = waiting.map(|(goal, ticks)| (goal, ticks + 1));
+        self.0.map_or(0, |(_, ticks)| ticks)
+    }
+}
+
+impl Raft {
+    /// A tick has passed for a leader.
+    pub(super) fn tick_stalls(&mut self) {
+        let Role::Leader(leadership) = &mut self.role else { return };
+        let Stalls { log, store } = &mut leadership.stalls;
+        let log = log.tick(self.log.durable(), self.log.committed());
+        let store = store.tick(self.applied, self.log.applying().min(self.applied.next()));
+        let store = if planted!(self.config.planted, Bug::LeadsWithoutStore) { 0 } else { store };
+        let (stalled, election) =
+            (log.max(store.saturating_sub(LARGE_ENTRY.0)), self.config.election.0);
+        if stalled < 2 * election
+            || self.is_alone()
+            || planted!(self.config.planted, Bug::LeadsWithoutDisk)
+        {
+            return;
+        }
+        if stalled >= 3 * election {
+            self.follow(None);
+        } else if !self.is_handing_over()
+            && let Some(target) = self.transfer_target(|node| self.is_voter(node))
+        {
+            self.hand_over(target);
+        }
+    }
+}
