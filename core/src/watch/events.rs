@@ -105,6 +105,11 @@ impl<'a> Lists<'a> {
         &self.made[place].1
     }
 
+    /// Whether these pieces are made already.
+    pub fn has(&self, from: i64, filter: Filter) -> bool {
+        self.made.iter().any(|(of, _)| *of == (from, filter))
+    }
+
     /// The revision of the first of these pieces. Nothing is encoded for that.
     pub fn first(&self, batch: &Batch<'_>, from: i64, filter: Filter) -> Option<i64> {
         self.wanted(batch.changes, from, filter).next().map(|at| batch.changes[at].at.main)

@@ -51,7 +51,7 @@ impl Hub {
         batch: &mut Batch<'_>,
     ) -> Option<i64> {
         let limit = self.queue_limit();
-        if self.streams[&self.watchers[&id].stream].is_full(limit) {
+        if !lists.has(from, filter) && self.streams[&self.watchers[&id].stream].is_full(limit) {
             return lists.first(batch, from, filter);
         }
         for piece in lists.pieces(batch, from, filter) {
