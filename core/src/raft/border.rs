@@ -144,6 +144,8 @@ pub struct View {
     /// Whether it decides alone what is committed: it leads, is every quorum by itself, and has
     /// committed an entry of its term. So nothing is committed behind `commit`.
     pub alone: bool,
+    /// Whether it leads, and gives way because its log or its store does not keep up.
+    pub is_stalled: bool,
     /// The commit index.
     pub commit: Index,
     /// The last entry that the store has applied, as far as this node was told.

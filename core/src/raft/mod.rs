@@ -424,6 +424,7 @@ impl Raft {
             },
             leader: self.leader,
             alone: self.decides_alone(),
+            is_stalled: self.is_stalled(),
             commit: self.log.committed(),
             applied: self.applied,
             base: self.log.base(),

@@ -14,7 +14,7 @@
 //!
 //! Not here: the hand-over (`handover.rs`).
 
-use super::{Raft, Role};
+use super::{Leadership, Raft, Role};
 use crate::planted;
 use crate::planted::Bug;
 use crate::types::{Index, Ticks};
@@ -29,37 +29,49 @@ pub struct Stalls {
     store: Wait,
 }
 
+impl Stalls {
+    /// The ticks that count.
+    fn longest(&self) -> u64 {
+        self.log.ticks().max(self.store.ticks().saturating_sub(LARGE_ENTRY.0))
+    }
+}
+
 /// The entry that a part is to reach, and for how long that has been so; none if it has nothing to do.
 #[derive(Clone, Copy, Debug, Default)]
 struct Wait(Option<(Index, u64)>);
 
 impl Wait {
-    /// A tick has passed. The part has come to `reached`; if it waits for nothing, `goal` is next. Returns the ticks.
-    fn tick(&mut self, reached: Index, goal: Index) -> u64 {
+    /// A tick has passed. The part has come to `reached`; if it waits for nothing, `goal` is next.
+    fn tick(&mut self, reached: Index, goal: Index) {
         let waiting = self.0.filter(|(goal, _)| *goal > reached);
         let waiting = waiting.or((goal > reached).then_some((goal, 0)));
         self.0 = waiting.map(|(goal, ticks)| (goal, ticks + 1));
+    }
+
+    fn ticks(self) -> u64 {
         self.0.map_or(0, |(_, ticks)| ticks)
     }
 }
 
 impl Raft {
+    /// Whether this node leads, and is to give way.
+    pub(super) fn is_stalled(&self) -> bool {
+        let Role::Leader(leadership) = &self.role else { return false };
+        leadership.stalls.longest() >= 2 * self.config.election.0 && !self.is_alone()
+    }
+
     /// A tick has passed for a leader.
     pub(super) fn tick_stalls(&mut self) {
-        let Role::Leader(leadership) = &mut self.role else { return };
-        let Stalls { log, store } = &mut leadership.stalls;
-        let log = log.tick(self.log.durable(), self.log.committed());
-        let store = store.tick(self.applied, self.log.applying().min(self.applied.next()));
-        let store = if planted!(self.config.planted, Bug::LeadsWithoutStore) { 0 } else { store };
-        let (stalled, election) =
-            (log.max(store.saturating_sub(LARGE_ENTRY.0)), self.config.election.0);
-        if stalled < 2 * election
-            || self.is_alone()
-            || planted!(self.config.planted, Bug::LeadsWithoutDisk)
-        {
+        let Role::Leader(Leadership { stalls, .. }) = &mut self.role else { return };
+        stalls.log.tick(self.log.durable(), self.log.committed());
+        if !planted!(self.config.planted, Bug::LeadsWithoutStore) {
+            stalls.store.tick(self.applied, self.log.applying().min(self.applied.next()));
+        }
+        let is_overdue = stalls.longest() >= 3 * self.config.election.0;
+        if !self.is_stalled() || planted!(self.config.planted, Bug::LeadsWithoutDisk) {
             return;
         }
-        if stalled >= 3 * election {
+        if is_overdue {
             self.follow(None);
         } else if !self.is_handing_over()
             && let Some(target) = self.transfer_target(|node| self.is_voter(node))

@@ -234,6 +234,7 @@ fn a_lone_member_reads_at_once_what_it_has_applied() {
         role: RoleKind::Leader,
         leader: Some(NodeId(1)),
         alone: true,
+        is_stalled: false,
         commit: Index(2),
         applied: Index(2),
         base: LogId::default(),

@@ -75,6 +75,7 @@ fn view(term: u64, role: RoleKind, commit: u64) -> View {
         role,
         leader: None,
         alone: false,
+        is_stalled: false,
         commit: Index(commit),
         applied: Index(0),
         base: LogId::default(),

@@ -38,7 +38,11 @@ impl MemberStatus {
         self.term.store(view.term.0, Ordering::Relaxed);
         self.alone.store(view.alone, Ordering::Relaxed);
         let leader = view.leader;
-        *self.lock() = view;
+        let before = std::mem::replace(&mut *self.lock(), view);
+        if view.is_stalled && !before.is_stalled {
+            let View { commit, durable, applied, .. } = view;
+            tracing::warn!(%commit, %durable, %applied, "the disk does not keep up: another member is to lead");
+        }
         self.leader.send_if_modified(|known| {
             let changed = *known != leader;
             if changed {
