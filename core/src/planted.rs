@@ -674,6 +674,9 @@ bugs! {
     /// Questions about leases wait until a hand-over is over. Found in this project. Takes: one that fails. Caught by:
     /// calls are prompt.
     LeasesAwaitHandover = "leases-await-handover",
+    /// The leader of three and a member that asks for a read index are taken for a quorum, even if that member does not
+    /// count. Caught by: an answer holds.
+    LearnerConfirmsItsRead = "learner-confirms-its-read",
 }
 
 impl fmt::Display for Bug {

@@ -148,6 +148,7 @@ invariants! {
     /// the log.
     Membership = "members change safely",
     /// A data directory joins only when a quorum remembers it: so no other one of its member can join later.
+    /// And nobody founds a cluster before all others have answered, or were not reached.
     JoinsByQuorum = "a quorum lets a directory in",
     /// All members know the same version of the cluster. It is not later than what a member runs, and goes
     /// back only by a downgrade.

@@ -113,6 +113,9 @@ impl Raft {
     fn decides_with(&self, follower: NodeId) -> bool {
         let Role::Leader(leadership) = &self.role else { return false };
         let blind = planted!(self.config.planted, Bug::LeaderReadsAlone);
+        let any =
+            planted!(self.config.planted, Bug::LearnerConfirmsItsRead) && !self.is_voter(follower);
+        let blind = blind || (any && self.configuration().all().count() <= 3);
         let both = |node| node == self.config.id || node == follower;
         let are_quorum = || self.log.configuration().is_quorum(both) || blind;
         self.log.committed() >= leadership.first && are_quorum() // D1

@@ -179,7 +179,9 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::LeadsWithoutDisk | Bug::LeadsWithoutStore => &[LeaderKeepsUp],
         Bug::UntoldLockStays => &[NothingLeft],
         Bug::FormerLeaderAsked => &[Promptness, CallsSucceed],
-        Bug::RoomByLargestSize | Bug::LateChangeDenied => &[AnswersHold],
+        Bug::RoomByLargestSize | Bug::LateChangeDenied | Bug::LearnerConfirmsItsRead => {
+            &[AnswersHold]
+        }
         Bug::LogInOutlivesPassword => &[Rights],
         Bug::ShortestLeaseRoundedDown => &[LeaseGrace],
         Bug::WaitEndsWithLeader | Bug::LatePartsCopied | Bug::OnePartPerRoundTrip => &[Liveness],

@@ -94,6 +94,7 @@ impl World {
         let state = State::from(&running.store);
         self.oracle.on_state(member, entry.index, state)?;
         self.check_version(member)?;
+        command.iter().try_for_each(|it| self.check_version_follows(entry.index.0, it))?;
         let ends = command.as_ref().and_then(|command| self.lease_end(entry, command));
         let first = self.applied_history.applied(self.now, entry.index.0, ends, &effects);
         let Some(news) = first else { return Ok(effects) };

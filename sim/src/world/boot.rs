@@ -64,6 +64,7 @@ impl World {
             wrote: 0,
             stage: Stage::Founding,
             due: [None; Actor::ALL.len()],
+            tried: Default::default(),
             stalls: [0; Actor::ALL.len()],
             roster: None,
             met: vec![0; members],

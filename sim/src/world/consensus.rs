@@ -215,6 +215,7 @@ impl World {
 
     fn pass_writes(&mut self, member: usize, round: &Round, turn: &Turn) -> Result<(), Violation> {
         for write in &round.writes {
+            self.note_former_voters(member, write);
             let line = format_args!("{} persist {write}", Name(member));
             self.trace.numbers(self.now, &numbers_of_write(member, write), line);
             let replaced = self.oracle.on_write(member, write, turn)?;

@@ -8,7 +8,7 @@
 //! Not here: how a process starts (`boot.rs`), what the actors do (`consensus.rs`, `log.rs`,
 //! `applier.rs`, `calls.rs`).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use quorate_core::actors::{Comparison, Connections, Consensus, Inbox};
@@ -100,6 +100,8 @@ pub struct Process {
     pub stage: Stage,
     /// When each actor runs next, if it is to run.
     pub due: [Option<Micros>; Actor::ALL.len()],
+    /// The members that have answered its question whether it may join, or were not reached.
+    pub tried: BTreeSet<usize>,
     /// How many faults stall each actor. A pause of the process counts for all of them.
     pub stalls: [u32; Actor::ALL.len()],
     /// The members that its data directory knows, once that is read.

@@ -249,7 +249,7 @@ impl World {
             promptness: Promptness::default(),
             thrift: Thrift::default(),
             last_parts: LastParts::new(),
-            heard: Heard::new(),
+            heard: Heard::default(),
             lease_questions: LeaseQuestions::default(),
             trace: Trace::new(reader),
             counters: Counters::default(),

@@ -13,16 +13,24 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Envelope, Message};
 use quorate_core::types::Term;
+use quorate_core::wal::Write;
 
 use super::{World, id};
 use crate::clock::Micros;
 use crate::oracle::Turn;
 
-/// When the newest message of a leader left that each member has heeded, or when that has last asked it for a read
-/// index, by leader and member.
-pub type Heard = BTreeMap<(usize, usize), Micros>;
+/// Who has heard whom.
+#[derive(Debug, Default)]
+pub struct Heard {
+    /// When the newest message of a leader left that each member has heeded, or when that has last asked it for a read
+    /// index, by leader and member.
+    newest: BTreeMap<(usize, usize), Micros>,
+    /// Who counted for each leader before members changed, and until when.
+    former: Vec<(usize, Configuration, Micros)>,
+}
 
 /// A message of a leader: its sender, its term, and when it left.
 pub type Arrival = (usize, Term, Micros);
@@ -39,7 +47,7 @@ impl World {
         let terms = turn.before.term..=turn.after.term;
         let Some(running) = self.hosts[member].running() else { return };
         for (from, _, sent) in running.arrivals.drain(..).filter(|it| terms.contains(&it.1)) {
-            let newest = self.heard.entry((from, member)).or_default();
+            let newest = self.heard.newest.entry((from, member)).or_default();
             *newest = (*newest).max(sent);
         }
     }
@@ -47,18 +55,29 @@ impl World {
     /// A member sends this. If it is a question to the leader, it follows that one.
     pub(super) fn note_asker(&mut self, member: usize, envelope: &Envelope) {
         if matches!(envelope.message, Message::AskReadIndex { .. }) {
-            self.heard.insert((envelope.to.0 as usize - 1, member), self.now);
+            self.heard.newest.insert((envelope.to.0 as usize - 1, member), self.now);
         }
     }
 
-    /// Whether some leader was heard by a quorum since this time, itself included. If members change, it is not known
-    /// who counted when the leader said so.
+    /// A member is about to write, which may change who counts for it.
+    pub(super) fn note_former_voters(&mut self, member: usize, write: &Write) {
+        if self.plan.settings.reserve > 0 && !write.entries.is_empty() {
+            let counts = self.oracle.configuration_of(member);
+            match self.heard.former.iter_mut().find(|it| it.0 == member && it.1 == *counts) {
+                Some((.., until)) => *until = self.now,
+                None => self.heard.former.push((member, counts.clone(), self.now)),
+            }
+        }
+    }
+
+    /// Whether some leader was heard by a quorum since this time, itself included: of any who have counted for it since.
     pub(super) fn is_confirmed(&self, since: Micros) -> bool {
-        let confirms = |leader: usize| {
-            let heard = |to: usize| self.heard.get(&(leader, to)).is_some_and(|at| *at >= since);
-            let counts = self.oracle.configuration_of(leader);
+        let confirms = |(leader, counts): (usize, &Configuration)| {
+            let heard = |to| self.heard.newest.get(&(leader, to)).is_some_and(|at| *at >= since);
             counts.is_quorum(|node| node == id(leader) || heard(node.0 as usize - 1))
         };
-        self.plan.settings.reserve > 0 || (0..self.hosts.len()).any(confirms)
+        let present = (0..self.hosts.len()).map(|it| (it, self.oracle.configuration_of(it)));
+        let former = self.heard.former.iter().filter(|(.., until)| *until >= since);
+        present.chain(former.map(|(leader, counts, _)| (*leader, counts))).any(confirms)
     }
 }

@@ -230,6 +230,7 @@ impl World {
         let Stage::Asking(asking) = std::mem::replace(&mut process.stage, Stage::Founding) else {
             return Ok(());
         };
+        let tried = std::mem::take(&mut process.tried);
         let others: Vec<usize> =
             asking.1.answers().map(|(other, _)| other.0 as usize - 1).collect();
         let remembered = directory.and_then(|directory| self.remembered.get(&directory));
@@ -238,6 +239,14 @@ impl World {
                 "{} joins, and of the members {others:?} only {remembered:?} remember its directory",
                 Name(member)
             );
+            return Violation::of(Invariant::JoinsByQuorum, what);
+        }
+        let has_joined =
+            |answer| matches!(answer, Some(JoinReply::Remembered { joined: true, .. }));
+        let founds = !asking.1.answers().any(|(_, answer)| has_joined(answer));
+        if let Some(other) = others.iter().find(|it| founds && !tried.contains(it)) {
+            let what =
+                format!("{} founds the cluster before {} could answer", Name(member), Name(*other));
             return Violation::of(Invariant::JoinsByQuorum, what);
         }
         self.change_roster(member, Roster::join);
@@ -290,6 +299,7 @@ impl World {
             let met = self.meet(from, &said, Status::default())?;
             met.is_ok().then_some(answer)
         });
+        self.hosts[from].process.iter_mut().for_each(|process| _ = process.tried.insert(to));
         let unreached = Input::Unreached(id(to));
         self.tell_newcomer(from, met.map_or(unreached, |answer| Input::Answered(id(to), answer)))
     }

@@ -108,6 +108,38 @@ impl World {
         Violation::of(Invariant::ClusterVersion, what)
     }
 
+    /// An entry was applied. If it tells what the members run, the version follows that (CL-15).
+    pub(super) fn check_version_follows(
+        &self,
+        at: u64,
+        command: &Command,
+    ) -> Result<(), Violation> {
+        let Some(Action::Running(seen)) = command.action else { return Ok(()) };
+        let (applied, seen) = (&self.versions.applied, Running::try_from(seen));
+        let (Some(before), Some(after), Ok(seen)) =
+            (applied.get(&(at - 1)), applied.get(&at), seen)
+        else {
+            return Ok(());
+        };
+        let mut right = *before;
+        match before.target {
+            None => right.release = before.release.max(seen.earliest),
+            Some(target) if target != before.release => {
+                right.release =
+                    if seen.earliest == before.release { target } else { before.release };
+            }
+            Some(target) => {
+                right.target =
+                    before.target.filter(|_| [seen.earliest, seen.latest] != [target; 2]);
+            }
+        }
+        if *after == right {
+            return Ok(());
+        }
+        let what = format!("entry {at} takes version {before} to {after}, and not to {right}");
+        Violation::of(Invariant::ClusterVersion, what)
+    }
+
     /// A leader writes what it has seen of the members.
     pub(super) fn check_seen_releases(
         &mut self,

@@ -8,19 +8,28 @@
 use super::Draw;
 use crate::clock::SECOND;
 use crate::fate::Fate;
-use crate::plan::{Actor, FaultKind, Moment, Target, Trigger, Who};
+use crate::plan::{Actor, FaultKind, Moment, Settings, Target, Trigger, Who};
 
 /// How many of a million runs have each.
 const RUNS: u32 = 50_000;
+/// The same for the store of a lone member.
+const LONE_RUNS: u32 = 150_000;
 
 impl Draw {
-    /// Stalls the store of the leader for longer than it may lead so.
+    /// Stalls the store of the leader for longer than it may lead so. A lone member leads on, and is stalled for longer
+    /// than calls wait.
     pub(super) fn stalled_store(&mut self) {
-        if Fate::new(self.settings.seed, "stalled store").happens(self.density.of(RUNS)) {
-            let lasts = 3 * SECOND + 5 * self.settings.election;
-            let when =
-                Trigger::Nth { who: Who::Leader, moment: Moment::Commits, nth: 1, after: SECOND };
+        let Settings { members, election, seed, .. } = self.settings;
+        let (runs, after, lasts) = match members {
+            1 => (LONE_RUNS, 2 * SECOND, 7 * SECOND + 2 * election),
+            _ => (RUNS, SECOND, 3 * SECOND + 5 * election),
+        };
+        if Fate::new(seed, "stalled store").happens(self.density.of(runs)) {
+            let when = Trigger::Nth { who: Who::Leader, moment: Moment::Commits, nth: 1, after };
             self.add(when, lasts, FaultKind::Stall(Target::It, Actor::Applier));
+            if members == 1 {
+                self.settings.duration = self.settings.duration.max(after + lasts);
+            }
         }
     }
 
