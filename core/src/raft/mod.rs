@@ -159,6 +159,7 @@ pub struct Raft {
     /// The last entry that was acknowledged before the log was damaged, if it has not come so far.
     promised: Option<LogId>,
     applied: Index,
+    postponed: Option<replication::Postponed>,
     /// Reads that a quorum confirmed, with the index to be applied first.
     confirmed: Vec<(Reader, Index)>,
     sends: Vec<Envelope>,
@@ -209,6 +210,7 @@ impl Raft {
             stored: start.base.index,
             promised: start.promised,
             applied: start.applied.index,
+            postponed: None,
             confirmed: Vec::new(),
             sends: Vec::new(),
             incoming: IncomingSnapshot::Idle,
@@ -300,6 +302,7 @@ impl Raft {
         assert!(index <= self.log.applying(), "{index} was not handed to the store");
         self.applied = self.applied.max(index);
         self.forget_early(index);
+        self.take_postponed();
     }
 
     /// The store's durable copy holds everything up to `index`.
@@ -336,7 +339,7 @@ impl Raft {
     /// Whether entries wait until the store has applied those before them.
     #[must_use]
     pub fn awaits_store(&self) -> bool {
-        self.may_apply() && self.log.has_applicable()
+        self.postponed.is_some() || (self.may_apply() && self.log.has_applicable())
     }
 
     /// Reads that were confirmed since the last call, each with the index to apply before it reads.

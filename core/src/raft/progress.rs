@@ -94,7 +94,7 @@ pub struct Progress {
     feed: Feed,
     /// How far its log may go, by what it was sent and what it has rejected.
     offered: Index,
-    /// Bytes of the snapshot that it installed, while it catches up behind that.
+    /// Bytes of the snapshot that it installed, unless it has been silent or too far behind since.
     catching_up: Option<u64>,
     window: Window,
     /// The last index and the size of each append under way.
@@ -285,14 +285,6 @@ impl Progress {
             Feed::Probe { .. } | Feed::Replicate => {
                 self.catching_up.map(|sent| Needed { behind: self.matched, sent })
             }
-        }
-    }
-
-    /// The log keeps all entries behind `tail` in any case. If the peer needs no more, it has
-    /// caught up.
-    pub fn end_catch_up(&mut self, tail: Index) {
-        if self.matched >= tail {
-            self.catching_up = None;
         }
     }
 

@@ -11,7 +11,8 @@
 //!
 //! Entries stay in memory until they are applied. So a follower whose store is far behind takes no appends, as if they
 //! were lost, and still answers heartbeats. The leader goes on with the others, and keeps asking it. Only committed
-//! entries count for that: the store needs nobody's help to apply them, so the pause ends by itself.
+//! entries count for that: the store needs nobody's help to apply them, so the pause ends by itself. Then the follower
+//! takes the first of these appends after all, as if it came late: its answer lets the leader go on at once.
 //!
 //! Not here: the pace of one peer (`progress.rs`), truncation (`log.rs`).
 
@@ -23,12 +24,20 @@ use super::{Leadership, Message, Progress, Raft, Reliance, Role};
 use crate::planted;
 use crate::planted::Bug;
 use crate::raft::{Entry, progress};
-use crate::types::{Index, LogId, NodeId, Ticks};
+use crate::types::{Index, LogId, NodeId, Term, Ticks};
 
 /// Commands in one append, in bytes; at least one entry always goes.
 const MAX_APPEND_BYTES: usize = 1 << 20;
 /// The same while the peer is only probed: it may be down.
 const MAX_PROBE_BYTES: usize = 64 << 10;
+
+/// An append that waits for the store.
+#[derive(Clone, Debug)]
+pub struct Postponed {
+    term: Term,
+    prev: LogId,
+    entries: Vec<Entry>,
+}
 
 impl Raft {
     /// A leader's new command. Refused (none) when this node does not lead, or hands its leadership
@@ -93,15 +102,38 @@ impl Raft {
         &mut self,
         from: NodeId,
         prev: LogId,
-        mut entries: Vec<Entry>,
+        entries: Vec<Entry>,
         commit: Index,
         quiet: bool,
     ) {
         self.recognise_leader(from);
-        if self.is_store_far_behind() && !planted!(self.config.planted, Bug::AppendsPileUp) {
-            return;
+        let term = self.hard.term;
+        if !self.is_store_far_behind() || planted!(self.config.planted, Bug::AppendsPileUp) {
+            self.take_append(from, prev, entries, commit, quiet);
+        } else if !quiet && self.postponed.as_ref().is_none_or(|it| it.term < term) {
+            self.postponed = Some(Postponed { term, prev, entries });
         }
-        let mut prev = prev;
+    }
+
+    /// Takes the append that has waited, if the store has come far enough and its leader is still followed.
+    pub(super) fn take_postponed(&mut self) {
+        if self.postponed.is_some()
+            && !self.is_store_far_behind()
+            && let Some(Postponed { term, prev, entries }) = self.postponed.take()
+            && let Some(leader) = self.leader.filter(|_| term == self.hard.term)
+        {
+            self.take_append(leader, prev, entries, Index(0), false);
+        }
+    }
+
+    fn take_append(
+        &mut self,
+        from: NodeId,
+        mut prev: LogId,
+        mut entries: Vec<Entry>,
+        commit: Index,
+        quiet: bool,
+    ) {
         let committed = self.log.committed();
         if prev.index < committed {
             // Committed entries equal the leader's (paper §5.4.3), so they need no comparison.

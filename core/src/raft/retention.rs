@@ -9,8 +9,9 @@
 //! Entries that the store holds durably may be discarded, except for a tail that stays for peers
 //! that are slightly behind. A peer that needs more gets a snapshot. Then it needs the entries that
 //! were written meanwhile: without them it would need another snapshot at once, and so on for ever.
-//! So from the beginning of its snapshot until the tail alone is enough for it, a peer is *catching
-//! up*, and the log keeps all entries behind what it holds.
+//! So from the beginning of its snapshot, and for as long as it answers, a peer is *catching up*, and
+//! the log keeps all entries behind what it holds. That does not end when it has reached the tail: its
+//! store may then be so far behind that it takes no more for a while.
 //!
 //! Entries may be large, and the log is in memory: so the tail also ends after [`TAIL_BYTES`], and
 //! [`GAIN_BYTES`] are discarded however few entries they are.
@@ -29,6 +30,7 @@
 //!
 //! Not here: the outgoing snapshot itself (`outgoing.rs`), the log's own bookkeeping (`log.rs`).
 
+use super::progress::Feed;
 use super::{Raft, Role};
 use crate::planted;
 use crate::planted::Bug;
@@ -64,7 +66,7 @@ impl Raft {
         let tail = tail.max(self.log.tail(self.applied, TAIL_BYTES));
         let safe = self.stored.min(self.log.applying()).min(self.log.durable());
         let dispensable = self.settled.max(tail).min(safe);
-        let needed = self.needed(tail, dispensable);
+        let needed = self.needed(dispensable);
         let unneeded = |to: Index| needed.map_or(to, |needed| needed.min(to));
         let everywhere = self.settled.min(self.applied);
         self.log.unload(unneeded(Index(everywhere.0.saturating_sub(self.bounds.loaded))));
@@ -77,12 +79,14 @@ impl Raft {
 
     /// The entry behind which peers that catch up need the log (R2); none if there are no such
     /// peers. Without them, the log would begin behind `dispensable`.
-    fn needed(&mut self, tail: Index, dispensable: Index) -> Option<Index> {
+    fn needed(&mut self, dispensable: Index) -> Option<Index> {
         let forgetful = planted!(self.config.planted, Bug::LogForgottenBehindSnapshot);
         let Role::Leader(leadership) = &mut self.role else { return None };
         let (log, least) = (&self.log, self.config.retention);
         let needs = leadership.peers.values_mut().filter_map(|peer| {
-            peer.end_catch_up(if forgetful { Index(0) } else { tail });
+            if forgetful && !matches!(peer.feed(), Feed::Snapshot(_)) {
+                return None;
+            }
             let Needed { behind, sent } = peer.needed()?;
             if log.bytes_between(behind, dispensable) > sent.max(least as u64) {
                 peer.give_up_snapshot();
