@@ -84,7 +84,7 @@ impl Snapshotter {
         Some(Input::Captured { outgoing, chunk })
     }
 
-    /// An outgoing snapshot is over.
+    /// An outgoing snapshot needs no more parts.
     pub fn release(&mut self, outgoing: OutgoingId) {
         if planted!(self.planted, Bug::CaptureKept) {
             return;

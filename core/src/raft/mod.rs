@@ -168,7 +168,7 @@ pub struct Raft {
     incoming_begun: IncomingId,
     /// The last incoming snapshot that was refused as damaged.
     refused: Option<Arrival>,
-    /// The number of the last outgoing snapshot, and those for which the driver holds a capture.
+    /// The number of the last outgoing snapshot, and those whose end the driver is still to be told.
     last_outgoing: OutgoingId,
     captures: BTreeMap<OutgoingId, NodeId>,
     /// The store, if it is lost.
@@ -400,6 +400,7 @@ impl Raft {
         };
         [
             ("messages that wait for a write", self.outbox.held()),
+            ("appends that wait for the store", self.postponed.is_some().into()),
             ("reads that wait for a quorum", readers),
             ("changes of leader", hands_over.into()),
             ("outgoing snapshots", self.captures.len() + self.given.len()),

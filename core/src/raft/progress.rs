@@ -18,8 +18,8 @@
 //! A peer that may hold the entry at which the log begins is probed there before it gets a snapshot, and until
 //! it accepts or rejects that.
 //!
-//! A peer that has installed a snapshot is catching up until the ordinary tail of the log is enough
-//! for it (`retention.rs`).
+//! A peer that has installed a snapshot is catching up for as long as it
+//! answers and is not too far behind (`retention.rs`).
 //!
 //! After a snapshot that the peer refused there is a pause, which doubles with each refusal in a
 //! row: capturing and sending the whole state is expensive, and a refusal means that it was in
@@ -285,6 +285,13 @@ impl Progress {
             Feed::Probe { .. } | Feed::Replicate => {
                 self.catching_up.map(|sent| Needed { behind: self.matched, sent })
             }
+        }
+    }
+
+    /// Once the peer has come as far as `tail`, the size of its snapshot counts no longer (retention R2).
+    pub fn note_tail(&mut self, tail: Index) {
+        if self.matched >= tail {
+            self.catching_up = self.catching_up.map(|_| 0);
         }
     }
 

@@ -12,7 +12,7 @@
 //! Entries stay in memory until they are applied. So a follower whose store is far behind takes no appends, as if they
 //! were lost, and still answers heartbeats. The leader goes on with the others, and keeps asking it. Only committed
 //! entries count for that: the store needs nobody's help to apply them, so the pause ends by itself. Then the follower
-//! takes the first of these appends after all, as if it came late: its answer lets the leader go on at once.
+//! takes the first of these appends after all, as if it came late, and rejects the last one: so the leader goes on at once.
 //!
 //! Not here: the pace of one peer (`progress.rs`), truncation (`log.rs`).
 
@@ -37,6 +37,8 @@ pub struct Postponed {
     term: Term,
     prev: LogId,
     entries: Vec<Entry>,
+    /// The end of the last append that has come since.
+    end: LogId,
 }
 
 impl Raft {
@@ -110,8 +112,10 @@ impl Raft {
         let term = self.hard.term;
         if !self.is_store_far_behind() || planted!(self.config.planted, Bug::AppendsPileUp) {
             self.take_append(from, prev, entries, commit, quiet);
-        } else if !quiet && self.postponed.as_ref().is_none_or(|it| it.term < term) {
-            self.postponed = Some(Postponed { term, prev, entries });
+        } else if !quiet {
+            let end = entries.last().map_or(prev, Entry::id);
+            self.postponed.take_if(|postponed| postponed.term < term);
+            self.postponed.get_or_insert(Postponed { term, prev, entries, end }).end = end;
         }
     }
 
@@ -119,10 +123,13 @@ impl Raft {
     pub(super) fn take_postponed(&mut self) {
         if self.postponed.is_some()
             && !self.is_store_far_behind()
-            && let Some(Postponed { term, prev, entries }) = self.postponed.take()
+            && let Some(Postponed { term, prev, entries, end }) = self.postponed.take()
             && let Some(leader) = self.leader.filter(|_| term == self.hard.term)
         {
             self.take_append(leader, prev, entries, Index(0), false);
+            if !self.log.holds(end) {
+                self.take_append(leader, end, Vec::new(), Index(0), false);
+            }
         }
     }
 

@@ -26,7 +26,7 @@
 //! Invariants:
 //! - R1. Only entries that the store's durable copy and this node's log hold durably are discarded.
 //! - R2. Entries that a peer needs to catch up stay, as long as those kept for it alone have at
-//!   most `retention` bytes, or at most as many as its snapshot.
+//!   most `retention` bytes, or, until it has reached the tail, at most as many as its snapshot.
 //!
 //! Not here: the outgoing snapshot itself (`outgoing.rs`), the log's own bookkeeping (`log.rs`).
 
@@ -66,7 +66,7 @@ impl Raft {
         let tail = tail.max(self.log.tail(self.applied, TAIL_BYTES));
         let safe = self.stored.min(self.log.applying()).min(self.log.durable());
         let dispensable = self.settled.max(tail).min(safe);
-        let needed = self.needed(dispensable);
+        let needed = self.needed(tail, dispensable);
         let unneeded = |to: Index| needed.map_or(to, |needed| needed.min(to));
         let everywhere = self.settled.min(self.applied);
         self.log.unload(unneeded(Index(everywhere.0.saturating_sub(self.bounds.loaded))));
@@ -79,7 +79,7 @@ impl Raft {
 
     /// The entry behind which peers that catch up need the log (R2); none if there are no such
     /// peers. Without them, the log would begin behind `dispensable`.
-    fn needed(&mut self, dispensable: Index) -> Option<Index> {
+    fn needed(&mut self, tail: Index, dispensable: Index) -> Option<Index> {
         let forgetful = planted!(self.config.planted, Bug::LogForgottenBehindSnapshot);
         let Role::Leader(leadership) = &mut self.role else { return None };
         let (log, least) = (&self.log, self.config.retention);
@@ -87,6 +87,7 @@ impl Raft {
             if forgetful && !matches!(peer.feed(), Feed::Snapshot(_)) {
                 return None;
             }
+            peer.note_tail(tail);
             let Needed { behind, sent } = peer.needed()?;
             if log.bytes_between(behind, dispensable) > sent.max(least as u64) {
                 peer.give_up_snapshot();

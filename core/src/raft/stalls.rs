@@ -17,7 +17,7 @@
 use super::{Leadership, Raft, Role};
 use crate::planted;
 use crate::planted::Bug;
-use crate::types::{Index, Ticks};
+use crate::types::{Index, NodeId, Ticks};
 
 /// What a store may take longer than a log.
 const LARGE_ENTRY: Ticks = Ticks::from_millis(3000);
@@ -74,9 +74,16 @@ impl Raft {
         if is_overdue {
             self.follow(None);
         } else if !self.is_handing_over()
-            && let Some(target) = self.transfer_target(|node| self.is_voter(node))
+            && let Some(target) = self.draw_target()
         {
             self.hand_over(target);
         }
+    }
+
+    /// Any other voter, unless that one is not there. Two whose stores hang would always find each other the best.
+    fn draw_target(&mut self) -> Option<NodeId> {
+        let voters = self.voters();
+        let drawn = voters[self.random.below(voters.len() as u64) as usize];
+        self.transfer_target(|node| node == drawn)
     }
 }

@@ -13,7 +13,7 @@ pub mod allocator;
 mod compaction;
 mod comparison;
 pub mod config;
-mod disk;
+pub mod disk;
 mod member;
 pub mod observe;
 pub mod queues;

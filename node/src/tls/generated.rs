@@ -3,15 +3,16 @@
 //! They hide what is sent, but show nobody who sends it: whoever connects must accept any
 //! certificate. As with etcd, they are kept below the data directory, and used again.
 
-use std::fs::{self, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair};
 
 use super::{Pair, files, names};
+use crate::serve::disk::make_directory;
 
 const DAY: u64 = 24 * 60 * 60;
 
@@ -27,7 +28,7 @@ pub fn load_or_make(directory: &Path, hosts: &[String], years: u32) -> Result<Pa
             format!("cannot make a certificate for {}: {error}", hosts.join(", "))
         })?;
         let cannot = |error| format!("cannot write to {}: {error}", directory.display());
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(cannot)?;
+        make_directory(directory).map_err(cannot)?;
         write(&pair.key, &key).map_err(cannot)?;
         write(&pair.certificate, &certificate).map_err(cannot)?;
     }
