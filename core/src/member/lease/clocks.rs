@@ -69,6 +69,8 @@ struct Primary {
 #[derive(Clone, Debug)]
 struct Clock {
     deadline: Ticks,
+    /// Whether spreading has postponed it.
+    is_spread: bool,
     stage: Stage,
     /// Its place in `checkpoints`.
     checkpoint: Option<Ticks>,
@@ -168,7 +170,8 @@ impl Clocks {
         spread(&mut deadlines);
         let clocks = self.spans.iter().zip(deadlines).map(|((id, span), deadline)| {
             let shortened = span.remaining.is_some();
-            (*id, Clock { shortened, ..Clock::new(deadline, now, self.interval) })
+            let is_spread = deadline > after(start, left(span));
+            (*id, Clock { shortened, is_spread, ..Clock::new(deadline, now, self.interval) })
         });
         self.primary = Some(Primary::new(term, now, start, clocks.collect()));
     }
@@ -319,6 +322,8 @@ impl Primary {
     fn move_deadline(&mut self, id: LeaseId, deadline: Ticks) {
         let clock = self.clock(id);
         let before = core::mem::replace(&mut clock.deadline, deadline);
+        let was_spread = core::mem::take(&mut clock.is_spread);
+        assert!(deadline >= before || was_spread, "C2: lease {id} ends earlier by a renewal");
         clock.stage = Stage::Running; // It was, unless a planted bug breaks C3.
         let queued = self.ends.remove(&(before, id));
         assert!(queued || cfg!(planted), "C1: lease {id} is not in `ends`");
@@ -360,7 +365,8 @@ impl Primary {
 impl Clock {
     fn new(deadline: Ticks, now: Ticks, interval: Ticks) -> Self {
         let checkpoint = next_checkpoint(deadline, now, interval);
-        Self { deadline, stage: Stage::Running, checkpoint, shortened: false, under_way: 0 }
+        let stage = Stage::Running;
+        Self { deadline, is_spread: false, stage, checkpoint, shortened: false, under_way: 0 }
     }
 
     /// Whether a new leader could find a checkpoint of it in force.
