@@ -117,19 +117,19 @@ impl KeepAlives {
         self.waiting.push_back(lease);
     }
 
-    /// Whether there is a question to send now. `room` tells how many more calls may wait at the member. Beyond its
-    /// first question a stream takes a small part of that: so streams leave room for each other, and for other calls.
-    #[must_use]
-    pub fn has_question(&self, room: impl FnOnce() -> usize) -> bool {
-        let most = || self.limits.asked.min(room() / PARTS);
-        !self.waiting.is_empty() && (self.asked.is_empty() || self.asked.len() < most())
-    }
-
-    /// The next question to send, while the store is at `revision`.
-    pub fn question(&mut self, revision: i64) -> Option<LeaseId> {
-        let lease = self.has_question(|| usize::MAX).then(|| self.waiting.pop_front()).flatten()?;
+    /// The next question to send, while the store is at `revision`, and so many more calls may wait at the member as
+    /// `room` tells. Beyond its first question a stream takes a small part of that: so streams leave room for each
+    /// other, and for other calls.
+    pub fn question(
+        &mut self,
+        revision: impl FnOnce() -> i64,
+        room: impl FnOnce() -> usize,
+    ) -> Option<LeaseId> {
+        let asked = self.asked.len();
+        let may_ask = || asked == 0 || asked < self.limits.asked.min(room() / PARTS);
+        let lease = self.waiting.pop_front_if(|_| may_ask())?;
         self.place(lease).is_asked = true;
-        self.asked.push_back(Question { lease, revision, life: None });
+        self.asked.push_back(Question { lease, revision: revision(), life: None });
         Some(lease)
     }
 

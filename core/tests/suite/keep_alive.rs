@@ -14,7 +14,9 @@ fn stream() -> KeepAlives {
 
 /// Puts what can be put; returns the leases.
 fn questions(stream: &mut KeepAlives, revision: i64) -> Vec<i64> {
-    std::iter::from_fn(|| stream.question(revision)).map(|lease| lease.0).collect()
+    std::iter::from_fn(|| stream.question(|| revision, || usize::MAX))
+        .map(|lease| lease.0)
+        .collect()
 }
 
 /// Reads what there is: leases, and the revisions of their questions.
@@ -71,9 +73,8 @@ fn a_client_that_never_reads_holds_a_place_for_each_lease_and_no_more() {
 fn a_stream_asks_one_question_at_a_time_while_the_member_has_little_room() {
     let mut stream = stream();
     (0..3).for_each(|lease| stream.request(LeaseId(lease)));
-    assert!(stream.has_question(|| 1));
-    stream.question(0);
-    assert_eq!([255, 256].map(|room| stream.has_question(|| room)), [false, true]);
+    let asked = [1, 255, 256].map(|room| stream.question(|| 0, || room));
+    assert_eq!(asked, [Some(LeaseId(0)), None, Some(LeaseId(1))]);
 }
 
 /// Whatever comes in whatever order: an answer tells of a renewal behind its request.
@@ -90,7 +91,7 @@ pub fn world(seed: u64) {
                 stream.request(LeaseId(lease));
                 open.entry(lease).or_default().push_back(now);
             }
-            1 => asked.extend(stream.question(now).map(|lease| lease.0)),
+            1 => asked.extend(stream.question(|| now, || usize::MAX).map(|lease| lease.0)),
             2 if !asked.is_empty() => {
                 let lease = asked.swap_remove(random.below(asked.len() as u64) as usize);
                 let life = LeaseLife { granted: Seconds(lease), left: Seconds(1) };

@@ -71,9 +71,8 @@ async fn serve(
     let mut stopped = pin!(member.waiters.stopped());
     while open || !stream.is_idle() {
         let mut due = DueRound::default();
-        while stream.has_question(|| member.waiters.room()) {
-            let revision = member.store().revision();
-            let Some(lease) = stream.question(revision) else { break };
+        let (revision, room) = (|| member.store().revision(), || member.waiters.room());
+        while let Some(lease) = stream.question(revision, room) {
             member.permit_renewal(client, lease).await.map_err(status)?;
             let (renewal, round) = member.renew(lease).map_err(status)?;
             asked.push_back((lease, renewal));

@@ -94,7 +94,7 @@ async fn serve_client(
     let mut headers: BTreeMap<LeaseId, Option<ResponseHeader>> = BTreeMap::new();
     let mut open = true;
     while open || !stream.is_idle() {
-        while let Some(lease) = stream.question(0) {
+        while let Some(lease) = stream.question(|| 0, || usize::MAX) {
             asked.push_back((lease, renew(proxy, metadata, lease)));
         }
         tokio::select! {

@@ -124,7 +124,9 @@ impl World {
             stream.request(lease);
         }
         let mut asks = false;
-        while let Some(lease) = stream.question(running.store.revision()) {
+        while let Some(lease) =
+            stream.question(|| running.store.revision(), || running.waiters.room())
+        {
             asks = true;
             let id = running.waiters.id();
             self.lease_questions.asked(id, self.now, self.oracle.committed());
