@@ -94,20 +94,23 @@ impl<'a> Lists<'a> {
         Self { hits, limit, made: Vec::new() }
     }
 
-    /// The pieces for a watcher with this filter, from revision `from` on.
-    pub fn pieces(&mut self, batch: &mut Batch<'_>, from: i64, filter: Filter) -> &[Piece] {
+    /// The pieces for a watcher with this filter, from revision `from` on. If they are not made yet,
+    /// that is only done if it `is_of_use`.
+    pub fn pieces(
+        &mut self,
+        batch: &mut Batch<'_>,
+        (from, filter): (i64, Filter),
+        is_of_use: impl FnOnce() -> bool,
+    ) -> Option<&[Piece]> {
         // There are few: watchers of one interest mostly have the same filter.
         let place = self.made.iter().position(|(of, _)| *of == (from, filter));
-        let place = place.unwrap_or_else(|| {
-            self.made.push(((from, filter), self.make(batch, from, filter)));
-            self.made.len() - 1
-        });
-        &self.made[place].1
-    }
-
-    /// Whether these pieces are made already.
-    pub fn has(&self, from: i64, filter: Filter) -> bool {
-        self.made.iter().any(|(of, _)| *of == (from, filter))
+        let place = place.or_else(|| {
+            is_of_use().then(|| {
+                self.made.push(((from, filter), self.make(batch, from, filter)));
+                self.made.len() - 1
+            })
+        })?;
+        Some(&self.made[place].1)
     }
 
     /// The revision of the first of these pieces. Nothing is encoded for that.

@@ -51,10 +51,11 @@ impl Hub {
         batch: &mut Batch<'_>,
     ) -> Option<i64> {
         let limit = self.queue_limit();
-        if !lists.has(from, filter) && self.streams[&self.watchers[&id].stream].is_full(limit) {
+        let has_room = || !self.streams[&self.watchers[&id].stream].is_full(limit);
+        let Some(pieces) = lists.pieces(batch, (from, filter), has_room) else {
             return lists.first(batch, from, filter);
-        }
-        for piece in lists.pieces(batch, from, filter) {
+        };
+        for piece in pieces {
             let watcher = self.watchers.get_mut(&id).expect("T1: a watcher of an interest exists");
             let stream = &self.streams[&watcher.stream];
             if stream.is_full(limit) {
