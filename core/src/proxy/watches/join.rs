@@ -66,6 +66,13 @@ pub struct Alike {
     main: Option<WatchId>,
 }
 
+impl Alike {
+    /// Whether the main watcher is the only one.
+    fn is_settled(&self) -> bool {
+        self.main.is_some() && self.all.len() == 1
+    }
+}
+
 impl Wish {
     /// In memory of its own, so that the buffer of the request can go.
     pub fn of(create: &WatchCreateRequest) -> Self {
@@ -177,8 +184,11 @@ impl Watches {
     /// A watcher has come further: moves its watches to the one that all can share, or those of all others to it.
     pub(super) fn join(&mut self, id: WatchId) {
         let Some(share) = self.shares.get(&id).filter(|share| share.is_answered) else { return };
+        let alike = self.alike.get_mut(&share.wish).expect("an answered one is known by its wish");
+        if alike.is_settled() {
+            return;
+        }
         let wish = share.wish.clone();
-        let alike = self.alike.get_mut(&wish).expect("an answered one is known by its wish");
         if share.is_synced && alike.main.is_none_or(|main| share.next < self.shares[&main].next) {
             alike.main = Some(id);
             let others: Vec<WatchId> = alike.all.iter().copied().filter(|it| *it != id).collect();
@@ -194,7 +204,7 @@ impl Watches {
 
     /// All watchers are synced. Those furthest behind come first, so that no watch is moved twice.
     pub(super) fn join_all(&mut self) {
-        let all = self.alike.values().flat_map(|alike| &alike.all);
+        let all = self.alike.values().filter(|it| !it.is_settled()).flat_map(|alike| &alike.all);
         let mut all: Vec<_> = all.map(|id| (self.shares[id].next, *id)).collect();
         all.sort_unstable();
         all.into_iter().for_each(|(_, id)| self.join(id));
