@@ -106,7 +106,7 @@ fn measure_replaced(changes: u64) {
     assert!(freed >= 270, "{freed} bytes less a pair of 276");
 }
 
-/// Holds large pairs to leaving the memory when they are deleted, though their tombstones are few and small.
+/// Holds large pairs to leaving the memory when they are deleted or replaced, though by few and small records.
 fn measure_deleted() {
     let (mut node, copy) = (support::Node::new(), Arc::new(DiskCopy::default()));
     node.store.archive_in(Arc::clone(&copy) as _, Recent { changes: 1000, bytes: 100_000 });
@@ -120,9 +120,15 @@ fn measure_deleted() {
         }
         before.saturating_sub(REQUESTED.load(Ordering::Relaxed))
     };
-    archive(&|node| (0..100).for_each(|n| _ = node.put(&format!("k{n}"), &"x".repeat(10_000))));
+    let fill = |node: &mut support::Node, len| {
+        (0..100).for_each(|n| _ = node.put(&format!("k{n}"), &"x".repeat(len)));
+    };
+    archive(&|node| fill(node, 10_000));
     let freed = archive(&|node| _ = node.delete("k", "l"));
-    assert!(freed >= 900_000, "{freed} bytes less");
+    assert!(freed >= 900_000, "{freed} bytes less by deletes");
+    archive(&|node| fill(node, 10_000));
+    let freed = archive(&|node| fill(node, 1));
+    assert!(freed >= 800_000, "{freed} bytes less by short values");
 }
 
 #[test]

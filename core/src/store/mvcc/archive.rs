@@ -11,8 +11,8 @@
 //! all that was written since, with the pairs that it replaced. Whoever reads the present, or watches
 //! and is a little behind, needs no disk.
 //!
-//! A tombstone is small, whatever it has replaced. So whenever deleted pairs alone have as many bytes as may stay, the sweep
-//! goes on to the last of their tombstones.
+//! A tombstone or a short value is small, whatever it has replaced. So whenever changes have shrunk pairs by as many bytes
+//! as may stay, the sweep goes on to the last of these changes.
 //!
 //! Of an archived pair, its key stays in memory: compaction needs that, and the sums over all rows.
 //! The rest is read again by who asks for the past.
@@ -82,9 +82,9 @@ pub struct Archiving {
     /// The changes from there on, and their bytes.
     changes: u64,
     bytes: u64,
-    /// A tombstone that the sweep is to pass, and the bytes of the pairs that were deleted behind it.
+    /// A change that the sweep is to pass, and the bytes by which those behind it have shrunk pairs.
     goal: Option<Revision>,
-    deleted: u64,
+    shrunk: u64,
 }
 
 /// The durable copy while a store is loaded from it: it has every record, and cannot be read yet.
@@ -102,17 +102,14 @@ impl Archive for Loading {
 }
 
 impl Archiving {
-    /// A change was written, with a record of so many bytes.
-    pub fn note(&mut self, record: &Record) {
+    /// A change was written. The pair that it has `replaced` had so many bytes.
+    pub fn note(&mut self, at: Revision, record: &Record, replaced: Option<usize>) {
+        let len = record.as_ref().len();
         self.changes += 1;
-        self.bytes += record.as_ref().len() as u64;
-    }
-
-    /// A pair of so many bytes was deleted.
-    pub fn note_deleted(&mut self, len: usize, tombstone: Revision) {
-        self.deleted += len as u64;
-        if self.deleted > self.recent.bytes {
-            (self.goal, self.deleted) = (Some(tombstone), 0);
+        self.bytes += len as u64;
+        self.shrunk += replaced.map_or(0, |replaced| replaced.saturating_sub(len)) as u64;
+        if self.shrunk > self.recent.bytes {
+            (self.goal, self.shrunk) = (Some(at), 0);
         }
     }
 
@@ -141,7 +138,7 @@ impl KeySpace {
         }
         let next = Revision { main: 0, sub: 0 };
         let mut archiving =
-            Archiving { archive, recent, next, changes: 0, bytes: 0, goal: None, deleted: 0 };
+            Archiving { archive, recent, next, changes: 0, bytes: 0, goal: None, shrunk: 0 };
         for (_, stored) in self.records.iter() {
             archiving.changes += 1;
             archiving.bytes += stored.len() as u64;

@@ -164,12 +164,7 @@ impl KeySpace {
             Kind::Put | Kind::Tombstone => Change::put(at),
         };
         let before = self.index.change(record.key(), change);
-        if let (Kind::Tombstone, Some(before), Some(archiving)) =
-            (record.kind(), before, &mut self.archiving)
-        {
-            archiving.note_deleted(self.records.get(before).len(), at);
-        }
-        self.push(at, record);
+        self.push(at, record, before.map(|before| self.records.get(before).len()));
     }
 
     /// The current revision.
@@ -265,7 +260,7 @@ impl KeySpace {
             self.index.change(put.key, Change::put(at)).map(|at| self.records.newest(at).clone());
         let view = next_version(at, put, previous.as_ref().map(Record::view));
         let record = Record::new(&view, &mut self.scratch);
-        self.push(at, record.clone());
+        self.push(at, record.clone(), previous.as_ref().map(|pair| pair.as_ref().len()));
         Written { at, record, previous }
     }
 
@@ -294,10 +289,7 @@ impl KeySpace {
         let before = self.index.change(previous.key(), Change::delete(at));
         assert!(before.is_some(), "M3: {at} deletes a key that exists");
         let record = Record::new(&View::tombstone(previous.key()), &mut self.scratch);
-        if let Some(archiving) = &mut self.archiving {
-            archiving.note_deleted(previous.as_ref().len(), at);
-        }
-        self.push(at, record.clone());
+        self.push(at, record.clone(), Some(previous.as_ref().len()));
         Written { at, record, previous: Some(previous) }
     }
 
@@ -306,9 +298,9 @@ impl KeySpace {
         self.records.newest(history.last().at()).key()
     }
 
-    fn push(&mut self, at: Revision, record: Record) {
+    fn push(&mut self, at: Revision, record: Record, replaced: Option<usize>) {
         if let Some(archiving) = &mut self.archiving {
-            archiving.note(&record);
+            archiving.note(at, &record, replaced);
         }
         self.records.push(at, record);
     }
