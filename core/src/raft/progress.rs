@@ -94,8 +94,8 @@ pub struct Progress {
     feed: Feed,
     /// How far its log may go, by what it was sent and what it has rejected.
     offered: Index,
-    /// Bytes of the snapshot that it installed, unless it has been silent or too far behind since.
-    catching_up: Option<u64>,
+    /// None if it has installed no snapshot, or has been silent or too far behind since.
+    catching_up: Option<CatchingUp>,
     window: Window,
     /// The last index and the size of each append under way.
     flight: VecDeque<(Index, usize)>,
@@ -107,6 +107,15 @@ pub struct Progress {
     refusals: u32,
     /// How long it must still wait for another one.
     pause: Ticks,
+}
+
+/// How far a peer has come behind its snapshot.
+#[derive(Clone, Copy, Debug)]
+enum CatchingUp {
+    /// It has not reached the tail of the log yet. Its snapshot had so many bytes.
+    BehindTail { sent: u64 },
+    /// It has reached it once.
+    ReachedTail,
 }
 
 impl Progress {
@@ -242,7 +251,7 @@ impl Progress {
             Feed::Probe { .. } | Feed::Snapshot(_) if self.matched < base => {}
             Feed::Snapshot(outgoing) => {
                 self.snapshot = outgoing.arrived(self.matched);
-                self.catching_up = Some(outgoing.needed().sent);
+                self.catching_up = Some(CatchingUp::BehindTail { sent: outgoing.needed().sent });
                 self.feed = Feed::Replicate;
             }
             Feed::Probe { .. } | Feed::Replicate => self.feed = Feed::Replicate,
@@ -283,7 +292,11 @@ impl Progress {
         match &self.feed {
             Feed::Snapshot(outgoing) => Some(outgoing.needed()),
             Feed::Probe { .. } | Feed::Replicate => {
-                self.catching_up.map(|sent| Needed { behind: self.matched, sent })
+                let sent = match self.catching_up? {
+                    CatchingUp::BehindTail { sent } => sent,
+                    CatchingUp::ReachedTail => 0,
+                };
+                Some(Needed { behind: self.matched, sent })
             }
         }
     }
@@ -291,7 +304,7 @@ impl Progress {
     /// Once the peer has come as far as `tail`, the size of its snapshot counts no longer (retention R2).
     pub fn note_tail(&mut self, tail: Index) {
         if self.matched >= tail {
-            self.catching_up = self.catching_up.map(|_| 0);
+            self.catching_up = self.catching_up.and(Some(CatchingUp::ReachedTail));
         }
     }
 
