@@ -170,21 +170,15 @@ impl Chunk {
 }
 
 impl SnapshotFiles {
-    /// Lists the files that earlier runs left. `litter` gets the operations that remove incomplete
-    /// ones.
-    pub fn open<D: ReadDisk>(disk: &D, litter: &mut Vec<FileOp>) -> Result<Self, String> {
-        let names = disk.list().map_err(|error| error.to_string())?;
-        let mut snapshot_files = Self::default();
-        for name in names {
-            match parse(&name) {
-                Some((snapshot, Form::Whole)) => {
-                    snapshot_files.whole.insert((snapshot.index, snapshot.term));
-                }
-                Some((_, Form::Draft)) => litter.push(FileOp::Remove { name }),
-                None => {}
-            }
-        }
-        Ok(snapshot_files)
+    /// Lists the whole snapshots that earlier runs left.
+    pub fn open<D: ReadDisk>(disk: &D) -> Result<Self, String> {
+        let whole = list(disk, Form::Whole)?.map(|(snapshot, _)| (snapshot.index, snapshot.term));
+        Ok(Self { whole: whole.collect(), ..Self::default() })
+    }
+
+    /// The operations that remove the incomplete ones.
+    pub fn drafts<D: ReadDisk>(disk: &D) -> Result<Vec<FileOp>, String> {
+        Ok(list(disk, Form::Draft)?.map(|(_, name)| FileOp::Remove { name }).collect())
     }
 
     /// The same with a planted bug, if any.
@@ -284,6 +278,15 @@ pub fn file_name(snapshot: LogId) -> String {
 enum Form {
     Draft,
     Whole,
+}
+
+/// The snapshots of one form on a disk, with the names of their files.
+fn list<D: ReadDisk>(
+    disk: &D,
+    form: Form,
+) -> Result<impl Iterator<Item = (LogId, String)>, String> {
+    let names = disk.list().map_err(|error| error.to_string())?.into_iter();
+    Ok(names.filter_map(move |name| Some((parse(&name).filter(|it| it.1 == form)?.0, name))))
 }
 
 fn name(snapshot: LogId, form: Form) -> String {

@@ -177,10 +177,13 @@ fn every_state_of_the_disk_has_one_way_on() {
     let Some(FileOp::Rename { from: draft, to: whole }) = ops.iter().rev().nth(1).cloned() else {
         panic!("the last part gives the file its name: {ops:?}")
     };
-    let mut litter = Vec::new();
     let names = Names(vec![draft.clone(), whole.clone(), "something else".to_owned()]);
-    let snapshot_files = SnapshotFiles::open(&names, &mut litter).expect("a readable shelf");
-    assert_eq!(litter, [FileOp::Remove { name: draft }], "half a snapshot is of no use");
+    let snapshot_files = SnapshotFiles::open(&names).expect("a readable shelf");
+    assert_eq!(
+        SnapshotFiles::drafts(&names),
+        Ok(vec![FileOp::Remove { name: draft }]),
+        "half a snapshot is of no use"
+    );
     let use_store = Ok(Opening::UseStore);
     assert_eq!(snapshot_files.decide(id(0, 0), None), use_store, "a new member");
     assert_eq!(

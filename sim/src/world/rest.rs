@@ -117,7 +117,7 @@ impl World {
             let (hard, base) = (back.hard, back.base);
             return Err(format!("its log is {hard} {base} to {last}, and was {now:?}"));
         }
-        let files = SnapshotFiles::open(&data.snapshots, &mut Vec::new())?;
+        let files = SnapshotFiles::open(&data.snapshots)?;
         files.decide(back.base, Some(host.data.synced_position())).map(|_| ())
     }
 }

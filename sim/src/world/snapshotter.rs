@@ -120,10 +120,8 @@ impl DataDirectory {
         mut loader: Loader,
         planted: Option<Bug>,
     ) -> Result<(Store, SnapshotFiles, Option<LogId>), String> {
-        let mut litter = Vec::new();
-        let opened = SnapshotFiles::open(&self.snapshots, &mut litter)?;
-        litter.iter().for_each(|op| self.snapshots.execute(op));
-        let mut snapshot_files = opened.with_planted(planted);
+        SnapshotFiles::drafts(&self.snapshots)?.iter().for_each(|op| self.snapshots.execute(op));
+        let mut snapshot_files = SnapshotFiles::open(&self.snapshots)?.with_planted(planted);
         let position = self.store.get(&position_key());
         let position = position.map(|value| position_of(value)).transpose();
         let position = position.map_err(|damage| damage.to_string())?;
@@ -155,10 +153,8 @@ impl DataDirectory {
         loader: Loader,
         planted: Option<Bug>,
     ) -> Result<(Store, SnapshotFiles), String> {
-        let mut litter = Vec::new();
-        let opened = SnapshotFiles::open(&self.snapshots, &mut litter)?;
-        litter.iter().for_each(|op| self.snapshots.execute(op));
-        let mut snapshot_files = opened.with_planted(planted);
+        SnapshotFiles::drafts(&self.snapshots)?.iter().for_each(|op| self.snapshots.execute(op));
+        let mut snapshot_files = SnapshotFiles::open(&self.snapshots)?.with_planted(planted);
         for step in snapshot_files.clear() {
             if let Clearing::Execute(op) = step {
                 self.snapshots.execute(&op);

@@ -68,7 +68,7 @@ fn fuzz_names() {
         }
         let _ = owner(&disk);
         let _ = recover(&disk, Layout { segment_size: 4096, planted: None });
-        let _ = SnapshotFiles::open(&disk, &mut Vec::new());
+        let _ = SnapshotFiles::open(&disk);
     });
 }
 

@@ -36,9 +36,8 @@ pub struct Snapshots {
 impl Snapshots {
     /// Of a member that starts with these files.
     pub fn start(identity: Identity, mut files: Disk) -> Self {
-        let mut litter = Vec::new();
-        let snapshot_files = SnapshotFiles::open(&files, &mut litter).expect("a readable shelf");
-        files.execute(litter);
+        files.execute(SnapshotFiles::drafts(&files).expect("readable files"));
+        let snapshot_files = SnapshotFiles::open(&files).expect("readable files");
         let snapshotter = Snapshotter::new(identity, PART, snapshot_files, None);
         Self { snapshotter, files, orders: Vec::new(), install: None, refill: None }
     }
@@ -89,7 +88,7 @@ impl Snapshots {
 
 /// The store of a member that starts: its durable copy, or the snapshot that was to replace it.
 pub fn open(cluster: ClusterId, files: &Disk, base: LogId, stored: Store) -> Result<Store, String> {
-    let snapshot_files = SnapshotFiles::open(files, &mut Vec::new())?;
+    let snapshot_files = SnapshotFiles::open(files)?;
     match snapshot_files.decide(base, Some(stored.applied()))? {
         Opening::UseStore => Ok(stored),
         Opening::Install { snapshot, name } => {

@@ -66,7 +66,7 @@ impl Contents {
     fn read_by(load: Load, data: &DataDir, recovered: &Recovered) -> Result<Self, Unusable> {
         let found = Recovery::read(&data.store()).map_err(|error| refused(data, &error))?;
         let snap = Disk::new(&data.snap());
-        let snapshot_files = SnapshotFiles::open(&snap, &mut Vec::new())?;
+        let snapshot_files = SnapshotFiles::open(&snap)?;
         let (store, resumed) = load_store(data, (&found, load), &snapshot_files, recovered)?;
         actors::fit(recovered, &store).map_err(|misfit| {
             let (log, store) = (data.wal(), data.store());
@@ -79,7 +79,7 @@ impl Contents {
     pub fn none(data: &DataDir) -> Result<Self, String> {
         let found = Recovery::read(&data.store()).map_err(|error| refused(data, &error))?;
         let snap = Disk::new(&data.snap());
-        let snapshot_files = SnapshotFiles::open(&snap, &mut Vec::new())?;
+        let snapshot_files = SnapshotFiles::open(&snap)?;
         Ok(Self { found, store: Store::new(), resumed: None, snap, snapshot_files })
     }
 }
@@ -87,8 +87,8 @@ impl Contents {
 /// Removes received snapshots that never became whole. One of them may have filled the disk, and even to read the key
 /// space takes some room.
 pub fn remove_drafts(data: &DataDir) -> Result<(), String> {
-    let (mut snap, mut drafts) = (Disk::new(&data.snap()), Vec::new());
-    SnapshotFiles::open(&snap, &mut drafts)?;
+    let mut snap = Disk::new(&data.snap());
+    let drafts = SnapshotFiles::drafts(&snap)?;
     drafts.iter().try_for_each(|op| snap.execute(op)).map_err(|failed| failed.to_string())
 }
 
