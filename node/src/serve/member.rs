@@ -8,26 +8,27 @@
 //! ```
 //! Not here: any decision. Core's router says what a call needs next.
 
+mod streams;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use quorate_core::actors::{self, INBOX_BYTES, LastCalls, Load, Urgency};
-use quorate_core::api::etcdserverpb::WatchCreateRequest;
-use quorate_core::api::{Failure, Header, Method, Subject, TokenId, Unavailable};
+use quorate_core::api::{Failure, Header, TokenId, Unavailable};
 use quorate_core::member::{Config, Input};
 use quorate_core::raft::Envelope;
 use quorate_core::request::{Answer, Request as ConsensusRequest, RequestLimits};
 use quorate_core::router::{
     Admission, Call, Caller, Limits, MemberState, Next, Request, Response, Route,
 };
-use quorate_core::store::{Held, Store, Target};
-use quorate_core::types::{LeaseId, LeaseLife, NodeId, Ticks};
+use quorate_core::store::{Held, Store};
+use quorate_core::types::{NodeId, Ticks};
 use quorate_core::wal::Identity;
-use quorate_core::watch::{CreateRequest, Keys};
 use tokio::sync::{Notify, watch};
 
+pub use self::streams::Renewal;
 use crate::auth::{Authenticator, PasswordCheck};
 use crate::executor;
 use crate::serve::config::membership::MemberChanges;
@@ -104,23 +105,6 @@ pub struct Member {
     /// Answers to physical compactions: they wait until what was removed is gone from the disk,
     /// too.
     held: Mutex<Held>,
-}
-
-/// The renewal of a lease, which waits for the leader.
-pub struct Renewal<'a>(PendingRequest<'a>);
-
-impl Renewal<'_> {
-    /// Waits for the answer: what is left of the lease; none if there is no such lease. The answer
-    /// comes once. The future may be dropped and made anew.
-    pub async fn answer(&mut self) -> Result<Option<LeaseLife>, Failure> {
-        match self.0.answer().await {
-            Answer::Lease(life) => Ok(life),
-            Answer::Failed(unavailable) => Err(unavailable.into()),
-            other @ (Answer::Ready | Answer::Readable | Answer::Applied(_) | Answer::Moved) => {
-                unreachable!("{} asked about a lease and got {other:?}", self.0.id())
-            }
-        }
-    }
 }
 
 impl Member {
@@ -387,41 +371,6 @@ impl Member {
             passed = Ticks(1);
             tokio::time::sleep(TICK).await;
         }
-    }
-
-    /// Whether the client of a stream of keep-alives may renew a lease.
-    pub async fn permit_renewal(&self, client: &Subject, lease: LeaseId) -> Result<(), Failure> {
-        let target = Target::Lease(lease);
-        let permit = || self.store().permit(client, Method::LeaseKeepAlive, target);
-        if permit().is_err() {
-            self.catch_up().await?;
-            permit()?;
-        }
-        Ok(())
-    }
-
-    /// Lets the store catch up before the client of a stream is refused a watch: this member may not
-    /// know yet what gives the right.
-    pub async fn prepare_watch(&self, client: &Subject, request: &WatchCreateRequest) {
-        let keys = CreateRequest::read(request).map(|request| request.keys);
-        let denied = |keys: Keys| self.store().auth().permit_watch(client, keys.range()).is_err();
-        if self.auth.is_enabled() && keys.is_ok_and(denied) {
-            // Without a leader, the present state decides.
-            let _ = self.catch_up().await;
-        }
-    }
-
-    /// Waits until the store is not older than this call.
-    async fn catch_up(&self) -> Result<(), Failure> {
-        let request = Request::Members { linearizable: true };
-        self.call(Call { caller: Caller::System, request }).await.map(drop)
-    }
-
-    /// Asks the leader to renew a lease. A caller may wait for many renewals at a time.
-    pub fn renew(&self, lease: LeaseId) -> Result<(Renewal<'_>, DueRound<'_>), Failure> {
-        let pending = self.waiters.begin(0)?;
-        let round = self.send(&pending, ConsensusRequest::KeepAlive(lease))?;
-        Ok((Renewal(pending), round))
     }
 
     async fn admit(&self, call: &Call) -> Result<(), Unavailable> {
