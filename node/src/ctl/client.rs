@@ -44,6 +44,9 @@ pub const PAUSE: Duration = Duration::from_millis(25);
 /// The same after a TLS connection was refused.
 const TLS_PAUSE: Duration = Duration::from_secs(1);
 
+/// How long a command without a time limit waits at least before it says that it reaches nobody.
+const SHORTEST_SILENCE: Duration = Duration::from_secs(1);
+
 /// The largest part of an answer that a server may send at once. Each has its price at both ends, which
 /// counts for a backup.
 const FRAME: u32 = 1 << 20;
@@ -240,7 +243,7 @@ impl Client {
     async fn without_limit<Done>(&self, work: impl Future<Output = Done>) -> Done {
         let mut work = pin!(work);
         loop {
-            match tokio::time::timeout(self.dial_timeout.max(TLS_PAUSE), &mut work).await {
+            match tokio::time::timeout(self.dial_timeout.max(SHORTEST_SILENCE), &mut work).await {
                 Ok(done) => return done,
                 Err(_) if self.unreached().len() == self.endpoints() => self.log_delay(),
                 Err(_) => {}

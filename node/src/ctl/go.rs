@@ -172,7 +172,7 @@ fn quote_char(c: char, quoted: &mut String) {
         '\x0b' => quoted.push_str("\\v"),
         c if is_printable(c) => quoted.push(c),
         c => match u32::from(c) {
-            code @ (0..0x20 | 0x7f) => escape(quoted, format_args!("\\x{code:02x}")),
+            0..0x20 | 0x7f => quoted.extend(escaped(c as u8).map(char::from)),
             code @ 0..0x10000 => escape(quoted, format_args!("\\u{code:04x}")),
             code => escape(quoted, format_args!("\\U{code:08x}")),
         },

@@ -22,8 +22,11 @@ pub const BYTE_ORDER_MARK: &str = "\u{feff}";
 pub fn read(input: &mut impl BufRead) -> Result<Vec<u8>, String> {
     let mut line = Vec::new();
     input.read_until(b'\n', &mut line).map_err(|why| why.to_string())?;
+    if line.starts_with(BYTE_ORDER_MARK.as_bytes()) {
+        line.drain(..BYTE_ORDER_MARK.len());
+    }
     match line.pop() {
-        Some(b'\n') => Ok(line.strip_prefix(BYTE_ORDER_MARK.as_bytes()).unwrap_or(&line).to_vec()),
+        Some(b'\n') => Ok(line),
         Some(_) | None => Err("EOF".to_owned()),
     }
 }
@@ -100,8 +103,8 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_an_end() {
-        let mut input = &b"one\n\ntwo"[..];
+    fn a_line_has_an_end_and_no_byte_order_mark() {
+        let mut input = "\u{feff}one\n\ntwo".as_bytes();
         assert_eq!(read(&mut input), Ok(b"one".to_vec()));
         assert_eq!(read(&mut input), Ok(Vec::new()));
         assert_eq!(read(&mut input), Err("EOF".to_owned()));
