@@ -330,8 +330,10 @@ impl Client {
 
     /// Connects to one endpoint, and logs in there if that is not done. None if it does not answer.
     async fn open(&self, place: usize) -> Result<Option<(Channel, Token)>, Status> {
-        let name = self.endpoints[place].1.to_string();
-        let channel = match self.dial(place).await {
+        let (endpoint, at) = &self.endpoints[place];
+        let (name, connector) = (at.to_string(), Connector::new(at.clone(), self.trouble.clone()));
+        let patience = (self.endpoints() > 1).then_some(self.dial_timeout);
+        let channel = match connector.channel(endpoint, patience).await {
             Ok(channel) => channel,
             Err(why) => {
                 // What is wrong with TLS is told in its own words.
@@ -352,20 +354,6 @@ impl Client {
             Err(status) if is_unanswered(&status) => Ok(None),
             Err(status) => Err(status),
         }
-    }
-
-    /// Connects to one endpoint. If there are others, waits for its first bytes, too.
-    async fn dial(&self, place: usize) -> Result<Channel, String> {
-        let (endpoint, place) = &self.endpoints[place];
-        let connector = Connector::new(place.clone(), self.trouble.clone());
-        let heard = Arc::clone(&connector.heard);
-        let channel = endpoint.connect_with_connector(connector).await;
-        let channel = channel.map_err(|error| cause(&error))?;
-        if self.endpoints() > 1 {
-            let heard = tokio::time::timeout(self.dial_timeout, heard.notified()).await;
-            heard.map_err(|_| "it accepts a connection, and says nothing")?;
-        }
-        Ok(channel)
     }
 }
 

@@ -12,6 +12,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -19,7 +20,9 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::Notify;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
+use tonic::transport::{Channel, Endpoint};
 
+use super::client::cause;
 use crate::stream::Stream;
 use crate::tls;
 use crate::tls::client::SharedClient;
@@ -32,7 +35,7 @@ pub struct Connector {
     /// The last TLS connection that did not come about, and why.
     pub trouble: Trouble,
     /// Told when something has come from the server, or its connection has ended.
-    pub heard: Arc<Notify>,
+    heard: Arc<Notify>,
 }
 
 /// Where an endpoint is.
@@ -125,6 +128,22 @@ impl Connector {
     /// One that notes its trouble there.
     pub fn new(place: Place, trouble: Trouble) -> Self {
         Self { place, trouble, heard: Arc::default() }
+    }
+
+    /// Connects for gRPC. The kernel accepts connections for a process that hangs: so whoever has other endpoints waits
+    /// for its first bytes, too, with so much `patience`.
+    pub async fn channel(
+        self,
+        endpoint: &Endpoint,
+        patience: Option<Duration>,
+    ) -> Result<Channel, String> {
+        let heard = Arc::clone(&self.heard);
+        let channel = endpoint.connect_with_connector(self).await.map_err(|error| cause(&error))?;
+        if let Some(patience) = patience {
+            let heard = tokio::time::timeout(patience, heard.notified()).await;
+            heard.map_err(|_| "it accepts a connection, and says nothing")?;
+        }
+        Ok(channel)
     }
 
     /// Connects, and begins TLS if the place asks for it.

@@ -26,7 +26,7 @@ use tonic::{Code, ConnectError, Extensions, Request, Response, Status, Streaming
 
 use super::bytes::Whole;
 use crate::ctl::Failure;
-use crate::ctl::client::{cause, endpoint, is_unprocessed, place};
+use crate::ctl::client::{endpoint, is_unprocessed, place};
 use crate::ctl::connector::{Connector, Trouble as Reason, Watched};
 use crate::ctl::settings::Settings;
 use crate::proxy::{Clock, ticks};
@@ -309,8 +309,8 @@ impl Upstream {
         let endpoint = endpoint.initial_connection_window_size(CONNECTION_WINDOW);
         let reason = Reason::default();
         let connector = Connector::new(place, reason.clone());
-        let connected = endpoint.connect_with_connector(connector).await;
-        connected.map_err(|error| reason.take().unwrap_or_else(|| cause(&error)))
+        let patience = (self.endpoints().len() > 1).then_some(self.settings.dial_timeout);
+        connector.channel(&endpoint, patience).await.map_err(|why| reason.take().unwrap_or(why))
     }
 
     fn client(&self, channel: Channel) -> Grpc<Channel> {
