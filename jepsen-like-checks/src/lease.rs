@@ -31,7 +31,7 @@ mod evidence;
 mod removal;
 mod vanished;
 
-use evidence::{Evidence, Latest, Statement};
+use evidence::{Evidence, Latest, Restart, Restarts, Statement};
 
 /// How wrong the members' clocks may be, and how long a store may take.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -265,33 +265,42 @@ impl LeaseCheck<'_> {
         history: &History,
         counters: &mut Counters,
     ) -> Result<(), Box<Fault>> {
-        // An attempt without an answer may have restarted its time at any later moment.
-        let open = self.evidence.attempts.iter().any(|attempt| attempt.returned.is_none());
-        let last = self.evidence.attempts.iter().max_by_key(|attempt| attempt.returned);
-        let (Some(last), false) = (last, open) else { return Ok(()) };
-        let Some(returned) = last.returned else { return Ok(()) };
-        for span in history.healthy() {
-            let deadline = self.bounds.latest(returned.max(span.from), last.ttl);
-            if span.until < deadline {
-                continue;
-            }
-            counters.overdue += 1;
-            for sign in &self.evidence.alive {
-                counters.lives += 1;
-                if sign.invoked > deadline {
-                    let what = format!(
-                        "it had {} s, nobody renewed it, and the cluster was well: it must be dead \
-                         from {} us on",
-                        last.ttl, deadline.0,
-                    );
-                    return Err(self.fault(Rule::Overdue, last, sign, what));
-                }
+        let restarts = Restarts::of(&self.evidence.attempts);
+        let at_last = restarts.before(Micros(u64::MAX));
+        counters.overdue += at_last.map_or(0, |last| self.deadlines(history, last).count());
+        for sign in &self.evidence.alive {
+            // A later renewal does not bring back a lease that is dead; a grant does.
+            let Some(restart) = restarts.before(sign.invoked) else { continue };
+            let Some(deadline) = self.deadlines(history, restart).min() else { continue };
+            counters.lives += 1;
+            let is_meanwhile =
+                |grant: &Statement<'_>| grant.invoked >= sign.invoked && !sign.ended_before(grant);
+            if sign.invoked > deadline && !self.evidence.grants.iter().any(is_meanwhile) {
+                let what = format!(
+                    "it had {} s, nobody renewed it, and the cluster was well: it must be dead \
+                     from {} us on",
+                    restart.ttl, deadline.0,
+                );
+                return Err(self.fault(Rule::Overdue, restart.last, sign, what));
             }
         }
         Ok(())
     }
 
-    /// K5: no read that begins after its end shows a key attached to it.
+    /// When it must be dead if nobody renews it again, by each span in which the cluster was well for long enough. An
+    /// attempt without an answer may restart its time at any later moment.
+    fn deadlines(
+        &self,
+        history: &History,
+        restart: Restart<'_, '_>,
+    ) -> impl Iterator<Item = Micros> {
+        history.healthy().iter().filter_map(move |span| {
+            let deadline = self.bounds.latest(restart.last.returned?.max(span.from), restart.ttl);
+            (deadline <= span.until).then_some(deadline)
+        })
+    }
+
+    /// K5: no read that begins after its end shows a key attached to it, and no put attaches one.
     fn check_no_key_left(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
         let deaths = Latest::of(&self.evidence.deaths);
         for read in &self.evidence.reads {

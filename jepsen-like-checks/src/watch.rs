@@ -24,6 +24,7 @@ use crate::history::{History, Micros, OpNumber, Revision, WatchNumber};
 mod against_changes;
 mod against_others;
 mod against_past;
+mod against_reads;
 mod against_requests;
 mod messages;
 pub(crate) mod proven_changes;
@@ -237,9 +238,11 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
         against_past::check(checked, &past, &mut counters)?;
     }
     against_others::check(&watches, &mut counters)?;
-    let requests = against_requests::Requests::new(history);
+    let mut requests = against_requests::Requests::new(history);
+    let reads = against_reads::Reads::new(history);
     for checked in &watches {
-        against_requests::check(checked, &requests, &proven_changes)?;
+        against_requests::check(checked, &mut requests, &proven_changes)?;
+        against_reads::check(checked, &reads)?;
     }
     Ok(counters)
 }

@@ -12,7 +12,7 @@ use super::message::{
     CompactRequest, CompactResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, Request, Response,
 };
-use super::txn::{TxnRequest, TxnResponse};
+use super::txn::{TxnOperation, TxnRequest, TxnResponse, TxnResult};
 
 /// What was asked, and what was answered.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +40,25 @@ pub enum Exchange<'h> {
 }
 
 impl Operation {
+    /// The same as [`Operation::exchange`], but for a transaction the puts, ranges and deletes that it has done, in order.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = Exchange<'_>> {
+        let (mut own, mut inner) = (self.exchange(), Vec::new());
+        if let Some(Exchange::Txn(asked, told)) = own {
+            add_parts(asked.branch(told.succeeded), &told.responses, &mut inner);
+            own = None;
+        }
+        own.into_iter().chain(inner)
+    }
+
+    /// Its ranges that show the present, and cannot be older than the request.
+    pub(crate) fn current_reads(&self) -> impl Iterator<Item = (&RangeRequest, &RangeResponse)> {
+        let is_current = !self.request.is_serializable();
+        self.parts().filter_map(move |part| {
+            let Exchange::Range(asked, told) = part else { return None };
+            (is_current && asked.revision.is_none()).then_some((asked, told))
+        })
+    }
+
     /// The request and its answer, if the store gave one.
     #[must_use]
     pub fn exchange(&self) -> Option<Exchange<'_>> {
@@ -81,5 +100,32 @@ impl Operation {
                 _,
             ) => return None,
         })
+    }
+}
+
+fn add_parts<'h>(branch: &'h [TxnOperation], told: &'h [TxnResult], parts: &mut Vec<Exchange<'h>>) {
+    for pair in branch.iter().zip(told) {
+        match pair {
+            (TxnOperation::Put(asked), TxnResult::Put(told)) => {
+                parts.push(Exchange::Put(asked, told));
+            }
+            (TxnOperation::Range(asked), TxnResult::Range(told)) => {
+                parts.push(Exchange::Range(asked, told));
+            }
+            (TxnOperation::DeleteRange(asked), TxnResult::DeleteRange(told)) => {
+                parts.push(Exchange::DeleteRange(asked, told));
+            }
+            (TxnOperation::Txn(asked), TxnResult::Txn(told)) => {
+                add_parts(asked.branch(told.succeeded), &told.responses, parts);
+            }
+            // An answer of another kind: the judge of order objects.
+            (
+                TxnOperation::Put(_)
+                | TxnOperation::Range(_)
+                | TxnOperation::DeleteRange(_)
+                | TxnOperation::Txn(_),
+                _,
+            ) => {}
+        }
     }
 }

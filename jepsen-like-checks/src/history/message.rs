@@ -143,6 +143,12 @@ pub struct RangeRequest {
 }
 
 impl RangeRequest {
+    /// Whether the answer shows that a key of the range does not exist.
+    pub(crate) fn misses(&self, told: &RangeResponse, key: &[u8]) -> bool {
+        let is_whole = !(told.more || self.count_only || self.is_filtered());
+        is_whole && told.kvs.binary_search_by(|pair| pair.key[..].cmp(key)).is_err()
+    }
+
     /// The keys that it speaks of.
     #[must_use]
     pub fn keys(&self) -> KeyRange<'_> {

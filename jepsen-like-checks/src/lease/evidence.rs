@@ -5,7 +5,7 @@
 //! attempts       grants and renewals that were not refused: they may have restarted its time
 //! deaths         it was dead when this returned
 //! alive          it was alive at some moment of this
-//! reads          a pair attached to it was there
+//! reads          a pair attached to it was there, or was put
 //! ```
 //!
 //! Not here: the rules (`lease.rs`).
@@ -14,8 +14,7 @@ use std::cmp::max_by_key;
 use std::collections::BTreeMap;
 
 use crate::history::{
-    Exchange, History, KeyValue, Lease, LeaseEnd, Micros, Operation, Outcome, Request, Response,
-    Revision,
+    Exchange, History, Lease, LeaseEnd, Micros, Operation, Outcome, Request, Response, Revision,
 };
 use crate::linearizable::Witness;
 use crate::model::kv::Refused;
@@ -50,7 +49,7 @@ impl Statement<'_> {
     }
 
     /// Whether it returned before another was invoked.
-    fn ended_before(&self, other: &Self) -> bool {
+    pub(super) fn ended_before(&self, other: &Self) -> bool {
         self.returned.is_some_and(|returned| returned < other.invoked)
     }
 
@@ -85,6 +84,40 @@ impl<'s, 'h> Latest<'s, 'h> {
     }
 }
 
+/// The last of the attempts up to some moment, from whose answer the time of a lease counts at the latest.
+#[derive(Clone, Copy)]
+pub(super) struct Restart<'s, 'h> {
+    pub(super) last: &'s Statement<'h>,
+    /// The longest time to live that may be in force.
+    pub(super) ttl: i64,
+}
+
+/// The restart as of each attempt, in the order in which they were invoked.
+pub(super) struct Restarts<'s, 'h>(Vec<(Micros, Restart<'s, 'h>)>);
+
+impl<'s, 'h> Restarts<'s, 'h> {
+    pub(super) fn of(attempts: &'s [Statement<'h>]) -> Self {
+        let mut all: Vec<_> =
+            attempts.iter().map(|last| (last.invoked, Restart { last, ttl: last.ttl })).collect();
+        all.sort_by_key(|(invoked, _)| *invoked);
+        for next in 1..all.len() {
+            let (before, own) = (all[next - 1].1, &mut all[next].1);
+            if !before.last.ended_before(own.last) {
+                let by_end = |it: &&Statement<'_>| (it.returned.is_none(), it.returned);
+                own.last = max_by_key(before.last, own.last, by_end);
+                own.ttl = own.ttl.max(before.ttl);
+            }
+        }
+        Self(all)
+    }
+
+    /// That of the attempts which were invoked before a moment.
+    pub(super) fn before(&self, at: Micros) -> Option<Restart<'s, 'h>> {
+        let invoked = self.0.partition_point(|(invoked, _)| *invoked < at);
+        self.0[..invoked].last().map(|(_, restart)| *restart)
+    }
+}
+
 /// All statements about one lease, each list in the order of the history.
 #[derive(Default)]
 pub(super) struct Evidence<'h> {
@@ -110,7 +143,7 @@ pub(super) fn of_leases(history: &History) -> BTreeMap<Lease, Evidence<'_>> {
         if let Some(evidence) = lease.and_then(|lease| all.get_mut(&lease)) {
             evidence.add(operation);
         }
-        add_shown_leases(&mut all, operation);
+        add_attached(&mut all, operation);
     }
     for (lease, read) in super::vanished::reads(history) {
         // Of several leases with one id, the key may have gone with any.
@@ -168,17 +201,19 @@ fn statement(operation: &Operation, ttl: i64) -> Statement<'_> {
     }
 }
 
-/// The lease that a request names.
+/// The lease that a request names, if it is a single one.
 fn named_lease(request: &Request) -> Option<Lease> {
     match request {
-        Request::Put(put) => put.lease,
+        Request::Put(_) | Request::Txn(_) => {
+            let mut named = request.puts().filter_map(|put| put.lease);
+            named.next().filter(|first| named.all(|other| other == *first))
+        }
         Request::LeaseRevoke(revoke) => Some(revoke.lease),
         Request::LeaseKeepAlive(keep) => Some(keep.lease),
         Request::LeaseTimeToLive(left) => Some(left.lease),
         Request::LeaseGrant(grant) => grant.lease,
         Request::Range(_)
         | Request::DeleteRange(_)
-        | Request::Txn(_)
         | Request::Compact(_)
         | Request::LeaseLeases(_) => None,
     }
@@ -214,20 +249,20 @@ impl<'h> Evidence<'h> {
             Exchange::LeaseKeepAlive(_, told) if told.ttl > 0 => {
                 self.acknowledged.push(statement(operation, told.ttl));
                 self.attempts.push(statement(operation, told.ttl));
+                self.alive.push(statement(operation, told.ttl));
             }
             Exchange::LeaseKeepAlive(..) => self.deaths.push(statement(operation, 0)),
             Exchange::LeaseTimeToLive(_, told) if told.is_gone() => {
                 self.deaths.push(statement(operation, 0));
             }
-            Exchange::LeaseTimeToLive(..) | Exchange::Put(..) => {
-                self.alive.push(statement(operation, 0));
-            }
+            Exchange::LeaseTimeToLive(..) => self.alive.push(statement(operation, 0)),
             Exchange::LeaseRevoke(..) => {
                 self.revokes.push(statement(operation, 0));
                 self.deaths.push(statement(operation, 0));
                 self.alive.push(statement(operation, 0));
             }
-            Exchange::Range(..)
+            Exchange::Put(..)
+            | Exchange::Range(..)
             | Exchange::DeleteRange(..)
             | Exchange::Txn(..)
             | Exchange::Compact(..)
@@ -237,17 +272,14 @@ impl<'h> Evidence<'h> {
     }
 }
 
-/// Notes which leases have keys, as far as an up-to-date read of the present shows them.
-fn add_shown_leases<'h>(all: &mut BTreeMap<Lease, Evidence<'h>>, operation: &'h Operation) {
-    let (Request::Range(asked), Some(Response::Range(told))) =
-        (&operation.request, operation.response())
-    else {
-        return;
-    };
-    if asked.serializable || asked.revision.is_some() {
-        return;
-    }
-    let mut leases: Vec<Lease> = told.kvs.iter().filter_map(|pair: &KeyValue| pair.lease).collect();
+/// Notes which leases have keys, as far as a put or an up-to-date read of the present shows them.
+fn add_attached<'h>(all: &mut BTreeMap<Lease, Evidence<'h>>, operation: &'h Operation) {
+    let shown = operation.current_reads().flat_map(|(_, told)| &told.kvs).map(|pair| pair.lease);
+    let put = operation.parts().map(|part| {
+        let Exchange::Put(asked, _) = part else { return None };
+        asked.lease
+    });
+    let mut leases: Vec<Lease> = shown.chain(put).flatten().collect();
     leases.sort_unstable();
     leases.dedup();
     for lease in leases {

@@ -2,67 +2,110 @@
 //!
 //! ```text
 //! put a, lease 7   [--]
-//! get a                   [--] nothing     nobody deletes a, nor puts it without lease 7: that lease is dead
+//! get a                   [--] nothing     no delete of a, and no put without lease 7, can fall
+//!                                          between them: that lease is dead
 //! ```
+//! One pass in the order of time keeps the keys that must be there while their leases live.
+//!
 //! Not here: what follows from that (`lease.rs`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound::{Included, Unbounded};
 
-use crate::history::{Exchange, History, KeyRange, Lease, Operation, Outcome};
+use crate::history::{Exchange, History, KeyRange, Lease, Micros, Operation, Outcome};
+
+/// What the pass does with an operation. At one moment, in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    /// It is invoked: from here on its writes may take effect.
+    Begin,
+    /// It has returned: its puts have taken effect, and its reads are done.
+    End,
+}
+
+/// A put or a delete: its keys, and the lease that they have afterwards.
+type Write<'h> = (KeyRange<'h>, Option<Lease>);
+
+#[derive(Default)]
+struct Pass<'h> {
+    /// Keys that nothing but the end of their lease can have removed since a put, and when that returned.
+    there: BTreeMap<&'h [u8], (Lease, Micros)>,
+    /// Writes that have begun, by their key (none: a range) and by the last moment at which they can take effect.
+    begun: HashMap<Option<&'h [u8]>, BTreeMap<Micros, Vec<Write<'h>>>>,
+    missed: Vec<(Lease, &'h Operation)>,
+}
 
 /// The first read that misses each key which nothing but the end of a lease can have removed, with that lease.
 pub(super) fn reads(history: &History) -> Vec<(Lease, &Operation)> {
-    let keys = keys_of_one_lease(history);
-    if keys.is_empty() {
+    let operations = history.operations();
+    if !operations.iter().flat_map(|it| it.request.puts()).any(|put| put.lease.is_some()) {
         return Vec::new();
     }
-    let (mut puts, mut reads) = (Vec::new(), Vec::new());
-    for operation in history.operations() {
-        let exchange = operation.exchange();
-        if let (Some(Exchange::Put(put, _)), Some(returned)) = (&exchange, operation.returned()) {
-            puts.extend(keys.get(&put.key[..]).map(|lease| (returned, &put.key[..], *lease)));
-        } else if let Some(Exchange::Range(asked, told)) = exchange {
-            let is_present = !asked.serializable && asked.revision.is_none();
-            let is_whole = !(told.more || asked.count_only || asked.is_filtered());
-            reads.extend((is_present && is_whole).then_some((operation, asked, told)));
+    let mut steps = Vec::new();
+    for operation in operations {
+        steps.push((operation.invoked, Step::Begin, operation));
+        steps.extend(operation.returned().map(|returned| (returned, Step::End, operation)));
+    }
+    steps.sort_by_key(|(at, step, _)| (*at, *step));
+    let mut pass = Pass::default();
+    for (at, step, operation) in steps {
+        match step {
+            Step::Begin => pass.begin(operation),
+            Step::End => pass.end(operation, at),
         }
     }
-    puts.sort_unstable();
-    reads.sort_by_key(|(operation, ..)| operation.invoked);
-    let (mut puts, mut there, mut missed) =
-        (puts.into_iter().peekable(), BTreeMap::new(), Vec::new());
-    for (operation, asked, told) in reads {
-        while let Some((_, key, lease)) = puts.next_if(|put| put.0 < operation.invoked) {
-            there.insert(key, lease);
-        }
-        let is_shown = |key: &[u8]| told.kvs.binary_search_by(|pair| pair.key[..].cmp(key)).is_ok();
-        for key in within(&there, asked.keys()).into_iter().filter(|key| !is_shown(key)) {
-            missed.extend(there.remove(key).map(|lease| (lease, operation)));
-        }
-    }
-    missed
+    pass.missed
 }
 
-/// The keys that every put attaches to the same lease, and that nobody deletes.
-fn keys_of_one_lease(history: &History) -> BTreeMap<&[u8], Lease> {
-    let effective =
-        history.operations().iter().filter(|it| !matches!(it.outcome, Outcome::Refused { .. }));
-    let puts = || effective.clone().flat_map(|operation| operation.request.puts());
-    let mut keys: BTreeMap<_, _> =
-        puts().filter_map(|put| Some((&put.key[..], put.lease?))).collect();
-    for put in puts().filter(|put| !put.ignore_lease) {
-        if keys.get(&put.key[..]).copied() != put.lease {
-            keys.remove(&put.key[..]);
+impl<'h> Pass<'h> {
+    fn begin(&mut self, operation: &'h Operation) {
+        let until = operation.returned().unwrap_or(Micros(u64::MAX));
+        for (keys, lease) in writes(operation) {
+            let others = self.within(keys).filter(|(_, (own, _))| Some(*own) != lease);
+            let others: Vec<&[u8]> = others.map(|(key, _)| key).collect();
+            others.into_iter().for_each(|key| _ = self.there.remove(key));
+            let key = matches!(keys, KeyRange::One(_)).then(|| keys.first());
+            self.begun.entry(key).or_default().entry(until).or_default().push((keys, lease));
         }
     }
-    for delete in effective.flat_map(|operation| operation.request.deletes()) {
-        within(&keys, delete.keys()).into_iter().for_each(|key| _ = keys.remove(key));
+
+    fn end(&mut self, operation: &'h Operation, at: Micros) {
+        for (asked, told) in operation.current_reads() {
+            let due = self.within(asked.keys()).filter(|(_, (_, put))| *put < operation.invoked);
+            let gone: Vec<_> = due.filter(|(key, _)| asked.misses(told, key)).collect();
+            for (key, (lease, _)) in gone {
+                self.there.remove(key);
+                self.missed.push((lease, operation));
+            }
+        }
+        for part in operation.parts() {
+            if let Exchange::Put(put, _) = part
+                && let Some(lease) = put.lease
+                && !self.may_be_undone(&put.key, lease, operation.invoked)
+            {
+                self.there.entry(&put.key).or_insert((lease, at));
+            }
+        }
     }
-    keys
+
+    /// Whether a write that has begun may take a key from its lease at a moment or later.
+    fn may_be_undone(&self, key: &'h [u8], lease: Lease, from: Micros) -> bool {
+        let begun = [Some(key), None].into_iter().filter_map(|key| self.begun.get(&key));
+        let mut writes = begun.flat_map(|begun| begun.range(from..)).flat_map(|(_, writes)| writes);
+        writes.any(|(keys, other)| *other != Some(lease) && keys.contains(key))
+    }
+
+    fn within(&self, range: KeyRange<'_>) -> impl Iterator<Item = (&'h [u8], (Lease, Micros))> {
+        let from_first = self.there.range::<[u8], _>((Included(range.first()), Unbounded));
+        from_first.map(|(key, put)| (*key, *put)).take_while(move |(key, _)| range.contains(key))
+    }
 }
 
-fn within<'h>(keys: &BTreeMap<&'h [u8], Lease>, range: KeyRange<'_>) -> Vec<&'h [u8]> {
-    let from_first = keys.range::<[u8], _>((Included(range.first()), Unbounded));
-    from_first.map(|(key, _)| *key).take_while(|key| range.contains(key)).collect()
+/// The writes that an operation may have done, in whichever branch.
+fn writes(operation: &Operation) -> impl Iterator<Item = Write<'_>> {
+    let puts = operation.request.puts().filter(|put| !put.ignore_lease);
+    let puts = puts.map(|put| (KeyRange::One(&put.key), put.lease));
+    let deletes = operation.request.deletes().map(|delete| (delete.keys(), None));
+    let is_refused = matches!(operation.outcome, Outcome::Refused { .. });
+    puts.chain(deletes).filter(move |_| !is_refused)
 }

@@ -1,48 +1,59 @@
-//! Events against what clients have asked for, and when: this holds where nobody says what a revision changed.
+//! Messages against what clients have asked for, and when: this holds where nobody says what a revision changed.
 //!
 //! ```text
 //! put a=x    [--------- no answer
 //! watch a              a=x, revision 2     somebody must have sent that put by now
 //! get b                      [----]        its answer has revision 2 at least
 //! ```
-//! A history without any put is taken for that of somebody who only watches, and proves nothing about causes. Nor is
-//! a cause needed for what the log reveals.
+//! A put without an answer has made one revision at most. A history without any put is taken for that of somebody who
+//! only watches, and proves nothing about causes. Nor is a cause needed for what the log reveals.
 //!
 //! Not here: revisions whose changes are proven (`against_changes.rs`).
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use super::messages::{CheckedWatch, Named};
 use super::proven_changes::ProvenChanges;
 use super::{Evidence, Fault, Guarantee};
 use crate::history::{
-    EventKind, History, Micros, OpNumber, Operation, Outcome, Request, Revision, WatchEvent,
+    EventKind, History, Lease, Micros, OpNumber, Operation, Outcome, Request, Revision, WatchEvent,
 };
 use crate::suffix_min::SuffixMin;
 
-/// A put by its key, its value unless it keeps the old one, and its revision if it was answered.
-type Cause<'h> = (&'h [u8], Option<&'h [u8]>, Option<Revision>);
+/// A put by its key, its value and its lease unless it keeps the old ones, and its revision if it was answered.
+type Cause<'h> = (&'h [u8], Option<&'h [u8]>, Option<Option<Lease>>, Option<Revision>);
+
+/// Puts that are alike.
+struct Sent {
+    /// When the first one was sent.
+    first: Micros,
+    /// How many there are.
+    puts: usize,
+    /// The revisions that nothing else can have made.
+    made: BTreeSet<Revision>,
+}
 
 /// What was asked for.
 pub(super) struct Requests<'h> {
-    /// When each put that may have taken effect was first sent; none if there are no puts at all.
-    causes: Option<HashMap<Cause<'h>, Micros>>,
-    /// When requests were sent that must be up to date, each with the lowest answer to it and all later ones.
+    /// The puts that may have taken effect; none if there are no puts at all.
+    causes: Option<HashMap<Cause<'h>, Sent>>,
+    /// When requests were sent that must be up to date, each with the lowest revision that it or a later one found.
     answers: SuffixMin<Micros, (Revision, OpNumber)>,
 }
 
 impl<'h> Requests<'h> {
     pub(super) fn new(history: &'h History) -> Self {
-        let mut causes = None::<HashMap<Cause<'h>, Micros>>;
+        let mut causes = None::<HashMap<Cause<'h>, Sent>>;
         for operation in history.operations() {
             for put in operation.request.puts() {
                 let causes = causes.get_or_insert_default();
                 if !matches!(operation.outcome, Outcome::Refused { .. }) {
                     let value = (!put.ignore_value).then_some(&put.value[..]);
+                    let lease = (!put.ignore_lease).then_some(put.lease);
                     let revision = operation.response().map(|told| told.revision());
-                    let sent =
-                        causes.entry((&put.key, value, revision)).or_insert(operation.invoked);
-                    *sent = operation.invoked.min(*sent);
+                    let none = Sent { first: operation.invoked, puts: 0, made: BTreeSet::new() };
+                    let sent = causes.entry((&put.key, value, lease, revision)).or_insert(none);
+                    (sent.first, sent.puts) = (operation.invoked.min(sent.first), sent.puts + 1);
                 }
             }
         }
@@ -50,20 +61,29 @@ impl<'h> Requests<'h> {
         Self { causes, answers }
     }
 
-    /// Whether a put that was sent by this moment can have made the event.
-    fn has_cause(&self, event: &WatchEvent, at: Micros) -> bool {
-        let Some(causes) = &self.causes else { return true };
-        let is_sent = |value, revision| {
-            causes.get(&(&event.kv.key[..], value, revision)).is_some_and(|sent| *sent <= at)
-        };
-        let values = [Some(&event.kv.value[..]), None];
-        values
-            .into_iter()
-            .any(|value| is_sent(value, Some(event.revision())) || is_sent(value, None))
+    /// Finds a put that was sent by this moment and can have made the event, or says why there is none.
+    fn explain(&mut self, event: &'h WatchEvent, at: Micros) -> Result<(), &'static str> {
+        let Some(causes) = &mut self.causes else { return Ok(()) };
+        let (kv, revision) = (&event.kv, event.revision());
+        let alike = [Some(&kv.value[..]), None].into_iter().flat_map(|value| {
+            let with =
+                move |lease| [Some(revision), None].map(|it| (&kv.key[..], value, lease, it));
+            [Some(kv.lease), None].into_iter().flat_map(with)
+        });
+        let mut found = alike.filter(|it| causes.get(it).is_some_and(|sent| sent.first <= at));
+        let cause = found.next().ok_or("no put that was sent by then can have made that")?;
+        if found.next().is_none()
+            && let Some(sent) = causes.get_mut(&cause)
+            && sent.made.insert(revision)
+            && sent.made.len() > sent.puts
+        {
+            return Err("each put that can have made that has made another revision");
+        }
+        Ok(())
     }
 }
 
-/// When an operation was sent and the revision in its answer, if that cannot be older than the request.
+/// When an operation was sent and the revision that it found, if that cannot be older than the request.
 fn up_to_date(operation: &Operation) -> Option<(Micros, (Revision, OpNumber))> {
     let request = &operation.request;
     let is_of_keys = matches!(
@@ -71,36 +91,38 @@ fn up_to_date(operation: &Operation) -> Option<(Micros, (Revision, OpNumber))> {
         Request::Put(_) | Request::Range(_) | Request::DeleteRange(_) | Request::Txn(_)
     );
     let told = operation.response().filter(|_| is_of_keys && !request.is_serializable())?;
-    Some((operation.invoked, (told.revision(), operation.number)))
+    let found = told.made().map_or(told.revision(), |made| Revision(made.0.saturating_sub(1)));
+    Some((operation.invoked, (found, operation.number)))
 }
 
-pub(super) fn check(
-    checked: &CheckedWatch<'_>,
-    requests: &Requests<'_>,
+pub(super) fn check<'h>(
+    checked: &CheckedWatch<'h>,
+    requests: &mut Requests<'h>,
     proven_changes: &ProvenChanges<'_>,
 ) -> Result<(), Box<Fault>> {
-    for (message, event) in checked.events.iter().copied() {
-        let (watch, at) = (checked.watch.number, checked.watch.messages[message].at);
-        let fault = |evidence, what: &str| {
-            let (guarantee, what) =
-                (Guarantee::Content, format!("of {}, but {what}", Named(event)));
-            Err(Box::new(Fault { guarantee, watch, message, at, evidence, what }))
-        };
+    let messages = &checked.watch.messages;
+    let fault = |message: usize, evidence, what| {
+        let (guarantee, watch, at) =
+            (Guarantee::Content, checked.watch.number, messages[message].at);
+        Err(Box::new(Fault { guarantee, watch, message, at, evidence, what }))
+    };
+    for (place, event) in checked.events.iter().copied() {
         let proof = proven_changes.of_revision(event.revision()).and_then(|proven| proven.whole);
         let needs_cause = event.kind == EventKind::Put && !matches!(proof, Some(Evidence::Log(_)));
-        if needs_cause && !requests.has_cause(event, at) {
-            return fault(
-                Evidence::Message(message),
-                "no put that was sent by then can have made that",
-            );
+        if needs_cause && let Err(why) = requests.explain(event, messages[place].at) {
+            let what = format!("of {}, but {why}", Named(event));
+            return fault(place, Evidence::Message(place), what);
         }
-        if let Some((lowest, op)) = requests.answers.after(&at).filter(|it| it.0 < event.revision())
-        {
+    }
+    // No event is newer than its header (`messages.rs`).
+    for (place, message) in messages.iter().enumerate() {
+        let later = requests.answers.after(&message.at);
+        if let Some((found, op)) = later.filter(|(found, _)| *found < message.revision) {
             let what = format!(
-                "operation {} was sent later, and found the store at revision {}",
-                op.0, lowest.0
+                "of revision {}, but operation {} was sent later, and found the store at revision {}",
+                message.revision.0, op.0, found.0
             );
-            return fault(Evidence::Operation(op), &what);
+            return fault(place, Evidence::Operation(op), what);
         }
     }
     Ok(())

@@ -303,7 +303,8 @@ impl<'h> MessageCheck<'h> {
     fn canceled(&mut self, place: usize, message: &WatchMessage) -> Result<(), Box<Fault>> {
         self.ended = Some(place);
         let Some(compacted) = message.compact_revision else {
-            let is_unasked = self.watch.end == WatchEnd::Canceled { asked: None };
+            let is_unasked = matches!(self.watch.end,
+                WatchEnd::Canceled { asked } if asked.is_none_or(|asked| asked > message.at));
             if is_unasked && !message.created && message.cancel_reason.is_empty() {
                 let what = "that it ends, without a reason and though it had not asked".to_owned();
                 return self.fault(Guarantee::Cancel, place, Evidence::Request, what);

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use super::Evidence;
 use crate::history::{
     ByteString, DeleteRangeRequest, DeleteRangeResponse, EventKind, Exchange, History, KeyRange,
-    KeyValue, Lease, OpNumber, Operation, PutRequest, Revision, TxnOperation, TxnResult,
+    KeyValue, Lease, OpNumber, Operation, PutRequest, Response, Revision,
 };
 
 /// A change that is proven.
@@ -104,28 +104,14 @@ impl<'h> ProvenChanges<'h> {
             by: Evidence::Operation(operation.number),
             whole: true,
         };
-        let Some(exchange) = operation.exchange() else { return };
-        let revision = match exchange {
-            Exchange::Put(asked, told) => {
+        let Some(revision) = operation.response().map(Response::revision) else { return };
+        for part in operation.parts() {
+            if let Exchange::Put(asked, _) = part {
                 write.put(asked);
-                told.revision
-            }
-            Exchange::DeleteRange(asked, told) => {
+            } else if let Exchange::DeleteRange(asked, told) = part {
                 write.delete(asked, told);
-                told.revision
             }
-            Exchange::Txn(asked, told) => {
-                write.branch(asked.branch(told.succeeded), &told.responses);
-                told.revision
-            }
-            Exchange::Range(..)
-            | Exchange::Compact(..)
-            | Exchange::LeaseGrant(..)
-            | Exchange::LeaseRevoke(..)
-            | Exchange::LeaseKeepAlive(..)
-            | Exchange::LeaseTimeToLive(..)
-            | Exchange::LeaseLeases(..) => return,
-        };
+        }
         if write.changes.is_empty() && write.whole {
             return; // It changed nothing, so another write made the revision.
         }
@@ -140,24 +126,24 @@ impl<'h> ProvenChanges<'h> {
     /// Adds what the pairs in an answer say of the revisions that put them.
     fn add_shown_pairs(&mut self, operation: &'h Operation) {
         let by = Evidence::Operation(operation.number);
-        let Some(exchange) = operation.exchange() else { return };
-        match exchange {
-            Exchange::Range(asked, told) if !asked.keys_only => {
-                told.kvs.iter().for_each(|pair| self.pair(pair, by));
-            }
-            Exchange::Put(_, told) => told.prev_kv.iter().for_each(|pair| self.pair(pair, by)),
-            Exchange::DeleteRange(_, told) => {
-                told.prev_kvs.iter().for_each(|pair| self.pair(pair, by));
-            }
-            // A transaction may show pairs that it wrote itself. The judge of order checks these.
-            Exchange::Range(..)
-            | Exchange::Txn(..)
-            | Exchange::Compact(..)
-            | Exchange::LeaseGrant(..)
-            | Exchange::LeaseRevoke(..)
-            | Exchange::LeaseKeepAlive(..)
-            | Exchange::LeaseTimeToLive(..)
-            | Exchange::LeaseLeases(..) => {}
+        // A transaction may show pairs that it wrote itself. The judge of order checks these.
+        let made = operation.response().and_then(Response::made);
+        let is_earlier = |pair: &&KeyValue| Some(pair.mod_revision) != made;
+        for part in operation.parts() {
+            let pairs = match part {
+                Exchange::Range(asked, told) if !asked.keys_only => &told.kvs[..],
+                Exchange::Put(_, told) => told.prev_kv.as_slice(),
+                Exchange::DeleteRange(_, told) => &told.prev_kvs,
+                Exchange::Range(..)
+                | Exchange::Txn(..)
+                | Exchange::Compact(..)
+                | Exchange::LeaseGrant(..)
+                | Exchange::LeaseRevoke(..)
+                | Exchange::LeaseKeepAlive(..)
+                | Exchange::LeaseTimeToLive(..)
+                | Exchange::LeaseLeases(..) => &[],
+            };
+            pairs.iter().filter(is_earlier).for_each(|pair| self.pair(pair, by));
         }
     }
 
@@ -223,24 +209,6 @@ impl<'h> WriteChanges<'h> {
             self.changes.extend(told.prev_kvs.iter().map(|pair| gone(&pair.key)));
         } else {
             self.whole = false;
-        }
-    }
-
-    fn branch(&mut self, branch: &'h [TxnOperation], told: &'h [TxnResult]) {
-        for (asked, told) in branch.iter().zip(told) {
-            match (asked, told) {
-                (TxnOperation::Put(asked), _) => self.put(asked),
-                (TxnOperation::DeleteRange(asked), TxnResult::DeleteRange(told)) => {
-                    self.delete(asked, told);
-                }
-                (TxnOperation::Txn(asked), TxnResult::Txn(told)) => {
-                    self.branch(asked.branch(told.succeeded), &told.responses);
-                }
-                (
-                    TxnOperation::Range(_) | TxnOperation::DeleteRange(_) | TxnOperation::Txn(_),
-                    _,
-                ) => {}
-            }
         }
     }
 }

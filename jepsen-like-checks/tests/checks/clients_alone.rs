@@ -121,3 +121,111 @@ fn a_read_shows_that_the_former_holder_of_a_lock_is_still_there() {
     };
     judged(&[(&read(15, 2), None), (&read(40, 3), Some("was there at revision 3"))]);
 }
+
+const SECOND: u64 = 1_000_000;
+
+fn grant(ttl: i64) -> Value {
+    op(0, "lease_grant", &json!({"ttl": ttl}), Some(json!({"revision": 1, "lease": 7, "ttl": ttl})))
+}
+
+fn renew(at: u64, ttl: Option<i64>) -> Value {
+    let answer = ttl.map(|ttl| json!({"revision": 1, "ttl": ttl}));
+    op(at, "lease_keep_alive", &json!({"lease": 7}), answer)
+}
+
+/// The same request, alone in a transaction.
+fn in_txn(mut line: Value) -> Value {
+    line["request"] = json!({"txn": {"success": [line["request"]]}});
+    if let Some(answer) = line["outcome"].get("ok") {
+        let revision = &answer.as_object().unwrap().values().next().unwrap()["revision"];
+        let answer = json!({"revision": revision, "succeeded": true, "responses": [answer]});
+        line["outcome"] = json!({"ok": {"txn": answer}});
+    }
+    line
+}
+
+fn attach(at: u64) -> Value {
+    op(at, "put", &json!({"key": "a", "value": "x", "lease": 7}), Some(json!({"revision": 2})))
+}
+
+#[test]
+fn a_lease_that_was_overdue_is_not_excused_by_a_later_renewal() {
+    let well = json!({"healthy": {"from": 0, "until": 200 * SECOND}});
+    let (late, overdue) = (100 * SECOND, Some("it must be dead"));
+    judged(&[
+        (&[grant(2), renew(late, Some(2)), well.clone()], overdue),
+        (&[grant(2), attach(late), renew(late + 50, None), well.clone()], overdue),
+        (&[grant(2), in_txn(attach(late)), well.clone()], overdue),
+        (&[grant(2), renew(SECOND, None), attach(late), well.clone()], None),
+        (&[grant(95), renew(late, Some(95)), well], None),
+    ]);
+}
+
+#[test]
+fn transactions_show_the_end_of_a_lease_as_other_requests_do() {
+    let (missed, early) = (get(40, "a", 3, &[]), Some("cannot have ended before"));
+    let mut refused = in_txn(attach(20));
+    refused["outcome"] = json!({"refused": {"code": "NotFound", "message": "etcdserver: requested lease not found"}});
+    judged(&[
+        (&[grant(60), in_txn(attach(20)), missed.clone()], early),
+        (&[grant(60), attach(20), in_txn(missed)], early),
+        (&[grant(60), refused], early),
+        (&[grant(1), renew(5 * SECOND, Some(0)), attach(6 * SECOND)], Some("it was dead")),
+    ]);
+}
+
+#[test]
+fn only_a_write_that_can_come_between_explains_a_key_that_is_gone() {
+    let delete = |at, end| op(at, "delete_range", &json!({"key": "a", "range_end": end}), None);
+    let with = |write| [grant(60), attach(20), get(40, "a", 3, &[]), write];
+    let early = Some("cannot have ended before");
+    judged(&[
+        (&with(put(60, "y", Some(4))), early),
+        (&with(delete(51, "")), early),
+        (&with(delete(50, "")), None),
+        (&with(delete(15, "")), None),
+        (&with(delete(15, "b")), None),
+    ]);
+}
+
+#[test]
+fn an_event_that_never_happened_is_found_though_its_put_has_no_answer() {
+    let (lost, seen) = (put(20, "x", None), watch(50, &pair("x", 2, 2), None));
+    let other = op(21, "put", &json!({"key": "b", "value": "y"}), None);
+    let (first, second) = (put(5, "w", Some(2)), watch(50, &pair("x", 2, 3), None));
+    let mut twice = seen.clone();
+    twice["messages"].as_array_mut().unwrap().push(second["messages"][1].clone());
+    let mut leased = pair("x", 2, 2);
+    leased["lease"] = json!(7);
+    judged(&[
+        (&[lost.clone(), other.clone(), seen, get(60, "a", 2, &[])], Some("found no such key")),
+        (
+            &[first, lost.clone(), other, second, get(60, "a", 3, &[pair("w", 2, 2)])],
+            Some("found the pair of revision 2 at revision 3"),
+        ),
+        (&[lost.clone(), twice.clone()], Some("has made another revision")),
+        (&[lost.clone(), put(22, "x", None), twice], None),
+        (&[lost, watch(50, &leased, None)], Some("no put that was sent")),
+    ]);
+}
+
+#[test]
+fn a_watch_is_told_of_no_revision_that_is_still_to_be_made() {
+    let told = |message: Value, end: Value| {
+        let messages = json!([{"at": 1, "revision": 1, "created": true}, message]);
+        json!({"watch": 1, "client": 0, "stream": 1, "invoked": 0, "request": {"key": "b"}, "messages": messages, "end": end})
+    };
+    let progress = |at| told(json!({"at": at, "revision": 2}), json!("running"));
+    let end = |asked| {
+        told(
+            json!({"at": 9, "revision": 1, "canceled": true}),
+            json!({"canceled": {"asked": asked}}),
+        )
+    };
+    judged(&[
+        (&[put(20, "x", Some(2)), progress(19)], Some("found the store at revision 1")),
+        (&[put(20, "x", Some(2)), progress(21)], None),
+        (&[end(10)], Some("though it had not asked")),
+        (&[end(8)], None),
+    ]);
+}

@@ -82,7 +82,7 @@ fn a_life_in_order() {
     )
     .expect("fine");
     assert_eq!((counters.leases, counters.deaths, counters.renewals), (1, 3, 2));
-    assert_eq!((counters.overdue, counters.lives), (1, 1));
+    assert_eq!((counters.overdue, counters.lives), (1, 3));
 }
 
 #[test]

@@ -119,6 +119,7 @@ fn watch(
     let end = match rng.below(4) {
         0 => WatchEnd::Running,
         1 => {
+            now = now.max(at(to));
             messages.push(WatchMessage { canceled: true, ..message(now, to.max(from)) });
             WatchEnd::Canceled { asked: Some(Micros(now)) }
         }

@@ -1,0 +1,73 @@
+//! Events against reads that show their keys unchanged: this finds an event that never happened, where its write has
+//! no answer.
+//!
+//! ```text
+//! watch a    put a=y, revision 5
+//! get a      at revision 5: nothing      or      at revision 9: a=x of revision 3
+//! ```
+//! Not here: pairs that a read shows of the very revision (`proven_changes.rs`).
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::messages::{CheckedWatch, Named};
+use super::{Evidence, Fault, Guarantee};
+use crate::history::{
+    EventKind, Exchange, History, OpNumber, RangeRequest, RangeResponse, Response, Revision,
+    WatchEvent,
+};
+
+/// What reads show.
+#[derive(Default)]
+pub(super) struct Reads<'h> {
+    /// By the revision whose state they show.
+    at: HashMap<Revision, Vec<(OpNumber, &'h RangeRequest, &'h RangeResponse)>>,
+    /// For a key and the revision that put it: the newest state in which it is shown so, and by whom.
+    lasted: BTreeMap<(&'h [u8], Revision), (Revision, OpNumber)>,
+}
+
+impl<'h> Reads<'h> {
+    pub(super) fn new(history: &'h History) -> Self {
+        let mut reads = Self::default();
+        for operation in history.operations() {
+            // A range of a transaction that writes may show half a revision.
+            let told = operation.response().filter(|told| told.made().is_none());
+            let Some(present) = told.map(Response::revision) else { continue };
+            for part in operation.parts() {
+                let Exchange::Range(asked, told) = part else { continue };
+                let (at, by) = (asked.revision.unwrap_or(present), operation.number);
+                reads.at.entry(at).or_default().push((by, asked, told));
+                for pair in &told.kvs {
+                    let lasted = reads.lasted.entry((&pair.key, pair.mod_revision));
+                    let lasted = lasted.or_insert((at, by));
+                    *lasted = (at, by).max(*lasted);
+                }
+            }
+        }
+        reads
+    }
+
+    /// A read by which an event cannot have happened, and what it shows.
+    fn against(&self, event: &'h WatchEvent) -> Option<(OpNumber, String)> {
+        let (key, revision) = (&event.kv.key[..], event.revision());
+        let earlier = self.lasted.range((key, Revision(i64::MIN))..(key, revision)).next_back();
+        if let Some(((_, put), (at, by))) = earlier.filter(|(_, (at, _))| *at >= revision) {
+            return Some((*by, format!("the pair of revision {} at revision {}", put.0, at.0)));
+        }
+        let mut reads = self.at.get(&revision).filter(|_| event.kind == EventKind::Put)?.iter();
+        let (by, ..) =
+            reads.find(|(_, asked, told)| asked.keys().contains(key) && asked.misses(told, key))?;
+        Some((*by, "no such key at that revision".to_owned()))
+    }
+}
+
+pub(super) fn check<'h>(checked: &CheckedWatch<'h>, reads: &Reads<'h>) -> Result<(), Box<Fault>> {
+    for (message, event) in checked.events.iter().copied() {
+        if let Some((by, shown)) = reads.against(event) {
+            let (watch, at) = (checked.watch.number, checked.watch.messages[message].at);
+            let (guarantee, evidence) = (Guarantee::Content, Evidence::Operation(by));
+            let what = format!("of {}, but operation {} found {shown}", Named(event), by.0);
+            return Err(Box::new(Fault { guarantee, watch, message, at, evidence, what }));
+        }
+    }
+    Ok(())
+}
