@@ -192,9 +192,16 @@ struct Scratch {
 }
 
 impl Scratch {
-    /// Makes it, without anything from a run before.
+    /// Makes it, without anything from a run before. A finding may not come again, so that moves aside.
     fn new(directory: &Path) -> Result<Self, String> {
-        let made = faults::remove(directory).and_then(|()| fs::create_dir_all(directory));
+        let names = (1..).map(|count: u64| directory.with_extension(count.to_string()));
+        let aside =
+            names.take_while(|_| directory.join(report::SCHEDULE).exists()).find(|it| !it.exists());
+        let cleared = match aside {
+            Some(aside) => fs::rename(directory, aside),
+            None => faults::remove(directory),
+        };
+        let made = cleared.and_then(|()| fs::create_dir_all(directory));
         made.map_err(|error| format!("{}: {error}", directory.display()))?;
         Ok(Self { directory: directory.to_owned(), kept: Cell::new(false) })
     }
@@ -219,4 +226,24 @@ impl Drop for Scratch {
 fn any_seed() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     now.as_millis() as u64 % 1_000_000_000
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_finding_outlasts_the_next_rounds_with_its_seed() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("seed-7");
+        for round in ["first", "second"] {
+            Scratch::new(&directory).unwrap().keep();
+            fs::write(directory.join(report::SCHEDULE), round).unwrap();
+        }
+        drop(Scratch::new(&directory).unwrap());
+        let kept =
+            |name: &str| fs::read_to_string(root.path().join(name).join(report::SCHEDULE)).ok();
+        let kept = ["seed-7", "seed-7.1", "seed-7.2"].map(kept);
+        assert_eq!(kept, [None, Some("first".to_owned()), Some("second".to_owned())]);
+    }
 }

@@ -6,6 +6,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus, Stdio};
 use std::sync::Arc;
@@ -122,7 +123,7 @@ impl Member {
     /// Sends a signal that ends it, and waits for that.
     ///
     /// # Errors
-    /// It goes on; it is killed then.
+    /// It goes on, and is killed then; or it has died of a signal that nobody sent.
     pub async fn stop(&mut self, signal: Signal) -> Result<(), String> {
         self.address().turn();
         self.signal(signal);
@@ -130,11 +131,18 @@ impl Member {
         while self.process.is_some() && self.ended().is_none() && Instant::now() < end {
             sleep(LOOK).await;
         }
-        let ended = self.process.is_none() || self.ended().is_some();
+        let (runs, ended) = (self.process.is_some(), self.ended());
         self.kill();
+        let is_foreign =
+            |died: &i32| ![Signal::KILL, Signal::TERM].map(Signal::as_raw).contains(died);
         match ended {
-            true => Ok(()),
-            false => Err(format!("{} runs on, {} s after {signal:?}", self.name, ENDING.as_secs())),
+            Some(status) if status.signal().as_ref().is_some_and(is_foreign) => {
+                Err(format!("{} has crashed ({status})", self.name))
+            }
+            None if runs => {
+                Err(format!("{} runs on, {} s after {signal:?}", self.name, ENDING.as_secs()))
+            }
+            Some(_) | None => Ok(()),
         }
     }
 

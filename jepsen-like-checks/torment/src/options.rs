@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::Parser;
-use clap::builder::NonEmptyStringValueParser;
 
 use crate::expected::Promises;
 use crate::schedule::Kind;
@@ -18,7 +17,7 @@ use crate::schedule::Kind;
 pub struct Options {
     /// The server to start, with flags for all members. It must know etcd's flags. A script must
     /// `exec` it
-    #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "COMMAND", value_parser = command)]
     pub server: String,
 
     /// Whose promises the server is held to
@@ -44,4 +43,8 @@ pub struct Options {
     /// Where rounds run, and failed ones stay
     #[arg(long, value_name = "DIRECTORY", default_value = "target/torment")]
     pub directory: PathBuf,
+}
+
+fn command(text: &str) -> Result<String, &'static str> {
+    if text.trim().is_empty() { Err("it names no program") } else { Ok(text.to_owned()) }
 }

@@ -21,10 +21,15 @@ use crate::recorder::Tally;
 use crate::round::{Outcome, Round};
 use crate::schedule::{Kind, Schedule};
 
+/// The file that only a round which failed leaves.
+pub const SCHEDULE: &str = "schedule.txt";
+
 /// What was done in all rounds so far.
 #[derive(Debug, Default)]
 pub struct Total {
     rounds: usize,
+    /// Those whose order no judge could decide.
+    undecided: usize,
     faults: BTreeMap<Kind, usize>,
     tally: Tally,
 }
@@ -33,6 +38,8 @@ impl Total {
     /// Adds a round.
     pub fn add(&mut self, round: &Round, outcome: &Outcome) {
         self.rounds += 1;
+        let order = outcome.judged.as_ref().map(|judged| &judged.report.order);
+        self.undecided += usize::from(matches!(order, Ok(Verdict::Unknown(_))));
         for step in &round.schedule.steps[..outcome.steps] {
             let inner = step.meanwhile.as_ref().map(|(_, fault, _)| fault.kind());
             for kind in inner.into_iter().chain([step.fault.kind()]) {
@@ -57,7 +64,11 @@ impl std::fmt::Display for Total {
             "{} {rounds}, faults: {}; {answered} answers, {unknown} unknown outcomes, {events} events, {locks} locks",
             self.rounds,
             faults.join(", "),
-        )
+        )?;
+        match self.undecided {
+            0 => Ok(()),
+            rounds => write!(f, "; the order of {rounds} of the rounds is UNDECIDED"),
+        }
     }
 }
 
@@ -107,7 +118,7 @@ pub fn verdict(outcome: &Outcome) -> Result<String, String> {
 /// The directory cannot be written.
 pub fn keep(round: &Round, outcome: &Outcome, again: &str) -> io::Result<()> {
     let text = format!("{again}\n\n{}", schedule(&round.schedule, outcome.steps));
-    std::fs::write(round.directory.join("schedule.txt"), text)?;
+    std::fs::write(round.directory.join(SCHEDULE), text)?;
     let file = File::create(round.directory.join("history.json"))?;
     outcome.history.write(BufWriter::new(file)).map(|_| ())
 }

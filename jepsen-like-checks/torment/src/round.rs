@@ -84,7 +84,7 @@ impl Round {
             faults::heal(&mut cluster)?;
         }
         if let Err(why) = cluster.ready(RECOVERY).await {
-            return self.stillborn(&why);
+            return self.stillborn(cluster, &why).await;
         }
         let scene = Scene::new(cluster.addresses.clone(), self.promises);
         let mut random = Random::new(!self.schedule.seed);
@@ -106,6 +106,9 @@ impl Round {
         wrong.extend(stop(&mut cluster, self.promises).await);
         line.set_message("judging");
         let tally = scene.recorder.tally();
+        if wrong.is_empty() && tally.events == 0 {
+            wrong.push("no watcher has heard of any change".to_owned());
+        }
         let history = History::of(scene.recorder.take());
         let history = history.map_err(|(_, why)| format!("the history is malformed: {why}"))?;
         let history = history.with_locks(scene.recorder.take_locks());
@@ -119,11 +122,16 @@ impl Round {
         Ok(Outcome { history, tally, steps, judged, wrong })
     }
 
-    /// A cluster that never answered. That is a finding only if it was killed before.
-    fn stillborn(&self, why: &str) -> Result<Outcome, String> {
-        if self.schedule.first_life.is_none() {
-            let logs = self.directory.display();
-            return Err(format!("the cluster does not start: {why}; what it says is in {logs}"));
+    /// A cluster that never answered. That is a finding only if it was killed before, and another one starts.
+    async fn stillborn(&self, cluster: Cluster, why: &str) -> Result<Outcome, String> {
+        let said = cluster.members[0].said();
+        drop(cluster);
+        if self.schedule.first_life.is_none() || !self.starts_undisturbed().await {
+            let last = said.lines().last().unwrap_or("nothing");
+            return Err(format!(
+                "the cluster does not start: {why}; m1 says: {last}; all that it says is in {}",
+                self.directory.display()
+            ));
         }
         let history = History::default();
         Ok(Outcome {
@@ -135,6 +143,21 @@ impl Round {
                 "killed in its first start, the cluster does not start again: {why}"
             )],
         })
+    }
+
+    async fn starts_undisturbed(&self) -> bool {
+        let schedule = Schedule { steps: Vec::new(), ..self.schedule.clone() };
+        let directory = self.directory.join("undisturbed");
+        let made = std::fs::create_dir(&directory).map_err(|error| error.to_string());
+        // The tasks that listened for the former members end when they are next run.
+        sleep(Duration::from_millis(100)).await;
+        let started = async {
+            made?;
+            let mut cluster = Cluster::new(&schedule, &self.command, &directory, self.port).await?;
+            faults::heal(&mut cluster)?;
+            cluster.ready(RECOVERY).await
+        };
+        started.await.is_ok()
     }
 
     /// Carries out the schedule while there is time. How many steps that were.
