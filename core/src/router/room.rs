@@ -12,7 +12,7 @@
 //! would use again (`actors/reclaim.rs`).
 //!
 //! A disk that is nearly full counts like a reached quota: a member that cannot write its log any more
-//! could only end.
+//! could only end. So could one whose storage engine has no room for a merge, after each start again.
 //!
 //! Not here: what an alarm forbids (`store/alarms.rs`).
 
@@ -28,6 +28,35 @@ pub const USUAL_QUOTA: u64 = 2 << 30;
 /// The part of a disk that is kept free, so that a member can write down that it has no room, and can
 /// compact and defragment: an eighth, but at least and at most so much.
 const RESERVE: (u64, u64) = (64 << 20, 256 << 20);
+
+/// What the storage engine writes in a merge that it begins by itself, at most: the new tables (`actors/unmerged.rs`),
+/// and the first level of older ones.
+const LARGEST_MERGE: u64 = 3 << 30;
+
+/// The file system that a member writes to, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DiskRoom {
+    /// All of it.
+    pub size: u64,
+    /// What is free.
+    pub free: u64,
+    /// What a merge of tables takes while it runs.
+    pub merging: u64,
+}
+
+impl DiskRoom {
+    /// What is free beyond the reserve.
+    #[must_use]
+    pub fn usable(self) -> u64 {
+        self.free.saturating_sub((self.size / 8).clamp(RESERVE.0, RESERVE.1))
+    }
+
+    /// What clients may add to a store of so many bytes: a merge must still be able to write it anew.
+    #[must_use]
+    pub fn left(self, in_use: u64) -> u64 {
+        self.usable().saturating_sub(in_use.min(LARGEST_MERGE).saturating_sub(self.merging))
+    }
+}
 
 /// The room that a member has for what clients write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,11 +80,10 @@ impl Room {
         Self { left, is_told: store.is_without_room(member) }
     }
 
-    /// The same on a disk of so many bytes, of which `free` ones are left.
+    /// The same for a store of so many bytes on a disk.
     #[must_use]
-    pub fn on_disk(self, size: u64, free: u64) -> Self {
-        let reserve = (size / 8).clamp(RESERVE.0, RESERVE.1);
-        Self { left: self.left.min(free.saturating_sub(reserve)), ..self }
+    pub fn on_disk(self, disk: DiskRoom, in_use: u64) -> Self {
+        Self { left: self.left.min(disk.left(in_use)), ..self }
     }
 
     /// The same if `outdated`, some member runs the first release: it does not know alarms, and none
@@ -101,10 +129,18 @@ mod tests {
     #[test]
     fn a_part_of_the_disk_is_kept_free() {
         let mib = |size: u64| size << 20;
-        for (size, free, fits) in
-            [(200, 100, 36), (200, 60, 0), (1600, 1000, 800), (9000, 1000, 744)]
-        {
-            let room = Room::ENDLESS.on_disk(mib(size), mib(free));
+        for (size, free, in_use, merging, fits) in [
+            (200, 100, 0, 0, 36),
+            (200, 60, 0, 0, 0),
+            (1600, 1000, 0, 0, 800),
+            (9000, 1000, 0, 0, 744),
+            (1600, 1000, 500, 0, 300),
+            (1600, 600, 500, 400, 300),
+            (1600, 300, 500, 700, 100),
+            (90_000, 4000, 50_000, 0, 672),
+        ] {
+            let disk = DiskRoom { size: mib(size), free: mib(free), merging: mib(merging) };
+            let room = Room::ENDLESS.on_disk(disk, mib(in_use));
             assert!(room.fits(mib(fits)) && !room.fits(mib(fits) + 1), "{free} of {size} MiB");
         }
     }

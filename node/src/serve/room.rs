@@ -9,11 +9,11 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorate_core::actors::Sizes;
 use quorate_core::api::etcdserverpb::AlarmMember;
-use quorate_core::router::{Room, quota};
+use quorate_core::router::{DiskRoom, Room, quota};
 use quorate_core::store::{Store, alarm_name};
 use quorate_core::types::NodeId;
 use rustix::fs::statvfs;
@@ -24,8 +24,10 @@ use crate::serve::config;
 use crate::serve::observe::metrics::Metrics;
 use crate::serve::storage::{StorageError, Tables};
 
-/// Milliseconds after which the disks are looked at again, if something was written.
-const LOOK: u64 = 100;
+/// After so long the disks are looked at again, if something was written.
+const LOOK: Duration = Duration::from_millis(100);
+/// More bytes than clients write in that time.
+const AMPLE: u64 = 1 << 30;
 
 /// The room of one member.
 pub struct Space {
@@ -61,10 +63,9 @@ impl Space {
                  --quota-backend-bytes, so that an alarm comes before the disk is full"
             );
         }
-        let disks = Disks::new(directories);
-        let room = Mutex::new(disks.limit(Room::new(quota, store, member)));
-        let files = AtomicU64::new(tables.bytes());
-        Self {
+        let disks = Disks::new(directories, &tables);
+        let (room, files) = (Mutex::new(Room::ENDLESS), AtomicU64::new(tables.bytes()));
+        let space = Self {
             member,
             quota,
             tables,
@@ -73,7 +74,9 @@ impl Space {
             room,
             defragmenting: watch::Sender::new(0),
             stops_for_defragmentation: config.stops_for_defragmentation,
-        }
+        };
+        space.note(store);
+        space
     }
 
     /// The quota in bytes, as etcd shows it; below 0: there is none.
@@ -94,30 +97,42 @@ impl Space {
 
     /// The free bytes of the fullest disk that the member writes to, at the last look.
     pub fn free_on_disk(&self) -> u64 {
-        self.disks.free.load(Ordering::Relaxed)
+        self.disks.look(&self.tables, LOOK).free
     }
 
     /// Notes what is left now.
     pub fn note(&self, store: &Store) {
-        *self.lock() = self.disks.limit(Room::new(self.quota, store, self.member));
+        let (room, disk) =
+            (Room::new(self.quota, store, self.member), self.disks.look(&self.tables, LOOK));
+        *self.lock() = room.on_disk(disk, store.size_in_use());
     }
 
     /// The same after alarms were raised or disarmed: somebody may have made room on the disk.
     pub fn note_alarms(&self, store: &Store) {
-        self.disks.measure();
+        self.disks.look(&self.tables, Duration::ZERO);
         self.note(store);
     }
 
     /// The same after tables were written.
     pub fn note_tables(&self, store: &Store) {
         self.files.store(self.tables.bytes(), Ordering::Relaxed);
-        self.disks.measure();
+        self.disks.look(&self.tables, Duration::ZERO);
         self.note(store);
         allocator::choose_pages(store.size_in_use());
     }
 
-    /// Gives room back to the file system.
-    pub fn defragment(&self, metrics: &Metrics) -> Result<(), StorageError> {
+    /// Gives room back to the file system, for a store of so many bytes.
+    pub fn defragment(&self, in_use: u64, metrics: &Metrics) -> Result<(), StorageError> {
+        let needed = in_use.min(self.tables.bytes());
+        let free = self.disks.look(&self.tables, Duration::ZERO).free;
+        if free < needed {
+            return Err(StorageError::Failed(format!(
+                "defragmentation needs {} MiB of free disk, and there are {}: delete keys and \
+                 compact, or make room on the disk",
+                needed.div_ceil(1 << 20),
+                free >> 20
+            )));
+        }
         let begin = Instant::now();
         self.defragmenting.send_modify(|count| *count += 1);
         let merged = self.tables.merge();
@@ -131,8 +146,8 @@ impl Space {
 
     /// The same without being asked, if that is worth it for a store of so many bytes.
     pub fn reclaim(&self, in_use: u64) -> Result<(), StorageError> {
-        let disk_left = self.disks.limit(Room::ENDLESS).left();
-        let sizes = Sizes { in_use, files: self.tables.bytes(), quota: self.quota, disk_left };
+        let disk = self.disks.look(&self.tables, LOOK);
+        let sizes = Sizes { in_use, files: self.tables.bytes(), quota: self.quota, disk };
         if sizes.is_worth_merging() {
             let begin = Instant::now();
             let (before, after) = self.tables.merge()?;
@@ -157,47 +172,41 @@ impl Space {
     }
 }
 
-/// The file systems that a member writes to, as they were at the last look.
+/// The file systems that a member writes to.
 struct Disks {
     directories: Vec<PathBuf>,
-    /// Bytes of the one with the least room.
-    size: AtomicU64,
-    /// Its free bytes.
-    free: AtomicU64,
-    begin: Instant,
-    /// When that was, in milliseconds since then.
-    last: AtomicU64,
+    /// The one with the least room at the last look, and when that was.
+    last: Mutex<(DiskRoom, Instant)>,
 }
 
 impl Disks {
-    fn new(directories: Vec<PathBuf>) -> Self {
-        let (size, free, last) = Default::default();
-        let disks = Self { directories, size, free, begin: Instant::now(), last };
-        disks.measure();
-        disks
+    fn new(directories: Vec<PathBuf>, tables: &Tables) -> Self {
+        let last = Mutex::new((measure(&directories, tables), Instant::now()));
+        Self { directories, last }
     }
 
-    fn now(&self) -> u64 {
-        u64::try_from(self.begin.elapsed().as_millis()).unwrap_or(u64::MAX)
-    }
-
-    fn measure(&self) {
-        self.last.store(self.now(), Ordering::Relaxed);
-        // A file system that does not tell has all the room that is needed.
-        let disks = self.directories.iter().filter_map(|directory| statvfs(directory).ok());
-        let disks = disks.filter(|disk| disk.f_blocks > 0);
-        let room = disks.map(|disk| (disk.f_frsize * disk.f_bavail, disk.f_frsize * disk.f_blocks));
-        let (free, size) = room.min().unwrap_or((u64::MAX, u64::MAX));
-        self.size.store(size, Ordering::Relaxed);
-        self.free.store(free, Ordering::Relaxed);
-    }
-
-    fn limit(&self, room: Room) -> Room {
-        if self.now().saturating_sub(self.last.load(Ordering::Relaxed)) >= LOOK {
-            self.measure();
+    /// The one with the least room, as it was no longer ago than `age`.
+    fn look(&self, tables: &Tables, age: Duration) -> DiskRoom {
+        let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let (mut disk, when) = *last();
+        if when.elapsed() >= age {
+            disk = measure(&self.directories, tables);
+            *last() = (disk, Instant::now());
         }
-        room.on_disk(self.size.load(Ordering::Relaxed), self.free.load(Ordering::Relaxed))
+        disk
     }
+}
+
+fn measure(directories: &[PathBuf], tables: &Tables) -> DiskRoom {
+    // A file system that does not tell has all the room that is needed.
+    let disks = directories.iter().filter_map(|directory| statvfs(directory).ok());
+    let disks = disks.filter(|disk| disk.f_blocks > 0);
+    let room = disks.map(|disk| (disk.f_frsize * disk.f_bavail, disk.f_frsize * disk.f_blocks));
+    let (free, size) = room.min().unwrap_or((u64::MAX, u64::MAX));
+    let disk = DiskRoom { size, free, merging: 0 };
+    // It takes a system call for each table to know that.
+    let is_tight = disk.left(u64::MAX) < AMPLE;
+    DiskRoom { merging: if is_tight { tables.bytes_of_merge() } else { 0 }, ..disk }
 }
 
 /// Says in the log which alarms are raised now.

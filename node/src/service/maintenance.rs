@@ -129,7 +129,8 @@ impl maintenance_server::Maintenance for Maintenance {
         self.0.removal_of_history().await.map_err(status)?;
         let member = Arc::clone(&self.0);
         let merged = spawn_blocking(move || {
-            let merged = member.space.defragment(member.metrics);
+            let in_use = member.store().size_in_use();
+            let merged = member.space.defragment(in_use, member.metrics);
             member.space.note_tables(&member.store());
             merged
         });

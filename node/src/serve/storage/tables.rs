@@ -12,9 +12,9 @@
 //! - L1. An open database is read with `get` and `range` alone, which take the newest list. `iter`, `len` and
 //!   fjall's snapshots may ask for one that was released, so `clippy.toml` forbids them.
 
-use std::io;
 use std::sync::{Mutex, PoisonError};
 use std::thread::sleep;
+use std::{fs, io};
 
 use fjall::{AbstractTree, Keyspace, SeqNo};
 
@@ -36,6 +36,13 @@ impl Tables {
     /// Their size in bytes. What was written last is in a journal, and in no table yet.
     pub fn bytes(&self) -> u64 {
         self.rows.disk_space()
+    }
+
+    /// Bytes of files that are not among them: those that a merge is writing, or has just replaced.
+    pub fn bytes_of_merge(&self) -> u64 {
+        let files = fs::read_dir(self.rows.path().join("tables")).into_iter().flatten().flatten();
+        let all: u64 = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
+        all.saturating_sub(self.bytes())
     }
 
     /// Merges all tables. Returns how many bytes they had before, and how many they have.
