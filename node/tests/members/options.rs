@@ -102,6 +102,17 @@ fn beside_a_file_flags_and_variables_do_not_even_conflict() {
 }
 
 #[test]
+fn to_ask_for_the_version_or_for_help_starts_no_member_beside_a_file() {
+    for (flag, words) in [("--version", "Version"), ("-help", "Usage")] {
+        let mut command = quorate();
+        command.env("ETCD_CONFIG_FILE", "/no/such/file.yml").arg(flag);
+        let asked = command.output().unwrap();
+        let text = String::from_utf8_lossy(&asked.stdout);
+        assert!(asked.status.success() && text.contains(words), "{asked:?}");
+    }
+}
+
+#[test]
 fn a_variable_may_have_quotes_around_its_value() {
     let mut command = quorate();
     command.env("ETCD_HEARTBEAT_INTERVAL", "\"0\"");

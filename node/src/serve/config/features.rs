@@ -1,6 +1,10 @@
 //! `--feature-gates`: some of etcd's features, by name.
 
+use super::flags::{did_you_mean, nearest};
 use super::{Remark, bool_of};
+
+/// The names of those that can be switched here.
+const NAMES: [&str; 3] = ["InitialCorruptCheck", "CompactHashCheck", "StopGRPCServiceOnDefrag"];
 
 /// Those that can be switched here; none: it was not said.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -16,16 +20,20 @@ pub struct Features {
 impl Features {
     /// What a list of names and values says. Adds a remark about names that set nothing.
     pub fn read(gates: &[String], remarks: &mut Vec<Remark>) -> Result<Self, String> {
-        let (mut features, mut others) = (Self::default(), Vec::new());
+        let (mut values, mut all, mut others) = ([None; NAMES.len()], None, Vec::new());
         for gate in gates.iter().map(|gate| gate.trim()).filter(|gate| !gate.is_empty()) {
             let wrong = || format!("--feature-gates: \"{gate}\" is not of the form Name=true");
             let (name, value) = gate.split_once('=').ok_or_else(wrong)?;
-            let value = Some(bool_of(value).map_err(|_| wrong())?);
-            match name {
-                "InitialCorruptCheck" => features.initial_corrupt_check = value,
-                "CompactHashCheck" => features.compact_hash_check = value,
-                "StopGRPCServiceOnDefrag" => features.stop_grpc_service_on_defrag = value,
-                _ => others.push(name),
+            let (name, value) = (name.trim(), bool_of(value.trim()).map_err(|_| wrong())?);
+            if let Some(place) = NAMES.iter().position(|known| *known == name) {
+                values[place] = Some(value);
+            } else if name == "AllAlpha" {
+                all = value.then_some(true);
+            } else if let near @ Some(_) = nearest(name, NAMES.into_iter()) {
+                let text = format!("--feature-gates: {name} is not known{}", did_you_mean(near));
+                remarks.push(Remark { is_warning: true, text });
+            } else {
+                others.push(name);
             }
         }
         if !others.is_empty() {
@@ -35,7 +43,9 @@ impl Features {
             );
             remarks.push(Remark { is_warning: false, text });
         }
-        Ok(features)
+        let [initial_corrupt_check, compact_hash_check, stop_grpc_service_on_defrag] =
+            values.map(|value| value.or(all));
+        Ok(Self { initial_corrupt_check, compact_hash_check, stop_grpc_service_on_defrag })
     }
 }
 
@@ -64,6 +74,14 @@ mod tests {
         let on = Features { compact_hash_check: Some(true), ..Features::default() };
         assert_eq!(read("CompactHashCheck=true"), Ok((on, 0)));
         assert_eq!(read("LeaseCheckpoint=true,CompactHashCheck=true"), Ok((on, 1)));
+        let but = "AllAlpha=true,InitialCorruptCheck = false";
+        let (off, stops) = (Some(false), Some(true));
+        let most =
+            Features { initial_corrupt_check: off, stop_grpc_service_on_defrag: stops, ..on };
+        assert_eq!(read(but), Ok((most, 0)));
+        let mut remarks = Vec::new();
+        Features::read(&["InitialCoruptCheck=true".to_owned()], &mut remarks).unwrap();
+        assert!(remarks[0].is_warning && remarks[0].text.ends_with("mean InitialCorruptCheck?"));
         assert_eq!(read(""), Ok((Features::default(), 0)));
         assert!(read("CompactHashCheck").is_err() && read("CompactHashCheck=maybe").is_err());
     }

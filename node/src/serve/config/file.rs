@@ -11,15 +11,16 @@
 //!
 //! Not here: what the values mean (`mod.rs`).
 
+use std::any::TypeId;
 use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
 
-use clap::Command;
-use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
+use clap::{Arg, Command};
 
 use super::flags::{did_you_mean, nearest};
 use super::unused::Remark;
+use super::yaml::{self, Node};
 use crate::text_file::decoded;
 
 /// A section: its name, what stands before a key's name to make it that of a flag, and keys for
@@ -56,7 +57,8 @@ const SECTIONS: [Section; 7] = [
 struct Entry {
     section: Option<String>,
     key: String,
-    value: String,
+    /// None if it is neither a single value nor a list of such.
+    value: Option<String>,
     line: usize,
 }
 
@@ -68,35 +70,50 @@ pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<Remark
     let (mut words, mut remarks) = (Vec::new(), Vec::new());
     for entry in entries {
         let name = entry.flag().to_lowercase();
-        if entry.value.is_empty() && is_section(&entry.path().to_lowercase()) {
+        if entry.value.as_ref().is_some_and(String::is_empty)
+            && is_section(&entry.path().to_lowercase())
+        {
             continue; // Everything below it is a comment.
         }
-        let Some(flag) = command.get_arguments().find(|flag| flag.get_long() == Some(&*name))
-        else {
-            let names: Vec<&str> =
-                command.get_arguments().filter_map(|flag| flag.get_long()).collect();
+        // Tools put the version of their own format there.
+        let is_it = |flag: &&Arg| flag.get_long() == Some(&*name) && name != "version";
+        let Some(flag) = command.get_arguments().find(is_it) else {
+            let names: Vec<&str> = command
+                .get_arguments()
+                .filter_map(Arg::get_long)
+                .filter(|it| *it != name)
+                .collect();
             let hint = did_you_mean(entry.nearest(&names));
             let (line, key) = (entry.line, entry.path());
             let text = format!("{shown}, line {line}: the key {key} is not known{hint}");
             remarks.push(Remark { is_warning: true, text });
             continue;
         };
-        if entry.value.is_empty() {
-            continue;
+        let Entry { key, value, line, .. } = entry;
+        let nested = || format!("{shown}: line {line}: {key} must have a single value or a list");
+        let value = value.ok_or_else(nested)?;
+        if !value.is_empty() {
+            words.push(format!("--{name}={}", for_flag(flag, value)).into());
         }
-        // A number is in nanoseconds where a flag takes a duration.
-        let takes =
-            |kind: &'static str| flag.get_value_names().is_some_and(|it| it.contains(&kind.into()));
-        let value = match entry.value.as_str() {
-            number if takes("DURATION") && number.parse::<i64>().is_ok() => format!("{number}ns"),
-            // YAML has more words for a switch than flags have.
-            "yes" | "Yes" | "YES" | "on" | "On" | "ON" if takes("BOOL") => "true".to_owned(),
-            "no" | "No" | "NO" | "off" | "Off" | "OFF" if takes("BOOL") => "false".to_owned(),
-            other => other.to_owned(),
-        };
-        words.push(format!("--{name}={value}").into());
     }
     Ok((words, remarks))
+}
+
+/// A value as a flag takes it. YAML has more ways to write a switch or a number.
+fn for_flag(flag: &Arg, value: String) -> String {
+    let takes =
+        |kind: &'static str| flag.get_value_names().is_some_and(|it| it.contains(&kind.into()));
+    let counts =
+        [TypeId::of::<i64>(), TypeId::of::<u64>(), TypeId::of::<u32>(), TypeId::of::<usize>()];
+    let is_count = counts.iter().any(|kind| flag.get_value_parser().type_id() == *kind);
+    match (yaml::integer(&value), value.to_lowercase().as_str()) {
+        // A number is in nanoseconds where a flag takes a duration.
+        (Some(number), _) if takes("DURATION") => format!("{number}ns"),
+        (Some(number), _) if is_count => number.to_string(),
+        (_, "y" | "yes" | "on") if takes("BOOL") => "true".to_owned(),
+        (_, "n" | "no" | "off") if takes("BOOL") => "false".to_owned(),
+        _ => value,
+    }
 }
 
 fn is_section(path: &str) -> bool {
@@ -151,94 +168,61 @@ fn text_of(bytes: &[u8]) -> String {
     lines.collect()
 }
 
-/// All keys with a value or without one, in order.
+/// All keys with a value or without one, in order. As in etcd, only the first document counts.
 fn parse(text: &str) -> Result<Vec<Entry>, String> {
-    let mut events = Parser::new_from_str(text).map(|event| {
-        event.map(|(event, span)| (event, span.start.line())).map_err(|error| explain(&error))
-    });
-    let mut next = || events.next().unwrap_or(Ok((Event::StreamEnd, 0)));
-    let mut entries: Vec<Entry> = Vec::new();
-    // The sections around a key, from the outside.
-    let mut around: Vec<String> = Vec::new();
-    let mut depth = 0;
-    loop {
-        let (event, line) = next()?;
-        let key = match event {
-            Event::StreamEnd => return Ok(entries),
-            // As in etcd, only the first document counts.
-            Event::DocumentEnd if !entries.is_empty() => return Ok(entries),
-            Event::MappingStart(..) if depth == 0 => {
-                depth = 1;
+    let mut entries = Vec::new();
+    match yaml::parse(text)? {
+        None => {}
+        Some((Node::Map(keys), _)) => add_keys(keys, None, &mut entries)?,
+        Some((Node::Text(text), line)) => {
+            return Err(format!(
+                "line {line}: \"{text}\" is no key with a value: write key: value"
+            ));
+        }
+        Some((Node::List(_), line)) => {
+            return Err(format!("line {line}: a key is expected here: write key: value"));
+        }
+    }
+    Ok(entries)
+}
+
+fn add_keys(
+    keys: Vec<(String, usize, Node)>,
+    section: Option<&str>,
+    entries: &mut Vec<Entry>,
+) -> Result<(), String> {
+    for (key, line, node) in keys {
+        let mut entry = Entry { section: section.map(str::to_owned), key, value: None, line };
+        let path = entry.path();
+        match node {
+            Node::Text(text) => entry.value = Some(text),
+            Node::List(items) => entry.value = joined(&entry, items)?,
+            Node::Map(keys) if section.is_none() || is_section(&path) => {
+                add_keys(keys, Some(&path), entries)?;
                 continue;
             }
-            Event::MappingEnd => {
-                depth -= 1;
-                around.pop();
-                continue;
-            }
-            Event::Scalar(key, ..) if depth > 0 => key.into_owned(),
-            Event::Scalar(text, ..) if !text.is_empty() => {
-                return Err(format!(
-                    "line {line}: \"{text}\" is no key with a value: write key: value"
-                ));
-            }
-            Event::Nothing
-            | Event::StreamStart
-            | Event::DocumentStart(_)
-            | Event::DocumentEnd
-            | Event::Scalar(..) => continue,
-            Event::Alias(_)
-            | Event::SequenceStart(..)
-            | Event::SequenceEnd
-            | Event::MappingStart(..) => {
-                return Err(format!("line {line}: a key is expected here: write key: value"));
-            }
-        };
-        let path = [&around[..], std::slice::from_ref(&key)].concat().join(".");
-        let value = match next()?.0 {
-            Event::Scalar(value, style, ..) => value_of(&value, style),
-            Event::SequenceStart(..) => {
-                let mut values = Vec::new();
-                while let (Event::Scalar(value, style, ..), _) = next()? {
-                    values.push(value_of(&value, style));
-                }
-                if key.ends_with("allowed-cn") && values.iter().any(|name| name.contains(',')) {
-                    return Err(format!(
-                        "line {line}: a name in {key} has a comma, and would count as two: use \
-                         certificates whose names have none, or allowed-hostname"
-                    ));
-                }
-                values.join(",")
-            }
-            Event::MappingStart(..) if around.is_empty() || is_section(&path) => {
-                depth += 1;
-                around.push(key);
-                continue;
-            }
-            _ => return Err(format!("line {line}: {key} must have a single value or a list")),
-        };
-        let section = (!around.is_empty()).then(|| around.join("."));
-        let entry = Entry { section, key, value, line };
-        if let Some(other) = entries.iter().find(|other| other.path() == entry.path()) {
-            let (key, first) = (entry.path(), other.line);
-            return Err(format!("line {line}: {key} stands in line {first} already: remove one"));
+            Node::Map(_) => {}
+        }
+        if let Some(other) = entries.iter().find(|other| other.path() == path) {
+            let first = other.line;
+            return Err(format!("line {line}: {path} stands in line {first} already: remove one"));
         }
         entries.push(entry);
     }
+    Ok(())
 }
 
-fn value_of(value: &str, style: ScalarStyle) -> String {
-    let is_null = style == ScalarStyle::Plain && matches!(value, "~" | "null" | "Null" | "NULL");
-    if is_null { String::new() } else { value.trim().to_owned() }
-}
-
-fn explain(error: &ScanError) -> String {
-    format!(
-        "line {}: this is no YAML: {}. Are the keys of a section indented alike, and does each \
-         comment begin with #?",
-        error.marker().line(),
-        error.info()
-    )
+/// A list as a flag takes it; none if it has more than single values.
+fn joined(Entry { key, line, .. }: &Entry, items: Vec<Node>) -> Result<Option<String>, String> {
+    let text = |item| if let Node::Text(text) = item { Some(text) } else { None };
+    let values: Option<Vec<String>> = items.into_iter().map(text).collect();
+    if key.ends_with("allowed-cn") && values.iter().flatten().any(|name| name.contains(',')) {
+        return Err(format!(
+            "line {line}: a name in {key} has a comma, and would count as two: use certificates \
+             whose names have none, or allowed-hostname"
+        ));
+    }
+    Ok(values.map(|values| values.join(",")))
 }
 
 #[cfg(test)]
@@ -252,7 +236,7 @@ mod tests {
 
     fn flags(text: &str) -> Vec<(String, String)> {
         let entries = parse(text).unwrap();
-        entries.into_iter().map(|entry| (entry.flag(), entry.value)).collect()
+        entries.into_iter().map(|entry| (entry.flag(), entry.value.unwrap())).collect()
     }
 
     #[test]
@@ -325,13 +309,41 @@ mod tests {
         assert_eq!(meant("colour: red"), None);
     }
 
+    fn words(text: &str) -> Result<(Vec<OsString>, usize), String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, text).unwrap();
+        read(file.path(), &super::super::command()).map(|(words, remarks)| (words, remarks.len()))
+    }
+
+    #[test]
+    fn a_file_may_be_written_as_tools_write_yaml() {
+        for (text, expected, unknown) in [
+            ("name: &n a\ndata-dir: *n", "--name=a --data-dir=a", 0),
+            ("name: a\n<<: {name: b, data-dir: c}", "--name=a --data-dir=c", 0),
+            ("quota-backend-bytes: 8.589934592e+09", "--quota-backend-bytes=8589934592", 0),
+            ("snapshot-count: 1_000\nname: 1_000", "--snapshot-count=1000 --name=1_000", 0),
+            ("max-txn-ops: 0x10\nenable-pprof: y", "--max-txn-ops=16 --enable-pprof=true", 0),
+            ("version: 3\nx: [{a: 1}]\ny: {a: {b: c}}\nname: a", "--name=a", 3),
+        ] {
+            let expected = expected.split(' ').map(OsString::from).collect();
+            assert_eq!(words(text), Ok((expected, unknown)), "{text}");
+        }
+        assert!(
+            words("name: [[a]]").unwrap_err().contains("line 1: name must have a single value")
+        );
+        let doubled = (1..40).map(|n| format!("k{n}: &a{n} [*a{0}, *a{0}]\n", n - 1));
+        let doubled = format!("k0: &a0 x\n{}", doubled.collect::<String>());
+        assert!(words(&doubled).unwrap_err().contains("too large"));
+    }
+
     #[test]
     fn an_error_names_its_line() {
         for (text, part) in [
             ("name: a\nname: b\n", "line 2: name stands in line 1 already"),
             ("name: 'a'  // n1\n", "line 1"),
             ("just words\n", "line 1: \"just words\""),
-            ("a:\n  b:\n    c: d\n", "line 2: b must have"),
+            ("a: &a [*a]\n", "line 1: an alias is inside"),
+            (&"- ".repeat(99), "line 1: this is nested too deeply"),
         ] {
             let refusal = parse(text).unwrap_err();
             assert!(refusal.contains(part), "{text}: {refusal}");

@@ -174,7 +174,7 @@ pub fn misuse(error: &clap::Error, names: &[String]) -> Misuse {
 }
 
 /// A value without the quotes that stay around it where an environment file is not read by a shell.
-fn unquoted(value: &OsStr) -> &OsStr {
+pub fn unquoted(value: &OsStr) -> &OsStr {
     let bytes = value.as_encoded_bytes();
     match bytes {
         [first @ (b'"' | b'\''), inside @ .., last] if first == last => OsStr::from_bytes(inside),

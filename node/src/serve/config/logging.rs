@@ -19,9 +19,10 @@ use crate::serve::observe::slow::Thresholds;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Logging")]
 pub struct LogFlags {
-    /// What is logged. The last two: nothing
-    #[arg(long, default_value = "info", value_name = "LEVEL", value_parser = PossibleValuesParser::new(
-        ["debug", "info", "warn", "error", "panic", "fatal"]))]
+    /// What is logged. The last three: nothing
+    #[arg(long, default_value = "info", value_name = "LEVEL", ignore_case = true,
+        value_parser = PossibleValuesParser::new(
+            ["debug", "info", "warn", "error", "dpanic", "panic", "fatal"]))]
     log_level: String,
     /// text (also called console) or json; if not given, text on a terminal and json elsewhere
     #[arg(long, value_name = "FORMAT", hide_possible_values = true,
@@ -68,6 +69,8 @@ struct RotationKeys {
     compress: bool,
 }
 
+/// As in etcd, 0 stands for the default of `--warning-unary-request-duration`.
+const USUAL_REQUEST: Duration = Duration::from_millis(300);
 /// The size of a file if it is not said, in MiB.
 const USUAL_SIZE: u64 = 100;
 const MEBIBYTE: u64 = 1 << 20;
@@ -78,9 +81,10 @@ impl LogFlags {
     pub fn thresholds(&self) -> Thresholds {
         let apply = self.experimental_warning_apply_duration;
         let request = self.experimental_warning_unary_request_duration;
+        let request = request.unwrap_or(self.warning_unary_request_duration);
         Thresholds {
             apply: apply.unwrap_or(self.warning_apply_duration),
-            request: request.unwrap_or(self.warning_unary_request_duration),
+            request: if request.is_zero() { USUAL_REQUEST } else { request },
         }
     }
 
@@ -100,7 +104,7 @@ impl LogFlags {
         }
         let rotation = self.enable_log_rotation.then(|| rotation(&self.log_rotation_config_json));
         Ok(LogConfig {
-            level: level(&self.log_level),
+            level: level(&self.log_level.to_lowercase()),
             format: format(self.log_format.as_deref().unwrap_or(&self.logger)),
             outputs,
             rotation: rotation.transpose()?,
@@ -113,7 +117,7 @@ fn output(text: &str) -> Result<Output, String> {
         "" => return Err("a file without a name".to_owned()),
         "default" | "stderr" | "systemd/journal" => Output::Stderr,
         "stdout" => Output::Stdout,
-        path => Output::File(PathBuf::from(path)),
+        path => Output::File(PathBuf::from(path.strip_prefix("file://").unwrap_or(path))),
     })
 }
 
@@ -149,7 +153,7 @@ fn level(name: &str) -> LevelFilter {
         "debug" => LevelFilter::DEBUG,
         "warn" => LevelFilter::WARN,
         "error" => LevelFilter::ERROR,
-        "panic" | "fatal" => LevelFilter::OFF,
+        "dpanic" | "panic" | "fatal" => LevelFilter::OFF,
         _ => LevelFilter::INFO,
     }
 }

@@ -25,6 +25,7 @@ mod tests;
 pub mod tls;
 mod unused;
 pub mod url;
+mod yaml;
 
 pub use self::check::{founders_of, named_founders};
 pub use self::comparisons::Compared;
@@ -306,8 +307,12 @@ pub struct Config {
 /// Reads the command line and the environment.
 pub fn read(line: &[OsString]) -> Result<Task, Misuse> {
     let environment = |name: &str| std::env::var_os(name);
-    let path = flags::value_of(&flags::dashed(line), "config-file")
-        .or_else(|| environment("ETCD_CONFIG_FILE").filter(|path| !path.is_empty()));
+    let words = flags::dashed(line);
+    let only_asks =
+        words.iter().any(|word| word == "--version" || word == "--help" || word == "-h");
+    let variable = environment("ETCD_CONFIG_FILE").map(|path| flags::unquoted(&path).to_owned());
+    let path = flags::value_of(&words, "config-file").or(variable);
+    let path = path.filter(|path| !path.is_empty() && !only_asks);
     let (arguments, mut remarks) = match &path {
         Some(path) => {
             let text =

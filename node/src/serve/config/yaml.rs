@@ -1,0 +1,148 @@
+//! The first document of a YAML file as a tree, with the line of each key.
+//!
+//! An alias becomes a copy of what it names, and the keys behind `<<` become those of the mapping around them.
+//!
+//! Not here: what the keys mean (`file.rs`).
+
+use std::collections::HashMap;
+
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
+
+/// Lists and mappings inside of each other, at most.
+const DEPTH: usize = 32;
+/// What a document may take with all its aliases, about, in bytes.
+const SIZE: usize = 4 << 20;
+
+/// A part of a document.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Node {
+    /// A single value; empty if it is null.
+    Text(String),
+    /// A list.
+    List(Vec<Node>),
+    /// Keys with their lines and values, in order.
+    Map(Vec<(String, usize, Node)>),
+}
+
+struct Reader<'a> {
+    parser: Parser<'a, StrInput<'a>>,
+    /// What anchors name, and its size.
+    anchors: HashMap<usize, (Node, usize)>,
+    size: usize,
+}
+
+/// The first document that is not empty, and the line in which it begins.
+pub fn parse(text: &str) -> Result<Option<(Node, usize)>, String> {
+    let mut reader =
+        Reader { parser: Parser::new_from_str(text), anchors: HashMap::new(), size: 0 };
+    loop {
+        match reader.next()? {
+            (Event::StreamEnd, _) => return Ok(None),
+            (
+                Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd,
+                _,
+            ) => {}
+            (event, line) => match reader.node(event, line, 0)? {
+                Some(Node::Text(text)) if text.is_empty() => {}
+                node => return Ok(node.map(|node| (node, line))),
+            },
+        }
+    }
+}
+
+impl<'a> Reader<'a> {
+    fn next(&mut self) -> Result<(Event<'a>, usize), String> {
+        let next = self.parser.next().transpose().map_err(|error| explain(&error))?;
+        Ok(next.map_or((Event::StreamEnd, 0), |(event, span)| (event, span.start.line())))
+    }
+
+    /// The next node inside of another one, and its line; none at the end of that.
+    fn inner(&mut self, depth: usize) -> Result<Option<(Node, usize)>, String> {
+        let (event, line) = self.next()?;
+        Ok(self.node(event, line, depth + 1)?.map(|node| (node, line)))
+    }
+
+    /// The node that begins with an event; none if the event is an end.
+    fn node(
+        &mut self,
+        event: Event<'a>,
+        line: usize,
+        depth: usize,
+    ) -> Result<Option<Node>, String> {
+        if depth > DEPTH || self.size > SIZE {
+            return Err(format!("line {line}: this is nested too deeply, or too large"));
+        }
+        let before = self.size;
+        self.size += size_of::<Node>();
+        let (node, anchor) = match event {
+            Event::Scalar(text, style, anchor, _) => {
+                self.size += text.len();
+                (Node::Text(value_of(&text, style)), anchor)
+            }
+            Event::SequenceStart(anchor, _) => {
+                let items = std::iter::from_fn(|| self.inner(depth).transpose());
+                (Node::List(items.map(|item| Ok(item?.0)).collect::<Result<_, String>>()?), anchor)
+            }
+            Event::MappingStart(anchor, _) => (self.mapping(depth)?, anchor),
+            Event::Alias(anchor) => {
+                let named = self.anchors.get(&anchor);
+                let (node, size) =
+                    named.ok_or(format!("line {line}: an alias is inside of what it names"))?;
+                self.size += size;
+                return Ok(Some(node.clone()));
+            }
+            _ => return Ok(None),
+        };
+        // The parser counts anchors from 1.
+        if anchor > 0 {
+            self.anchors.insert(anchor, (node.clone(), self.size - before));
+        }
+        Ok(Some(node))
+    }
+
+    fn mapping(&mut self, depth: usize) -> Result<Node, String> {
+        let (mut own, mut merged) = (Vec::new(), Vec::new());
+        while let Some((key, line)) = self.inner(depth)? {
+            let (Node::Text(key), Some((value, _))) = (key, self.inner(depth)?) else {
+                return Err(format!("line {line}: a key is expected here: write key: value"));
+            };
+            match value {
+                Node::List(maps) if key == "<<" => merged.extend(maps),
+                map if key == "<<" => merged.push(map),
+                value => own.push((key, line, value)),
+            }
+        }
+        for map in merged {
+            let Node::Map(mut keys) = map else {
+                return Err("<< must have keys with values, or a list of such".to_owned());
+            };
+            keys.retain(|(key, ..)| own.iter().all(|(other, ..)| other != key));
+            own.append(&mut keys);
+        }
+        Ok(Node::Map(own))
+    }
+}
+
+fn value_of(value: &str, style: ScalarStyle) -> String {
+    let is_null = style == ScalarStyle::Plain && matches!(value, "~" | "null" | "Null" | "NULL");
+    if is_null { String::new() } else { value.trim().to_owned() }
+}
+
+fn explain(error: &ScanError) -> String {
+    format!(
+        "line {}: this is no YAML: {}. Are the keys of a section indented alike, and does each \
+         comment begin with #?",
+        error.marker().line(),
+        error.info()
+    )
+}
+
+/// A whole number in any of the ways in which YAML has one: `8_000`, `0x1f`, or `8e+09`, as Helm writes it.
+pub fn integer(text: &str) -> Option<i128> {
+    let plain = text.replace('_', "");
+    if let Some(digits) = plain.strip_prefix("0x") {
+        return i128::from_str_radix(digits, 16).ok();
+    }
+    let float = plain.parse::<f64>().ok().filter(|float| float.fract() == 0.0);
+    plain.parse().ok().or(float.map(|float| float as i128))
+}
