@@ -19,7 +19,7 @@ use quorate_core::actors::{self, INBOX_BYTES, LastCalls, Load, Urgency};
 use quorate_core::api::{Failure, Header, TokenId, Unavailable};
 use quorate_core::member::{Config, Input};
 use quorate_core::raft::Envelope;
-use quorate_core::request::{Answer, Request as ConsensusRequest, RequestLimits};
+use quorate_core::request::{Answer, Request as ConsensusRequest};
 use quorate_core::router::{
     Admission, Call, Caller, Limits, MemberState, Next, Request, Response, Route,
 };
@@ -32,6 +32,7 @@ pub use self::streams::Renewal;
 use crate::auth::{Authenticator, PasswordCheck};
 use crate::executor;
 use crate::serve::config::membership::MemberChanges;
+use crate::serve::config::{self, Compared};
 use crate::serve::observe::catching_up::CatchingUp;
 use crate::serve::observe::metrics::{Asked, Metrics};
 use crate::serve::observe::slow::{Part, SlowLog, Stopwatch, Summary};
@@ -76,6 +77,8 @@ pub struct Member {
     pub space: Space,
     /// What it makes of changes of the members.
     pub member_changes: MemberChanges,
+    /// When it compares its keys with those of others.
+    pub compared: Compared,
     /// The state that another member is sending to this one.
     pub catching_up: CatchingUp,
     /// Told whenever the list of members has changed.
@@ -110,7 +113,7 @@ pub struct Member {
 impl Member {
     /// A member whose threads are still to be started.
     pub fn new(
-        (config, requests, member_changes): (&Config, RequestLimits, MemberChanges),
+        (config, flags): (&Config, &config::Config),
         directory: Arc<DirectoryIdentity>,
         waiters: Waiters,
         status: MemberStatus,
@@ -133,7 +136,8 @@ impl Member {
             auth,
             space,
             slow,
-            member_changes,
+            member_changes: flags.member_changes,
+            compared: flags.compared,
             catching_up: CatchingUp::new(lacks_store),
             members_changed: Notify::new(),
             is_learner,
@@ -143,7 +147,11 @@ impl Member {
             v2_counts: v2::Counts::new(),
             metrics,
             leader_timeout: TICK * 3 * u32::try_from(config.election.0).unwrap_or(u32::MAX / 3),
-            limits: Limits { lease_floor: config.lease_floor(), requests, page: KEYS_PER_STEP },
+            limits: Limits {
+                lease_floor: config.lease_floor(),
+                requests: flags.requests,
+                page: KEYS_PER_STEP,
+            },
             received: Mutex::new(actors::Inbox::new(INBOX_BYTES, None)),
             store: RwLock::new(store),
             held: Mutex::new(held),
@@ -292,10 +300,10 @@ impl Member {
             match route.next() {
                 Next::Ask => {
                     let (mut pending, asked, round) = self.ask(route)?;
+                    let unanswered = self.metrics.server.ask(asked);
                     round.run().await;
                     let answer = pending.answer().await;
-                    let took = watch.lap(Part::Consensus);
-                    self.metrics.server.count_answer(asked, &answer, took);
+                    unanswered.answered(&answer, watch.lap(Part::Consensus));
                     route.answered(answer)?;
                 }
                 Next::Look => {

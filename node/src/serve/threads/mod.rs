@@ -118,7 +118,7 @@ impl Threads {
         let (space, tables) = (config.space, storage.tables());
         let space = Space::new(identity.member, space, tables, &store, directories);
         let member = Arc::new(Member::new(
-            (&settings, config.requests, config.member_changes),
+            (&settings, config),
             directory,
             waiters,
             status,

@@ -57,6 +57,8 @@ const GRACE: u64 = 30;
 
 /// Versions of clients that are told apart.
 const VERSIONS: usize = 32;
+/// Bytes of one, at most.
+const LONGEST_VERSION: usize = 64;
 
 /// How long the client of a call waits.
 pub static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
@@ -247,14 +249,15 @@ impl Calls {
     }
 
     /// The place of a client's version. When all places are taken, the last one counts for all
-    /// others.
+    /// others, as it does for a text that is too long for a version.
     fn version(&self, version: &str) -> VersionPlace {
         let last = VERSIONS - 1;
         let is_its = |place: &Version| match place.name.get() {
             Some(name) => **name == *version,
             None => **place.name.get_or_init(|| version.into()) == *version,
         };
-        VersionPlace(self.versions[..last].iter().position(is_its).unwrap_or_else(|| {
+        let places = if version.len() <= LONGEST_VERSION { last } else { 0 };
+        VersionPlace(self.versions[..places].iter().position(is_its).unwrap_or_else(|| {
             self.versions[last].name.get_or_init(|| "other".into());
             last
         }))
@@ -373,14 +376,16 @@ mod tests {
     #[test]
     fn versions_have_places_and_the_rest_share_one() {
         let calls = Calls::new(false);
-        for version in (0..100).map(|n| n.to_string()).chain(["3".to_owned()]) {
+        let versions = (0..100).map(|n| n.to_string()).chain(["3".to_owned()]);
+        for version in ["9".repeat(65)].into_iter().chain(versions) {
             calls.versions[calls.version(&version).0].calls[0].add(1);
         }
         let mut page = Page::default();
         calls.show_versions(&mut page);
         let page = page.into_text();
         assert!(page.contains("{client_api_version=\"3\",type=\"unary\"} 2\n"), "{page}");
-        assert!(page.contains("{client_api_version=\"other\",type=\"unary\"} 69\n"), "{page}");
+        assert!(page.contains("{client_api_version=\"other\",type=\"unary\"} 70\n"), "{page}");
+        assert!(!page.contains("999"), "{page}");
     }
 
     #[test]

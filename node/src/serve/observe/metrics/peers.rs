@@ -105,8 +105,9 @@ pub fn show(own: NodeId, peers: &Peers, page: &mut Page) {
     let links = peers.links();
     let links: Vec<&Link> = links.values().map(|link| &**link).collect();
     let both = |link: &Link| format!("Local=\"{own}\",Remote=\"{}\"", link.peer);
-    let known = links.iter().map(|link| (both(link), 1));
-    page.gauges("etcd_network_known_peers", "1 for each other member.", known);
+    let itself = format!("Local=\"{own}\",Remote=\"{own}\"");
+    let known = links.iter().map(|link| both(link)).chain([itself]).map(|labels| (labels, 1));
+    page.gauges("etcd_network_known_peers", "1 for each member.", known);
     let active = links.iter().map(|link| (both(link), u8::from(link.is_active())));
     let help = "1 while there is a connection to the peer.";
     page.gauges("etcd_network_active_peers", help, active);

@@ -20,11 +20,9 @@ use crate::serve::version;
 const SLOW_READ: Duration = Duration::from_millis(500);
 
 /// What etcd has behind switches: the name, its stage there, and whether it is done here.
-const FEATURES: [(&str, &str, bool); 7] = [
+const FEATURES: [(&str, &str, bool); 5] = [
     ("AllAlpha", "ALPHA", false),
     ("AllBeta", "BETA", false),
-    ("CompactHashCheck", "ALPHA", false),
-    ("InitialCorruptCheck", "ALPHA", false),
     ("LeaseCheckpoint", "ALPHA", true),
     ("LeaseCheckpointPersist", "ALPHA", true),
     ("SetMemberLocalAddr", "ALPHA", false),
@@ -107,18 +105,40 @@ pub struct CheckStatus(bool);
 #[derive(Debug, Default)]
 pub struct LastResult(AtomicU8);
 
-impl Server {
-    /// Counts an answer of consensus that took so long.
-    pub fn count_answer(&self, asked: Asked, answer: &Answer, time: Duration) {
+/// A request that waits for consensus. A proposal whose client gives up has failed, as in etcd.
+pub struct Unanswered<'a> {
+    server: &'a Server,
+    asked: Asked,
+}
+
+impl Unanswered<'_> {
+    /// Counts its answer, which took so long.
+    pub fn answered(mut self, answer: &Answer, time: Duration) {
         let has_failed = matches!(answer, Answer::Failed(_));
-        match asked {
-            Asked::Proposal if has_failed => self.failed_proposals.add(1),
-            Asked::Read if has_failed => self.failed_reads.add(1),
-            Asked::Proposal | Asked::Read | Asked::Other => {}
+        if self.asked == Asked::Read && has_failed {
+            self.server.failed_reads.add(1);
         }
-        if asked == Asked::Read && time > SLOW_READ {
-            self.slow_reads.add(1);
+        if self.asked == Asked::Read && time > SLOW_READ {
+            self.server.slow_reads.add(1);
         }
+        if !has_failed {
+            self.asked = Asked::Other;
+        }
+    }
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if self.asked == Asked::Proposal {
+            self.server.failed_proposals.add(1);
+        }
+    }
+}
+
+impl Server {
+    /// Consensus was asked for something.
+    pub fn ask(&self, asked: Asked) -> Unanswered<'_> {
+        Unanswered { server: self, asked }
     }
 
     /// Counts a promotion, which the leader does.
@@ -236,8 +256,12 @@ pub fn show(member: &Member, page: &mut Page) {
     let cluster = member.store().version().release;
     labelled("etcd_cluster_version", format!("cluster_version=\"{cluster}\""));
     labelled("etcd_server_id", format!("server_id=\"{}\"", member.identity.member));
-    let stops = ("StopGRPCServiceOnDefrag", "ALPHA", member.space.stops_for_defragmentation);
-    let features = FEATURES.into_iter().chain([stops]).map(|(name, stage, is_on)| {
+    let switched = [
+        ("CompactHashCheck", "ALPHA", member.compared.while_leading.compactions.is_some()),
+        ("InitialCorruptCheck", "ALPHA", member.compared.at_start),
+        ("StopGRPCServiceOnDefrag", "ALPHA", member.space.stops_for_defragmentation),
+    ];
+    let features = FEATURES.into_iter().chain(switched).map(|(name, stage, is_on)| {
         (format!("name=\"{name}\",stage=\"{stage}\""), u8::from(is_on))
     });
     let help = "1 if a feature of etcd is on.";

@@ -183,10 +183,16 @@ impl Leases {
 #[derive(Debug, Default)]
 pub struct RaisedAlarms(Mutex<BTreeSet<(u64, i32)>>);
 
+/// Beyond so many, those that are disarmed are forgotten: a client may raise one for any id.
+const REMEMBERED: usize = 100;
+
 impl RaisedAlarms {
     /// Notes which are raised now.
     pub fn note(&self, alarms: &[AlarmMember]) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() > REMEMBERED {
+            known.clear();
+        }
         known.extend(alarms.iter().map(place));
     }
 
