@@ -33,9 +33,19 @@ pub async fn take(time: Duration) -> Result<Vec<u8>, String> {
         return Err("cpu profiling already in use".to_owned());
     };
     let begin = || ProfilerGuardBuilder::default().frequency(FREQUENCY).build();
-    let profiler = in_background(begin).await?;
+    let running = in_background(move || begin().map(Running)).await?;
     sleep(time).await;
-    in_background(move || encode(&profiler)).await
+    in_background(move || encode(&running.0)).await
+}
+
+/// A profile that is being made.
+struct Running(ProfilerGuard<'static>);
+
+impl Drop for Running {
+    /// The names of functions take 200 MB, and would stay.
+    fn drop(&mut self) {
+        backtrace::clear_symbol_cache();
+    }
 }
 
 /// Both ends read the program's own file, which takes a while.
