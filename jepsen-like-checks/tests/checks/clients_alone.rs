@@ -137,7 +137,7 @@ fn renew(at: u64, ttl: Option<i64>) -> Value {
 fn in_txn(mut line: Value) -> Value {
     line["request"] = json!({"txn": {"success": [line["request"]]}});
     if let Some(answer) = line["outcome"].get("ok") {
-        let revision = &answer.as_object().unwrap().values().next().unwrap()["revision"];
+        let revision = &answer.get("put").unwrap_or(&answer["range"])["revision"];
         let answer = json!({"revision": revision, "succeeded": true, "responses": [answer]});
         line["outcome"] = json!({"ok": {"txn": answer}});
     }

@@ -10,7 +10,7 @@ use crate::common::cluster::{leader, started};
 use crate::common::etcd::Etcd;
 use crate::common::lease::{grant, put_with, revoke};
 use crate::common::watch::{Stream, one};
-use crate::common::{Client, Server, http_get, wait};
+use crate::common::{Client, Server, http_get, quorate, wait};
 use quorate_core::api::etcdserverpb::{
     HashKvRequest, LeaseKeepAliveRequest, RangeRequest, StatusRequest,
 };
@@ -277,4 +277,25 @@ async fn extensive_metrics_have_the_times_of_calls() {
     ] {
         assert!(page.contains(&line), "{line} is missing in\n{page}");
     }
+}
+
+#[test]
+fn a_put_whose_client_gives_up_has_failed_and_features_are_those_of_the_flags() {
+    let mut members = started(&["--feature-gates=InitialCorruptCheck=true"]);
+    let feature = "etcd_server_feature_enabled{name=\"InitialCorruptCheck\",stage=\"ALPHA\"}";
+    assert_eq!(number(&members[0], feature), 1);
+    members[1..].iter_mut().for_each(Server::kill);
+    let failed = || number(&members[0], "etcd_server_proposals_failed_total");
+    let (before, mut put) = (failed(), quorate());
+    put.args([
+        "ctl",
+        "--endpoints",
+        &members[0].client_url,
+        "--command-timeout=1s",
+        "put",
+        "a",
+        "b",
+    ]);
+    assert!(!put.output().unwrap().status.success());
+    wait("the failure to count", || (failed() > before).then_some(()));
 }

@@ -394,3 +394,14 @@ async fn a_call_that_no_member_takes_fails_no_other_call_at_a_proxy() {
     };
     futures_util::future::join_all((0..8).map(reads_and_writes)).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_passes_a_member_by_that_accepts_connections_and_says_nothing() {
+    let mut server = Server::single();
+    server.run();
+    let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let frozen_url = format!("http://{}", frozen.local_addr().unwrap());
+    let proxy = Front::start("grpc-proxy", &[&frozen_url, &server.client_url], &[]);
+    Client::connect(&proxy.url()).await.put("a", "b").await.unwrap();
+    assert!(proxy.log().contains("says nothing"), "{}", proxy.log());
+}
