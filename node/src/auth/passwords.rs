@@ -12,6 +12,9 @@ use quorate_core::api::Unavailable;
 use quorate_core::store::PasswordHash;
 use tokio::sync::oneshot;
 use tonic::Status;
+use tracing::field::display;
+
+use crate::serve::observe::throttle::Throttle;
 
 use crate::serve::threads::consensus::{TICK, passed};
 
@@ -25,6 +28,8 @@ pub struct Passwords(Arc<Shared>);
 struct Shared {
     queue: Mutex<Queue>,
     cost: u32,
+    /// The lines about wrong passwords.
+    wrong: Throttle,
 }
 
 struct Queue {
@@ -64,7 +69,7 @@ impl Passwords {
             last: 0,
             timer: None,
         };
-        Self(Arc::new(Shared { queue: Mutex::new(queue), cost }))
+        Self(Arc::new(Shared { queue: Mutex::new(queue), cost, wrong: Throttle::default() }))
     }
 
     /// The hash of a new password.
@@ -88,6 +93,8 @@ impl Passwords {
         self.begin_due();
         begin.await.map_err(|_| Unavailable::Stopped)?;
         let hash = hash.filter(|hash| !hash.0.is_empty());
+        // The name of nobody may be a password in the wrong field.
+        let (user, from) = (hash.map(|_| check.user.clone()), check.from.map(display));
         let hash = hash.and_then(|hash| String::from_utf8(hash.0.to_vec()).ok());
         let (password, cost) = (check.password.clone(), self.0.cost);
         let passwords = self.clone();
@@ -99,6 +106,9 @@ impl Passwords {
                 Some(hash) => bcrypt::verify(password, &hash).unwrap_or(false),
                 None => bcrypt::hash(password, cost).is_err(),
             };
+            if !right && let Some(others) = passwords.0.wrong.line() {
+                tracing::warn!(user, from, "invalid password{others}");
+            }
             passwords.with(|queue| queue.order.finish(attempt, right));
             passwords.begin_due();
             right

@@ -26,6 +26,7 @@ use quorate_core::api::wire::AuthCommand;
 use quorate_core::api::wire::auth_command::Change;
 use quorate_core::router::{Call, Request as RouterRequest, Response as RouterResponse};
 use tonic::{Request, Response, Status, async_trait};
+use tracing::field::display;
 
 use crate::auth::PasswordCheck;
 use crate::rpc::etcdserverpb::auth_server;
@@ -42,9 +43,16 @@ impl Auth {
         request: Request<T>,
         change: impl FnOnce(T) -> Change,
     ) -> Result<Option<ResponseHeader>, Status> {
-        let ask = |message| RouterRequest::Auth(AuthCommand { change: Some(change(message)) });
+        let from = address(request.extensions()).map(display);
+        let request = request.map(change);
+        let (what, user, role) = in_words(request.get_ref());
+        let (user, role) = (user.cloned(), role.cloned());
+        let ask = |change| RouterRequest::Auth(AuthCommand { change: Some(change) });
         match serve(&self.0, request, ask).await? {
-            RouterResponse::Applied(Applied::Auth(header)) => Ok(header),
+            RouterResponse::Applied(Applied::Auth(header)) => {
+                tracing::info!(user, role, from, "{what}");
+                Ok(header)
+            }
             other => unexpected("change of users", &other),
         }
     }
@@ -58,7 +66,30 @@ impl Auth {
     }
 }
 
-fn address(extensions: &Extensions) -> Option<IpAddr> {
+/// What the log says of a change, with its user and its role.
+fn in_words(change: &Change) -> (&'static str, Option<&String>, Option<&String>) {
+    match change {
+        Change::Enable(_) => ("enabled authentication", None, None),
+        Change::Disable(_) => ("disabled authentication", None, None),
+        Change::UserAdd(it) => ("added a user", Some(&it.name), None),
+        Change::UserDelete(it) => ("deleted a user", Some(&it.name), None),
+        Change::UserChangePassword(it) => ("changed a password of a user", Some(&it.name), None),
+        Change::UserGrantRole(it) => ("granted a role to a user", Some(&it.user), Some(&it.role)),
+        Change::UserRevokeRole(it) => {
+            ("revoked a role from a user", Some(&it.name), Some(&it.role))
+        }
+        Change::RoleAdd(it) => ("created a role", None, Some(&it.name)),
+        Change::RoleDelete(it) => ("deleted a role", None, Some(&it.role)),
+        Change::RoleGrantPermission(it) => ("granted a permission to a role", None, Some(&it.name)),
+        Change::RoleRevokePermission(it) => {
+            ("revoked a permission of a role", None, Some(&it.role))
+        }
+        Change::LogIn(it) => ("logged in", Some(&it.user), None),
+    }
+}
+
+/// Where a client is.
+pub(super) fn address(extensions: &Extensions) -> Option<IpAddr> {
     extensions.get::<Arc<Remote>>().and_then(|remote| remote.address).map(|from| from.ip())
 }
 

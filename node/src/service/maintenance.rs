@@ -111,10 +111,12 @@ impl maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<SnapshotRequest>,
     ) -> Result<Response<BoxStream<SnapshotResponse>>, Status> {
+        let from = super::auth::address(request.extensions()).map(tracing::field::display);
         match serve(&self.0, request, |_| RouterRequest::Permit(Method::Snapshot)).await? {
             RouterResponse::Permitted => {}
             other => unexpected("backup", &other),
         }
+        tracing::info!(from, "sending a backup to a client");
         Ok(Response::new(Box::pin(BackupStream::new(Arc::clone(&self.0)))))
     }
 

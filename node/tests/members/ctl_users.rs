@@ -8,9 +8,9 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::Command;
 
 use crate::common::etcd::Etcd;
-use crate::common::quorate;
 use crate::common::session::{Session, compare};
 use crate::common::terminal::Terminal;
+use crate::common::{Server, quorate};
 
 /// The words behind `|` and at the ends of lines.
 fn lines(text: &str) -> impl Iterator<Item = &str> {
@@ -325,4 +325,22 @@ fn users_and_roles_of_3_6() {
     assert_eq!(role, format!("Role root\n{everything}"));
     let user = run.ctl("--user root:r user get root --detail");
     assert_eq!(user, format!("User: root\n\nRole root\n{everything}"));
+}
+
+#[test]
+fn the_log_tells_of_changes_of_users_and_of_wrong_passwords_but_no_secret() {
+    let mut server = Server::single();
+    server.run();
+    for line in lines(
+        "user add root:secret1 | user grant-role root root | auth enable | get a --user root:secret2
+         get a --user secret3:root | auth disable --user root:secret1",
+    ) {
+        quorate().args(["ctl", "--endpoints", &server.client_url]).args(line.split(' ')).output().unwrap();
+    }
+    let log = server.log();
+    let count =
+        |words| log.lines().filter(|it| it.contains(words) && it.contains("127.0.0.1")).count();
+    let counts =
+        ["added a user", "granted a role", "abled authentication", "invalid password"].map(count);
+    assert!(counts == [1, 1, 2, 2] && !log.contains("secret"), "{log}");
 }
