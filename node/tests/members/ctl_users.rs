@@ -335,7 +335,7 @@ fn the_log_tells_of_changes_of_users_and_of_wrong_passwords_but_no_secret() {
         "user add root:secret1 | user grant-role root root | auth enable | get a --user root:secret2
          get a --user secret3:root | auth disable --user root:secret1",
     ) {
-        quorate().args(["ctl", "--endpoints", &server.client_url]).args(line.split(' ')).output().unwrap();
+        quorate().args(["ctl", "--dial-timeout=30s", "--endpoints", &server.client_url]).args(line.split(' ')).output().unwrap();
     }
     let log = server.log();
     let count =

@@ -1,0 +1,357 @@
+//! Raft alone, in any order of events: a few nodes whose messages, disks and stores move when a seed says so.
+//!
+//! ```text
+//!   a phase: some queues stand still, some links are cut   --> hundreds of random steps --> the next phase
+//!   at the end one node is down, and then none             --> the others must apply all, and come to rest
+//! ```
+//! There is no clock, so leaders change, writes pile up and snapshots cross far more often than in a simulated cluster.
+//!
+//! Not here: clients, the list of members, the bytes of files and snapshots.
+
+mod judge;
+mod node;
+
+use std::collections::{BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::{Command, Voters};
+use quorate_core::quorum::Configuration;
+use quorate_core::raft::{Bounds, Config, Envelope, Message, Output, Reader};
+use quorate_core::random::Random;
+use quorate_core::types::{NodeId, Ticks};
+
+use self::judge::{Judge, check_electable, shown};
+use self::node::{Disk, Node, Work};
+
+const PHASES: u64 = 24;
+/// Steps of a phase, at most.
+const STEPS: u64 = 400;
+/// Ticks in which a cluster must come to rest.
+const PATIENCE: u64 = 500;
+
+/// What moves in a node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Clock,
+    Log,
+    Store,
+    Storage,
+    Snapshots,
+}
+
+const PARTS: [Part; 5] = [Part::Clock, Part::Log, Part::Store, Part::Storage, Part::Snapshots];
+
+struct Cluster {
+    random: Random,
+    config: Config,
+    bounds: Bounds,
+    /// Of a hundred steps, so many are ticks.
+    ticks: u64,
+    /// Of a snapshot.
+    parts: u64,
+    /// All nodes get the log, and three of them at least count.
+    all: Vec<NodeId>,
+    nodes: Vec<Node>,
+    wire: VecDeque<Envelope>,
+    /// Messages that may still come, or come again.
+    late: Vec<Envelope>,
+    still: BTreeSet<(usize, Part)>,
+    cut: BTreeSet<(NodeId, NodeId)>,
+    judge: Judge,
+    installed: usize,
+}
+
+/// Runs one. Returns how many entries were committed, how many terms there were, and how many snapshots were installed.
+pub fn world(seed: u64) -> [u64; 3] {
+    let mut cluster = Cluster::new(seed);
+    for _ in 0..PHASES {
+        cluster.disturb();
+        (0..cluster.random.below(STEPS)).for_each(|_| cluster.step());
+    }
+    let damaged = cluster.nodes.iter().position(|node| !node.disk.is_whole());
+    let down = damaged.unwrap_or_else(|| cluster.any());
+    cluster.come_to_rest(Some(down));
+    cluster.come_to_rest(None);
+    [cluster.judge.committed() as u64, cluster.nodes[0].raft.term().0, cluster.installed as u64]
+}
+
+impl Cluster {
+    fn new(seed: u64) -> Self {
+        let mut random = Random::new(seed);
+        let mut pick = |all: &[u64]| all[random.below(all.len() as u64) as usize];
+        let config = Config {
+            id: NodeId(1),
+            boot: 0,
+            heartbeat: Ticks(2),
+            election: Ticks(6),
+            discard_batch: pick(&[1, 4]),
+            kept_tail: pick(&[0, 2, 1000]),
+            window: pick(&[1, 4, 1000]) as usize,
+            retention: pick(&[1, 1000]) as usize,
+            seed,
+            planted: None,
+        };
+        let bounds = Bounds {
+            applying: pick(&[2, 1000]),
+            unapplied: pick(&[0, 2, 1000]),
+            in_flight: pick(&[1, 3, 100]) as usize,
+            chunks: pick(&[1, 3]) as usize,
+            repeats: pick(&[2, 5]),
+            loaded: pick(&[0, 1000]),
+        };
+        let (ticks, parts, count) = (pick(&[5, 10, 20]), pick(&[1, 1, 3]), pick(&[3, 3, 4, 5]));
+        let judge = Judge::new(Configuration::of((1..=pick(&[3, count])).map(NodeId)));
+        let (all, (nodes, wire, late, still, cut)) =
+            ((1..=count).map(NodeId).collect(), Default::default());
+        let mut cluster = Self {
+            random,
+            config,
+            bounds,
+            ticks,
+            parts,
+            all,
+            nodes,
+            wire,
+            late,
+            still,
+            cut,
+            judge,
+            installed: 0,
+        };
+        for at in 0..cluster.all.len() {
+            let node = cluster.start(at, Disk::founded());
+            cluster.nodes.push(node);
+        }
+        cluster
+    }
+
+    fn start(&mut self, at: usize, disk: Disk) -> Node {
+        self.config.boot += 1;
+        let config = Config { id: self.all[at], seed: self.random.below(u64::MAX), ..self.config };
+        Node::start((config, self.bounds), &self.all, disk, &self.judge)
+    }
+
+    fn one_in(&mut self, count: u64) -> bool {
+        self.random.below(count) == 0
+    }
+
+    /// Any node, and more often a leader.
+    fn any(&mut self) -> usize {
+        let at = self.random.below(2 * self.nodes.len() as u64) as usize;
+        let leader = self.nodes.iter().position(|node| node.raft.leads());
+        leader.filter(|_| at > self.nodes.len()).unwrap_or(at % self.nodes.len())
+    }
+
+    /// Begins a phase. Half of what was wrong stays so.
+    fn disturb(&mut self) {
+        for (at, part) in (0..self.nodes.len()).flat_map(|at| PARTS.map(|part| (at, part))) {
+            if self.one_in(10) {
+                self.still.insert((at, part));
+            } else if self.one_in(2) {
+                self.still.remove(&(at, part));
+            }
+        }
+        if !self.one_in(3) {
+            self.cut.clear();
+        }
+        if self.one_in(2) {
+            let (one, is_deaf, is_mute) = (self.any(), !self.one_in(4), !self.one_in(4));
+            for other in &self.all {
+                self.cut.extend(is_deaf.then_some((*other, self.all[one])));
+                self.cut.extend(is_mute.then_some((self.all[one], *other)));
+            }
+        }
+        if self.one_in(3) {
+            self.crash();
+        }
+    }
+
+    /// A node starts again. One at a time may have lost entries, or its store.
+    fn crash(&mut self) {
+        let at = self.random.below(self.nodes.len() as u64) as usize;
+        let mut disk = self.nodes[at].disk.clone();
+        let all_are_whole = self.nodes.iter().all(|node| node.disk.is_whole());
+        match self.random.below(4) {
+            0 if all_are_whole => disk.lose_entries(1 + self.random.below(6)),
+            1 if all_are_whole => disk.lose_store(),
+            _ => {}
+        }
+        self.nodes[at] = self.start(at, disk);
+    }
+
+    /// One input. Most are followed by a flush, so some come in a batch.
+    fn step(&mut self) {
+        let mut at = self.random.below(self.nodes.len() as u64) as usize;
+        let most = 1 + self.random.below(3) as usize;
+        match self.random.below(100) {
+            roll if roll < self.ticks => self.turn(at, Part::Clock, most),
+            0..55 => at = self.deliver().unwrap_or(at),
+            55..72 => self.turn(at, Part::Log, most),
+            72..80 => self.turn(at, Part::Store, most),
+            80..85 => self.turn(at, Part::Storage, most),
+            85..92 => self.turn(at, Part::Snapshots, most),
+            92..96 => {
+                at = self.any();
+                self.nodes[at].raft.propose(Bytes::from_static(b"c"));
+            }
+            96..98 => self.read(at),
+            98 => self.reconfigure(at),
+            _ => {
+                let (raft, target) =
+                    (&mut self.nodes[at].raft, self.all[(at + most) % self.all.len()]);
+                if raft.is_voter(target) {
+                    raft.hand_over(target);
+                }
+            }
+        }
+        if !self.one_in(5) {
+            self.flush(at);
+        }
+        if self.one_in(20) {
+            check_electable(&self.nodes);
+        }
+    }
+
+    fn turn(&mut self, at: usize, part: Part, most: usize) {
+        let node = &mut self.nodes[at];
+        match part {
+            _ if self.still.contains(&(at, part)) => {}
+            Part::Clock => node.raft.tick(Ticks(1)),
+            Part::Log => node.sync(most),
+            Part::Store => node.apply(most),
+            Part::Storage => node.store(),
+            Part::Snapshots => (0..most).for_each(|_| node.obey(self.parts, &self.judge)),
+        }
+    }
+
+    /// The next message arrives, or is lost, or a late one comes. Returns where.
+    fn deliver(&mut self) -> Option<usize> {
+        let envelope = if !self.late.is_empty() && self.one_in(40) {
+            self.late.swap_remove(self.random.below(self.late.len() as u64) as usize)
+        } else {
+            self.wire.pop_front()?
+        };
+        let is_lost = self.cut.contains(&(envelope.from, envelope.to)) || self.one_in(40);
+        if self.one_in(if is_lost { 5 } else { 40 }) {
+            self.late.push(envelope.clone());
+        }
+        (!is_lost).then(|| self.receive(envelope))
+    }
+
+    fn receive(&mut self, envelope: Envelope) -> usize {
+        let at = envelope.to.0 as usize - 1;
+        self.nodes[at].raft.receive(envelope);
+        at
+    }
+
+    fn read(&mut self, at: usize) {
+        let (raft, round) = (&mut self.nodes[at].raft, self.judge.read());
+        match raft.leader().filter(|leader| *leader != raft.id()) {
+            Some(leader) => raft.send(leader, Message::AskReadIndex { boot: 0, round }),
+            None => raft.read_index(Reader::Own { round }),
+        }
+    }
+
+    /// A leader begins a joint configuration, or ends one, by the rules of `member/membership.rs`.
+    fn reconfigure(&mut self, at: usize) {
+        let mut voters = self.all.clone();
+        voters.retain(|_| !self.one_in(4));
+        let raft = &mut self.nodes[at].raft;
+        let present = raft.configuration().clone();
+        let next = match present.is_joint() {
+            true => Configuration::of(present.voters),
+            false => {
+                Configuration { voters: voters.into_iter().collect(), outgoing: present.voters }
+            }
+        };
+        let is_sound = next.voters.len() >= 3 && next.voters != next.outgoing;
+        if is_sound && next.counts(raft.id()) && raft.may_reconfigure() {
+            let action = Some(Action::Voters(Voters::from(&next)));
+            raft.propose(Command { action, ..Command::default() }.encode_to_vec().into());
+        }
+    }
+
+    fn flush(&mut self, at: usize) {
+        let (node, judge, mut out) = (&mut self.nodes[at], &mut self.judge, Vec::new());
+        node.raft.flush(&mut out);
+        for output in &out {
+            if let Output::Persist(write) = output {
+                node.written.apply(write);
+            }
+        }
+        judge.look(node);
+        for output in out {
+            match output {
+                Output::Persist(write) => {
+                    judge.check_voters(node);
+                    node.writes.push_back(write);
+                }
+                Output::Send(envelope) => {
+                    judge.sent(node, &envelope);
+                    self.wire.push_back(envelope);
+                }
+                Output::Apply(group) => {
+                    for id in group.entries.iter().map(|entry| entry.id()) {
+                        judge.check_committed(id);
+                        assert_eq!(
+                            id.index,
+                            node.handed.index.next(),
+                            "entries are applied in order"
+                        );
+                        assert!(node.disk.log.covers(id), "{id} is applied before it is durable");
+                        node.handed = id;
+                        node.work.push_back(Work::Apply(id));
+                    }
+                }
+                Output::Install(snapshot) => {
+                    judge.check_committed(snapshot);
+                    assert_eq!(
+                        node.disk.log.base, snapshot,
+                        "the log begins behind a snapshot first"
+                    );
+                    node.handed = snapshot;
+                    node.work.push_back(Work::Install(snapshot));
+                    self.installed += 1;
+                }
+                Output::Snapshot(order) => node.orders.push_back(order),
+            }
+        }
+        node.raft.take_confirmed().into_iter().for_each(|(reader, at)| judge.confirmed(reader, at));
+    }
+
+    /// Nothing goes wrong any more, but that one node may be down, and nothing new is asked for.
+    fn come_to_rest(&mut self, down: Option<usize>) {
+        self.still.clear();
+        let up: Vec<usize> = (0..self.nodes.len()).filter(|at| Some(*at) != down).collect();
+        let down = down.map(|at| self.all[at]);
+        for _ in 0..PATIENCE {
+            for part in PARTS.into_iter().chain(PARTS.into_iter().skip(1).cycle().take(8)) {
+                for at in up.iter().copied() {
+                    self.turn(at, part, 100);
+                    self.flush(at);
+                }
+                let wire = std::mem::take(&mut self.wire).into_iter();
+                wire.filter(|it| Some(it.to) != down).for_each(|it| _ = self.receive(it));
+            }
+            let nodes = || up.iter().map(|at| &self.nodes[*at]);
+            let leader = nodes().find(|node| node.raft.leads()).map(|it| it.raft.view());
+            let rests = |node: &Node| {
+                leader.is_some_and(|it| it.term == node.raft.term() && it.last == node.disk.stored)
+                    && node.raft.under_way().all(|(_, count)| count == 0)
+            };
+            if nodes().all(rests) {
+                return;
+            }
+        }
+        panic!("the nodes do not come to rest without {down:?}: {}", shown(&self.nodes));
+    }
+}
+
+#[test]
+fn raft_keeps_its_promises_in_any_order_of_events() {
+    let sum = |sum: [u64; 3], own: [u64; 3]| [0, 1, 2].map(|at| sum[at] + own[at]);
+    let [entries, terms, snapshots] = (0..300).map(world).fold([0; 3], sum);
+    assert!(entries > 3000 && terms > 1500 && snapshots > 300, "{entries} {terms} {snapshots}");
+}
