@@ -14,6 +14,11 @@
 //! entries count for that: the store needs nobody's help to apply them, so the pause ends by itself. Then the follower
 //! takes the first of these appends after all, as if it came late, and rejects the last one: so the leader goes on at once.
 //!
+//! A node that does not count gets no entries until the leader has committed one of its term. **Departure** from the
+//! thesis: some voter may still hold an uncommitted configuration in which that node counts. If the node's log were more
+//! recent than those of the voters, it would refuse that one its vote, and not campaign either. Without the leader
+//! nobody could win, though a quorum is there.
+//!
 //! Not here: the pace of one peer (`progress.rs`), truncation (`log.rs`).
 
 use alloc::vec::Vec;
@@ -355,9 +360,12 @@ impl Raft {
 
     /// The next append for a peer: its message, the bytes of its commands, its last index.
     fn next_append(&self, to: NodeId) -> Option<(Message, usize, Index)> {
-        let Role::Leader(Leadership { peers, .. }) = &self.role else { return None };
+        let Role::Leader(Leadership { peers, first, .. }) = &self.role else { return None };
         let peer = peers.get(&to)?;
         let commit = self.log.committed();
+        if commit < *first && !self.configuration().counts(to) {
+            return None; // The voters come first: see the header.
+        }
         let probing = matches!(peer.feed(), progress::Feed::Probe { .. });
         let news = peer.next <= self.log.last().index || peer.sent_commit < commit;
         let wants_answer = probing || peer.is_asked();
