@@ -9,6 +9,7 @@
 //! lock              the calls that a lock or an election is made of
 //! link, router, callers, discovery                what a connection and a request meet
 //! member            a member that is driven by hand
+//! raft              a few nodes in any order of events
 //! proxy             a proxy beside a client that talks to the member itself
 //! store             the key space beside models of it; store/support is a store with log and disk
 //! wal               the log on a disk that tears, forgets and rots
@@ -36,6 +37,7 @@ mod newcomer;
 mod planted_leases;
 mod proxy;
 mod quorum;
+mod raft;
 mod router;
 mod script;
 mod snapshot;

@@ -25,6 +25,8 @@ mod keep_alive;
 mod log_ins;
 #[path = "../../../core/tests/suite/proxy/mod.rs"]
 mod proxy;
+#[path = "../../../core/tests/suite/raft/mod.rs"]
+mod raft;
 #[path = "../../../core/tests/suite/store/mod.rs"]
 mod store;
 #[path = "../../../core/tests/suite/tokens.rs"]
@@ -38,7 +40,7 @@ mod watch;
 pub type World = (&'static str, fn(u64));
 
 /// All of them.
-pub const ALL: [World; 15] = [
+pub const ALL: [World; 17] = [
     ("the log on a disk that forgets", |seed| {
         let _ = wal::crash::live(seed, seed.is_multiple_of(3));
     }),
@@ -68,4 +70,8 @@ pub const ALL: [World; 15] = [
     ("a proxy's renewals", |seed| {
         let _ = proxy::renewals::world(seed);
     }),
+    ("Raft in any order of events", |seed| {
+        let _ = (4 * seed..4 * seed + 4).map(raft::world).count();
+    }),
+    ("an index of many keys", store::many_keys::world),
 ];

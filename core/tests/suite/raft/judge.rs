@@ -142,10 +142,16 @@ pub fn check_electable(nodes: &[Node]) {
         let up = |id: NodeId| nodes.get(id.0 as usize - 1).filter(|_| id.0 as usize - 1 != down);
         let can_win = |node: &Node| {
             let (id, log) = (node.raft.id(), node.raft.log());
-            let votes = |it| up(it).is_some_and(|it| log.last().is_as_recent_as(it.raft.log().last()));
+            let votes =
+                |it| up(it).is_some_and(|it| log.last().is_as_recent_as(it.raft.log().last()));
             up(id).is_some() && log.may_count(id) && log.configuration().is_quorum(votes)
         };
-        assert!(nodes.iter().any(can_win), "nobody can lead without n{}: {}", down + 1, shown(nodes));
+        assert!(
+            nodes.iter().any(can_win),
+            "nobody can lead without n{}: {}",
+            down + 1,
+            shown(nodes)
+        );
     }
 }
 

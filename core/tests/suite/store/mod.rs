@@ -3,6 +3,7 @@
 mod alarms;
 pub mod history;
 pub mod leases;
+pub mod many_keys;
 mod members;
 pub mod model;
 mod rows;

@@ -114,6 +114,19 @@ impl Model {
         self.entries.last().map_or(self.base, Entry::id)
     }
 
+    /// The entry at an index, the base included.
+    pub fn at(&self, index: Index) -> Option<LogId> {
+        match index.0.checked_sub(self.base.index.0)? {
+            0 => Some(self.base),
+            behind => self.entries.get(behind as usize - 1).map(Entry::id),
+        }
+    }
+
+    /// Whether it has an entry, or has discarded that place.
+    pub fn covers(&self, id: LogId) -> bool {
+        id.index < self.base.index || self.at(id.index) == Some(id)
+    }
+
     pub fn apply(&mut self, write: &Write) {
         self.hard = write.hard;
         if let Some(mark) = write.discard.filter(|mark| mark.index > self.base.index) {
