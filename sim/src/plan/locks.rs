@@ -46,6 +46,7 @@ impl Plan {
             let fate = Fate::new(self.settings.seed, "locks");
             self.settings.lock_clients = 2 + fate.named("clients").below(4);
             self.settings.observers = fate.named("observers").below(4);
+            self.settings.locks_again = fate.named("again").below(2);
         }
         self
     }

@@ -132,6 +132,9 @@ impl World {
         let member = fate.named("member").below(self.plan.settings.members) as usize;
         let patience = match self.locks.clients.list[client].stage {
             Stage::Lock => 100 * MILLI + fate.named("patience").below(3 * SECOND),
+            Stage::Write if self.locks_again(client) => {
+                1 + fate.named("patience").below(10 * MILLI)
+            }
             Stage::Grant | Stage::Write | Stage::Leave => self.plan.settings.patience.max(SECOND),
         };
         let state = &mut self.locks.clients.list[client];
@@ -149,9 +152,15 @@ impl World {
         match stage {
             Stage::Grant => self.grant_for_lock(client),
             Stage::Lock => self.lock(client),
+            Stage::Write if self.locks_again(client) => self.lock(client),
             Stage::Write => self.write_under_lock(client),
             Stage::Leave => self.leave_lock(client),
         }
+    }
+
+    /// Whether a holder asks once more for the lock that it has, and hardly waits for the answer.
+    fn locks_again(&self, client: usize) -> bool {
+        self.plan.settings.locks_again > 0 && self.lock_fate(client, "locks again").happens(300_000)
     }
 
     fn lease_of_lock(&self, client: usize) -> i64 {
@@ -288,6 +297,7 @@ impl World {
                 pause = think.below(5 * MILLI);
             }
             (Stage::Write, _) => {
+                self.locks.clients.list[client].attempts += u64::from(self.locks_again(client));
                 let held = self.locks.clients.list[client].held.as_ref();
                 let is_over = held.is_none_or(|held| held.writes > 3);
                 if is_over || think.named("leave").happens(300_000) {

@@ -28,6 +28,8 @@ pub struct Ledger {
     pub reads: Cell<usize>,
     /// How many changes that has given.
     pub given: Cell<usize>,
+    /// Whether a piece may end before its budget, as it does where pairs are large.
+    pub has_short_pieces: bool,
     pairs: BTreeMap<&'static str, KeyValue>,
 }
 
@@ -110,6 +112,8 @@ impl StoreAccess for Ledger {
         if from < self.mark {
             return WatchInput::Compacted(self.mark);
         }
+        let budget =
+            if self.has_short_pieces { 1 + self.reads.get().pow(2) % 7 % budget } else { budget };
         let (mut changes, mut last) = (Vec::new(), from);
         for (visited, change) in self.between(from, to).enumerate() {
             if visited >= budget && last != change.at.main {

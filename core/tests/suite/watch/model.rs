@@ -5,7 +5,7 @@ use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::planted::Bug;
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
-use quorate_core::watch::{StreamId, WatchInput};
+use quorate_core::watch::{Settings, StreamId, WatchInput};
 
 use super::judge::Counts;
 use super::ledger::Op;
@@ -23,7 +23,11 @@ struct Play {
 
 /// Plays one seed and says what happened in it.
 pub fn play(seed: u64, planted: Option<Bug>) -> Counts {
-    let mut play = Play { rig: Rig::planted(planted), random: Random::new(seed), created: 0 };
+    let mut random = Random::new(seed);
+    let settings =
+        Settings { watchers_per_step: 1 + random.below(3) as usize, planted, ..SETTINGS };
+    let mut play = Play { rig: Rig::new(settings), random, created: 0 };
+    play.rig.ledger.has_short_pieces = play.random.below(2) == 0;
     (0..STREAMS).for_each(|stream| play.rig.open(stream));
     for _ in 0..300 {
         play.act();

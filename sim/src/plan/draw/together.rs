@@ -19,6 +19,8 @@ use crate::plan::{FaultKind, MemberOp, Target, Trigger};
 const RUNS: u32 = 400_000;
 /// and how many of these begin with two members.
 const PAIRS: u32 = 400_000;
+/// How many of a million changes are asked for twice.
+const TWICE: u32 = 200_000;
 
 impl Draw {
     /// Adds such changes to some runs.
@@ -50,6 +52,9 @@ impl Draw {
                 };
                 let whom = Target::Member(((first + nth) % machines) as u8 + 1);
                 changes.push((at, whom, op));
+                // Two operators want the same.
+                changes
+                    .extend(fate.of(nth).named("twice").happens(TWICE).then_some((at, whom, op)));
             }
         }
         for (at, whom, op) in changes {

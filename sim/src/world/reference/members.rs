@@ -128,6 +128,11 @@ impl Members {
         }
     }
 
+    /// Whether a change is the removal of a member that has not gone yet.
+    pub fn is_unfinished(&self, asked: &MemberChange) -> bool {
+        matches!(asked.change, Some(Change::Remove(id)) if self.leaving.contains(&id))
+    }
+
     /// What a store shows that is not so.
     pub fn difference(&self, shown: &[Member]) -> Option<String> {
         let same = self.listed.values().eq(shown);

@@ -226,6 +226,9 @@ impl Reference {
                 Some("the leader has not told whom it hears".to_owned())
             }
             (_, Some(Err(_))) => None,
+            (Action::MemberChange(change), Some(Ok(_))) if self.members.is_unfinished(change) => {
+                Some("it is answered while that member still counts".to_owned())
+            }
             (
                 Action::MemberChange(_)
                 | Action::Voters(_)
