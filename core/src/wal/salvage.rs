@@ -204,9 +204,8 @@ impl Segment {
             found.push(Stretch::Lost(None));
         }
         let proven = !matches!(found.last(), None | Some(Stretch::Lost(None)));
-        // Where a file was cut, something may have stood behind the last batch, unless that is blank.
-        let is_last = !self.is_cut() || at < self.len() && self.state(at) == State::Blank;
-        if newest && !(proven && is_last) {
+        // Where a file was cut, something may have stood behind the last batch.
+        if newest && (!proven || self.is_cut()) {
             return Err(self.unproven(at));
         }
         Ok(found)
