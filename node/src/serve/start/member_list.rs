@@ -33,11 +33,23 @@ pub fn members(data: &DataDir, store: &Store, log: &Recovered) -> Result<Vec<Mem
     if lists(&known, own) {
         return Ok(known);
     }
-    let ahead = replayed(store.clone(), log);
-    if ahead.has_removed(own) {
+    if store.has_removed(own) {
         end_removed(data.root(), own);
     }
-    Ok(ahead.members().to_vec())
+    Ok(last_list(store.clone(), &log.entries, own))
+}
+
+/// The last list of members that entries lead to, and that has this one. Its removal may not be committed: then the others
+/// need it. If it is, they say so.
+fn last_list(mut store: Store, entries: &[Entry], own: NodeId) -> Vec<Member> {
+    let (applied, mut last) = (store.applied().index, Vec::new());
+    for entry in entries.iter().filter(|entry| entry.index > applied) {
+        store.replay(entry);
+        if lists(store.members(), own) && last != store.members() {
+            last = store.members().to_vec();
+        }
+    }
+    last
 }
 
 /// A store with the effects of all entries of a log, committed or not.
@@ -153,4 +165,39 @@ fn other_flags(config: &Config, own: NodeId, members: &[Member]) -> Vec<&'static
 
 fn listed(members: &[Member]) -> String {
     members.iter().map(|member| NodeId(member.id).to_string()).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::api::wire::MemberChange;
+    use quorate_core::api::wire::member_change::Change;
+    use quorate_core::request::{self, Request, RequestLimits};
+    use quorate_core::types::{RequestId, Seconds, Term};
+
+    use super::*;
+
+    #[test]
+    fn a_removal_that_only_the_log_has_leaves_a_member_listed() {
+        let member = |id: u64| Member { id, peer_ur_ls: vec![id.to_string()], ..Member::default() };
+        let changes =
+            [Change::Add(member(2)), Change::Remove(2)].into_iter().zip(1..).map(|(change, n)| {
+                let action = Action::MemberChange(MemberChange {
+                    change: Some(change),
+                    ..Default::default()
+                });
+                let id = RequestId { member: NodeId(1), boot: 1, n };
+                match request::command(id.into(), action, Seconds(1), RequestLimits::USUAL) {
+                    Ok(Request::Propose(command)) => command,
+                    other => panic!("{other:?}"),
+                }
+            });
+        let commands = [request::found(vec![member(1)])].into_iter().chain(changes).zip(1..);
+        let entries: Vec<Entry> = commands
+            .map(|(command, index)| Entry { index: Index(index), term: Term(1), command })
+            .collect();
+        let mut all = Store::new();
+        all.apply(&entries);
+        assert!(all.has_removed(NodeId(2)));
+        assert_eq!(last_list(Store::new(), &entries, NodeId(2)), [member(1), member(2)]);
+    }
 }
