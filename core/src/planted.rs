@@ -677,6 +677,9 @@ bugs! {
     /// The leader of three and a member that asks for a read index are taken for a quorum, even if that member does not
     /// count. Caught by: an answer holds.
     LearnerConfirmsItsRead = "learner-confirms-its-read",
+    /// A leader begins a change to voters of whom it hears no quorum. Found in this project. Takes: a removal while
+    /// another member is down. Caught by: members change safely.
+    ChangeNeedsTheAbsent = "change-needs-the-absent",
 }
 
 impl fmt::Display for Bug {

@@ -284,8 +284,17 @@ impl Oracle {
         if !turn.led() {
             contact.begin();
         } else if ticked {
-            contact.tick(self.voters.in_force(&self.members[member], &self.committed));
-            if !contact.has_quorum(NodeId(member as u64 + 1), Ticks(2 * election.0)) {
+            let counts = self.voters.in_force(&self.members[member], &self.committed);
+            let id = NodeId(member as u64 + 1);
+            if contact.tick(counts)
+                && counts.is_joint()
+                && let next = Configuration::of(counts.voters.iter().copied())
+                && !contact.has_heard(&next, id, Ticks(2 * election.0 + 1))
+            {
+                let what = format!("n{id} begins a change to {next}, of whom it hears no quorum");
+                return Violation::of(Invariant::Membership, what);
+            }
+            if !contact.has_quorum(id, Ticks(2 * election.0)) {
                 let (n, term) = (member + 1, turn.after.term);
                 let what = format!(
                     "n{n} leads term {term}, two election timeouts after it heard a quorum"

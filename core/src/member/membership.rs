@@ -24,6 +24,8 @@
 //! - G2. Two configurations that follow each other share a voter in any two quorums: one of them is
 //!   joint, and contains the other.
 //! - G3. Nobody leads by a configuration that it has written and does not belong to.
+//! - G4. A change begins only while a quorum of the new voters answers. Else nothing could be committed any more, and
+//!   the change not be taken back. The checks of the list do not see to that: they count on members that still catch up.
 //!
 //! Not here: majorities (`quorum.rs`), the list and its checks (`store/members.rs`).
 
@@ -211,6 +213,12 @@ impl Member {
         }
         if voters == present.voters {
             return Step::Wait; // Somebody still catches up.
+        }
+        let answers = |node| self.raft.answering().any(|answering| answering == node);
+        if !Configuration::of(voters.iter().copied()).is_quorum(answers)
+            && !planted!(planted, Bug::ChangeNeedsTheAbsent)
+        {
+            return Step::Wait; // G4
         }
         let at_once = planted!(planted, Bug::ChangeWithoutJoint)
             || planted!(planted, Bug::ChangeBeforeOwnEntry);

@@ -113,7 +113,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         }
         Bug::ChangeWithoutJoint | Bug::VoterCountsAtOnce | Bug::UpdateMakesVoter => &[Membership],
         Bug::LeaderRemovesItself => &[Membership, Assertion, Liveness],
-        Bug::LearnerCounts => &[Membership],
+        Bug::LearnerCounts | Bug::ChangeNeedsTheAbsent => &[Membership],
         Bug::RemovedIdComesBack => &[Assertion, Thrift],
         Bug::RepairForgetsVote => &[Durability, ElectionSafety, MemberMustStart],
         Bug::RepairSkipsLog => {

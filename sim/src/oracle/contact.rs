@@ -47,19 +47,25 @@ impl Contact {
         self.stuck.map(|stuck| stuck.filter(|_| !is_alone).map_or(0, |(_, since)| self.now - since))
     }
 
-    /// A tick passes for a leader while these count.
-    pub fn tick(&mut self, counts: &Configuration) {
+    /// A tick passes for a leader while these count. Returns whether others did before.
+    pub fn tick(&mut self, counts: &Configuration) -> bool {
         self.now += 1;
-        if self.counts != *counts {
+        let has_changed = self.counts != *counts;
+        if has_changed {
             self.counts.clone_from(counts);
             self.since = self.now;
         }
+        has_changed
     }
 
     /// Whether the leader has heard a quorum, itself included, within this time.
     pub fn has_quorum(&self, leader: NodeId, within: Ticks) -> bool {
-        let is_recent = |at: u64| self.now - at <= within.0;
-        let heard = |node| self.heard.get(&node).is_some_and(|at| is_recent(*at));
-        is_recent(self.since) || self.counts.is_quorum(|node| node == leader || heard(node))
+        self.now - self.since <= within.0 || self.has_heard(&self.counts, leader, within)
+    }
+
+    /// The same of these voters, however long they have counted.
+    pub fn has_heard(&self, voters: &Configuration, leader: NodeId, within: Ticks) -> bool {
+        let heard = |node| self.heard.get(&node).is_some_and(|at| self.now - at <= within.0);
+        voters.is_quorum(|node| node == leader || heard(node))
     }
 }
