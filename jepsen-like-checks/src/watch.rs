@@ -239,10 +239,10 @@ pub fn check(history: &History) -> Result<Counters, Box<Fault>> {
     }
     against_others::check(&watches, &mut counters)?;
     let mut requests = against_requests::Requests::new(history);
-    let reads = against_reads::Reads::new(history);
+    let mut reads = against_reads::Reads::new(history);
     for checked in &watches {
         against_requests::check(checked, &mut requests, &proven_changes)?;
-        against_reads::check(checked, &reads)?;
+        against_reads::check(checked, &mut reads)?;
     }
     Ok(counters)
 }

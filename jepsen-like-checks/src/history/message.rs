@@ -143,10 +143,15 @@ pub struct RangeRequest {
 }
 
 impl RangeRequest {
-    /// Whether the answer shows that a key of the range does not exist.
+    /// Whether the answer has all keys of the range.
+    pub(crate) fn is_whole(&self, told: &RangeResponse) -> bool {
+        !(told.more || self.count_only || self.is_filtered())
+    }
+
+    /// Whether the answer shows that a key does not exist.
     pub(crate) fn misses(&self, told: &RangeResponse, key: &[u8]) -> bool {
-        let is_whole = !(told.more || self.count_only || self.is_filtered());
-        is_whole && told.kvs.binary_search_by(|pair| pair.key[..].cmp(key)).is_err()
+        let is_shown = || told.kvs.binary_search_by(|pair| pair.key[..].cmp(key)).is_ok();
+        self.is_whole(told) && self.keys().contains(key) && !is_shown()
     }
 
     /// The keys that it speaks of.

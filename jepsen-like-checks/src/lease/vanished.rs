@@ -70,7 +70,8 @@ impl<'h> Pass<'h> {
     }
 
     fn end(&mut self, operation: &'h Operation, at: Micros) {
-        for (asked, told) in operation.current_reads() {
+        for (asked, told) in operation.current_reads().filter(|(asked, told)| asked.is_whole(told))
+        {
             let due = self.within(asked.keys()).filter(|(_, (_, put))| *put < operation.invoked);
             let gone: Vec<_> = due.filter(|(key, _)| asked.misses(told, key)).collect();
             for (key, (lease, _)) in gone {

@@ -7,7 +7,7 @@
 //! ```
 //! Not here: pairs that a read shows of the very revision (`proven_changes.rs`).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::messages::{CheckedWatch, Named};
 use super::{Evidence, Fault, Guarantee};
@@ -23,6 +23,8 @@ pub(super) struct Reads<'h> {
     at: HashMap<Revision, Vec<(OpNumber, &'h RangeRequest, &'h RangeResponse)>>,
     /// For a key and the revision that put it: the newest state in which it is shown so, and by whom.
     lasted: BTreeMap<(&'h [u8], Revision), (Revision, OpNumber)>,
+    /// The events that were held against them, for some watch: key, revision, and whether it is a put.
+    checked: HashSet<(&'h [u8], Revision, bool)>,
 }
 
 impl<'h> Reads<'h> {
@@ -54,15 +56,19 @@ impl<'h> Reads<'h> {
             return Some((*by, format!("the pair of revision {} at revision {}", put.0, at.0)));
         }
         let mut reads = self.at.get(&revision).filter(|_| event.kind == EventKind::Put)?.iter();
-        let (by, ..) =
-            reads.find(|(_, asked, told)| asked.keys().contains(key) && asked.misses(told, key))?;
+        let (by, ..) = reads.find(|(_, asked, told)| asked.misses(told, key))?;
         Some((*by, "no such key at that revision".to_owned()))
     }
 }
 
-pub(super) fn check<'h>(checked: &CheckedWatch<'h>, reads: &Reads<'h>) -> Result<(), Box<Fault>> {
+pub(super) fn check<'h>(
+    checked: &CheckedWatch<'h>,
+    reads: &mut Reads<'h>,
+) -> Result<(), Box<Fault>> {
     for (message, event) in checked.events.iter().copied() {
-        if let Some((by, shown)) = reads.against(event) {
+        let is_new =
+            reads.checked.insert((&event.kv.key, event.revision(), event.kind == EventKind::Put));
+        if is_new && let Some((by, shown)) = reads.against(event) {
             let (watch, at) = (checked.watch.number, checked.watch.messages[message].at);
             let (guarantee, evidence) = (Guarantee::Content, Evidence::Operation(by));
             let what = format!("of {}, but operation {} found {shown}", Named(event), by.0);

@@ -17,6 +17,7 @@ use super::proven_changes::ProvenChanges;
 use super::{Evidence, Fault, Guarantee};
 use crate::history::{
     EventKind, History, Lease, Micros, OpNumber, Operation, Outcome, Request, Revision, WatchEvent,
+    WatchMessage,
 };
 use crate::suffix_min::SuffixMin;
 
@@ -114,8 +115,10 @@ pub(super) fn check<'h>(
             return fault(place, Evidence::Message(place), what);
         }
     }
-    // No event is newer than its header (`messages.rs`).
-    for (place, message) in messages.iter().enumerate() {
+    // No event is newer than its header (`messages.rs`). Headers that a client does not rely on are left out.
+    let starts_behind_header = checked.watch.request.start_revision.is_none();
+    let counts = |it: &WatchMessage| !it.canceled && (!it.created || starts_behind_header);
+    for (place, message) in messages.iter().enumerate().filter(|(_, message)| counts(message)) {
         let later = requests.answers.after(&message.at);
         if let Some((found, op)) = later.filter(|(found, _)| *found < message.revision) {
             let what = format!(

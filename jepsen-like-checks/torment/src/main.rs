@@ -194,12 +194,12 @@ struct Scratch {
 impl Scratch {
     /// Makes it, without anything from a run before. A finding may not come again, so that moves aside.
     fn new(directory: &Path) -> Result<Self, String> {
-        let names = (1..).map(|count: u64| directory.with_extension(count.to_string()));
-        let aside =
-            names.take_while(|_| directory.join(report::SCHEDULE).exists()).find(|it| !it.exists());
-        let cleared = match aside {
-            Some(aside) => fs::rename(directory, aside),
-            None => faults::remove(directory),
+        let mut names = (1..).map(|count: u64| directory.with_extension(count.to_string()));
+        let cleared = match names.find(|aside| !aside.exists()) {
+            Some(aside) if directory.join(report::SCHEDULE).exists() => {
+                fs::rename(directory, aside)
+            }
+            Some(_) | None => faults::remove(directory),
         };
         let made = cleared.and_then(|()| fs::create_dir_all(directory));
         made.map_err(|error| format!("{}: {error}", directory.display()))?;
