@@ -9,7 +9,7 @@ use quorate_core::actors::Comparisons;
 use quorate_core::types::Ticks;
 
 use super::bool_of;
-use super::features::{self, Features};
+use super::features::Features;
 use crate::ctl::go::parse_duration;
 
 /// The flags about comparing members.
@@ -50,13 +50,13 @@ pub struct Compared {
 impl ComparisonFlags {
     /// What the flags mean.
     pub fn check(self, features: Features) -> Result<Compared, String> {
-        let at_start = features::one(
+        let at_start = features.one(
             features.initial_corrupt_check,
             self.experimental_initial_corrupt_check,
             "InitialCorruptCheck",
             "initial-corrupt-check",
         )?;
-        let compactions = features::one(
+        let compactions = features.one(
             features.compact_hash_check,
             self.experimental_compact_hash_check_enabled,
             "CompactHashCheck",

@@ -196,6 +196,11 @@ fn add_keys(
         let path = entry.path();
         match node {
             Node::Text(text) => entry.value = Some(text),
+            Node::List(_) if is_section(&path) => {
+                return Err(format!(
+                    "line {line}: {path} must have keys, without a dash before them"
+                ));
+            }
             Node::List(items) => entry.value = joined(&entry, items)?,
             Node::Map(keys) if section.is_none() || is_section(&path) => {
                 add_keys(keys, Some(&path), entries)?;
@@ -342,6 +347,11 @@ mod tests {
             ("name: a\nname: b\n", "line 2: name stands in line 1 already"),
             ("name: 'a'  // n1\n", "line 1"),
             ("just words\n", "line 1: \"just words\""),
+            (
+                "peer-transport-security:\n- auto-tls: true\n",
+                "line 1: peer-transport-security must",
+            ),
+            ("a: b\n<<: c\n", "line 2: << must"),
             ("a: &a [*a]\n", "line 1: an alias is inside"),
             (&"- ".repeat(99), "line 1: this is nested too deeply"),
         ] {

@@ -177,6 +177,11 @@ mod tests {
     }
 
     #[test]
+    fn a_file_may_be_named_by_its_url() {
+        assert_eq!(output("file:///var/log/q"), Ok(Output::File("/var/log/q".into())));
+    }
+
+    #[test]
     fn what_cannot_be_done_is_refused_with_the_reason() {
         for (text, part) in [
             (r#"{"maxsizes": 1}"#, "`maxsize`"),

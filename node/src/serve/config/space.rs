@@ -10,7 +10,7 @@ use clap::builder::PossibleValuesParser;
 use quorate_core::actors::{REVISION_INTERVAL, Retention};
 use quorate_core::types::Ticks;
 
-use super::features::{self, Features};
+use super::features::Features;
 use super::{Remark, bool_of};
 use crate::ctl::go::parse_duration;
 
@@ -73,7 +73,7 @@ impl SpaceFlags {
                  number of revisions"
             )
         })?;
-        let stops_for_defragmentation = features::one(
+        let stops_for_defragmentation = features.one(
             features.stop_grpc_service_on_defrag,
             self.experimental_stop_grpc_service_on_defrag,
             "StopGRPCServiceOnDefrag",

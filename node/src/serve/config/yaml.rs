@@ -107,14 +107,18 @@ impl<'a> Reader<'a> {
                 return Err(format!("line {line}: a key is expected here: write key: value"));
             };
             match value {
-                Node::List(maps) if key == "<<" => merged.extend(maps),
-                map if key == "<<" => merged.push(map),
+                Node::List(maps) if key == "<<" => {
+                    merged.extend(maps.into_iter().map(|map| (map, line)));
+                }
+                map if key == "<<" => merged.push((map, line)),
                 value => own.push((key, line, value)),
             }
         }
-        for map in merged {
+        for (map, line) in merged {
             let Node::Map(mut keys) = map else {
-                return Err("<< must have keys with values, or a list of such".to_owned());
+                return Err(format!(
+                    "line {line}: << must have keys with values, or a list of such"
+                ));
             };
             keys.retain(|(key, ..)| own.iter().all(|(other, ..)| other != key));
             own.append(&mut keys);

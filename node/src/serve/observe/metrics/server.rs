@@ -109,27 +109,26 @@ pub struct LastResult(AtomicU8);
 pub struct Unanswered<'a> {
     server: &'a Server,
     asked: Asked,
+    /// True until it has a good answer.
+    has_failed: bool,
 }
 
 impl Unanswered<'_> {
     /// Counts its answer, which took so long.
     pub fn answered(mut self, answer: &Answer, time: Duration) {
-        let has_failed = matches!(answer, Answer::Failed(_));
-        if self.asked == Asked::Read && has_failed {
+        self.has_failed = matches!(answer, Answer::Failed(_));
+        if self.asked == Asked::Read && self.has_failed {
             self.server.failed_reads.add(1);
         }
         if self.asked == Asked::Read && time > SLOW_READ {
             self.server.slow_reads.add(1);
-        }
-        if !has_failed {
-            self.asked = Asked::Other;
         }
     }
 }
 
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
-        if self.asked == Asked::Proposal {
+        if self.asked == Asked::Proposal && self.has_failed {
             self.server.failed_proposals.add(1);
         }
     }
@@ -138,7 +137,7 @@ impl Drop for Unanswered<'_> {
 impl Server {
     /// Consensus was asked for something.
     pub fn ask(&self, asked: Asked) -> Unanswered<'_> {
-        Unanswered { server: self, asked }
+        Unanswered { server: self, asked, has_failed: true }
     }
 
     /// Counts a promotion, which the leader does.
