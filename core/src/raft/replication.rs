@@ -323,7 +323,7 @@ impl Raft {
         near.map(|(id, _)| *id)
     }
 
-    pub(super) fn peers(&self) -> impl Iterator<Item = (&NodeId, &Progress)> {
+    fn peers(&self) -> impl Iterator<Item = (&NodeId, &Progress)> {
         let peers = match &self.role {
             Role::Leader(leadership) => Some(&leadership.peers),
             Role::Follower | Role::PreCandidate { .. } | Role::Candidate { .. } => None,

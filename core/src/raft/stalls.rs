@@ -84,6 +84,6 @@ impl Raft {
     fn draw_target(&mut self) -> Option<NodeId> {
         let voters = self.voters();
         let drawn = voters[self.random.below(voters.len() as u64) as usize];
-        self.peers().any(|(id, peer)| *id == drawn && peer.is_there()).then_some(drawn)
+        self.transfer_target(|node| node == drawn)
     }
 }

@@ -107,7 +107,10 @@ impl Archiving {
         let len = record.as_ref().len();
         self.changes += 1;
         self.bytes += len as u64;
-        self.shrunk += replaced.map_or(0, |replaced| replaced.saturating_sub(len)) as u64;
+        if let Some(replaced) = replaced {
+            // Values that only vary in size add up to nothing.
+            self.shrunk = (self.shrunk + replaced as u64).saturating_sub(len as u64);
+        }
         if self.shrunk > self.recent.bytes {
             (self.goal, self.shrunk) = (Some(at), 0);
         }
