@@ -8,8 +8,6 @@
 //!
 //! Not here: the merge (`node/src/serve/storage/tables.rs`), the quota (`router/room.rs`).
 
-use crate::router::DiskRoom;
-
 /// Less waste is not worth a merge, unless the quota is near.
 const LITTLE: u64 = 64 << 20;
 
@@ -22,25 +20,22 @@ pub struct Sizes {
     pub files: u64,
     /// Its quota, if it has one.
     pub quota: Option<u64>,
-    /// Its disk.
-    pub disk: DiskRoom,
+    /// What may still be written to its disk.
+    pub disk_left: u64,
 }
 
 impl Sizes {
     /// Whether to merge all tables now. It is done sooner near the quota, because operators are alerted
-    /// when the files approach that, and on a disk where waste would soon raise the alarm.
+    /// when the files approach that, and on a disk where waste would soon leave no room for it.
     #[must_use]
     pub fn is_worth_merging(&self) -> bool {
-        let Self { in_use, files, quota, disk } = *self;
+        let Self { in_use, files, quota, disk_left } = *self;
         let waste = files.saturating_sub(in_use);
         let below_quota = quota.map_or(u64::MAX, |quota| quota.saturating_sub(in_use));
-        let room = below_quota.min(disk.left(in_use).saturating_add(waste));
-        let tolerated = (in_use / 2).max(LITTLE).min(room / 2).max(in_use / 8);
-        // Clients go on writing while the former tables and the new ones are on the disk. Beyond the room that is
-        // kept from them for a merge, half as much again is for that.
-        let kept = disk.usable() - disk.left(in_use);
-        let fits = disk.usable() >= in_use + in_use.saturating_sub(kept) / 2;
-        fits && waste > tolerated
+        // Clients go on writing while the former tables and the new ones are on the disk.
+        let Some(spare) = disk_left.checked_sub(in_use + in_use / 2) else { return false };
+        let room = below_quota.min(spare.saturating_add(waste));
+        waste > (in_use / 2).max(LITTLE).min(room / 2).max(in_use / 8)
     }
 }
 
@@ -49,11 +44,6 @@ mod tests {
     use super::*;
 
     const MIB: u64 = 1 << 20;
-
-    /// A disk with so much beyond its reserve.
-    fn disk(usable: u64) -> DiskRoom {
-        DiskRoom { size: u64::MAX, free: usable.saturating_add(256 * MIB), merging: 0 }
-    }
 
     #[test]
     fn waste_is_tolerated_in_proportion_to_what_is_in_use_and_less_near_the_quota() {
@@ -67,7 +57,7 @@ mod tests {
             (2, Some(16), 9),
         ] {
             let (in_use, quota) = (in_use * MIB, quota.map(|quota: u64| quota * MIB));
-            let sizes = |files| Sizes { in_use, files, quota, disk: disk(u64::MAX) };
+            let sizes = |files| Sizes { in_use, files, quota, disk_left: u64::MAX };
             assert!(!sizes(most * MIB).is_worth_merging(), "{in_use} of {quota:?}");
             assert!(sizes(most * MIB + 1).is_worth_merging(), "{in_use} of {quota:?}");
         }
@@ -75,19 +65,15 @@ mod tests {
 
     #[test]
     fn no_merge_begins_that_could_fill_the_disk() {
-        let merges = |in_use, usable| {
-            Sizes { in_use, files: 90_000 * MIB, quota: None, disk: disk(usable) }
-                .is_worth_merging()
-        };
-        assert!(merges(100, 100) && !merges(100, 99));
-        assert!(merges(5120 * MIB, 6144 * MIB) && !merges(5120 * MIB, 6143 * MIB));
+        let sizes = |disk_left| Sizes { in_use: 100, files: 900 * MIB, quota: None, disk_left };
+        assert!(sizes(150).is_worth_merging() && !sizes(149).is_worth_merging());
     }
 
     #[test]
-    fn waste_goes_before_it_takes_the_room_of_clients_on_a_small_disk() {
+    fn waste_goes_before_it_takes_the_room_of_the_merge() {
         let merges = |waste: u64| {
-            let (in_use, disk) = (400 * MIB, disk((520 - waste) * MIB));
-            Sizes { in_use, files: in_use + waste * MIB, quota: None, disk }.is_worth_merging()
+            let (files, disk_left) = ((400 + waste) * MIB, (720 - waste) * MIB);
+            Sizes { in_use: 400 * MIB, files, quota: None, disk_left }.is_worth_merging()
         };
         assert_eq!([60, 61].map(merges), [false, true]);
     }

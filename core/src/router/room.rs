@@ -93,12 +93,6 @@ impl Room {
         Self { is_told: self.is_told || outdated, ..self }
     }
 
-    /// Bytes that may be added.
-    #[must_use]
-    pub fn left(self) -> u64 {
-        self.left
-    }
-
     /// Whether so many bytes may be added.
     pub(super) fn fits(self, cost: u64) -> bool {
         cost <= self.left

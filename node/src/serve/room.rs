@@ -6,19 +6,21 @@
 //!
 //! Not here: what follows from it (core's `router/room.rs` and `actors/reclaim.rs`).
 
-use std::path::PathBuf;
+mod disks;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_core::actors::Sizes;
 use quorate_core::api::etcdserverpb::AlarmMember;
-use quorate_core::router::{DiskRoom, Room, quota};
+use quorate_core::router::{Room, quota};
 use quorate_core::store::{Store, alarm_name};
 use quorate_core::types::NodeId;
-use rustix::fs::statvfs;
 use tokio::sync::watch;
 
+pub use self::disks::Directories;
+use self::disks::{Disks, Look};
 use crate::serve::allocator;
 use crate::serve::config;
 use crate::serve::observe::metrics::Metrics;
@@ -26,8 +28,6 @@ use crate::serve::storage::{StorageError, Tables};
 
 /// After so long the disks are looked at again, if something was written.
 const LOOK: Duration = Duration::from_millis(100);
-/// More bytes than clients write in that time.
-const AMPLE: u64 = 1 << 30;
 
 /// The room of one member.
 pub struct Space {
@@ -52,7 +52,7 @@ impl Space {
         config: config::Space,
         tables: Tables,
         store: &Store,
-        directories: Vec<PathBuf>,
+        directories: Directories,
     ) -> Self {
         let given = config.quota;
         allocator::choose_pages(store.size_in_use());
@@ -97,14 +97,15 @@ impl Space {
 
     /// The free bytes of the fullest disk that the member writes to, at the last look.
     pub fn free_on_disk(&self) -> u64 {
-        self.disks.look(&self.tables, LOOK).free
+        let Look { data, log, .. } = self.disks.look(&self.tables, LOOK);
+        data.free.min(log.free)
     }
 
     /// Notes what is left now.
     pub fn note(&self, store: &Store) {
-        let (room, disk) =
-            (Room::new(self.quota, store, self.member), self.disks.look(&self.tables, LOOK));
-        *self.lock() = room.on_disk(disk, store.size_in_use());
+        let Look { data, log, .. } = self.disks.look(&self.tables, LOOK);
+        let room = Room::new(self.quota, store, self.member);
+        *self.lock() = room.on_disk(data, store.size_in_use()).on_disk(log, 0);
     }
 
     /// The same after alarms were raised or disarmed: somebody may have made room on the disk.
@@ -124,7 +125,7 @@ impl Space {
     /// Gives room back to the file system, for a store of so many bytes.
     pub fn defragment(&self, in_use: u64, metrics: &Metrics) -> Result<(), StorageError> {
         let needed = in_use.min(self.tables.bytes());
-        let free = self.disks.look(&self.tables, Duration::ZERO).free;
+        let free = self.disks.look(&self.tables, Duration::ZERO).data.free;
         if free < needed {
             return Err(StorageError::Failed(format!(
                 "defragmentation needs {} MiB of free disk, and there are {}: delete keys and \
@@ -146,8 +147,8 @@ impl Space {
 
     /// The same without being asked, if that is worth it for a store of so many bytes.
     pub fn reclaim(&self, in_use: u64) -> Result<(), StorageError> {
-        let disk = self.disks.look(&self.tables, LOOK);
-        let sizes = Sizes { in_use, files: self.tables.bytes(), quota: self.quota, disk };
+        let disk_left = self.disks.look(&self.tables, LOOK).data.usable();
+        let sizes = Sizes { in_use, files: self.tables.bytes(), quota: self.quota, disk_left };
         if sizes.is_worth_merging() {
             let begin = Instant::now();
             let (before, after) = self.tables.merge()?;
@@ -170,43 +171,6 @@ impl Space {
     fn lock(&self) -> MutexGuard<'_, Room> {
         self.room.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// The file systems that a member writes to.
-struct Disks {
-    directories: Vec<PathBuf>,
-    /// The one with the least room at the last look, and when that was.
-    last: Mutex<(DiskRoom, Instant)>,
-}
-
-impl Disks {
-    fn new(directories: Vec<PathBuf>, tables: &Tables) -> Self {
-        let last = Mutex::new((measure(&directories, tables), Instant::now()));
-        Self { directories, last }
-    }
-
-    /// The one with the least room, as it was no longer ago than `age`.
-    fn look(&self, tables: &Tables, age: Duration) -> DiskRoom {
-        let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let (mut disk, when) = *last();
-        if when.elapsed() >= age {
-            disk = measure(&self.directories, tables);
-            *last() = (disk, Instant::now());
-        }
-        disk
-    }
-}
-
-fn measure(directories: &[PathBuf], tables: &Tables) -> DiskRoom {
-    // A file system that does not tell has all the room that is needed.
-    let disks = directories.iter().filter_map(|directory| statvfs(directory).ok());
-    let disks = disks.filter(|disk| disk.f_blocks > 0);
-    let room = disks.map(|disk| (disk.f_frsize * disk.f_bavail, disk.f_frsize * disk.f_blocks));
-    let (free, size) = room.min().unwrap_or((u64::MAX, u64::MAX));
-    let disk = DiskRoom { size, free, merging: 0 };
-    // It takes a system call for each table to know that.
-    let is_tight = disk.left(u64::MAX) < AMPLE;
-    DiskRoom { merging: if is_tight { tables.bytes_of_merge() } else { 0 }, ..disk }
 }
 
 /// Says in the log which alarms are raised now.

@@ -25,7 +25,7 @@ use crate::serve::disk::{remove_all_if_there, remove_if_there};
 const VERSION: &str = "version";
 const KEYSPACES: &str = "keyspaces";
 const CURRENT: &str = "current";
-const TABLES: &str = "tables";
+pub const TABLES: &str = "tables";
 
 /// The content of the file `version`.
 const FORMAT: [u8; 4] = *b"FJL\x03";

@@ -19,6 +19,7 @@ use std::{fs, io};
 use fjall::{AbstractTree, Keyspace, SeqNo};
 
 use super::StorageError;
+use super::check::TABLES;
 use crate::serve::threads::consensus::TICK;
 
 /// The tables of an open database.
@@ -40,7 +41,7 @@ impl Tables {
 
     /// Bytes of files that are not among them: those that a merge is writing, or has just replaced.
     pub fn bytes_of_merge(&self) -> u64 {
-        let files = fs::read_dir(self.rows.path().join("tables")).into_iter().flatten().flatten();
+        let files = fs::read_dir(self.rows.path().join(TABLES)).into_iter().flatten().flatten();
         let all: u64 = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
         all.saturating_sub(self.bytes())
     }

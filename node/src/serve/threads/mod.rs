@@ -45,7 +45,7 @@ use crate::serve::observe::status::MemberStatus;
 use crate::serve::queues::answers::AnswerQueue;
 use crate::serve::queues::inbox::Inbox;
 use crate::serve::queues::waiters::Waiters;
-use crate::serve::room::Space;
+use crate::serve::room::{Directories, Space};
 use crate::serve::start::load::DurableState;
 use crate::serve::storage::{Storage, StorageThread};
 use crate::serve::threads::apply::{Applier, ApplyThread};
@@ -114,7 +114,7 @@ impl Threads {
         let status = MemberStatus::new(consensus.view());
         let waiters = Waiters::new(identity.member, boot, answers);
         let auth = Authenticator::new(&config.auth, identity.cluster)?;
-        let directories = vec![snap.clone(), disk.directory().to_owned()];
+        let directories = Directories { data: snap.clone(), log: disk.directory().to_owned() };
         let (space, tables) = (config.space, storage.tables());
         let space = Space::new(identity.member, space, tables, &store, directories);
         let member = Arc::new(Member::new(

@@ -116,6 +116,21 @@ fn a_merge_takes_in_removals_that_are_on_their_way_to_a_table() {
     assert_eq!(merge.join().unwrap().1, 0);
 }
 
+#[test]
+fn tables_that_a_merge_has_replaced_count_as_its_room_until_they_are_released() {
+    let directory = scratch();
+    let storage = without_worker(directory.path(), KeyspaceCreateOptions::default());
+    (1..=3).for_each(|_| storage.write_table(row(1 << 16)).unwrap());
+    let tables = storage.tables();
+    tables.release_former().unwrap();
+    let before = tables.bytes();
+    assert_eq!(tables.bytes_of_merge(), 0);
+    storage.rows.tree.major_compact(u64::MAX, 0).unwrap();
+    assert_eq!(tables.bytes_of_merge(), before);
+    tables.release_former().unwrap();
+    assert_eq!(tables.bytes_of_merge(), 0);
+}
+
 /// T5. A write that waited would merge the tables (T6).
 #[test]
 fn small_and_large_batches_go_on_beside_a_long_merge_and_are_found_after_it() {

@@ -1,0 +1,85 @@
+//! How much room the file systems of a member have: that of its key space, and that of its log, which may be the same.
+//!
+//! Not here: how much of that clients get (core's `router/room.rs`).
+
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_core::router::DiskRoom;
+use rustix::fs::statvfs;
+
+use crate::serve::storage::Tables;
+
+/// More bytes than clients write between two looks.
+const AMPLE: u64 = 1 << 30;
+/// How long a file system may take to count the blocks of removed tables as free.
+const FREEING: Duration = Duration::from_secs(2);
+
+/// A directory on each.
+pub struct Directories {
+    /// Beside the key space.
+    pub data: PathBuf,
+    /// That of the log.
+    pub log: PathBuf,
+}
+
+/// Both, and how they were at the last look.
+pub struct Disks {
+    directories: Directories,
+    last: Mutex<Look>,
+}
+
+/// How they were at some moment.
+#[derive(Clone, Copy)]
+pub struct Look {
+    /// That of the key space.
+    pub data: DiskRoom,
+    /// That of the log.
+    pub log: DiskRoom,
+    at: Instant,
+    /// When a merge was last seen to take as much as `data` says.
+    merged: Instant,
+}
+
+impl Disks {
+    /// Looks at them for the first time.
+    pub fn new(directories: Directories, tables: &Tables) -> Self {
+        let last = Mutex::new(directories.look(tables));
+        Self { directories, last }
+    }
+
+    /// How they were no longer ago than `age`.
+    pub fn look(&self, tables: &Tables, age: Duration) -> Look {
+        let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = *last();
+        if before.at.elapsed() < age {
+            return before;
+        }
+        let mut now = self.directories.look(tables);
+        if now.data.merging < before.data.merging && before.merged.elapsed() < FREEING {
+            (now.data.merging, now.merged) = (before.data.merging, before.merged);
+        }
+        *last() = now;
+        now
+    }
+}
+
+impl Directories {
+    fn look(&self, tables: &Tables) -> Look {
+        let (mut data, log, at) = (measure(&self.data), measure(&self.log), Instant::now());
+        // It takes a system call for each table to know that, so it is only asked where it may matter.
+        if data.left(u64::MAX) < AMPLE {
+            data.merging = tables.bytes_of_merge();
+        }
+        Look { data, log, at, merged: at }
+    }
+}
+
+/// A file system that does not tell has all the room that is needed.
+fn measure(directory: &Path) -> DiskRoom {
+    let disk = statvfs(directory).ok().filter(|disk| disk.f_blocks > 0);
+    let room = disk.map(|disk| (disk.f_frsize * disk.f_blocks, disk.f_frsize * disk.f_bavail));
+    let (size, free) = room.unwrap_or((u64::MAX, u64::MAX));
+    DiskRoom { size, free, merging: 0 }
+}
