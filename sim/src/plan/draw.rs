@@ -47,6 +47,7 @@ mod lost_stores;
 mod many_keys;
 mod many_watches;
 mod membership;
+mod needed_members;
 mod operations;
 mod ops;
 mod preallocator;
@@ -170,6 +171,7 @@ pub(super) fn draw(seed: u64, density: Density) -> Plan {
     draw.late_answers();
     draw.lost_renewals();
     draw.known_to_removed(&mut ops);
+    draw.needed_member();
     draw.stalled_store();
     draw.slow_last_part();
     draw.availability();
