@@ -162,7 +162,7 @@ settings! {
     lock_clients "lock-clients" Number,
     /// Whether these write without looking at the number of their lock: 1 or 0.
     unfenced "unfenced" Number,
-    /// Whether they ask again for locks that they hold: 1 or 0.
+    /// Whether they ask again for locks that they hold or wait for: 1 or 0.
     locks_again "locks-again" Number,
     /// How often an operator asks for a downgrade, while members run different releases; 0: all run the
     /// same one.

@@ -110,7 +110,7 @@ impl World {
         let Some(command) = command else { return Ok(effects) };
         self.follow_v2(&command, &effects)?;
         if let Some(store) = self.hosts[member].store() {
-            self.reference.check(entry.index.0, &command, &effects, store);
+            self.reference.check(entry.id(), &command, &effects, store);
         }
         self.reload_sometimes(member, entry.index.0);
         if let Some(leased) = leased {

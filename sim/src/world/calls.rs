@@ -176,6 +176,10 @@ impl World {
         let guarded = running.store.auth().is_enabled();
         let route =
             match call.admission(MemberState { ready, led, outdated, learner, versions: Ok(()) }) {
+                Admission::Enter if !ready && must_wait(&call) => {
+                    let what = format!("{} serves a client before it is ready", Name(member));
+                    return self.fail(Violation { invariant: Invariant::AnswersHold, what });
+                }
                 Admission::Enter => {
                     let route = Route::new(call, guarded, &running.limits);
                     route.map(|route| route.at_lone_member(view.alone)).map_err(Failure::from)
@@ -451,4 +455,9 @@ fn is_denial(answer: &Answer) -> bool {
 pub(super) fn denied(id: RequestId) -> Violation {
     let what = format!("{id} is in the log, and its client was told that no leader took it");
     Violation { invariant: Invariant::AnswersHold, what }
+}
+
+/// Whether a member that is not ready must let a call wait (KV-22).
+fn must_wait(call: &Call) -> bool {
+    matches!(call.caller, Caller::Client { .. }) && !matches!(call.request, Request::Status)
 }

@@ -126,6 +126,7 @@ impl World {
             self.check_lease_questions(member)?;
             self.check_proposals(member)?;
             self.pass_link_time(member, ticks);
+            self.read_at_early_learner(member);
         }
         // Most ticks change nothing.
         if !round.is_empty() || turn.before != turn.after {

@@ -186,11 +186,21 @@ impl World {
 
     /// A client does not wait any longer. The member hears of it later.
     pub(super) fn lock_patience_over(&mut self, id: u64) {
-        let client = self.locks.open.get_mut(&id).and_then(|call| call.client.take());
-        let Some(client) = client else { return };
+        self.leave_call(id).into_iter().for_each(|client| self.tell_asker(client, Told::Failed));
+    }
+
+    /// Makes a call whose client does not wait for it at all.
+    pub(super) fn begin_and_leave(&mut self, client: Asker, request: LockRequest) {
+        self.begin_work(client, request);
+        self.leave_call(self.locks.begun);
+    }
+
+    /// Returns who has waited for it.
+    fn leave_call(&mut self, id: u64) -> Option<Asker> {
+        let client = self.locks.open.get_mut(&id)?.client.take()?;
         let delay = self.fate("lock client gone").of(id).below(GONE);
         self.schedule_after(delay, Event::LockClientGone { call: id });
-        self.tell_asker(client, Told::Failed);
+        Some(client)
     }
 
     fn tell_asker(&mut self, client: Asker, told: Told) {

@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// Whether a holder asks once more for the lock that it has, and hardly waits for the answer.
+    /// Whether a client asks once more for the lock that it has or waits for, and hardly waits for that answer.
     fn locks_again(&self, client: usize) -> bool {
         self.plan.settings.locks_again > 0 && self.lock_fate(client, "locks again").happens(300_000)
     }
@@ -194,7 +194,11 @@ impl World {
         } else {
             ServiceCall::Lock(LockRequest { name, lease })
         };
-        self.begin_work(Asker::Contender(client), request);
+        self.begin_work(Asker::Contender(client), request.clone());
+        let state = &self.locks.clients.list[client];
+        if state.stage == Stage::Lock && state.call.is_some() && self.locks_again(client) {
+            self.begin_and_leave(Asker::Contender(client), request);
+        }
     }
 
     /// Writes to a key that the lock protects, or tells observers something.

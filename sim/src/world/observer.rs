@@ -11,6 +11,7 @@ use quorate_core::api::{Failure, Refusal, Response as Applied, Unavailable};
 use quorate_core::router::{Call, Caller, Request, Response};
 
 use super::calls::CallOrigin;
+use super::host::Running;
 use super::{Name, World};
 use crate::counters::Counter;
 use crate::fate::Fate;
@@ -55,6 +56,16 @@ impl World {
         let credentials = self.credentials_of_root();
         let caller = Caller::Client { needs_leader: false, credentials };
         self.put_call(member, CallOrigin::Observer, Call { caller, request });
+    }
+
+    /// Clients of a plan leave learners alone. Somebody reads at one that has just started.
+    pub(super) fn read_at_early_learner(&mut self, member: usize) {
+        let is_asked = self.plan.settings.oddities > 0 && self.is_learner(member);
+        let is_early = |it: &mut Running| !it.waiters.is_ready() && it.waiters.is_empty();
+        if is_asked && self.hosts[member].running().is_some_and(is_early) {
+            let range = RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
+            self.ask_as_operator(member, Request::Range(range));
+        }
     }
 
     /// The present or an earlier revision.

@@ -222,6 +222,9 @@ impl World {
             5 => (DowngradeAction::Enable, "3.1".to_owned()),
             _ => (DowngradeAction::Cancel, String::new()),
         };
+        if self.plan.settings.oddities > 0 && self.fate("downgrade twice").of(turn).below(4) == 0 {
+            self.call_about_downgrade(member, action, version.clone());
+        }
         self.call_about_downgrade(member, action, version);
     }
 

@@ -21,14 +21,16 @@ pub struct Judge {
     leaders: BTreeMap<Term, (NodeId, Vec<LogId>)>,
     /// Where the log of each candidate ended when it asked for votes.
     candidates: BTreeMap<(Term, NodeId), LogId>,
+    /// The last round that the leader of each term has begun.
+    rounds: BTreeMap<Term, u64>,
     /// For each read, how many entries were committed when it was asked for.
     reads: Vec<usize>,
 }
 
 impl Judge {
     pub fn new(founders: Configuration) -> Self {
-        let (committed, leaders, candidates, reads) = Default::default();
-        Self { voters: vec![(Index(0), founders)], committed, leaders, candidates, reads }
+        let (committed, leaders, candidates, rounds, reads) = Default::default();
+        Self { voters: vec![(Index(0), founders)], committed, leaders, candidates, rounds, reads }
     }
 
     /// Who counts behind a committed entry.
@@ -118,6 +120,10 @@ impl Judge {
         let is_of_its_term = disk.log.hard.term == *term;
         if let Message::RequestVote { last } = message {
             self.candidates.insert((*term, *from), *last);
+        } else if let Message::Heartbeat { round, .. } = message {
+            self.rounds.insert(*term, *round);
+        } else if let Message::HeartbeatEcho { round: round @ 1.. } = message {
+            assert!(self.rounds.get(term) >= Some(round), "{envelope} is of no round of that term");
         } else if let Message::ReadIndex { round, index, .. } = message {
             self.check_read(*round, *index);
         } else if *message == (Message::Vote { granted: true }) {

@@ -24,8 +24,14 @@ struct Play {
 /// Plays one seed and says what happened in it.
 pub fn play(seed: u64, planted: Option<Bug>) -> Counts {
     let mut random = Random::new(seed);
-    let settings =
-        Settings { watchers_per_step: 1 + random.below(3) as usize, planted, ..SETTINGS };
+    let (all_queues, least_queue) = ([usize::MAX, 1500][random.below(2) as usize], 100);
+    let settings = Settings {
+        watchers_per_step: 1 + random.below(3) as usize,
+        all_queues,
+        least_queue,
+        planted,
+        ..SETTINGS
+    };
     let mut play = Play { rig: Rig::new(settings), random, created: 0 };
     play.rig.ledger.has_short_pieces = play.random.below(2) == 0;
     (0..STREAMS).for_each(|stream| play.rig.open(stream));
@@ -74,6 +80,7 @@ impl Play {
                 self.rig.cancel(stream, id);
             }
             38 if self.random.below(3) == 0 => self.rig.install(),
+            38 => self.crowd(),
             _ => self.reopen(stream),
         }
     }
@@ -122,6 +129,16 @@ impl Play {
         let (mark, current) = (self.rig.ledger.mark, self.rig.ledger.current());
         let back = i64::try_from(self.random.below(10)).unwrap();
         self.rig.ledger.mark = mark.max(current - back);
+    }
+
+    /// Streams without watchers come or go, and with them a part of the room of the others.
+    fn crowd(&mut self) {
+        for stream in STREAMS..STREAMS + 8 {
+            match self.rig.streams.remove(&StreamId(stream)) {
+                Some(_) => self.rig.input(WatchInput::Close(StreamId(stream))),
+                None => self.rig.open(stream),
+            }
+        }
     }
 
     /// Most clients stay.

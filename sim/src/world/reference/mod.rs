@@ -33,7 +33,7 @@ use quorate_core::api::wire::{Command, v2_change};
 use quorate_core::api::{Refusal, Response};
 use quorate_core::request::Answer;
 use quorate_core::store::{Effects, Fact, Span, Store};
-use quorate_core::types::{Index, LeaseId, RequestId, Seconds};
+use quorate_core::types::{Index, LeaseId, LogId, RequestId, Seconds, Term};
 
 use super::rights::is_denial;
 use crate::verdict::{Invariant, Violation};
@@ -50,6 +50,10 @@ pub struct Reference {
     leases: BTreeMap<LeaseId, Span>,
     alarms: BTreeSet<(u64, i32)>,
     members: Members,
+    /// The term of the last entry, and the leases that have ended in it.
+    ended: (Term, BTreeSet<(LeaseId, Index)>),
+    /// Whether a downgrade runs.
+    is_downgrading: bool,
     /// What was wrong first.
     wrong: Option<Violation>,
 }
@@ -83,11 +87,15 @@ impl Reference {
     }
 
     /// A store has applied an entry for the first time.
-    pub fn check(&mut self, index: u64, command: &Command, effects: &Effects, store: &Store) {
+    pub fn check(&mut self, entry: LogId, command: &Command, effects: &Effects, store: &Store) {
         if self.wrong.is_some() {
             return; // The model has another state by now.
         }
         let Some(action) = &command.action else { return };
+        let index = entry.index.0;
+        if self.ended.0 != entry.term {
+            self.ended = (entry.term, BTreeSet::new());
+        }
         // Who waits until history is removed is told later.
         let later = matches!(action, Action::Compact(_)).then(|| held(effects)).unwrap_or_default();
         let told = match effects.answers.first().or(later.first()) {
@@ -100,6 +108,7 @@ impl Reference {
             .or_else(|| self.keys.difference(&effects.events))
             .or_else(|| difference_of_leases(&expected.leases, &effects.facts))
             .or_else(|| self.difference_of_rest(action, told, store));
+        self.is_downgrading = store.version().target.is_some();
         if let Some(what) = difference {
             let mut what = format!("entry {index}: {what}; it asks for {action:?}");
             what.truncate(what.floor_char_boundary(LONGEST));
@@ -226,6 +235,16 @@ impl Reference {
                 Some("the leader has not told whom it hears".to_owned())
             }
             (_, Some(Err(_))) => None,
+            (Action::LeaseEnd(end), _)
+                if !self.ended.1.contains(&(LeaseId(end.id), Index(end.since))) =>
+            {
+                Some("that lease had ended before this leader's term".to_owned())
+            }
+            (Action::Downgrade(ask), Some(Ok(_)))
+                if ask.target.is_some() && self.is_downgrading =>
+            {
+                Some("it begins a downgrade while one runs".to_owned())
+            }
             (Action::MemberChange(change), Some(Ok(_))) if self.members.is_unfinished(change) => {
                 Some("it is answered while that member still counts".to_owned())
             }
@@ -265,7 +284,7 @@ impl Reference {
     }
 
     fn end_lease(&mut self, id: LeaseId) {
-        self.leases.remove(&id);
+        self.ended.1.extend(self.leases.remove(&id).map(|span| (id, span.since)));
         self.keys.delete_attached(id.0);
     }
 

@@ -9,6 +9,8 @@
 //!
 //! Not here: requests that clients do make (`rights.rs`).
 
+use std::fmt::Debug;
+
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{
@@ -18,7 +20,7 @@ use quorate_core::api::{KeyRange, Login, Method, Subject};
 use quorate_core::store::{Store, Target};
 
 use super::users::{Access, Users};
-use super::{denied, of_delete, of_put, of_range, of_txn, touch};
+use super::{denied, of_delete, of_put, of_range, of_txn, one, touch};
 use crate::fate::Fate;
 use crate::plan::Name;
 use crate::world::clients::key_name;
@@ -28,6 +30,8 @@ const TRIALS: u64 = 16;
 /// of the first users, about the first keys.
 const USERS: u64 = 4;
 const KEYS: u64 = 7;
+/// Up to half of them revoke one of the first leases instead.
+const LEASES: u64 = 4;
 
 /// What the store would wrongly permit or deny, if anything.
 pub(super) fn wrong_permit(store: &Store, users: &Users, fate: Fate) -> Option<String> {
@@ -43,6 +47,12 @@ fn trial(store: &Store, users: &Users, fate: Fate) -> Option<String> {
     }
     let subject = Subject::User(login.clone());
     let permit = |method, target| store.permit(&subject, method, target).is_ok();
+    let nth = fate.named("lease").below(2 * LEASES) as usize;
+    if let Some((lease, _)) = store.leases().take(LEASES as usize).nth(nth) {
+        let touched = store.keys_of(lease).map(|key| one(Access::Write, key)).collect();
+        let permitted = permit(Method::LeaseRevoke, Target::Lease(lease));
+        return wrong(permitted, denied(users, Some(&login), touched), &user, &lease);
+    }
     let watches = fate.named("watch").below(8) == 0;
     let request = operation(fate);
     let (permitted, touched) = match &request {
@@ -57,7 +67,17 @@ fn trial(store: &Store, users: &Users, fate: Fate) -> Option<String> {
         }
         Op::RequestTxn(txn) => (permit(Method::Txn, Target::Txn(txn)), of_txn(txn)),
     };
-    match (permitted, denied(users, Some(&login), touched)) {
+    wrong(permitted, denied(users, Some(&login), touched), &user, &request)
+}
+
+/// What is wrong with the store's word, if the model has this reason to deny a request.
+fn wrong(
+    permitted: bool,
+    denied: Option<String>,
+    user: &str,
+    request: &dyn Debug,
+) -> Option<String> {
+    match (permitted, denied) {
         (true, Some(why)) => Some(format!("it would be permitted though {why}: {request:?}")),
         (false, None) => Some(format!("{user} would be denied what he may do: {request:?}")),
         (true, None) | (false, Some(_)) => None,
