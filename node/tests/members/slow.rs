@@ -15,7 +15,7 @@ const REQUEST: &str = "request stats";
 async fn a_slow_request_is_logged_with_its_parts_and_without_its_value() {
     let mut server = Server::single()
         .with("--warning-apply-duration=0s")
-        .with("--experimental-warning-unary-request-duration=0s");
+        .with("--experimental-warning-unary-request-duration=1ns");
     server.run();
     let client = server.client().await;
     let range = RangeRequest { key: "name".into(), ..Default::default() };
@@ -45,7 +45,7 @@ async fn a_slow_request_is_logged_with_its_parts_and_without_its_value() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_slow_requests_leave_few_lines_and_their_number() {
-    let mut server = Server::single().with("--warning-unary-request-duration=0s");
+    let mut server = Server::single().with("--warning-unary-request-duration=1ns");
     server.run();
     let client = server.client().await;
     for _ in 0..300 {

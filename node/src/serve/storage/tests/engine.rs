@@ -123,12 +123,13 @@ fn tables_that_a_merge_has_replaced_count_as_its_room_until_they_are_released() 
     (1..=3).for_each(|_| storage.write_table(row(1 << 16)).unwrap());
     let tables = storage.tables();
     tables.release_former().unwrap();
-    let before = tables.bytes();
-    assert_eq!(tables.bytes_of_merge(), 0);
+    // fjall does not count the last kilobyte of each file.
+    let in_tables = || tables.bytes_of_merge() >> 16;
+    assert_eq!(in_tables(), 0);
     storage.rows.tree.major_compact(u64::MAX, 0).unwrap();
-    assert_eq!(tables.bytes_of_merge(), before);
+    assert_eq!(in_tables(), 3);
     tables.release_former().unwrap();
-    assert_eq!(tables.bytes_of_merge(), 0);
+    assert_eq!(in_tables(), 0);
 }
 
 /// T5. A write that waited would merge the tables (T6).
