@@ -460,7 +460,7 @@ bugs! {
     /// replica equality after a restart; the member's own checks.
     MembersNotStored = "members-not-stored",
     /// A leader that is to go removes itself instead of handing over first. Thesis §4.2.2. Caught by:
-    /// the member's own checks; a leader counts by its own log; progress after the faults.
+    /// members change safely.
     LeaderRemovesItself = "leader-removes-itself",
     /// A learner counts in quorums once it has caught up, though nobody has promoted it. Thesis §4.2.1;
     /// semantics CL-9. Caught by: a learner never counts.

@@ -228,6 +228,7 @@ impl Oracle {
             before = Some(digest.term);
         }
         self.check_voters(write)?;
+        voters::check_author(member, write, turn)?;
         if let Some(discard) = write.discard {
             self.check_snapshot(member, discard)?;
         }

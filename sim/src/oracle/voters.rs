@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::Entry;
 use quorate_core::types::{Index, LogId, NodeId, Term};
+use quorate_core::wal::Write;
 
-use super::{Check, Committed, MemberModel};
+use super::{Check, Committed, MemberModel, Turn};
 use crate::verdict::{Invariant, Violation};
 
 /// All configurations that were ever written.
@@ -102,6 +103,18 @@ impl Voters {
         }
         let what = format!("{before}, and then {next}: two quorums need not share a voter");
         Violation::of(Invariant::Membership, what)
+    }
+}
+
+/// No leader writes a configuration in which it does not count: it hands over first.
+pub fn check_author(member: usize, write: &Write, turn: &Turn) -> Check {
+    let id = NodeId(member as u64 + 1);
+    let own = write.entries.iter().filter(|entry| turn.led() && entry.term == turn.after.term);
+    match own.filter_map(|it| Configuration::in_command(&it.command)).find(|it| !it.counts(id)) {
+        Some(next) => {
+            Violation::of(Invariant::Membership, format!("n{id} leads, and writes {next}"))
+        }
+        None => Ok(()),
     }
 }
 
