@@ -291,6 +291,20 @@ fn only_root_moves_leadership() {
 
 /// The leader's answer comes with a store that is as recent as a read index would make it.
 #[test]
+fn a_key_of_a_lease_at_the_end_of_a_permitted_range_is_outside_of_it() {
+    let mut node = checked();
+    as_root(&mut node, allow("dev", 2, "a", "c")).unwrap();
+    for (id, second, is_permitted) in [(7, "b", true), (8, "c", false)] {
+        as_root(&mut node, Action::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
+        for key in ["a", second] {
+            as_root(&mut node, Action::Put(PutRequest { lease: id, ..put(key, "1") })).unwrap();
+        }
+        let told = as_ann(&mut node, Action::Put(PutRequest { lease: id, ..put("a", "2") }));
+        assert_eq!(told.is_ok(), is_permitted, "{second}: {told:?}");
+    }
+}
+
+#[test]
 fn a_question_about_a_lease_is_refused_without_another_round() {
     let node = checked();
     let request = router::Request::TimeToLive(Default::default());
