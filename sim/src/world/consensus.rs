@@ -157,6 +157,7 @@ impl World {
             self.trace
                 .event(self.now, format_args!("{} leads term {}", Name(member), turn.after.term));
             self.lease_grace.leads(turn.after.term, self.now);
+            self.note_late_election();
             self.moment(member, Moment::Leads);
         }
         if turn.changed_role() {

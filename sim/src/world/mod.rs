@@ -172,8 +172,8 @@ pub struct World {
     healthy_since: Option<Micros>,
     /// The revision at that time.
     revision_then: Option<i64>,
-    /// When a member has given up the last of its compactions from before that time.
-    lost_compaction_ended: Option<Micros>,
+    /// When the faults last kept members from compacting, after that time.
+    compacts_again_since: Option<Micros>,
     /// When the leader is to change again, after the faults.
     next_leader_change: Option<Micros>,
     /// The follower that must catch up after the faults.
@@ -239,7 +239,7 @@ impl World {
             phase: Phase::Safety,
             healthy_since: None,
             revision_then: None,
-            lost_compaction_ended: None,
+            compacts_again_since: None,
             next_leader_change: None,
             catch_up: None,
             let_back_in: None,

@@ -152,12 +152,19 @@ impl World {
         let compacted =
             self.hosts.iter().filter_map(|it| it.store()).map(|it| it.compact_revision());
         let compacted = compacted.max().unwrap_or(revision);
-        let since = since.max(self.lost_compaction_ended.unwrap_or(since));
+        let since = since.max(self.compacts_again_since.unwrap_or(since));
         if self.now < since + 6 * kept + SECOND || compacted >= revision {
             return Ok(());
         }
         let what = format!("history from before {revision} is still there, up to {compacted}");
         Violation::of(Invariant::Retention, what)
+    }
+
+    /// A connection that died in a fault can unseat the leader after the healing. Nobody compacts without one.
+    pub(super) fn note_late_election(&mut self) {
+        if matches!(self.phase, Phase::Pending(_)) {
+            self.compacts_again_since = Some(self.now);
+        }
     }
 
     /// Whether members count the revisions that they keep, and not their time.
@@ -229,7 +236,7 @@ impl World {
         let operation = &mut self.own_compactions[(number - FIRST) as usize];
         operation.outcome = record::outcome(&reply, self.now).expect("the history has compactions");
         if !done && self.healthy_since.is_some_and(|healthy| operation.invoked.0 < healthy) {
-            self.lost_compaction_ended = Some(self.now);
+            self.compacts_again_since = Some(self.now);
         }
         let running = self.hosts[member].running().filter(|_| done);
         running.and_then(|it| it.compactor.as_mut()).into_iter().for_each(|it| it.looks.clear());
