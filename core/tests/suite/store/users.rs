@@ -289,7 +289,6 @@ fn only_root_moves_leadership() {
     assert!(ask("root").is_ok());
 }
 
-/// The leader's answer comes with a store that is as recent as a read index would make it.
 #[test]
 fn a_key_of_a_lease_at_the_end_of_a_permitted_range_is_outside_of_it() {
     let mut node = checked();
@@ -304,6 +303,7 @@ fn a_key_of_a_lease_at_the_end_of_a_permitted_range_is_outside_of_it() {
     }
 }
 
+/// The leader's answer comes with a store that is as recent as a read index would make it.
 #[test]
 fn a_question_about_a_lease_is_refused_without_another_round() {
     let node = checked();
