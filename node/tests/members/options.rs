@@ -317,3 +317,16 @@ fn asked(server: &Server, headers: &str) -> String {
     stream.read_to_string(&mut answer).unwrap();
     answer
 }
+
+#[test]
+fn the_password_in_a_url_is_neither_logged_nor_shown_in_a_refusal() {
+    let url = "http://ann:secret@127.0.0.1:1";
+    let mut server = Server::single().with_instead(&format!("--advertise-client-urls={url}"));
+    server.run();
+    server.stop("TERM");
+    let log = server.log();
+    assert!(log.contains("http://***@127.0.0.1:1") && !log.contains("secret"), "{log}");
+
+    let (_, said) = server.with_instead(&format!("--listen-client-urls={url}")).refused();
+    assert!(said.contains("http://***@127.0.0.1:1") && !said.contains("secret"), "{said}");
+}

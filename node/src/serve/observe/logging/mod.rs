@@ -8,10 +8,12 @@
 //! `warn` for what somebody should look at, `debug` for every input and output of consensus.
 
 mod backups;
+mod credentials;
 mod file;
 mod json;
 
 pub use self::backups::Kept;
+pub use self::credentials::without_credentials;
 pub use self::file::Rotation;
 #[cfg(test)]
 pub use self::json::tests::logged;
@@ -28,6 +30,7 @@ use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
+use self::credentials::Hiding;
 use self::file::LogFile;
 use self::json::JsonLines;
 
@@ -78,7 +81,7 @@ pub fn start(config: &LogConfig) -> Result<(), String> {
     let mut layers = Vec::with_capacity(config.outputs.len());
     for output in &config.outputs {
         let (writer, is_terminal) = output.open(config.rotation.as_ref())?;
-        let lines = tracing_subscriber::fmt::layer().with_writer(writer);
+        let lines = tracing_subscriber::fmt::layer().with_writer(Hiding(writer));
         let usual = if is_terminal { Format::Text } else { Format::Json };
         layers.push(match config.format.unwrap_or(usual) {
             Format::Text => lines.with_target(false).with_ansi(false).boxed(),
@@ -122,7 +125,7 @@ pub fn say_why(what: impl fmt::Display) {
     if !IS_ON_TERMINAL.load(Ordering::Relaxed) {
         tracing::error!("{what}");
     }
-    to_stderr!("quorate: {what}");
+    to_stderr!("quorate: {}", without_credentials(&what.to_string()));
 }
 
 /// Ends the process, because going on could break a promise. There is nothing to clean up: the

@@ -1,0 +1,70 @@
+//! Keeps the user and password of a URL out of the log.
+//!
+//! ```text
+//!   https://ann:secret@discovery.example/token   -->   https://***@discovery.example/token
+//! ```
+//! URLs come from flags, from other members and from clients, and stand in the errors of libraries. So whole lines are
+//! looked at, on their way out. The user is hidden, too: some services take a token in its place.
+
+use std::borrow::Cow;
+use std::io::{self, Write};
+
+use tracing_subscriber::fmt::MakeWriter;
+
+/// A writer of lines, or what makes one, that hides credentials. Each write is a whole line.
+pub struct Hiding<W>(pub W);
+
+impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for Hiding<M> {
+    type Writer = Hiding<M::Writer>;
+
+    fn make_writer(&'a self) -> Self::Writer {
+        Hiding(self.0.make_writer())
+    }
+}
+
+impl<W: Write> Write for Hiding<W> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.0.write_all(without_credentials(&String::from_utf8_lossy(line)).as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+/// A text with `***` for whatever stands before the host in its URLs. A line of JSON stays one.
+pub fn without_credentials(text: &str) -> Cow<'_, str> {
+    if !text.contains('@') {
+        return text.into();
+    }
+    let mut parts = text.split("://");
+    let mut shown = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let end = part.find(['/', '"', ' ', '\n']).unwrap_or(part.len());
+        // A unix socket's name may begin with the sign.
+        let host = part[..end].rfind('@').filter(|host| *host > 0);
+        shown.push_str(if host.is_some() { "://***" } else { "://" });
+        shown.push_str(&part[host.unwrap_or(0)..]);
+    }
+    shown.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_are_hidden_and_all_else_stays() {
+        for (text, shown) in [
+            ("at https://ann:s@cr,t@h:1/a@b now", "at https://***@h:1/a@b now"),
+            ("a=http://h:1,b=http://token@h:2", "a=http://h:1,b=http://***@h:2"),
+            (r#"{"url":"http://a:b\\c@h:1"}"#, r#"{"url":"http://***@h:1"}"#),
+        ] {
+            assert_eq!(without_credentials(text), shown);
+        }
+        for text in [r#"{"url":"http://h:1","user":"a@b"}"#, "http://h:1 of a@b", "unix://@name"] {
+            assert_eq!(without_credentials(text), text);
+        }
+    }
+}
