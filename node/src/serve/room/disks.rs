@@ -60,14 +60,18 @@ impl Disks {
         if now.data.merging < before.data.merging && before.merged.elapsed() < FREEING {
             (now.data.merging, now.merged) = (before.data.merging, before.merged);
         }
-        *last() = now;
-        now
+        // Others may have looked meanwhile.
+        let mut last = last();
+        if last.at <= now.at {
+            *last = now;
+        }
+        *last
     }
 }
 
 impl Directories {
     fn look(&self, tables: &Tables) -> Look {
-        let (mut data, log, at) = (measure(&self.data), measure(&self.log), Instant::now());
+        let (at, mut data, log) = (Instant::now(), measure(&self.data), measure(&self.log));
         // It takes a system call for each table to know that, so it is only asked where it may matter.
         if data.left(u64::MAX) < AMPLE {
             data.merging = tables.bytes_of_merge();
