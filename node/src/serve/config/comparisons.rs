@@ -9,7 +9,7 @@ use quorate_core::actors::Comparisons;
 use quorate_core::types::Ticks;
 
 use super::bool_of;
-use super::features::Features;
+use super::features::{Feature, Features};
 use crate::ctl::go::parse_duration;
 
 /// The flags about comparing members.
@@ -50,18 +50,10 @@ pub struct Compared {
 impl ComparisonFlags {
     /// What the flags mean.
     pub fn check(self, features: Features) -> Result<Compared, String> {
-        let at_start = features.one(
-            features.initial_corrupt_check,
-            self.experimental_initial_corrupt_check,
-            "InitialCorruptCheck",
-            "initial-corrupt-check",
-        )?;
-        let compactions = features.one(
-            features.compact_hash_check,
-            self.experimental_compact_hash_check_enabled,
-            "CompactHashCheck",
-            "compact-hash-check-enabled",
-        )?;
+        let at_start = features
+            .is_on(Feature::InitialCorruptCheck, self.experimental_initial_corrupt_check)?;
+        let compactions = features
+            .is_on(Feature::CompactHashCheck, self.experimental_compact_hash_check_enabled)?;
         let regular = self.experimental_corrupt_check_time.unwrap_or(self.corrupt_check_time);
         let looks =
             self.experimental_compact_hash_check_time.unwrap_or(self.compact_hash_check_time);

@@ -3,35 +3,64 @@
 use super::flags::{did_you_mean, nearest};
 use super::{Remark, bool_of};
 
-/// The names of those that can be switched here.
-const NAMES: [&str; 3] = ["InitialCorruptCheck", "CompactHashCheck", "StopGRPCServiceOnDefrag"];
+/// A feature that can be switched here.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Feature {
+    /// A start compares the member's data with that of the others.
+    InitialCorruptCheck,
+    /// The leader compares the members after compactions.
+    CompactHashCheck,
+    /// A member says that it does not serve while it is defragmented.
+    StopGrpcServiceOnDefrag,
+}
 
-/// Those that can be switched here; none: it was not said.
+/// What the flag says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Features {
-    /// `InitialCorruptCheck`
-    pub initial_corrupt_check: Option<bool>,
-    /// `CompactHashCheck`
-    pub compact_hash_check: Option<bool>,
-    /// `StopGRPCServiceOnDefrag`
-    pub stop_grpc_service_on_defrag: Option<bool>,
+    /// By feature; none: it was not said.
+    gates: [Option<bool>; Feature::ALL.len()],
     /// `AllAlpha`: those of which nothing was said are on.
-    pub all_alpha: bool,
+    all_alpha: bool,
+}
+
+impl Feature {
+    const ALL: [Self; 3] =
+        [Self::InitialCorruptCheck, Self::CompactHashCheck, Self::StopGrpcServiceOnDefrag];
+
+    /// What etcd calls it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::InitialCorruptCheck => "InitialCorruptCheck",
+            Self::CompactHashCheck => "CompactHashCheck",
+            Self::StopGrpcServiceOnDefrag => "StopGRPCServiceOnDefrag",
+        }
+    }
+
+    /// The flag that switched it before there were gates.
+    fn old_flag(self) -> &'static str {
+        match self {
+            Self::InitialCorruptCheck => "--experimental-initial-corrupt-check",
+            Self::CompactHashCheck => "--experimental-compact-hash-check-enabled",
+            Self::StopGrpcServiceOnDefrag => "--experimental-stop-grpc-service-on-defrag",
+        }
+    }
 }
 
 impl Features {
     /// What a list of names and values says. Adds a remark about names that set nothing.
     pub fn read(gates: &[String], remarks: &mut Vec<Remark>) -> Result<Self, String> {
-        let (mut values, mut all_alpha, mut others) = ([None; NAMES.len()], false, Vec::new());
+        let (mut features, mut others) = (Self::default(), Vec::new());
         for gate in gates.iter().map(|gate| gate.trim()).filter(|gate| !gate.is_empty()) {
             let wrong = || format!("--feature-gates: \"{gate}\" is not of the form Name=true");
             let (name, value) = gate.split_once('=').ok_or_else(wrong)?;
             let (name, value) = (name.trim(), bool_of(value.trim()).map_err(|_| wrong())?);
-            if let Some(place) = NAMES.iter().position(|known| *known == name) {
-                values[place] = Some(value);
+            if let Some(feature) = Feature::ALL.into_iter().find(|known| known.name() == name) {
+                features.gates[feature as usize] = Some(value);
             } else if name == "AllAlpha" {
-                all_alpha = value;
-            } else if let near @ Some(_) = nearest(name, NAMES.into_iter()) {
+                features.all_alpha = value;
+            } else if let near @ Some(_) =
+                nearest(name, Feature::ALL.into_iter().map(Feature::name))
+            {
                 let text = format!("--feature-gates: {name} is not known{}", did_you_mean(near));
                 remarks.push(Remark { is_warning: true, text });
             } else {
@@ -45,26 +74,15 @@ impl Features {
             );
             remarks.push(Remark { is_warning: false, text });
         }
-        let [initial_corrupt_check, compact_hash_check, stop_grpc_service_on_defrag] = values;
-        Ok(Self {
-            initial_corrupt_check,
-            compact_hash_check,
-            stop_grpc_service_on_defrag,
-            all_alpha,
-        })
+        Ok(features)
     }
 
-    /// The value of a feature that has a flag of its own, too. Not both may be given.
-    pub fn one(
-        self,
-        gate: Option<bool>,
-        old: Option<bool>,
-        name: &str,
-        flag: &str,
-    ) -> Result<bool, String> {
-        match (gate, old) {
+    /// Whether a feature is on, by its gate or by what its `old` flag says. Not both may be given.
+    pub fn is_on(self, feature: Feature, old: Option<bool>) -> Result<bool, String> {
+        let (name, flag) = (feature.name(), feature.old_flag());
+        match (self.gates[feature as usize], old) {
             (Some(_), Some(_)) => Err(format!(
-                "cannot specify both --experimental-{flag} and --feature-gates={name} at the same time, \
+                "cannot specify both {flag} and --feature-gates={name} at the same time, \
                  please use --feature-gates={name} only"
             )),
             (gate, old) => Ok(gate.or(old).unwrap_or(self.all_alpha)),
@@ -83,13 +101,16 @@ mod tests {
             let mut remarks = Vec::new();
             Features::read(&gates, &mut remarks).map(|features| (features, remarks.len()))
         };
-        let on = Features { compact_hash_check: Some(true), ..Features::default() };
+        let on = Features { gates: [None, Some(true), None], all_alpha: false };
         assert_eq!(read("CompactHashCheck=true"), Ok((on, 0)));
         assert_eq!(read("LeaseCheckpoint=true,CompactHashCheck=true"), Ok((on, 1)));
         let (all, _) = read("AllAlpha=true,InitialCorruptCheck = false").unwrap();
-        let is_on = |gate, old| all.one(gate, old, "", "").unwrap();
-        assert!(is_on(all.compact_hash_check, None) && !is_on(all.compact_hash_check, Some(false)));
-        assert!(!is_on(all.initial_corrupt_check, None));
+        let is_on = |feature, old| all.is_on(feature, old).unwrap();
+        assert!(
+            is_on(Feature::CompactHashCheck, None)
+                && !is_on(Feature::CompactHashCheck, Some(false))
+        );
+        assert!(!is_on(Feature::InitialCorruptCheck, None));
         let mut remarks = Vec::new();
         Features::read(&["InitialCoruptCheck=true".to_owned()], &mut remarks).unwrap();
         assert!(remarks[0].is_warning && remarks[0].text.ends_with("mean InitialCorruptCheck?"));

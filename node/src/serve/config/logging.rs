@@ -51,7 +51,7 @@ pub struct LogFlags {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
     experimental_warning_apply_duration: Option<Duration>,
     /// Log the requests that take longer
-    #[arg(long, value_name = "DURATION", default_value = "300ms", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = USUAL_REQUEST, value_parser = parse_duration)]
     warning_unary_request_duration: Duration,
     /// The old name of --warning-unary-request-duration
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
@@ -70,7 +70,7 @@ struct RotationKeys {
 }
 
 /// As in etcd, 0 stands for the default of `--warning-unary-request-duration`.
-const USUAL_REQUEST: Duration = Duration::from_millis(300);
+const USUAL_REQUEST: &str = "300ms";
 /// The size of a file if it is not said, in MiB.
 const USUAL_SIZE: u64 = 100;
 const MEBIBYTE: u64 = 1 << 20;
@@ -82,9 +82,10 @@ impl LogFlags {
         let apply = self.experimental_warning_apply_duration;
         let request = self.experimental_warning_unary_request_duration;
         let request = request.unwrap_or(self.warning_unary_request_duration);
+        let usual = || parse_duration(USUAL_REQUEST).expect("the default is a duration");
         Thresholds {
             apply: apply.unwrap_or(self.warning_apply_duration),
-            request: if request.is_zero() { USUAL_REQUEST } else { request },
+            request: if request.is_zero() { usual() } else { request },
         }
     }
 

@@ -29,6 +29,7 @@ mod yaml;
 
 pub use self::check::{founders_of, named_founders};
 pub use self::comparisons::Compared;
+pub use self::features::Feature;
 pub use self::proxy::ProxyConfig;
 pub use self::space::Space;
 pub use self::tls::PortTls;

@@ -10,7 +10,7 @@ use clap::builder::PossibleValuesParser;
 use quorate_core::actors::{REVISION_INTERVAL, Retention};
 use quorate_core::types::Ticks;
 
-use super::features::Features;
+use super::features::{Feature, Features};
 use super::{Remark, bool_of};
 use crate::ctl::go::parse_duration;
 
@@ -73,11 +73,9 @@ impl SpaceFlags {
                  number of revisions"
             )
         })?;
-        let stops_for_defragmentation = features.one(
-            features.stop_grpc_service_on_defrag,
+        let stops_for_defragmentation = features.is_on(
+            Feature::StopGrpcServiceOnDefrag,
             self.experimental_stop_grpc_service_on_defrag,
-            "StopGRPCServiceOnDefrag",
-            "stop-grpc-service-on-defrag",
         )?;
         Ok(Space { quota, retention, stops_for_defragmentation })
     }

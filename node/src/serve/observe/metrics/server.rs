@@ -14,6 +14,7 @@ use super::page::Page;
 use super::values::{By, Counter, Gauge, Label, Metric, metrics};
 use crate::http::{Check, READY};
 use crate::serve::Member;
+use crate::serve::config::Feature;
 use crate::serve::version;
 
 /// Confirmations that take longer are slow: etcd asks for them again then.
@@ -256,10 +257,11 @@ pub fn show(member: &Member, page: &mut Page) {
     labelled("etcd_cluster_version", format!("cluster_version=\"{cluster}\""));
     labelled("etcd_server_id", format!("server_id=\"{}\"", member.identity.member));
     let switched = [
-        ("CompactHashCheck", "ALPHA", member.compared.while_leading.compactions.is_some()),
-        ("InitialCorruptCheck", "ALPHA", member.compared.at_start),
-        ("StopGRPCServiceOnDefrag", "ALPHA", member.space.stops_for_defragmentation),
+        (Feature::CompactHashCheck, member.compared.while_leading.compactions.is_some()),
+        (Feature::InitialCorruptCheck, member.compared.at_start),
+        (Feature::StopGrpcServiceOnDefrag, member.space.stops_for_defragmentation),
     ];
+    let switched = switched.map(|(feature, is_on)| (feature.name(), "ALPHA", is_on));
     let features = FEATURES.into_iter().chain(switched).map(|(name, stage, is_on)| {
         (format!("name=\"{name}\",stage=\"{stage}\""), u8::from(is_on))
     });
