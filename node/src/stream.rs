@@ -3,12 +3,13 @@
 //! Not here: how TLS begins (`tls/`).
 
 use std::io::{self, IoSlice};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Instant;
 
+use http::Extensions;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsStream;
@@ -40,6 +41,11 @@ pub struct Remote {
 }
 
 impl Remote {
+    /// Where the client of a request is.
+    pub fn ip_in(extensions: &Extensions) -> Option<IpAddr> {
+        extensions.get::<Arc<Self>>().and_then(|remote| remote.address).map(|from| from.ip())
+    }
+
     /// The same, as if its client had shown no certificate.
     pub fn without_certificate(&self) -> Arc<Self> {
         let Self { address, since, .. } = *self;

@@ -5,10 +5,8 @@
 //!
 //! Not here: who may do what (core).
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
-use http::Extensions;
 use quorate_core::api::Response as Applied;
 use quorate_core::api::etcdserverpb::{
     AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse,
@@ -43,7 +41,7 @@ impl Auth {
         request: Request<T>,
         change: impl FnOnce(T) -> Change,
     ) -> Result<Option<ResponseHeader>, Status> {
-        let from = address(request.extensions()).map(display);
+        let from = Remote::ip_in(request.extensions()).map(display);
         let request = request.map(change);
         let (what, user, role) = in_words(request.get_ref());
         let (user, role) = (user.cloned(), role.cloned());
@@ -88,11 +86,6 @@ fn in_words(change: &Change) -> (&'static str, Option<&String>, Option<&String>)
     }
 }
 
-/// Where a client is.
-pub(super) fn address(extensions: &Extensions) -> Option<IpAddr> {
-    extensions.get::<Arc<Remote>>().and_then(|remote| remote.address).map(|from| from.ip())
-}
-
 #[async_trait]
 impl auth_server::Auth for Auth {
     async fn authenticate(
@@ -101,7 +94,7 @@ impl auth_server::Auth for Auth {
     ) -> Result<Response<AuthenticateResponse>, Status> {
         let auth = &self.0.auth;
         let caller = caller(&self.0, request.metadata(), request.extensions());
-        let from = address(request.extensions());
+        let from = Remote::ip_in(request.extensions());
         let AuthenticateRequest { name: user, password } = request.into_inner();
         let (simple, token) = auth.new_token().map_err(Status::unavailable)?.unzip();
         let call = Call { caller, request: RouterRequest::LogIn { user: user.clone(), token } };

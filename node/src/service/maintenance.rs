@@ -22,6 +22,7 @@ use crate::serve::Member;
 use crate::serve::version;
 use crate::service::backup::BackupStream;
 use crate::service::{serve, status, unexpected};
+use crate::stream::Remote;
 
 /// The service of operators.
 pub struct Maintenance(pub Arc<Member>);
@@ -111,7 +112,7 @@ impl maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<SnapshotRequest>,
     ) -> Result<Response<BoxStream<SnapshotResponse>>, Status> {
-        let from = super::auth::address(request.extensions()).map(tracing::field::display);
+        let from = Remote::ip_in(request.extensions()).map(tracing::field::display);
         match serve(&self.0, request, |_| RouterRequest::Permit(Method::Snapshot)).await? {
             RouterResponse::Permitted => {}
             other => unexpected("backup", &other),

@@ -42,8 +42,8 @@ pub fn members(data: &DataDir, store: &Store, log: &Recovered) -> Result<Vec<Mem
 /// The last list of members that entries lead to, and that has this one. Its removal may not be committed: then the others
 /// need it. If it is, they say so.
 fn last_list(mut store: Store, entries: &[Entry], own: NodeId) -> Vec<Member> {
-    let (applied, mut last) = (store.applied().index, Vec::new());
-    for entry in entries.iter().filter(|entry| entry.index > applied) {
+    let mut last = Vec::new();
+    for entry in unapplied(store.applied().index, entries) {
         store.replay(entry);
         if lists(store.members(), own) && last != store.members() {
             last = store.members().to_vec();
@@ -54,11 +54,14 @@ fn last_list(mut store: Store, entries: &[Entry], own: NodeId) -> Vec<Member> {
 
 /// A store with the effects of all entries of a log, committed or not.
 pub fn replayed(mut store: Store, log: &Recovered) -> Store {
-    let applied = store.applied().index;
-    for entry in log.entries.iter().filter(|entry| entry.index > applied) {
+    for entry in unapplied(store.applied().index, &log.entries) {
         store.replay(entry);
     }
     store
+}
+
+fn unapplied(applied: Index, entries: &[Entry]) -> &[Entry] {
+    &entries[entries.partition_point(|entry| entry.index <= applied)..]
 }
 
 /// Whether a list has a member.
