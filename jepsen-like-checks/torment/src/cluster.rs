@@ -91,6 +91,12 @@ impl Cluster {
         Ok(Self { members, addresses, forwarder })
     }
 
+    /// Kills the members, and waits until another cluster can have the ports.
+    pub async fn close(self) {
+        drop(self.members);
+        self.forwarder.close().await;
+    }
+
     /// Puts other rules in force on all links.
     pub fn obey(&self, rules: Rules) {
         self.forwarder.obey(rules);

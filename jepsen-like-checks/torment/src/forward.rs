@@ -55,7 +55,7 @@ pub struct Rules {
 #[derive(Debug)]
 pub struct Forwarder {
     rules: watch::Sender<Rules>,
-    _listeners: JoinSet<()>,
+    listeners: JoinSet<()>,
 }
 
 impl Forwarder {
@@ -71,7 +71,12 @@ impl Forwarder {
             let (rules, groups) = (rules.subscribe(), Arc::clone(&groups));
             listeners.spawn(listen(listener, to, (*way, *peer), rules, groups));
         }
-        Ok(Self { rules, _listeners: listeners })
+        Ok(Self { rules, listeners })
+    }
+
+    /// Ends, and waits until its ports are free.
+    pub async fn close(mut self) {
+        self.listeners.shutdown().await;
     }
 
     /// Puts other rules in force at once.

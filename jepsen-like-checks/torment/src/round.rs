@@ -125,7 +125,7 @@ impl Round {
     /// A cluster that never answered. That is a finding only if it was killed before, and another one starts.
     async fn stillborn(&self, cluster: Cluster, why: &str) -> Result<Outcome, String> {
         let said = cluster.members[0].said();
-        drop(cluster);
+        cluster.close().await;
         if self.schedule.first_life.is_none() || !self.starts_undisturbed().await {
             let last = said.lines().last().unwrap_or("nothing");
             return Err(format!(
@@ -149,8 +149,6 @@ impl Round {
         let schedule = Schedule { steps: Vec::new(), ..self.schedule.clone() };
         let directory = self.directory.join("undisturbed");
         let made = std::fs::create_dir(&directory).map_err(|error| error.to_string());
-        // The tasks that listened for the former members end when they are next run.
-        sleep(Duration::from_millis(100)).await;
         let started = async {
             made?;
             let mut cluster = Cluster::new(&schedule, &self.command, &directory, self.port).await?;
