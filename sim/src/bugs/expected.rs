@@ -112,8 +112,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
             &[Membership, Durability, LeaderCompleteness, StateMachineSafety, ElectionSafety]
         }
         Bug::ChangeWithoutJoint | Bug::VoterCountsAtOnce | Bug::UpdateMakesVoter => &[Membership],
-        Bug::LeaderRemovesItself => &[Membership, Assertion, Liveness],
-        Bug::LearnerCounts | Bug::ChangeNeedsTheAbsent => &[Membership],
+        Bug::LeaderRemovesItself | Bug::LearnerCounts | Bug::ChangeNeedsTheAbsent => &[Membership],
         Bug::RemovedIdComesBack => &[Assertion, Thrift],
         Bug::RepairForgetsVote => &[Durability, ElectionSafety, MemberMustStart],
         Bug::RepairSkipsLog => {

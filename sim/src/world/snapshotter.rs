@@ -120,8 +120,7 @@ impl DataDirectory {
         mut loader: Loader,
         planted: Option<Bug>,
     ) -> Result<(Store, SnapshotFiles, Option<LogId>), String> {
-        SnapshotFiles::drafts(&self.snapshots)?.iter().for_each(|op| self.snapshots.execute(op));
-        let mut snapshot_files = SnapshotFiles::open(&self.snapshots)?.with_planted(planted);
+        let mut snapshot_files = self.open_snapshot_files(planted)?;
         let position = self.store.get(&position_key());
         let position = position.map(|value| position_of(value)).transpose();
         let position = position.map_err(|damage| damage.to_string())?;
@@ -147,14 +146,18 @@ impl DataDirectory {
         Ok((store, snapshot_files, installed))
     }
 
-    /// The same if the durable copy of the store is lost: an empty store, and no files.
+    fn open_snapshot_files(&mut self, planted: Option<Bug>) -> Result<SnapshotFiles, String> {
+        SnapshotFiles::drafts(&self.snapshots)?.iter().for_each(|op| self.snapshots.execute(op));
+        Ok(SnapshotFiles::open(&self.snapshots)?.with_planted(planted))
+    }
+
+    /// As [`Self::open_store`], if the durable copy of the store is lost: an empty store, and no files.
     pub fn open_without_store(
         &mut self,
         loader: Loader,
         planted: Option<Bug>,
     ) -> Result<(Store, SnapshotFiles), String> {
-        SnapshotFiles::drafts(&self.snapshots)?.iter().for_each(|op| self.snapshots.execute(op));
-        let mut snapshot_files = SnapshotFiles::open(&self.snapshots)?.with_planted(planted);
+        let mut snapshot_files = self.open_snapshot_files(planted)?;
         for step in snapshot_files.clear() {
             if let Clearing::Execute(op) = step {
                 self.snapshots.execute(&op);
