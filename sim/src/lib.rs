@@ -27,6 +27,7 @@ pub mod engine;
 #[cfg(not(target_family = "wasm"))]
 pub mod exhaust;
 pub mod explore;
+mod fast_map;
 pub mod fate;
 pub mod history;
 pub mod in_order;

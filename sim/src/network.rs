@@ -20,14 +20,13 @@
 
 pub mod connections;
 
-use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hasher};
 use std::num::NonZeroU64;
 
 use quorate_core::raft::{Envelope, Message};
 
 use crate::clock::{MILLI, Micros, SECOND};
 use crate::counters::{Counter, Counters};
+use crate::fast_map::FastMap;
 use crate::fate::Fate;
 use crate::plan::{FaultKind, Settings};
 
@@ -102,7 +101,7 @@ pub struct Network {
     cuts: Vec<u32>,
     link_faults: Vec<LinkFault>,
     /// How many messages there were of each identity.
-    copies: HashMap<u64, u32, BuildHasherDefault<AlreadyHashed>>,
+    copies: FastMap<u64, u32>,
     /// When the last message that keeps the order arrives, by link.
     last_arrivals: Vec<Micros>,
     in_flight: Vec<Option<InFlight>>,
@@ -124,7 +123,7 @@ impl Network {
             busy: vec![0; members * members],
             cuts: vec![0; members * members],
             link_faults: Vec::new(),
-            copies: HashMap::default(),
+            copies: FastMap::default(),
             last_arrivals: vec![0; members * members],
             in_flight: Vec::new(),
             free: Vec::new(),
@@ -356,24 +355,6 @@ fn identity(fate: Fate, envelope: &Envelope) -> Fate {
     };
     let link = fate.of(envelope.from.0 << 8 | envelope.to.0);
     link.named(envelope.message.kind()).of(envelope.term.0).of(first).of(second)
-}
-
-/// A hasher for keys that are hashes already. Nothing ever iterates over the map.
-#[derive(Clone, Copy, Default)]
-struct AlreadyHashed(u64);
-
-impl Hasher for AlreadyHashed {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        self.0 = bytes.iter().fold(self.0, |hash, byte| hash << 8 ^ u64::from(*byte));
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        self.0 = number;
-    }
 }
 
 #[cfg(test)]

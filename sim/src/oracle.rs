@@ -21,7 +21,7 @@ mod tests;
 mod voters;
 mod votes;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Entry, Envelope, RoleKind, View};
@@ -29,6 +29,7 @@ use quorate_core::request::requester_of;
 use quorate_core::types::{HardState, Index, LogId, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::Write;
 
+use crate::fast_map::FastMap;
 use crate::log_model::{EntryDigest, LogModel, LogWrite};
 use crate::verdict::{Invariant, Violation};
 use commit::Committed;
@@ -56,12 +57,12 @@ pub struct Oracle {
     voters: Voters,
     leaders: BTreeMap<Term, usize>,
     /// By index and term: the hash of the entry, and the term of the entry before it.
-    entries: HashMap<(u64, u64), (u64, Term)>,
+    entries: FastMap<(u64, u64), (u64, Term)>,
     /// The entry of index `n` is at `n - 1`.
     committed: Vec<Committed>,
     states: States,
     /// Where each request was applied.
-    requests: HashMap<RequestId, Index>,
+    requests: FastMap<RequestId, Index>,
     candidacies: votes::Candidacies,
 }
 
@@ -124,10 +125,10 @@ impl Oracle {
             contacts: (0..machines).map(|_| Contact::default()).collect(),
             voters,
             leaders: BTreeMap::new(),
-            entries: HashMap::from([((1, founding.term.0), (digest.hash, Term(0)))]),
+            entries: FastMap::from_iter([((1, founding.term.0), (digest.hash, Term(0)))]),
             committed: vec![Committed { digest, by: founding.term }],
             states: States::default(),
-            requests: HashMap::new(),
+            requests: FastMap::default(),
             candidacies: votes::Candidacies::default(),
         }
     }

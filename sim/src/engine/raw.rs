@@ -39,6 +39,15 @@ impl Due {
     fn place(self) -> usize {
         self.0 as u32 as usize
     }
+
+    /// How many of those that wait are due later. Most new events are among the next few.
+    fn place_among(self, waiting: &[Self]) -> usize {
+        let (late, soon) = waiting.split_at(waiting.len().saturating_sub(8));
+        match soon.iter().rposition(|other| *other > self) {
+            Some(place) => late.len() + place + 1,
+            None => late.partition_point(|other| *other > self),
+        }
+    }
 }
 
 impl Steps {
@@ -96,8 +105,7 @@ impl Steps {
             }
             self.events[place] = Some(event);
             let due = Due::new(at, self.number, place);
-            let behind = self.waiting.partition_point(|other| *other > due);
-            self.waiting.insert(behind, due);
+            self.waiting.insert(due.place_among(&self.waiting), due);
         }
     }
 }

@@ -29,8 +29,8 @@ mod table;
 mod tests;
 mod wire;
 
+use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
-use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::time::{Duration, Instant};
 
@@ -40,8 +40,9 @@ use quorate_core::types::NodeId;
 use self::cluster::{Action, Cluster};
 use self::node::Node;
 use self::past::Past;
-use self::print::{Folding, hash_of};
+use self::print::hash_of;
 use self::table::Table;
+use crate::fast_map::FastMap;
 use crate::verdict::Violation;
 
 pub use self::cluster::Budget;
@@ -98,7 +99,7 @@ struct Search<'a> {
     table: Table,
     first: Cluster,
     /// From which state each one came; the first one from itself.
-    origins: HashMap<u64, u64, Folding>,
+    origins: FastMap<u64, u64>,
 }
 
 /// Tries everything within the bounds.
@@ -170,7 +171,7 @@ impl<'a> Search<'a> {
         let past = table.number_past(Past::default());
         let first = Cluster::new(nodes, budget, past);
         let print = hash_of(&first);
-        Self { bounds, table, first, origins: HashMap::from_iter([(print, print)]) }
+        Self { bounds, table, first, origins: FastMap::from_iter([(print, print)]) }
     }
 
     /// Hands out the new states behind a state. Returns a violation, with the state and the action that

@@ -6,7 +6,9 @@
 //! and without it.
 
 use std::fmt::{self, Write as _};
-use std::hash::{BuildHasherDefault, Hash, Hasher};
+use std::hash::{Hash, Hasher};
+
+use crate::fast_map::Fold;
 
 /// A field, and the type that it is in; none if it has no other type's name.
 pub type Field = (Option<&'static str>, &'static str);
@@ -29,43 +31,6 @@ const LISTED: Field = (None, "listed");
 const SETTLED: Field = (None, "settled");
 /// Those of reads count in answers, too.
 const LEASE_ROUND: Field = (Some("Rounds"), "round");
-
-/// A hash of words: each is multiplied into 128 bits, whose halves are added up without a carry.
-#[derive(Clone, Copy, Default)]
-pub struct Fold(u64);
-
-/// For maps.
-pub type Folding = BuildHasherDefault<Fold>;
-
-impl Hasher for Fold {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        let (words, rest) = bytes.as_chunks::<8>();
-        words.iter().for_each(|word| self.write_u64(u64::from_le_bytes(*word)));
-        rest.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
-    }
-
-    fn write_u8(&mut self, number: u8) {
-        self.write_u64(u64::from(number));
-    }
-
-    fn write_u32(&mut self, number: u32) {
-        self.write_u64(u64::from(number));
-    }
-
-    fn write_usize(&mut self, number: usize) {
-        self.write_u64(number as u64);
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        let seeded = self.0 ^ 0x9e37_79b9_7f4a_7c15;
-        let product = u128::from(seeded ^ number) * 0xa076_1d64_78bd_642f;
-        self.0 = product as u64 ^ (product >> 64) as u64;
-    }
-}
 
 /// The hash of a value.
 pub fn hash_of(value: &impl Hash) -> u64 {

@@ -19,7 +19,8 @@ use quorate_core::types::NodeId;
 
 use super::node::{Event, Node};
 use super::past::Past;
-use super::print::{COUNTERS, Folding, IDLE_COUNTERS, print_of};
+use super::print::{COUNTERS, IDLE_COUNTERS, print_of};
+use crate::fast_map::FastMap;
 use crate::oracle::overlap;
 use crate::verdict::{Invariant, Violation, panic_message};
 
@@ -129,7 +130,7 @@ pub struct Table {
     entries: HashMap<(u64, Bytes), Number>,
     pasts: Vec<Past>,
     past_numbers: HashMap<Past, Number>,
-    steps: HashMap<(Number, Cause), Result<Step, Violation>, Folding>,
+    steps: FastMap<(Number, Cause), Result<Step, Violation>>,
 }
 
 impl Table {

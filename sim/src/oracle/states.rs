@@ -1,11 +1,10 @@
 //! Stores that have applied the same entries are equal.
 
-use std::collections::HashMap;
-
 use quorate_core::store::{HashStep, Store};
 use quorate_core::types::Index;
 
 use super::Check;
+use crate::fast_map::FastMap;
 use crate::verdict::{Invariant, Violation};
 
 /// Stands for the whole state of a store.
@@ -53,7 +52,7 @@ impl From<&Store> for State {
 
 /// The states of all stores, by the last entry that was applied.
 #[derive(Debug, Default)]
-pub struct States(HashMap<u64, State>);
+pub struct States(FastMap<u64, State>);
 
 impl States {
     /// A store has applied up to `index`.

@@ -257,7 +257,7 @@ impl World {
             if !self.is_alive(member, boot) {
                 break;
             }
-            let mut bytes = Vec::new();
+            let mut bytes = Vec::with_capacity(64);
             envelope.encode(&mut bytes);
             let (line, to) = (format_args!("{} send {envelope}", Name(member)), envelope.to.0);
             let digest = fold(&bytes);

@@ -10,7 +10,7 @@
 //!
 //! Not here: what clients saw (`judge.rs`), which explains better what is wrong and is asked first.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use quorate_core::raft::{Envelope, Message};
 use quorate_core::types::RequestId;
@@ -19,13 +19,14 @@ use super::liveness::Phase;
 use super::{Name, World};
 use crate::clock::Micros;
 use crate::counters::Counter;
+use crate::fast_map::FastMap;
 use crate::verdict::{Invariant, Violation};
 
 /// What is known of read indexes in a run.
 #[derive(Debug, Default)]
 pub struct ReadIndexes {
     /// When each question came, and how many entries were committed then.
-    asked: HashMap<RequestId, (Micros, u64)>,
+    asked: FastMap<RequestId, (Micros, u64)>,
     /// The answers of the leader, by member and question, each with the run of the process that has answered.
     answers: BTreeMap<(usize, Topic), (u64, Envelope)>,
     /// The first permission that was wrong.

@@ -13,7 +13,7 @@
 //!
 //! Not here: what a cluster at rest still holds (`rest.rs`).
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message as _;
 use quorate_core::api::wire::Command;
@@ -28,6 +28,7 @@ use super::boot::setting_or;
 use super::liveness::Phase;
 use super::{Name, World};
 use crate::clock::{MILLI, Micros, TICK};
+use crate::fast_map::FastMap;
 use crate::fate::fold;
 use crate::oracle::Turn;
 use crate::verdict::{Invariant, Violation};
@@ -49,7 +50,7 @@ const MESSAGES: u64 = 100;
 #[derive(Debug, Default)]
 pub struct Thrift {
     /// Questions by the process that asks, and their bytes.
-    asked: HashMap<(u64, u64), Asked>,
+    asked: FastMap<(u64, u64), Asked>,
     /// Snapshots by process of the sender, and receiver.
     begun: BTreeMap<(usize, u64, NodeId), Begun>,
     /// For each member, the size of the last command that it has written at each index.
