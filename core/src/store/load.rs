@@ -182,7 +182,9 @@ impl Table {
 
     fn record(&mut self, key: &[u8], at: Revision, kind: Kind, value: &[u8]) -> Result<(), Damage> {
         let damage = |what: &str| Err(Damage::row(key, what));
-        let Some(record) = Record::parse(value) else { return damage("is no record of a key") };
+        let Some((record, view)) = Record::parse_with_view(value) else {
+            return damage("is no record of a key");
+        };
         if record.kind() != kind {
             return damage("is not what its key says, pair or tombstone");
         }
@@ -195,7 +197,6 @@ impl Table {
         if !self.is_next(at) {
             return damage("leaves a gap in the revisions");
         }
-        let view = record.view();
         if !self.follows(at, &view) {
             return damage("does not follow from the record before it of the same key");
         }

@@ -179,10 +179,9 @@ impl<'a> Unframer<'a> {
 
     /// Reads all that is left. Returns whether it is zero.
     pub(super) fn is_blank(&mut self) -> bool {
-        let mut any = 0;
-        // Without a way out of it, the inner loop takes many bytes at a time.
-        let _ = self.run(self.left(), |part| any |= part.iter().fold(0, |any, byte| any | byte));
-        any == 0
+        let mut is_blank = true;
+        let _ = self.run(self.left(), |part| is_blank &= *part == [0; ROOM][..part.len()]);
+        is_blank
     }
 
     fn run(&mut self, mut len: usize, mut each: impl FnMut(&'a [u8])) -> Option<()> {

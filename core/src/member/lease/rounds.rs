@@ -171,6 +171,9 @@ impl Rounds {
     /// The work of confirmed rounds that can be done.
     pub fn take_ready(&mut self, applied: Index) -> Vec<Batch> {
         let ready = self.ready.iter().take_while(|(index, _)| *index <= applied).count();
+        if ready == 0 && self.covered.is_empty() {
+            return Vec::new(); // As after nearly every input.
+        }
         self.covered.drain(..).chain(self.ready.drain(..ready).map(|(_, batch)| batch)).collect()
     }
 
@@ -183,6 +186,9 @@ impl Rounds {
             self.call_again(calls, now, timeout);
         }
         let old = self.ready.partition_point(|(_, batch)| now.0 - batch.began.0 > timeout.0);
+        if old == 0 {
+            return;
+        }
         let ending = self.ready.drain(..old).filter(|(_, batch)| !batch.over.is_empty());
         for (index, batch) in ending.rev().collect::<Vec<_>>() {
             self.ready.push_front((index, Batch { calls: Vec::new(), ..batch }));

@@ -112,7 +112,12 @@ impl Record {
 
     /// Copies foreign bytes if they are a canonical record (C2).
     pub fn parse(bytes: &[u8]) -> Option<Self> {
-        View::parse(bytes).map(|_| Self(Arc::from(bytes)))
+        Self::parse_with_view(bytes).map(|(record, _)| record)
+    }
+
+    /// The same with its fields, for which these bytes have been read anyway.
+    pub fn parse_with_view(bytes: &[u8]) -> Option<(Self, View<'_>)> {
+        View::parse(bytes).map(|view| (Self(Arc::from(bytes)), view))
     }
 
     /// Its fields.
