@@ -2,7 +2,7 @@
 //!
 //! They are taken as people write them: with spaces around them, a slash behind the port, or capital
 //! letters in the scheme. A URL that this server cannot serve is refused, and the refusal says what
-//! to write instead.
+//! to write instead. A user and a password before the host are passed on with the URL, and not used.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs};
@@ -61,6 +61,13 @@ impl FromStr for Url {
                 return Err(format!("\"{text}\": unknown scheme {other}; use http:// or https://"));
             }
         };
+        let (credentials, rest) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
+        // The log could not tell where they end, nor could any other reader.
+        if credentials.contains(['/', '"', ' ']) {
+            return Err(format!(
+                "\"{name}://***@{rest}\": before the @, write / as %2F, \" as %22 and a space as %20"
+            ));
+        }
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         let Some((host, port)) = rest.rsplit_once(':') else {
             return Err(format!("\"{text}\" has no port: write {name}://{rest}:2379, for example"));
@@ -77,7 +84,7 @@ impl FromStr for Url {
         if plain.is_empty() {
             return Err(format!("\"{text}\" has no host: write {name}://0.0.0.0:{port} for all"));
         }
-        let text = format!("{name}://{host}:{port}");
+        let text = format!("{name}://{credentials}{host}:{port}");
         Ok(Self { text, scheme, host: plain.to_owned(), port })
     }
 }
@@ -173,6 +180,7 @@ impl fmt::Display for Place {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::serve::observe::logging::without_credentials;
 
     #[test]
     fn a_refused_url_says_what_would_be_right() {
@@ -190,6 +198,16 @@ mod tests {
         ] {
             let refusal = text.parse::<Url>().unwrap_err();
             assert!(refusal.contains(part), "{text}: {refusal}");
+        }
+    }
+
+    #[test]
+    fn a_password_is_no_part_of_the_host_and_no_refusal_has_it_where_the_log_would_show_it() {
+        let url: Url = "https://ann:s@cret@h:1".parse().unwrap();
+        assert_eq!((url.address(), &*url.to_string()), (("h", 1), "https://ann:s@cret@h:1"));
+        for text in ["http://ann:secret@h", "http://ann:secret@::1:1", "http://ann:se/cret@h:1"] {
+            let refusal = text.parse::<Url>().unwrap_err();
+            assert!(!without_credentials(&refusal).contains("cret"), "{refusal}");
         }
     }
 
