@@ -75,6 +75,8 @@ pub struct Client {
     login: Option<Login>,
     /// How long it may take to reach an endpoint, and to log in there.
     dial_timeout: Duration,
+    /// Whether it says nothing while it waits without a limit.
+    is_quiet: bool,
 }
 
 /// A connection that sends the token of the user with each call.
@@ -124,6 +126,11 @@ impl Client {
         Self { limit: Some(limit), ..self }
     }
 
+    /// The same for a program that has a log of its own.
+    pub fn quiet(self) -> Self {
+        Self { is_quiet: true, ..self }
+    }
+
     /// A client for these endpoints only.
     pub fn to(endpoints: &[String], settings: &Settings) -> Result<Self, Failure> {
         if endpoints.is_empty() {
@@ -145,6 +152,7 @@ impl Client {
             limit: Some(settings.command_timeout),
             login,
             dial_timeout: settings.dial_timeout,
+            is_quiet: false,
         })
     }
 
@@ -245,6 +253,7 @@ impl Client {
         loop {
             match tokio::time::timeout(self.dial_timeout.max(SHORTEST_SILENCE), &mut work).await {
                 Ok(done) => return done,
+                Err(_) if self.is_quiet => {}
                 Err(_) if self.unreached().len() == self.endpoints() => self.log_delay(),
                 Err(_) => {}
             }

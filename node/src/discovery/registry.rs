@@ -57,7 +57,7 @@ impl Asked {
     /// A client of the cluster with the registry.
     pub fn new(registry: &Registry) -> Result<Self, String> {
         let client = Client::with_given_timeout(&registry.client).map_err(Failure::into_text)?;
-        Ok(Self { client, prefix: format!("{}members/", prefix(&registry.token)) })
+        Ok(Self { client: client.quiet(), prefix: format!("{}members/", prefix(&registry.token)) })
     }
 
     /// Why the last connection did not come about, if TLS is the reason.
