@@ -124,6 +124,8 @@ impl Space {
 
     /// Gives room back to the file system, for a store of so many bytes.
     pub fn defragment(&self, in_use: u64, metrics: &Metrics) -> Result<(), StorageError> {
+        // After a compaction one may run by itself. It takes room, and then gives more back.
+        self.tables.wait_for_merge();
         let needed = in_use.min(self.tables.bytes());
         let free = self.disks.look(&self.tables, Duration::ZERO).data.free;
         if free < needed {

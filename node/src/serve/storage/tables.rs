@@ -63,6 +63,11 @@ impl Tables {
         Ok((before, self.bytes()))
     }
 
+    /// Waits until nobody merges all tables.
+    pub fn wait_for_merge(&self) {
+        drop(self.is_closed.lock());
+    }
+
     /// Waits until nobody merges, and refuses that from then on. A merge needs fjall's worker, and the lock of the data
     /// directory.
     pub fn close(&self) {
