@@ -22,7 +22,8 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
-use socket2::{SockRef, TcpKeepalive};
+use rustix::io::Errno;
+use socket2::{Domain, SockAddr, SockRef, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 use tokio::sync::watch;
 use tonic::body::Body;
@@ -175,10 +176,19 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 /// Takes the place of a socket that a process has left there, unless that still listens.
 fn bind_file(path: &Path) -> io::Result<UnixListener> {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|data| data.file_type().is_socket());
-    if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
+    if is_socket && is_deserted(path)? {
         fs::remove_file(path)?;
     }
     UnixListener::bind(path)
+}
+
+/// Whether it is certain that nobody takes connections there. One who is too busy, or whom this user may not ask, does.
+fn is_deserted(path: &Path) -> io::Result<bool> {
+    let socket = socket2::Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
+    let refusal = socket.connect(&SockAddr::unix(path)?).err();
+    let refusal = refusal.as_ref().and_then(Errno::from_io_error);
+    Ok(matches!(refusal, Some(Errno::CONNREFUSED | Errno::PROTOTYPE)))
 }
 
 fn explain(url: &Url, place: &Place, flag: &str, error: &io::Error) -> String {
@@ -318,5 +328,16 @@ mod tests {
         assert_eq!(bind_file(&live).unwrap_err().kind(), io::ErrorKind::AddrInUse);
         let _takes_no_connections = std::os::unix::net::UnixDatagram::bind(&left).unwrap();
         bind_file(&left).unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_listener_that_is_too_busy_keeps_its_socket_file_and_is_not_waited_for() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("busy");
+        let busy = socket2::Socket::new(Domain::UNIX, Type::STREAM, None).unwrap();
+        busy.bind(&SockAddr::unix(&path).unwrap()).unwrap();
+        busy.listen(0).unwrap();
+        let _fills_the_backlog = UnixStream::connect(&path).await.unwrap();
+        assert_eq!(bind_file(&path).unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 }
