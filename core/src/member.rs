@@ -50,7 +50,7 @@ use crate::planted::Bug;
 use crate::quorum::Configuration;
 use crate::raft::{self, Bounds, Envelope, Message, Raft, Reader, Start, View};
 use crate::request::Request;
-use crate::types::{ClusterId, NodeId, RequestId, Seconds, Term, Ticks};
+use crate::types::{ClusterId, LogId, NodeId, RequestId, Seconds, Term, Ticks};
 
 use admission::Admission;
 pub use admission::FORWARDS;
@@ -405,6 +405,13 @@ impl Member {
             self.pending.remove(&n);
             self.replies.push(Output::Moved(self.id(n)));
         }
+    }
+
+    /// Whether this leader has applied all of earlier terms, and an entry that it has written, unless that was replaced.
+    fn has_applied_all_until(&self, written: LogId) -> bool {
+        let applied = self.raft.applied_index();
+        let is_under_way = written.index > applied && self.raft.log().holds(written);
+        !is_under_way && self.raft.own_entry().is_some_and(|own| applied >= own)
     }
 
     fn is_overloaded(&self) -> bool {

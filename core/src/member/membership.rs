@@ -166,7 +166,7 @@ impl Member {
     /// Takes the next step towards the voters that the list asks for, if one is due (G1).
     pub(super) fn steer_membership(&mut self) {
         let hasty = planted!(self.planted, Bug::ChangeBeforeOwnEntry) && self.raft.leads();
-        let may = self.raft.may_reconfigure() && self.knows_the_list();
+        let may = self.raft.may_reconfigure() && self.has_applied_all_until(self.membership.asked);
         if !self.membership.is_open || !(may || hasty) {
             return;
         }
@@ -224,12 +224,6 @@ impl Member {
             || planted!(planted, Bug::ChangeBeforeOwnEntry);
         let outgoing = if at_once { BTreeSet::new() } else { present.voters.clone() };
         Step::Change(Configuration { voters, outgoing })
-    }
-
-    fn knows_the_list(&self) -> bool {
-        let (applied, asked) = (self.raft.applied_index(), self.membership.asked);
-        let is_under_way = asked.index > applied && self.raft.log().holds(asked);
-        !is_under_way && self.raft.own_entry().is_some_and(|own| applied >= own)
     }
 
     /// G3. One of those who stay is to lead.

@@ -20,7 +20,7 @@ use crate::api::wire::command::Action;
 use crate::planted;
 use crate::planted::Bug;
 use crate::store::Fact;
-use crate::types::{Index, NodeId, Ticks};
+use crate::types::{LogId, NodeId, Ticks};
 use crate::version::{ClusterVersion, Release, Releases, Running};
 
 /// Between two looks.
@@ -32,14 +32,14 @@ pub struct Versions {
     cluster: ClusterVersion,
     told: Releases,
     /// The last entry about releases that this member has written as the leader.
-    asked: Index,
+    asked: LogId,
     next_look: Ticks,
 }
 
 impl Default for Versions {
     fn default() -> Self {
         let (told, cluster) = (Releases::default(), ClusterVersion::FIRST);
-        Self { cluster, told, asked: Index(0), next_look: INTERVAL }
+        Self { cluster, told, asked: LogId::default(), next_look: INTERVAL }
     }
 }
 
@@ -73,9 +73,7 @@ impl Member {
             return;
         }
         self.versions.next_look = Ticks(self.now.0 + INTERVAL.0);
-        let applied = self.raft.applied_index();
-        let knows_version = self.raft.own_entry().is_some_and(|own| applied >= own)
-            && applied >= self.versions.asked;
+        let knows_version = self.has_applied_all_until(self.versions.asked);
         if !knows_version || !self.raft.may_reconfigure() {
             return;
         }
@@ -87,7 +85,7 @@ impl Member {
         let changes = |running: &Running| cluster.among(*running) != *cluster;
         if let Some(running) = running.filter(changes) {
             self.propose_own(Action::Running(running.into()));
-            self.versions.asked = self.raft.log().last().index;
+            self.versions.asked = self.raft.log().last();
         }
     }
 }
