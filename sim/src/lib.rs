@@ -47,6 +47,7 @@ pub mod small_worlds;
 pub mod sweep;
 pub mod trace;
 pub mod verdict;
+mod watchdog;
 pub mod world;
 
 pub use plan::Plan;

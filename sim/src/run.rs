@@ -17,6 +17,7 @@ use crate::plan::Plan;
 use crate::small_worlds::try_small_worlds;
 use crate::trace::Reader;
 use crate::verdict::{Outcome, panic_message};
+use crate::watchdog;
 use crate::world::World;
 
 /// Who decides when an actor runs.
@@ -72,10 +73,26 @@ impl FromStr for Engine {
 /// If this build does not have the engine.
 #[must_use]
 pub fn run(plan: Plan, engine: Engine, planted: Option<Bug>, reader: Option<Reader>) -> Outcome {
+    run_plan(plan, engine, planted, reader, false)
+}
+
+/// The same for the plan of a seed. If that is caught in an endless loop, the process ends and names the seed.
+pub(crate) fn run_seed(seed: u64, engine: Engine, planted: Option<Bug>) -> Outcome {
+    run_plan(Plan::of(seed, planted), engine, planted, None, true)
+}
+
+fn run_plan(
+    plan: Plan,
+    engine: Engine,
+    planted: Option<Bug>,
+    reader: Option<Reader>,
+    is_watched: bool,
+) -> Outcome {
     let seed = plan.settings.seed;
     assert!(engine.is_built(), "{}", engine::NO_MADSIM);
     let body = move || {
         let has_small_worlds = plan.settings.small_worlds > 0 && planted.is_none();
+        let _guard = is_watched.then(|| watchdog::watch(seed, engine, planted));
         let world = World::new(plan, planted, reader);
         let mut outcome = match engine {
             Engine::Raw => engine::raw::run(world),

@@ -19,8 +19,7 @@ use quorate_core::planted::Bug;
 use crate::clock::Micros;
 use crate::counters::Counters;
 use crate::fate::mix;
-use crate::plan::Plan;
-use crate::run::{Engine, run};
+use crate::run::{Engine, run_seed};
 use crate::verdict::Violation;
 use crate::world::Fields;
 
@@ -69,13 +68,24 @@ pub struct Failure {
     pub violation: Violation,
 }
 
+impl Failure {
+    /// Two lines: what did not hold, and the command that shows it again.
+    #[must_use]
+    pub fn with_replay(&self) -> String {
+        let (Self { seed, engine, violation, .. }, bug) = (self, self.bug());
+        format!(
+            "seed {seed}, engine {engine}: {violation}\n  replay: make sim SEED={seed} ENGINE={engine}{bug}"
+        )
+    }
+
+    fn bug(&self) -> String {
+        self.planted.map_or_else(String::new, |bug| format!(" BUG={bug}"))
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, engine, planted, violation } = self;
-        let bug = planted.map_or_else(String::new, |bug| format!(" BUG={bug}"));
-        writeln!(f, "seed {seed}, engine {engine}: {violation}")?;
-        writeln!(f, "  replay: make sim SEED={seed} ENGINE={engine}{bug}")?;
-        write!(f, "  shrink: make shrink SEED={seed}{bug}")
+        write!(f, "{}\n  shrink: make shrink SEED={}{}", self.with_replay(), self.seed, self.bug())
     }
 }
 
@@ -116,7 +126,7 @@ impl Sweep {
     }
 
     fn run_one(&self, seed: u64) -> Tally {
-        let outcome = run(Plan::of(seed, self.planted), self.engine, self.planted, None);
+        let outcome = run_seed(seed, self.engine, self.planted);
         let (engine, planted) = (self.engine, self.planted);
         let failed = |violation| Failure { seed, engine, planted, violation };
         let failure = outcome.verdict.err().map(failed);

@@ -113,6 +113,7 @@ use crate::oracle::Oracle;
 use crate::plan::{Actor, Plan};
 use crate::trace::{Reader, Trace};
 use crate::verdict::{Invariant, Outcome, Violation, panic_message};
+use crate::watchdog;
 
 pub use clients::Reply;
 pub use event::{Event, Location, ProcessChange};
@@ -293,6 +294,7 @@ impl World {
         if self.verdict.is_some() {
             return;
         }
+        watchdog::step();
         self.now = now.max(self.now);
         let result = catch_unwind(AssertUnwindSafe(|| self.handle(event)));
         let verdict = result.unwrap_or_else(|panic| Err(assertion(panic.as_ref())));
