@@ -9,7 +9,7 @@
 //! lock              the calls that a lock or an election is made of
 //! link, router, callers, discovery                what a connection and a request meet
 //! member            a member that is driven by hand
-//! raft              a few nodes in any order of events
+//! raft, requests    a few nodes, and members with clients, in any order of events; any_order is what goes wrong
 //! proxy             a proxy beside a client that talks to the member itself
 //! store             the key space beside models of it; store/support is a store with log and disk
 //! wal               the log on a disk that tears, forgets and rots
@@ -22,6 +22,7 @@
 //! Not here: how much memory a store takes (`tests/store_memory.rs`). It counts for a whole process.
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
+mod any_order;
 mod backup;
 mod callers;
 mod codec;
@@ -38,6 +39,7 @@ mod planted_leases;
 mod proxy;
 mod quorum;
 mod raft;
+mod requests;
 mod router;
 mod script;
 mod snapshot;

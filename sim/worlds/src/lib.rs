@@ -15,6 +15,8 @@
 // `cargo test NAME` builds every library with its tests, and those in these files are the core's.
 #![cfg(not(test))]
 
+#[path = "../../../core/tests/suite/any_order.rs"]
+mod any_order;
 #[path = "../../../core/tests/suite/backup.rs"]
 mod backup;
 #[path = "../../../core/tests/suite/discovery.rs"]
@@ -27,6 +29,8 @@ mod log_ins;
 mod proxy;
 #[path = "../../../core/tests/suite/raft/mod.rs"]
 mod raft;
+#[path = "../../../core/tests/suite/requests/mod.rs"]
+mod requests;
 #[path = "../../../core/tests/suite/store/mod.rs"]
 mod store;
 #[path = "../../../core/tests/suite/tokens.rs"]
@@ -40,7 +44,7 @@ mod watch;
 pub type World = (&'static str, fn(u64));
 
 /// All of them.
-pub const ALL: [World; 17] = [
+pub const ALL: [World; 18] = [
     ("the log on a disk that forgets", |seed| {
         let _ = wal::crash::live(seed, seed.is_multiple_of(3));
     }),
@@ -74,4 +78,7 @@ pub const ALL: [World; 17] = [
         let _ = (4 * seed..4 * seed + 4).map(raft::world).count();
     }),
     ("an index of many keys", store::many_keys::world),
+    ("requests in any order of events", |seed| {
+        let _ = (2 * seed..2 * seed + 2).map(requests::world).count();
+    }),
 ];

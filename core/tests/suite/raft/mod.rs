@@ -6,12 +6,10 @@
 //! ```
 //! There is no clock, so leaders change, writes pile up and snapshots cross far more often than in a simulated cluster.
 //!
-//! Not here: clients, the list of members, the bytes of files and snapshots.
+//! Not here: clients (`requests/`), the list of members, the bytes of files and snapshots.
 
 mod judge;
 mod node;
-
-use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -24,24 +22,13 @@ use quorate_core::types::{NodeId, Ticks};
 
 use self::judge::{Judge, check_electable, shown};
 use self::node::{Disk, Node, Work};
+use crate::any_order::{PARTS, Part, Stalls, Wire, one_in};
 
 const PHASES: u64 = 24;
 /// Steps of a phase, at most.
 const STEPS: u64 = 400;
 /// Ticks in which a cluster must come to rest.
 const PATIENCE: u64 = 500;
-
-/// What moves in a node.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Part {
-    Clock,
-    Log,
-    Store,
-    Storage,
-    Snapshots,
-}
-
-const PARTS: [Part; 5] = [Part::Clock, Part::Log, Part::Store, Part::Storage, Part::Snapshots];
 
 struct Cluster {
     random: Random,
@@ -54,11 +41,8 @@ struct Cluster {
     /// All nodes get the log, and three of them at least count.
     all: Vec<NodeId>,
     nodes: Vec<Node>,
-    wire: VecDeque<Envelope>,
-    /// Messages that may still come, or come again.
-    late: Vec<Envelope>,
-    still: BTreeSet<(usize, Part)>,
-    cut: BTreeSet<(NodeId, NodeId)>,
+    wire: Wire,
+    stalls: Stalls,
     judge: Judge,
     installed: usize,
 }
@@ -103,8 +87,7 @@ impl Cluster {
         };
         let (ticks, parts, count) = (pick(&[5, 10, 20]), pick(&[1, 1, 3]), pick(&[3, 3, 4, 5]));
         let judge = Judge::new(Configuration::of((1..=pick(&[3, count])).map(NodeId)));
-        let (all, (nodes, wire, late, still, cut)) =
-            ((1..=count).map(NodeId).collect(), Default::default());
+        let (all, (nodes, wire, stalls)) = ((1..=count).map(NodeId).collect(), Default::default());
         let mut cluster = Self {
             random,
             config,
@@ -114,9 +97,7 @@ impl Cluster {
             all,
             nodes,
             wire,
-            late,
-            still,
-            cut,
+            stalls,
             judge,
             installed: 0,
         };
@@ -134,7 +115,7 @@ impl Cluster {
     }
 
     fn one_in(&mut self, count: u64) -> bool {
-        self.random.below(count) == 0
+        one_in(&mut self.random, count)
     }
 
     /// Any node, and more often a leader.
@@ -146,23 +127,9 @@ impl Cluster {
 
     /// Begins a phase. Half of what was wrong stays so.
     fn disturb(&mut self) {
-        for (at, part) in (0..self.nodes.len()).flat_map(|at| PARTS.map(|part| (at, part))) {
-            if self.one_in(10) {
-                self.still.insert((at, part));
-            } else if self.one_in(2) {
-                self.still.remove(&(at, part));
-            }
-        }
-        if !self.one_in(3) {
-            self.cut.clear();
-        }
-        if self.one_in(2) {
-            let (one, is_deaf, is_mute) = (self.any(), !self.one_in(4), !self.one_in(4));
-            for other in &self.all {
-                self.cut.extend(is_deaf.then_some((*other, self.all[one])));
-                self.cut.extend(is_mute.then_some((self.all[one], *other)));
-            }
-        }
+        self.stalls.disturb(&mut self.random, self.nodes.len());
+        let one = self.any();
+        self.wire.disturb(&mut self.random, self.all[one], self.nodes.len());
         if self.one_in(3) {
             self.crash();
         }
@@ -217,7 +184,7 @@ impl Cluster {
     fn turn(&mut self, at: usize, part: Part, most: usize) {
         let node = &mut self.nodes[at];
         match part {
-            _ if self.still.contains(&(at, part)) => {}
+            _ if self.stalls.has(at, part) => {}
             Part::Clock => node.raft.tick(Ticks(1)),
             Part::Log => node.sync(most),
             Part::Store => node.apply(most),
@@ -228,16 +195,7 @@ impl Cluster {
 
     /// The next message arrives, or is lost, or a late one comes. Returns where.
     fn deliver(&mut self) -> Option<usize> {
-        let envelope = if !self.late.is_empty() && self.one_in(40) {
-            self.late.swap_remove(self.random.below(self.late.len() as u64) as usize)
-        } else {
-            self.wire.pop_front()?
-        };
-        let is_lost = self.cut.contains(&(envelope.from, envelope.to)) || self.one_in(40);
-        if self.one_in(if is_lost { 5 } else { 40 }) {
-            self.late.push(envelope.clone());
-        }
-        (!is_lost).then(|| self.receive(envelope))
+        self.wire.next(&mut self.random).map(|envelope| self.receive(envelope))
     }
 
     fn receive(&mut self, envelope: Envelope) -> usize {
@@ -290,7 +248,7 @@ impl Cluster {
                 }
                 Output::Send(envelope) => {
                     judge.sent(node, &envelope);
-                    self.wire.push_back(envelope);
+                    self.wire.queue.push_back(envelope);
                 }
                 Output::Apply(group) => {
                     for id in group.entries.iter().map(|entry| entry.id()) {
@@ -323,7 +281,7 @@ impl Cluster {
 
     /// Nothing goes wrong any more, but that one node may be down, and nothing new is asked for.
     fn come_to_rest(&mut self, down: Option<usize>) {
-        self.still.clear();
+        self.stalls = Stalls::default();
         let up: Vec<usize> = (0..self.nodes.len()).filter(|at| Some(*at) != down).collect();
         let down = down.map(|at| self.all[at]);
         for _ in 0..PATIENCE {
@@ -332,7 +290,7 @@ impl Cluster {
                     self.turn(at, part, 100);
                     self.flush(at);
                 }
-                let wire = std::mem::take(&mut self.wire).into_iter();
+                let wire = std::mem::take(&mut self.wire.queue).into_iter();
                 wire.filter(|it| Some(it.to) != down).for_each(|it| _ = self.receive(it));
             }
             let nodes = || up.iter().map(|at| &self.nodes[*at]);

@@ -11,20 +11,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::sync::OnceLock;
 
 use bytes::Bytes;
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Bounds, Config, Raft, Start, View};
 use quorate_core::snap::{Chunk, Kept, Order, OutgoingId, Piece};
 use quorate_core::types::{HardState, Index, LogId, NodeId};
-use quorate_core::wal::{Receipt, Write};
+use quorate_core::wal::Write;
 
 use super::judge::Judge;
-use crate::wal::model::{Model, entry, founded, layout, write};
-
-/// More writes than a process makes.
-const WRITES: u64 = 2000;
+use crate::wal::model::{Model, entry, receipt};
 
 /// What outlives a process.
 #[derive(Clone, Debug)]
@@ -206,16 +202,4 @@ impl fmt::Display for Node {
         self.disk.promised.map_or(Ok(()), |promised| write!(f, " promised={promised}"))?;
         if self.disk.lacks_store { f.write_str(" without a store") } else { Ok(()) }
     }
-}
-
-/// The receipt for a write. Only a planner of a log makes receipts, and all of a number are equal: so these are from a
-/// log that holds nothing else.
-fn receipt(number: u64) -> Receipt {
-    static RECEIPTS: OnceLock<Vec<Receipt>> = OnceLock::new();
-    let receipts = RECEIPTS.get_or_init(|| {
-        let mut wal = founded(layout(1 << 16)).1;
-        let write = |number| write(number, Model::founded().hard, Vec::new());
-        (1..=WRITES).map(|number| wal.plan(&[write(number)], &mut Vec::new()).synced()).collect()
-    });
-    receipts[number as usize - 1]
 }

@@ -1,14 +1,21 @@
 //! What the log must remember, kept the plain way, and random writes for it.
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::types::{ClusterId, HardState, Index, LogId, NodeId, Term};
-use quorate_core::wal::{Damage, FileOp, Found, Identity, Layout, Recovered, Wal, Write, recover};
+use quorate_core::wal::{
+    Damage, FileOp, Found, Identity, Layout, Receipt, Recovered, Wal, Write, recover,
+};
 
 use super::disk::Disk;
 
 pub const IDENTITY: Identity = Identity { cluster: ClusterId(0xc1), member: NodeId(0xa11ce) };
+
+/// More writes than a process makes in a small world.
+const WRITES: u64 = 2000;
 
 /// A log as values.
 #[derive(Clone, PartialEq, Debug)]
@@ -63,6 +70,18 @@ pub fn founded(layout: Layout) -> (Disk, Wal) {
     disk.run_all(&creation(layout));
     let wal = reopen(&mut disk, layout).wal;
     (disk, wal)
+}
+
+/// The receipt for a write. Only a planner of a log makes receipts, and all of a number are equal: so these are from a
+/// log that holds nothing else.
+pub fn receipt(number: u64) -> Receipt {
+    static RECEIPTS: OnceLock<Vec<Receipt>> = OnceLock::new();
+    let receipts = RECEIPTS.get_or_init(|| {
+        let mut wal = founded(layout(1 << 16)).1;
+        let write = |number| write(number, Model::founded().hard, Vec::new());
+        (1..=WRITES).map(|number| wal.plan(&[write(number)], &mut Vec::new()).synced()).collect()
+    });
+    receipts[number as usize - 1]
 }
 
 /// Recovers and repairs.

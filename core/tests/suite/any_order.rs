@@ -1,0 +1,92 @@
+//! What goes wrong in the worlds where events come in any order (`raft/`, `requests/`): threads stand still, and
+//! messages are lost, late or repeated.
+//!
+//! Not here: what the events are, and what must hold.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use quorate_core::raft::Envelope;
+use quorate_core::random::Random;
+use quorate_core::types::NodeId;
+
+/// What moves in a node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    Clock,
+    Log,
+    Store,
+    Storage,
+    Snapshots,
+}
+
+pub const PARTS: [Part; 5] = [Part::Clock, Part::Log, Part::Store, Part::Storage, Part::Snapshots];
+
+/// The parts that stand still, of nodes that are counted from 0.
+#[derive(Default)]
+pub struct Stalls(BTreeSet<(usize, Part)>);
+
+/// All links.
+#[derive(Default)]
+pub struct Wire {
+    /// The messages under way, oldest first.
+    pub queue: VecDeque<Envelope>,
+    /// Messages that may still come, or come again.
+    late: Vec<Envelope>,
+    cut: BTreeSet<(NodeId, NodeId)>,
+}
+
+pub fn one_in(random: &mut Random, count: u64) -> bool {
+    random.below(count) == 0
+}
+
+impl Stalls {
+    /// Some parts of so many nodes stop, and half of the others go on.
+    pub fn disturb(&mut self, random: &mut Random, nodes: usize) {
+        for stall in (0..nodes).flat_map(|at| PARTS.map(|part| (at, part))) {
+            if one_in(random, 10) {
+                self.0.insert(stall);
+            } else if one_in(random, 2) {
+                self.0.remove(&stall);
+            }
+        }
+    }
+
+    pub fn has(&self, at: usize, part: Part) -> bool {
+        self.0.contains(&(at, part))
+    }
+}
+
+impl Wire {
+    /// Most cuts end, and `one` may be cut from the others, in one direction or in both.
+    pub fn disturb(&mut self, random: &mut Random, one: NodeId, nodes: usize) {
+        if !one_in(random, 3) {
+            self.cut.clear();
+        }
+        if one_in(random, 2) {
+            let (is_deaf, is_mute) = (!one_in(random, 4), !one_in(random, 4));
+            for other in (1..=nodes as u64).map(NodeId) {
+                self.cut.extend(is_deaf.then_some((other, one)));
+                self.cut.extend(is_mute.then_some((one, other)));
+            }
+        }
+    }
+
+    /// The next message, or a late one; none if that is lost.
+    pub fn next(&mut self, random: &mut Random) -> Option<Envelope> {
+        let envelope = if !self.late.is_empty() && one_in(random, 40) {
+            self.late.swap_remove(random.below(self.late.len() as u64) as usize)
+        } else {
+            self.queue.pop_front()?
+        };
+        let is_lost = self.cut.contains(&(envelope.from, envelope.to)) || one_in(random, 40);
+        if one_in(random, if is_lost { 5 } else { 40 }) {
+            self.hold(envelope.clone());
+        }
+        (!is_lost).then_some(envelope)
+    }
+
+    /// A message may come at any later time.
+    pub fn hold(&mut self, envelope: Envelope) {
+        self.late.push(envelope);
+    }
+}

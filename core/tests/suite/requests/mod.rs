@@ -1,0 +1,271 @@
+//! Members and the requests of their clients, in any order of events: writes, reads, leases and hand-overs.
+//!
+//! ```text
+//!   a phase: some queues stand still, some links are cut, time creeps or leaps --> random steps --> the next phase
+//!   at the end nothing goes wrong --> each call is answered, each lease ends --> new calls succeed at each member
+//! ```
+//! All clocks show the same time. But it passes in leaps, between any two events: so requests time out, leases end and
+//! copies of forwards outlive their processes far more often than in a simulated cluster.
+//!
+//! Not here: what `raft/` tries, the list of members, keys and their history.
+
+mod judge;
+mod node;
+
+use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
+use quorate_core::api::wire::command::Action;
+use quorate_core::member::{Config, Input};
+use quorate_core::raft::{Envelope, Message};
+use quorate_core::random::Random;
+use quorate_core::request::{self, Request, RequestLimits};
+use quorate_core::types::{LeaseId, NodeId, Seconds, Ticks};
+
+use self::judge::{Counts, Judge};
+use self::node::{Disk, Node};
+use crate::any_order::{PARTS, Part, Stalls, Wire, one_in};
+use crate::wal::model::IDENTITY;
+
+const NODES: usize = 3;
+const PHASES: u64 = 16;
+/// Steps of a phase, at most.
+const STEPS: u64 = 500;
+/// Leases have so many ids, which are granted again and again.
+const LEASES: u64 = 3;
+/// Leaps of time in which a cluster must come to rest, and the length of one.
+const PATIENCE: (u64, Ticks) = (400, Ticks(20));
+
+/// What a client asks for.
+#[derive(Clone, Copy)]
+enum Kind {
+    Put,
+    Read,
+    Grant,
+    Revoke,
+    Renew,
+    TimeToLive,
+    Move,
+}
+
+/// Each kind, and how often it comes among the others, at most.
+const KINDS: [(Kind, u64); 7] = [
+    (Kind::Put, 6),
+    (Kind::Read, 3),
+    (Kind::Grant, 4),
+    (Kind::Revoke, 2),
+    (Kind::Renew, 8),
+    (Kind::TimeToLive, 2),
+    (Kind::Move, 2),
+];
+
+struct Cluster {
+    random: Random,
+    config: Config,
+    nodes: Vec<Node>,
+    wire: Wire,
+    stalls: Stalls,
+    /// What the clients of this world choose from.
+    kinds: Vec<Kind>,
+    /// Whether links are cut and processes end. Without that, one leader may stay for all the time.
+    is_rough: bool,
+    /// The longest leap of time in this phase.
+    pace: u64,
+    judge: Judge,
+}
+
+/// Runs one. Returns how often some things have happened.
+pub fn world(seed: u64) -> Counts {
+    let mut cluster = Cluster::new(seed);
+    for _ in 0..PHASES {
+        cluster.disturb();
+        (0..cluster.random.below(STEPS)).for_each(|_| cluster.step());
+    }
+    cluster.come_to_rest();
+    cluster.judge.is_calm = true;
+    for at in 0..NODES {
+        for kind in [Kind::Put, Kind::Read, Kind::Grant, Kind::Renew, Kind::TimeToLive] {
+            cluster.call(at, kind);
+        }
+    }
+    cluster.come_to_rest();
+    cluster.judge.counts
+}
+
+impl Cluster {
+    fn new(seed: u64) -> Self {
+        let mut random = Random::new(seed);
+        let mut pick = |all: &[u64]| all[random.below(all.len() as u64) as usize];
+        let config = Config {
+            id: NodeId(1),
+            cluster: IDENTITY.cluster,
+            boot: 0,
+            heartbeat: Ticks(2),
+            election: Ticks(pick(&[8, 20])),
+            discard_batch: 1,
+            lease_checkpoint: Ticks(pick(&[20, 1000])),
+            kept_tail: pick(&[0, 1000]),
+            window: 1000,
+            retention: 1000,
+            forwards: pick(&[3, 1000, 1000]) as usize,
+            seed,
+            planted: None,
+        };
+        let is_rough = !one_in(&mut random, 4);
+        let some = |(kind, most): (Kind, u64)| vec![kind; random.below(most + 1) as usize];
+        let kinds = KINDS.into_iter().flat_map(some).chain([Kind::Grant]).collect();
+        let (judge, (nodes, wire, stalls)) = (Judge::new(NODES), Default::default());
+        let mut cluster =
+            Self { random, config, nodes, wire, stalls, kinds, is_rough, pace: 1, judge };
+        for at in 0..NODES {
+            let node = cluster.start(at, Disk::founded(&cluster.judge));
+            cluster.nodes.push(node);
+        }
+        cluster
+    }
+
+    /// The processes of a member have numbers in any order.
+    fn start(&mut self, at: usize, disk: Disk) -> Node {
+        let (boot, seed) = (1 + self.random.below(1 << 40), self.random.below(u64::MAX));
+        let config = Config { id: NodeId(at as u64 + 1), boot, seed, ..self.config };
+        Node::start(config, disk, &mut self.judge)
+    }
+
+    fn below(&mut self, count: usize) -> usize {
+        self.random.below(count as u64) as usize
+    }
+
+    fn disturb(&mut self) {
+        self.stalls.disturb(&mut self.random, NODES);
+        self.pace = [1, 2, 6, 20, 60][self.below(5)];
+        if !self.is_rough {
+            return;
+        }
+        let leader =
+            self.nodes.iter().find_map(Node::leads).filter(|_| one_in(&mut self.random, 3));
+        let one = leader.unwrap_or_else(|| NodeId(1 + self.random.below(NODES as u64)));
+        self.wire.disturb(&mut self.random, one, NODES);
+        if one_in(&mut self.random, 3) {
+            let at = self.below(NODES);
+            self.nodes[at] = self.start(at, self.nodes[at].disk.clone());
+        }
+    }
+
+    /// One input. Most are followed by a flush, so some come in a batch. A member whose clock stands still is paused.
+    fn step(&mut self) {
+        let (mut at, most) = (self.below(NODES), 1 + self.below(3));
+        match self.random.below(100) {
+            0..8 => {
+                self.judge.now.0 += 1 + self.random.below(self.pace);
+                return (0..NODES).for_each(|at| self.flush(at));
+            }
+            8..62 => at = self.deliver().unwrap_or(at),
+            62..76 => self.turn(at, Part::Log, most),
+            76..88 => self.turn(at, Part::Store, most),
+            88..90 => self.turn(at, Part::Storage, most),
+            90..93 => self.turn(at, Part::Snapshots, most),
+            _ => {
+                let kind = self.below(self.kinds.len());
+                self.call(at, self.kinds[kind]);
+            }
+        }
+        if !one_in(&mut self.random, 5) {
+            self.flush(at);
+        }
+    }
+
+    fn turn(&mut self, at: usize, part: Part, most: usize) {
+        let node = &mut self.nodes[at];
+        match part {
+            _ if self.stalls.has(at, part) => {}
+            Part::Clock => {}
+            Part::Log => node.sync(most),
+            Part::Store => node.apply(most, &mut self.judge),
+            Part::Storage => node.store(),
+            Part::Snapshots => node.obey(),
+        }
+    }
+
+    /// A message arrives. Returns where. Those of this layer come again more often than others.
+    fn deliver(&mut self) -> Option<usize> {
+        let envelope = self.wire.next(&mut self.random)?;
+        let is_of_raft = !matches!(
+            envelope.message,
+            Message::Forward { .. }
+                | Message::Returned { .. }
+                | Message::ReadIndex { .. }
+                | Message::TellLeases { .. }
+        );
+        if !is_of_raft && one_in(&mut self.random, 3) {
+            self.wire.hold(envelope.clone());
+        }
+        Some(self.receive(envelope))
+    }
+
+    fn receive(&mut self, envelope: Envelope) -> usize {
+        let at = envelope.to.0 as usize - 1;
+        self.nodes[at].member.handle(Input::Receive(envelope));
+        at
+    }
+
+    /// A client calls a member.
+    fn call(&mut self, at: usize, kind: Kind) {
+        let lease = LeaseId(1 + self.random.below(LEASES).cast_signed());
+        let (id, ttl) = (self.nodes[at].next_id(), 1 + self.random.below(3).cast_signed());
+        let propose =
+            |action| request::command(id.into(), action, Seconds(1), RequestLimits::USUAL).unwrap();
+        let request = match kind {
+            Kind::Put => {
+                propose(Action::Put(PutRequest { key: "k".into(), ..PutRequest::default() }))
+            }
+            Kind::Read => Request::Read,
+            Kind::Grant => propose(Action::LeaseGrant(LeaseGrantRequest { id: lease.0, ttl })),
+            Kind::Revoke => propose(Action::LeaseRevoke(LeaseRevokeRequest { id: lease.0 })),
+            Kind::Renew => Request::KeepAlive(lease),
+            Kind::TimeToLive => Request::TimeToLive(lease),
+            Kind::Move => Request::MoveLeader(NodeId(1 + self.random.below(NODES as u64))),
+        };
+        self.nodes[at].ask(id, request, &mut self.judge);
+    }
+
+    fn flush(&mut self, at: usize) {
+        if !self.stalls.has(at, Part::Clock) {
+            self.nodes[at].flush(&mut self.wire, &mut self.judge);
+        }
+    }
+
+    /// Nothing goes wrong any more, and nothing new is asked for.
+    fn come_to_rest(&mut self) {
+        self.stalls = Stalls::default();
+        for _ in 0..PATIENCE.0 {
+            while self.move_all() {}
+            let leader = self.nodes.iter().find(|node| node.leads().is_some());
+            let is_at_rest = |node: &Node| leader.is_some_and(|it| node.rests_like(it));
+            if self.nodes.iter().all(is_at_rest) && self.judge.open().is_none() {
+                return;
+            }
+            self.judge.now.0 += PATIENCE.1.0;
+        }
+        let nodes: Vec<String> = self.nodes.iter().map(Node::to_string).collect();
+        panic!("no rest: {}; {}", self.judge.open().unwrap_or_default(), nodes.join("; "));
+    }
+
+    /// Each queue moves once. Returns whether there is more in any.
+    fn move_all(&mut self) -> bool {
+        for envelope in std::mem::take(&mut self.wire.queue) {
+            self.receive(envelope);
+        }
+        for at in 0..NODES {
+            PARTS.into_iter().for_each(|part| self.turn(at, part, usize::MAX));
+            self.flush(at);
+        }
+        !self.wire.queue.is_empty() || self.nodes.iter().any(Node::has_work)
+    }
+}
+
+#[test]
+fn members_keep_their_promises_to_clients_in_any_order_of_events() {
+    let sum = |sum: [u64; 4], Counts { written, renewed, expired, failed }| {
+        [sum[0] + written, sum[1] + renewed, sum[2] + expired, sum[3] + failed]
+    };
+    let sums = (0..200).map(world).fold([0; 4], sum);
+    assert!(sums.iter().all(|sum| *sum > 500), "{sums:?}");
+}

@@ -1,0 +1,210 @@
+//! One member with its store, a disk that is a value, and threads that are queues.
+//!
+//! ```text
+//!   Member --> writes --sync--> disk --receipt--> Member
+//!          --> work   --apply--> Store --answers--> judge, --facts--> Member
+//! ```
+//! A snapshot, like the durable copy of a store, is only a position: the judge makes the store that belongs to it.
+//!
+//! Not here: when a queue moves (`mod.rs`), what must hold (`judge.rs`).
+
+use std::collections::VecDeque;
+use std::fmt;
+
+use bytes::Bytes;
+use quorate_core::actors;
+use quorate_core::member::{Config, Input, Member, Output};
+use quorate_core::raft::{self, Entry, RoleKind, Start, View};
+use quorate_core::request::{Answer, Request};
+use quorate_core::snap::{Chunk, Kept, Order, Piece};
+use quorate_core::store::Store;
+use quorate_core::types::{LogId, NodeId, RequestId, Ticks};
+use quorate_core::wal::Write;
+
+use super::judge::Judge;
+use crate::any_order::Wire;
+use crate::wal::model::{Model, receipt};
+
+/// What outlives a process.
+#[derive(Clone)]
+pub struct Disk {
+    log: Model,
+    /// How far the store's durable copy has come.
+    stored: LogId,
+}
+
+/// What waits for the store.
+enum Work {
+    Apply(Entry),
+    Install(LogId),
+}
+
+/// A process, and its disk.
+pub struct Node {
+    pub member: Member,
+    pub disk: Disk,
+    /// The id of its last request.
+    last: RequestId,
+    /// The time at which it has last run.
+    seen: Ticks,
+    store: Store,
+    writes: VecDeque<Write>,
+    work: VecDeque<Work>,
+    orders: Vec<Order>,
+    /// The snapshot that is to replace the store's durable copy.
+    refill: Option<LogId>,
+}
+
+impl Disk {
+    /// That of a founding member.
+    pub fn founded(judge: &Judge) -> Self {
+        let log = Model { entries: vec![judge.founding()], ..Model::founded() };
+        Self { log, stored: LogId::default() }
+    }
+}
+
+impl Node {
+    /// Starts, and asks to be told when it is ready.
+    pub fn start(config: Config, mut disk: Disk, judge: &mut Judge) -> Self {
+        let Model { hard, base, entries } = disk.log.clone();
+        if disk.stored.index < base.index {
+            disk.stored = base;
+        }
+        let (applied, store) = (disk.stored, judge.store_at(disk.stored));
+        let configuration = store.configuration().clone();
+        let (promised, lost_store) = (None, None);
+        let start = Start { hard, base, entries, applied, configuration, promised, lost_store };
+        let mut member = Member::new(config, start);
+        member.handle(Input::Applied { id: applied, facts: store.facts() });
+        judge.restarted(config.id);
+        let last = RequestId { member: config.id, boot: config.boot, n: 0 };
+        let (writes, work, orders, refill) = Default::default();
+        let mut node =
+            Self { member, disk, last, seen: judge.now, store, writes, work, orders, refill };
+        let id = node.next_id();
+        node.ask(id, Request::CatchUp, judge);
+        node
+    }
+
+    pub fn next_id(&mut self) -> RequestId {
+        self.last.n += 1;
+        self.last
+    }
+
+    pub fn ask(&mut self, id: RequestId, request: Request, judge: &mut Judge) {
+        judge.asked(id, &request);
+        self.member.handle(Input::Request(id, request));
+    }
+
+    /// Its id, if it believes that it leads.
+    pub fn leads(&self) -> Option<NodeId> {
+        (self.member.view().role == RoleKind::Leader).then_some(self.last.member)
+    }
+
+    /// Consensus learns the time last, as in the server, and lets out what follows.
+    pub fn flush(&mut self, wire: &mut Wire, judge: &mut Judge) {
+        let passed = judge.now.0 - std::mem::replace(&mut self.seen, judge.now).0;
+        if passed > 0 {
+            self.member.handle(Input::Tick(Ticks(passed)));
+        }
+        let mut out = Vec::new();
+        self.member.flush(&mut out);
+        let applied = self.store.applied().index;
+        for output in out {
+            match output {
+                Output::Raft(output) => self.pass_on(output, wire, judge),
+                Output::Readable(id) => judge.answered(id, &Answer::Readable, applied),
+                Output::Lease(id, life) => judge.answered(id, &Answer::Lease(life), applied),
+                Output::Reply(id, why) => judge.answered(id, &Answer::Failed(why), applied),
+                Output::Moved(id) => judge.moved(id, self.member.view().leader),
+            }
+        }
+    }
+
+    fn pass_on(&mut self, output: raft::Output, wire: &mut Wire, judge: &mut Judge) {
+        match output {
+            raft::Output::Persist(write) => self.writes.push_back(write),
+            raft::Output::Send(envelope) => wire.queue.push_back(envelope),
+            raft::Output::Apply(group) => {
+                group.entries.iter().for_each(|entry| judge.committed(entry));
+                self.work.extend(group.entries.into_iter().map(Work::Apply));
+            }
+            raft::Output::Install(snapshot) => self.work.push_back(Work::Install(snapshot)),
+            raft::Output::Snapshot(order) => self.orders.push(order),
+        }
+    }
+
+    /// The oldest writes become durable, with one receipt for all.
+    pub fn sync(&mut self, most: usize) {
+        let writes = self.writes.drain(..most.min(self.writes.len()));
+        if let Some(last) = writes.inspect(|write| self.disk.log.apply(write)).last() {
+            self.member.handle(Input::Persisted(receipt(last.number)));
+        }
+    }
+
+    pub fn apply(&mut self, most: usize, judge: &mut Judge) {
+        for work in self.work.drain(..most.min(self.work.len())) {
+            let told = match work {
+                Work::Apply(entry) => {
+                    let effects = self.store.apply(std::slice::from_ref(&entry));
+                    let is_own = |id: &RequestId| RequestId { n: id.n, ..self.last } == *id;
+                    for (id, answer) in effects.answers.iter().filter(|(id, _)| is_own(id)) {
+                        judge.answered(*id, answer, entry.index);
+                    }
+                    Input::Applied { id: entry.id(), facts: effects.facts }
+                }
+                Work::Install(snapshot) => {
+                    self.refill = Some(snapshot);
+                    actors::install(&mut self.store, judge.store_at(snapshot)).1
+                }
+            };
+            self.member.handle(told);
+        }
+    }
+
+    /// The store's durable copy is synced.
+    pub fn store(&mut self) {
+        let refill = self.refill.take();
+        self.disk.stored = refill.unwrap_or(self.store.applied());
+        self.member.handle(refill.map_or(Input::Stored(self.disk.stored.index), Input::Installed));
+    }
+
+    /// Carries out all orders about snapshots, which have one part.
+    pub fn obey(&mut self) {
+        for order in self.orders.drain(..) {
+            let told = match order {
+                Order::Capture { outgoing, offset, .. } => {
+                    let (snapshot, bytes) = (self.store.applied(), Bytes::from_static(b"s"));
+                    let chunk = Chunk { snapshot, offset, bytes, last: true, total: 1 };
+                    Input::Captured { outgoing, chunk }
+                }
+                Order::Keep(Piece { incoming, .. }) => {
+                    let kept = Kept::Whole(self.member.configuration().clone());
+                    Input::Kept { incoming, kept }
+                }
+                Order::Release { .. } | Order::Forget(_) => continue,
+            };
+            self.member.handle(told);
+        }
+    }
+
+    /// Whether something waits in a queue.
+    pub fn has_work(&self) -> bool {
+        !(self.writes.is_empty() && self.work.is_empty() && self.orders.is_empty())
+    }
+
+    /// Whether it has applied all of the leader's log, and nothing is under way in it.
+    pub fn rests_like(&self, leader: &Self) -> bool {
+        let (own, leader) = (self.member.view(), leader.member.view());
+        (own.term, own.leader, self.store.applied()) == (leader.term, leader.leader, leader.last)
+            && self.member.under_way().next().is_none()
+    }
+}
+
+impl fmt::Display for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let View { role, term, applied, last, .. } = self.member.view();
+        write!(f, "n{} {role} term={term} last={last} applied={applied}", self.last.member)?;
+        self.member.under_way().try_for_each(|(what, count)| write!(f, ", {count} {what}"))
+    }
+}
