@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::Member;
+use quorate_core::quorum::Configuration;
 use quorate_core::raft::Entry;
 use quorate_core::request::{Answer, Request, found, requester_of};
 use quorate_core::store::{Fact, Store};
@@ -31,6 +32,8 @@ pub struct Counts {
     pub expired: u64,
     /// Calls that were given up.
     pub failed: u64,
+    /// Entries that change who counts.
+    pub changes: u64,
 }
 
 pub struct Judge {
@@ -83,6 +86,11 @@ impl Judge {
         self.log[0].clone()
     }
 
+    /// The store that has applied all that is committed.
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
     /// The store that has applied the log up to an entry.
     pub fn store_at(&self, last: LogId) -> Store {
         let mut store = Store::new();
@@ -99,6 +107,8 @@ impl Judge {
             assert!(self.decided.insert(id), "{id} is applied twice, or was said not to be");
         }
         self.log.push(entry.clone());
+        let voters = Configuration::in_command(&entry.command);
+        self.counts.changes += u64::from(voters.is_some_and(|voters| voters.is_joint()));
         for fact in self.store.apply(std::slice::from_ref(entry)).facts {
             self.learn(&fact, entry.index);
         }
@@ -147,7 +157,8 @@ impl Judge {
                 self.told_of_lease(id, &call, (*lease, *life), applied);
             }
             (request, Answer::Failed(why)) => {
-                assert!(!self.is_calm && *request != Request::CatchUp, "{id} fails: {why}");
+                let must_succeed = self.is_calm && self.is_member(id.member);
+                assert!(!must_succeed && *request != Request::CatchUp, "{id} fails: {why}");
                 self.counts.failed += 1;
                 if matches!(why, Unavailable::NeverProposed | Unavailable::TooManyRequests) {
                     assert!(self.decided.insert(id), "{id} is applied, and is told: {why}");
@@ -189,9 +200,14 @@ impl Judge {
         }
     }
 
-    /// A call that is not answered, or a lease that has not ended.
+    fn is_member(&self, id: NodeId) -> bool {
+        self.store.members().iter().any(|member| member.id == id.0)
+    }
+
+    /// A call that a member has not answered, or a lease that has not ended.
     pub fn open(&self) -> Option<String> {
-        let call = self.calls.iter().map(|(id, call)| format!("{id} waits since {}", call.at.0));
+        let calls = self.calls.iter().filter(|(id, _)| self.is_member(id.member));
+        let call = calls.map(|(id, call)| format!("{id} waits since {}", call.at.0));
         call.chain(self.store.leases().map(|(id, _)| format!("lease {id} lives"))).next()
     }
 }

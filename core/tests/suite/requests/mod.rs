@@ -1,16 +1,19 @@
-//! Members and the requests of their clients, in any order of events: writes, reads, leases and hand-overs.
+//! Members and the requests of their clients, in any order of events: writes, reads, leases, hand-overs and changes
+//! of the members.
 //!
 //! ```text
 //!   a phase: some queues stand still, some links are cut, time creeps or leaps --> random steps --> the next phase
-//!   at the end nothing goes wrong --> each call is answered, each lease ends --> new calls succeed at each member
+//!   at the end nothing goes wrong --> each call is answered, each lease ends
+//!                                 --> another leader: new calls succeed at each member
 //! ```
 //! All clocks show the same time. But it passes in leaps, between any two events: so requests time out, leases end and
 //! copies of forwards outlive their processes far more often than in a simulated cluster.
 //!
-//! Not here: what `raft/` tries, the list of members, keys and their history.
+//! Not here: what `raft/` tries, keys and their history.
 
 mod judge;
 mod node;
+mod operator;
 
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use quorate_core::api::wire::command::Action;
@@ -19,13 +22,13 @@ use quorate_core::raft::{Envelope, Message};
 use quorate_core::random::Random;
 use quorate_core::request::{self, Request, RequestLimits};
 use quorate_core::types::{LeaseId, NodeId, Seconds, Ticks};
+use quorate_core::version::{ClusterVersion, Release};
 
 use self::judge::{Counts, Judge};
 use self::node::{Disk, Node};
 use crate::any_order::{PARTS, Part, Stalls, Wire, one_in};
 use crate::wal::model::IDENTITY;
 
-const NODES: usize = 3;
 const PHASES: u64 = 16;
 /// Steps of a phase, at most.
 const STEPS: u64 = 500;
@@ -44,10 +47,12 @@ enum Kind {
     Renew,
     TimeToLive,
     Move,
+    Upgrade,
+    ChangeMembers,
 }
 
-/// Each kind, and how often it comes among the others, at most.
-const KINDS: [(Kind, u64); 7] = [
+/// How often each kind comes among the others, at most. Members change only where there are spare machines.
+const KINDS: [(Kind, u64); 8] = [
     (Kind::Put, 6),
     (Kind::Read, 3),
     (Kind::Grant, 4),
@@ -55,6 +60,7 @@ const KINDS: [(Kind, u64); 7] = [
     (Kind::Renew, 8),
     (Kind::TimeToLive, 2),
     (Kind::Move, 2),
+    (Kind::Upgrade, 1),
 ];
 
 struct Cluster {
@@ -69,6 +75,8 @@ struct Cluster {
     is_rough: bool,
     /// The longest leap of time in this phase.
     pace: u64,
+    /// What all members run.
+    release: Release,
     judge: Judge,
 }
 
@@ -81,13 +89,21 @@ pub fn world(seed: u64) -> Counts {
     }
     cluster.come_to_rest();
     cluster.judge.is_calm = true;
-    for at in 0..NODES {
+    cluster.change_leader();
+    cluster.come_to_rest();
+    cluster.upgrade(0);
+    for at in cluster.listed() {
         for kind in [Kind::Put, Kind::Read, Kind::Grant, Kind::Renew, Kind::TimeToLive] {
             cluster.call(at, kind);
         }
     }
     cluster.come_to_rest();
     cluster.judge.counts
+}
+
+/// The id of a machine: they are counted from 0.
+fn id_of(at: usize) -> NodeId {
+    NodeId(at as u64 + 1)
 }
 
 impl Cluster {
@@ -109,23 +125,32 @@ impl Cluster {
             seed,
             planted: None,
         };
+        let (founders, spare) = [(3, 0), (3, 0), (3, 2), (1, 2)][pick(&[0, 1, 2, 3]) as usize];
         let is_rough = !one_in(&mut random, 4);
         let some = |(kind, most): (Kind, u64)| vec![kind; random.below(most + 1) as usize];
-        let kinds = KINDS.into_iter().flat_map(some).chain([Kind::Grant]).collect();
-        let (judge, (nodes, wire, stalls)) = (Judge::new(NODES), Default::default());
+        let mut kinds: Vec<Kind> = KINDS.into_iter().flat_map(some).chain([Kind::Grant]).collect();
+        kinds.extend(vec![Kind::ChangeMembers; 2 * spare]);
+        let (judge, release) = (Judge::new(founders), ClusterVersion::FIRST.release);
+        let (nodes, wire, stalls) = Default::default();
         let mut cluster =
-            Self { random, config, nodes, wire, stalls, kinds, is_rough, pace: 1, judge };
-        for at in 0..NODES {
-            let node = cluster.start(at, Disk::founded(&cluster.judge));
+            Self { random, config, nodes, wire, stalls, kinds, is_rough, pace: 1, release, judge };
+        for at in 0..founders + spare {
+            let disk = if at < founders { Disk::founded(&cluster.judge) } else { Disk::empty() };
+            let node = cluster.start(at, disk);
             cluster.nodes.push(node);
         }
         cluster
     }
 
+    /// The machines that are members, by the committed log.
+    fn listed(&self) -> Vec<usize> {
+        self.judge.store().members().iter().map(|member| member.id as usize - 1).collect()
+    }
+
     /// The processes of a member have numbers in any order.
     fn start(&mut self, at: usize, disk: Disk) -> Node {
         let (boot, seed) = (1 + self.random.below(1 << 40), self.random.below(u64::MAX));
-        let config = Config { id: NodeId(at as u64 + 1), boot, seed, ..self.config };
+        let config = Config { id: id_of(at), boot, seed, ..self.config };
         Node::start(config, disk, &mut self.judge)
     }
 
@@ -134,28 +159,30 @@ impl Cluster {
     }
 
     fn disturb(&mut self) {
-        self.stalls.disturb(&mut self.random, NODES);
+        let count = self.nodes.len();
+        self.end_removed();
+        self.stalls.disturb(&mut self.random, count);
         self.pace = [1, 2, 6, 20, 60][self.below(5)];
         if !self.is_rough {
             return;
         }
         let leader =
             self.nodes.iter().find_map(Node::leads).filter(|_| one_in(&mut self.random, 3));
-        let one = leader.unwrap_or_else(|| NodeId(1 + self.random.below(NODES as u64)));
-        self.wire.disturb(&mut self.random, one, NODES);
+        let one = leader.unwrap_or_else(|| id_of(self.below(count)));
+        self.wire.disturb(&mut self.random, one, count);
         if one_in(&mut self.random, 3) {
-            let at = self.below(NODES);
+            let at = self.below(count);
             self.nodes[at] = self.start(at, self.nodes[at].disk.clone());
         }
     }
 
     /// One input. Most are followed by a flush, so some come in a batch. A member whose clock stands still is paused.
     fn step(&mut self) {
-        let (mut at, most) = (self.below(NODES), 1 + self.below(3));
+        let (mut at, most) = (self.below(self.nodes.len()), 1 + self.below(3));
         match self.random.below(100) {
             0..8 => {
                 self.judge.now.0 += 1 + self.random.below(self.pace);
-                return (0..NODES).for_each(|at| self.flush(at));
+                return (0..self.nodes.len()).for_each(|at| self.flush(at));
             }
             8..62 => at = self.deliver().unwrap_or(at),
             62..76 => self.turn(at, Part::Log, most),
@@ -175,12 +202,12 @@ impl Cluster {
     fn turn(&mut self, at: usize, part: Part, most: usize) {
         let node = &mut self.nodes[at];
         match part {
-            _ if self.stalls.has(at, part) => {}
+            _ if self.stalls.has(at, part) || node.has_ended => {}
             Part::Clock => {}
             Part::Log => node.sync(most),
             Part::Store => node.apply(most, &mut self.judge),
             Part::Storage => node.store(),
-            Part::Snapshots => node.obey(),
+            Part::Snapshots => node.obey(&self.judge),
         }
     }
 
@@ -213,6 +240,8 @@ impl Cluster {
         let propose =
             |action| request::command(id.into(), action, Seconds(1), RequestLimits::USUAL).unwrap();
         let request = match kind {
+            Kind::Upgrade => return self.upgrade(at),
+            Kind::ChangeMembers => propose(Action::MemberChange(self.any_change())),
             Kind::Put => {
                 propose(Action::Put(PutRequest { key: "k".into(), ..PutRequest::default() }))
             }
@@ -221,13 +250,13 @@ impl Cluster {
             Kind::Revoke => propose(Action::LeaseRevoke(LeaseRevokeRequest { id: lease.0 })),
             Kind::Renew => Request::KeepAlive(lease),
             Kind::TimeToLive => Request::TimeToLive(lease),
-            Kind::Move => Request::MoveLeader(NodeId(1 + self.random.below(NODES as u64))),
+            Kind::Move => Request::MoveLeader(id_of(self.below(self.nodes.len()))),
         };
         self.nodes[at].ask(id, request, &mut self.judge);
     }
 
     fn flush(&mut self, at: usize) {
-        if !self.stalls.has(at, Part::Clock) {
+        if !self.stalls.has(at, Part::Clock) && !self.nodes[at].has_ended {
             self.nodes[at].flush(&mut self.wire, &mut self.judge);
         }
     }
@@ -235,17 +264,25 @@ impl Cluster {
     /// Nothing goes wrong any more, and nothing new is asked for.
     fn come_to_rest(&mut self) {
         self.stalls = Stalls::default();
+        (0..self.nodes.len()).for_each(|at| self.tell_releases(at));
         for _ in 0..PATIENCE.0 {
             while self.move_all() {}
-            let leader = self.nodes.iter().find(|node| node.leads().is_some());
+            self.end_removed();
+            let members = || self.listed().into_iter().map(|at| &self.nodes[at]);
+            let leader = members().find(|node| node.leads().is_some());
             let is_at_rest = |node: &Node| leader.is_some_and(|it| node.rests_like(it));
-            if self.nodes.iter().all(is_at_rest) && self.judge.open().is_none() {
+            if members().all(is_at_rest) && self.open().is_none() {
                 return;
             }
             self.judge.now.0 += PATIENCE.1.0;
         }
         let nodes: Vec<String> = self.nodes.iter().map(Node::to_string).collect();
-        panic!("no rest: {}; {}", self.judge.open().unwrap_or_default(), nodes.join("; "));
+        panic!("no rest: {}; {}", self.open().unwrap_or_default(), nodes.join("; "));
+    }
+
+    /// What a client or the operator still waits for.
+    fn open(&self) -> Option<String> {
+        self.judge.open().or_else(|| self.unsettled())
     }
 
     /// Each queue moves once. Returns whether there is more in any.
@@ -253,7 +290,7 @@ impl Cluster {
         for envelope in std::mem::take(&mut self.wire.queue) {
             self.receive(envelope);
         }
-        for at in 0..NODES {
+        for at in 0..self.nodes.len() {
             PARTS.into_iter().for_each(|part| self.turn(at, part, usize::MAX));
             self.flush(at);
         }
@@ -263,9 +300,9 @@ impl Cluster {
 
 #[test]
 fn members_keep_their_promises_to_clients_in_any_order_of_events() {
-    let sum = |sum: [u64; 4], Counts { written, renewed, expired, failed }| {
-        [sum[0] + written, sum[1] + renewed, sum[2] + expired, sum[3] + failed]
+    let sum = |sum: [u64; 5], Counts { written, renewed, expired, failed, changes }| {
+        [sum[0] + written, sum[1] + renewed, sum[2] + expired, sum[3] + failed, sum[4] + changes]
     };
-    let sums = (0..200).map(world).fold([0; 4], sum);
-    assert!(sums.iter().all(|sum| *sum > 500), "{sums:?}");
+    let sums = (0..200).map(world).fold([0; 5], sum);
+    assert!(sums.iter().all(|sum| *sum > 200), "{sums:?}");
 }

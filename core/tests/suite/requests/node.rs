@@ -18,7 +18,7 @@ use quorate_core::raft::{self, Entry, RoleKind, Start, View};
 use quorate_core::request::{Answer, Request};
 use quorate_core::snap::{Chunk, Kept, Order, Piece};
 use quorate_core::store::Store;
-use quorate_core::types::{LogId, NodeId, RequestId, Ticks};
+use quorate_core::types::{HardState, LogId, NodeId, RequestId, Ticks};
 use quorate_core::wal::Write;
 
 use super::judge::Judge;
@@ -43,6 +43,8 @@ enum Work {
 pub struct Node {
     pub member: Member,
     pub disk: Disk,
+    /// Whether it was removed, and does nothing any more.
+    pub has_ended: bool,
     /// The id of its last request.
     last: RequestId,
     /// The time at which it has last run.
@@ -59,6 +61,12 @@ impl Disk {
     /// That of a founding member.
     pub fn founded(judge: &Judge) -> Self {
         let log = Model { entries: vec![judge.founding()], ..Model::founded() };
+        Self { log, stored: LogId::default() }
+    }
+
+    /// That of a machine that may be added.
+    pub fn empty() -> Self {
+        let log = Model { hard: HardState::default(), entries: Vec::new(), ..Model::founded() };
         Self { log, stored: LogId::default() }
     }
 }
@@ -78,9 +86,19 @@ impl Node {
         member.handle(Input::Applied { id: applied, facts: store.facts() });
         judge.restarted(config.id);
         let last = RequestId { member: config.id, boot: config.boot, n: 0 };
-        let (writes, work, orders, refill) = Default::default();
-        let mut node =
-            Self { member, disk, last, seen: judge.now, store, writes, work, orders, refill };
+        let (has_ended, writes, work, orders, refill) = Default::default();
+        let mut node = Self {
+            member,
+            disk,
+            has_ended,
+            last,
+            seen: judge.now,
+            store,
+            writes,
+            work,
+            orders,
+            refill,
+        };
         let id = node.next_id();
         node.ask(id, Request::CatchUp, judge);
         node
@@ -170,7 +188,7 @@ impl Node {
     }
 
     /// Carries out all orders about snapshots, which have one part.
-    pub fn obey(&mut self) {
+    pub fn obey(&mut self, judge: &Judge) {
         for order in self.orders.drain(..) {
             let told = match order {
                 Order::Capture { outgoing, offset, .. } => {
@@ -178,8 +196,8 @@ impl Node {
                     let chunk = Chunk { snapshot, offset, bytes, last: true, total: 1 };
                     Input::Captured { outgoing, chunk }
                 }
-                Order::Keep(Piece { incoming, .. }) => {
-                    let kept = Kept::Whole(self.member.configuration().clone());
+                Order::Keep(Piece { incoming, chunk, .. }) => {
+                    let kept = Kept::Whole(judge.store_at(chunk.snapshot).configuration().clone());
                     Input::Kept { incoming, kept }
                 }
                 Order::Release { .. } | Order::Forget(_) => continue,
@@ -190,7 +208,8 @@ impl Node {
 
     /// Whether something waits in a queue.
     pub fn has_work(&self) -> bool {
-        !(self.writes.is_empty() && self.work.is_empty() && self.orders.is_empty())
+        let is_idle = self.writes.is_empty() && self.work.is_empty() && self.orders.is_empty();
+        !is_idle && !self.has_ended
     }
 
     /// Whether it has applied all of the leader's log, and nothing is under way in it.
