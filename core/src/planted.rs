@@ -556,6 +556,9 @@ bugs! {
     /// What has come of a snapshot stays, though another leader has sent the entries since. Found in this
     /// project. Takes: a leader that ends while it sends a snapshot. Caught by: nothing is kept without a reason.
     OvertakenSnapshotStays = "overtaken-snapshot-stays",
+    /// The store that was being made of a snapshot stays in memory when that is given up. Found in this project. Takes:
+    /// the same. Caught by: nothing is kept without a reason.
+    HalfLoadedStoreStays = "half-loaded-store-stays",
     /// A read that comes while a leader asks whether it still leads relies on the answers to that question. Raft
     /// thesis §6.4. Takes: a leader that wakes up with old answers and new reads. Caught by: linearizability; an
     /// answer holds.

@@ -32,7 +32,8 @@ pub struct Snapshotter {
     budget: usize,
     snapshot_files: SnapshotFiles,
     captures: BTreeMap<OutgoingId, Capture>,
-    incoming: Option<(IncomingId, Reader)>,
+    /// The snapshot that is received, and the store that is made of it meanwhile.
+    incoming: Option<(IncomingId, LogId, Reader)>,
     /// The store that a complete snapshot contains, until it is installed or forgotten.
     ready: Option<(LogId, Store)>,
 }
@@ -98,6 +99,12 @@ impl Snapshotter {
         self.captures.len()
     }
 
+    /// Whether it has a store, or a part of one, that is made of a received snapshot.
+    #[must_use]
+    pub fn holds_store(&self) -> bool {
+        self.incoming.is_some() || self.ready.is_some()
+    }
+
     /// Checks a received chunk and plans to keep it. If it is refused, also returns what is wrong
     /// with it.
     pub fn keep(&mut self, piece: &Piece, out: &mut Vec<FileOp>) -> (Unkept, Option<Damage>) {
@@ -118,11 +125,11 @@ impl Snapshotter {
         if chunk.offset == 0 {
             let Identity { cluster, member } = self.identity;
             let loader = Loader::with_planted(self.planted, member);
-            self.incoming = Some((incoming, Reader::new(cluster, loader)));
+            self.incoming = Some((incoming, chunk.snapshot, Reader::new(cluster, loader)));
         }
-        let incoming = self.incoming.as_mut().filter(|(id, _)| *id == incoming);
+        let incoming = self.incoming.as_mut().filter(|(id, ..)| *id == incoming);
         // After a refusal, later chunks of the same incoming snapshot are refused as well.
-        let (_, reader) = incoming.ok_or_else(|| Damage::snapshot("has no beginning"))?;
+        let (.., reader) = incoming.ok_or_else(|| Damage::snapshot("has no beginning"))?;
         let read = reader.part(&chunk.bytes);
         let read = read.and_then(|()| match (chunk.last, reader.blocks().is_done()) {
             (true, _) => reader.finish(chunk.snapshot).map(Some),
@@ -151,8 +158,11 @@ impl Snapshotter {
         }
     }
 
-    /// Plans to remove what was kept of a snapshot.
+    /// Frees what was made of a snapshot, and plans to remove what was kept of it.
     pub fn forget(&mut self, snapshot: LogId, out: &mut Vec<FileOp>) {
+        if !planted!(self.planted, Bug::HalfLoadedStoreStays) {
+            self.incoming.take_if(|(_, incoming, _)| *incoming == snapshot);
+        }
         self.ready.take_if(|(ready, _)| *ready == snapshot);
         self.snapshot_files.forget(snapshot, out);
     }

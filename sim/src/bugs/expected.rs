@@ -160,7 +160,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::MendedLogKeepsTerm => &[Durability, Assertion],
         Bug::PauseTakenForSilence => &[Patience],
         Bug::RefusedSnapshotAtOnce => &[Thrift],
-        Bug::OvertakenSnapshotStays => &[NothingKept],
+        Bug::OvertakenSnapshotStays | Bug::HalfLoadedStoreStays => &[NothingKept],
         Bug::SnapshotAcknowledgedEarly | Bug::PromiseRemovedEarly => &[Durability],
         Bug::SnapshotAwaitsQuiet => &[Liveness],
         Bug::LeavingMembersStay | Bug::ChangeWithoutSight => &[EntryEffects],

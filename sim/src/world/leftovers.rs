@@ -44,6 +44,9 @@ impl World {
         if running.snapshots.captures() > 0 {
             return Some("a capture of its store, though nobody gets a snapshot");
         }
+        if running.snapshots.holds_store() {
+            return Some("a second store, though it gets no snapshot");
+        }
         if running.store.has_to_sweep() {
             return Some("history that was compacted");
         }

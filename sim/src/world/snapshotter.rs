@@ -92,6 +92,11 @@ impl Snapshots {
         self.snapshotter.captures()
     }
 
+    /// Whether there is a store, or a part of one, that is made of a received snapshot.
+    pub fn holds_store(&self) -> bool {
+        self.snapshotter.holds_store()
+    }
+
     /// Whether a piece begins where the last one of the same snapshot ended.
     fn follows(&mut self, piece: &Piece) -> bool {
         let Piece { incoming, chunk, .. } = piece;
@@ -256,7 +261,13 @@ impl World {
                         }
                     }
                 }
-                Some(Order::Forget(snapshot)) => snapshots.snapshotter.forget(snapshot, &mut ops),
+                Some(Order::Forget(snapshot)) => {
+                    snapshots.snapshotter.forget(snapshot, &mut ops);
+                    if snapshots.holds_store() {
+                        let what = format!("{} keeps a store of snapshot {snapshot}", Name(member));
+                        return Violation::of(Invariant::NothingKept, what);
+                    }
+                }
             }
         }
         let Some(running) = self.hosts[member].running() else { return Ok(()) };
