@@ -197,6 +197,17 @@ mod tests {
     }
 
     #[test]
+    fn a_compaction_that_has_failed_is_asked_for_again_though_nobody_writes() {
+        let mut machine = AutoCompaction::new(Retention::Revisions(5, Ticks(1)), None);
+        for done in [false, true] {
+            machine.step(CompactionInput::Tick(Ticks(1)));
+            let next = machine.step(CompactionInput::Seen { revision: 20, leads: true });
+            assert_eq!(next, CompactionStep::Compact(15));
+            machine.step(CompactionInput::Answered(done));
+        }
+    }
+
+    #[test]
     fn a_follower_only_takes_notes() {
         let mut machine = AutoCompaction::new(Retention::Time(Ticks(10)), None);
         let mut seen = |revision, leads| {

@@ -40,6 +40,11 @@ pub fn one_in(random: &mut Random, count: u64) -> bool {
 }
 
 impl Stalls {
+    /// Only this one.
+    pub fn of(at: usize, part: Part) -> Self {
+        Self([(at, part)].into())
+    }
+
     /// Some parts of so many nodes stop, and half of the others go on.
     pub fn disturb(&mut self, random: &mut Random, nodes: usize) {
         for stall in (0..nodes).flat_map(|at| PARTS.map(|part| (at, part))) {

@@ -277,8 +277,15 @@ fn who_gives_up_while_there_is_no_leader_asks_again() {
     let b = room.calls.get_mut("b").unwrap();
     b.give_up();
     let asked = b.next();
-    b.answered(Err(Failure::Unavailable(Unavailable::LeaderChanged)));
-    assert_eq!(b.next(), asked);
+    for why in [
+        Unavailable::LeaderChanged,
+        Unavailable::Timeout,
+        Unavailable::TimeoutLeaderLost,
+        Unavailable::NeverProposed,
+    ] {
+        b.answered(Err(Failure::Unavailable(why)));
+        assert_eq!(b.next(), asked, "{why}");
+    }
     says(&mut room, &["b: delete l/b if it may"]);
 }
 

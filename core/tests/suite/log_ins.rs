@@ -6,6 +6,8 @@ use quorate_core::actors::{Attempt, Crowded, LogIns, Source};
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
 
+use crate::footprint::assert_holds_no_more;
+
 const A: Source = Source(1);
 const B: Source = Source(2);
 
@@ -107,7 +109,7 @@ struct Waiting {
 }
 
 /// Whoever may have a turn gets it before anybody else has two, nobody waits who need not, and nobody has one
-/// who must wait.
+/// who must wait. In the end nothing is left of anybody.
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let (sources, parallel) = (1 + random.below(5), 1 + random.below(3));
@@ -166,6 +168,25 @@ pub fn world(seed: u64) {
             own.for_each(|it| it.passed.clear());
         }
     }
+    waiting.into_keys().for_each(|attempt| log_ins.leave(Attempt(attempt)));
+    running.into_keys().for_each(|attempt| log_ins.skip(Attempt(attempt)));
+    check_end(log_ins, wrong.into_keys());
+}
+
+/// Those who were wrong get it right, and a last one comes and goes.
+fn check_end(mut log_ins: LogIns, wrong: impl Iterator<Item = (u64, u64)>) {
+    let log_in = |log_ins: &mut LogIns, source, user: u64| {
+        arrive(log_ins, &[(0, Source(source), &user.to_string())]);
+        assert_eq!(log_ins.begin(), Some(Attempt(0)));
+        log_ins.finish(Attempt(0), true);
+    };
+    log_ins.tick(Ticks(100));
+    wrong.chain([(0, 0)]).for_each(|(source, user)| log_in(&mut log_ins, source, user));
+    arrive(&mut log_ins, &[(0, A, "ann")]);
+    log_ins.leave(Attempt(0));
+    let mut new = LogIns::new(1);
+    log_in(&mut new, 0, 0);
+    assert_holds_no_more(&log_ins, &new);
 }
 
 #[test]

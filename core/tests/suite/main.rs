@@ -14,6 +14,7 @@
 //! store             the key space beside models of it; store/support is a store with log and disk
 //! wal               the log on a disk that tears, forgets and rots
 //! watch             the hub against everything that a watcher is promised
+//! footprint         whether a machine that everybody has left holds nothing
 //! planted_leases    the bugs of the past (in a planted build)
 //! ```
 //! `sim/worlds/` compiles some of these files once more: what a seed decides there is also run by the simulator, with
@@ -27,6 +28,7 @@ mod backup;
 mod callers;
 mod codec;
 mod discovery;
+mod footprint;
 mod fuzz;
 mod keep_alive;
 mod link;

@@ -23,6 +23,21 @@ fn founders_do_not_wait_for_a_member_that_stays_silent() {
     assert_eq!(newcomer.verdict(), Some(Verdict::Join));
 }
 
+/// The other one has lost its directory, and would found the cluster anew.
+#[test]
+fn who_has_heard_of_the_cluster_does_not_forget_it_when_that_member_goes_down() {
+    let (old, emptied) = (NodeId(2), NodeId(3));
+    let mut newcomer = Newcomer::new([old, emptied]);
+    for input in [
+        Input::Answered(old, JoinReply::Remembered { founder: false, joined: true }),
+        Input::Unreached(old),
+        Input::Answered(emptied, JoinReply::Remembered { founder: true, joined: false }),
+    ] {
+        newcomer.step(input, &mut Vec::new());
+    }
+    assert_eq!(newcomer.verdict(), None);
+}
+
 /// One member remembers another directory, which may have joined. The others know better.
 #[test]
 fn who_is_refused_by_one_may_still_be_let_in_by_a_quorum() {

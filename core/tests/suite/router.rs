@@ -127,6 +127,15 @@ fn who_waits_is_counted_until_it_is_answered_or_goes() {
 }
 
 #[test]
+fn who_gives_up_before_the_member_is_ready_leaves_nothing() {
+    let new = || Waiters::new(NodeId(1), 1, WaitLimits { calls: 1, bytes: 1 });
+    let mut waiters = new();
+    let gone = waiters.wait_until_ready(()).unwrap();
+    waiters.take(gone);
+    crate::footprint::assert_holds_no_more(&waiters, &new());
+}
+
+#[test]
 fn the_pages_of_a_read_show_one_revision() {
     let mut store = store(&["a", "b", "c"]);
     let mut route = route(everything(false)).unwrap();

@@ -21,6 +21,8 @@ mod any_order;
 mod backup;
 #[path = "../../../core/tests/suite/discovery.rs"]
 mod discovery;
+#[path = "../../../core/tests/suite/footprint.rs"]
+mod footprint;
 #[path = "../../../core/tests/suite/keep_alive.rs"]
 mod keep_alive;
 #[path = "../../../core/tests/suite/log_ins.rs"]

@@ -57,19 +57,25 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
     let (mut hits, mut kept_over_a_write) = (0, 0);
     let (mut random, mut member) = (Random::new(seed), Member::default());
     let (mut cache, mut newest) = (Cache::new(limits), 0);
+    // Writes through the proxy whose answers are still on their way, in any order.
+    let mut writes = Vec::new();
     for now in 0..steps {
         let now = Ticks(now);
-        match random.below(12) {
+        match random.below(13) {
             0 => member.0.push(b'a' + random.below(6) as u8), // Somebody else writes.
             1 => {
                 let key = [b'a' + random.below(6) as u8];
                 member.0.push(key[0]);
+                writes.push((key, member.revision()));
+            }
+            3 | 4 if !writes.is_empty() => {
+                let (key, revision) = writes.remove(random.below(writes.len() as u64) as usize);
                 let before = cache.len();
                 // What was deleted with it is between the others.
                 let range = KeyRange::Span(b"a", b"g");
                 let touched = if random.below(3) == 0 { range } else { KeyRange::One(&key) };
-                cache.wrote(Member::header(member.revision()), &[touched]);
-                newest = member.revision();
+                cache.wrote(Member::header(revision), &[touched]);
+                newest = newest.max(revision);
                 kept_over_a_write += usize::from(before > 0 && !cache.is_empty());
             }
             2 => {

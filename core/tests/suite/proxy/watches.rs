@@ -13,6 +13,7 @@ use quorate_core::random::Random;
 use quorate_core::watch::{Ending, StreamId};
 
 use super::member::Member;
+use crate::footprint::assert_holds_no_more;
 
 /// A client that notes what it hears.
 #[derive(Default)]
@@ -218,6 +219,15 @@ impl World {
     }
 
     /// Everybody hears everything. Then few watchers are left at the member.
+    /// All clients leave.
+    fn leave(&mut self, new: &Self) {
+        for client in std::mem::take(&mut self.clients).into_keys() {
+            self.step(WatchInput::Close(client));
+        }
+        (0..200).for_each(|_| self.work());
+        assert_holds_no_more(&self.proxy, &new.proxy);
+    }
+
     fn finish(&mut self) {
         if !self.is_connected {
             self.change_connection();
@@ -253,6 +263,7 @@ pub fn world(seed: u64, steps: usize) -> (usize, usize) {
     let mut world = World::new(seed);
     (0..steps).for_each(|_| world.act());
     world.finish();
+    world.leave(&World::new(seed));
     (world.compacted, world.finished)
 }
 

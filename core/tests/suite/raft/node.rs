@@ -56,7 +56,8 @@ pub struct Node {
     applied: LogId,
     /// The snapshot that is to replace the store's durable copy.
     refill: Option<LogId>,
-    captures: BTreeMap<OutgoingId, LogId>,
+    /// The state that each outgoing snapshot holds; none if the store was replaced since it began.
+    captures: BTreeMap<OutgoingId, Option<LogId>>,
 }
 
 impl Disk {
@@ -155,6 +156,7 @@ impl Node {
             let (Work::Apply(id) | Work::Install(id)) = work;
             if matches!(work, Work::Install(_)) {
                 (self.disk.stored, self.refill) = (LogId::default(), Some(id));
+                self.captures.values_mut().for_each(|state| *state = None);
             }
             self.applied = id;
             self.raft.applied(id.index);
@@ -176,7 +178,8 @@ impl Node {
     pub fn obey(&mut self, parts: u64, judge: &Judge) {
         match self.orders.pop_front() {
             Some(Order::Capture { outgoing, offset, .. }) => {
-                let snapshot = *self.captures.entry(outgoing).or_insert(self.applied);
+                let state = self.captures.entry(outgoing).or_insert(Some(self.applied));
+                let Some(snapshot) = *state else { return };
                 let (bytes, last) = (Bytes::from_static(b"s"), offset + 1 == parts);
                 self.raft.captured(outgoing, Chunk { snapshot, offset, bytes, last, total: parts });
             }

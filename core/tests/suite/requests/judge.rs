@@ -49,6 +49,8 @@ pub struct Judge {
     /// The requests that are in the log, or must never get there.
     decided: BTreeSet<RequestId>,
     leases: Vec<Lease>,
+    /// How far the log on each machine's disk has ever come.
+    longest: BTreeMap<NodeId, Index>,
 }
 
 struct Call {
@@ -56,6 +58,8 @@ struct Call {
     /// When it came, and what was committed then.
     at: Ticks,
     committed: Index,
+    /// Whether it is a write that a snapshot may hold, so that its member cannot know of it (KV-38).
+    is_hidden: bool,
 }
 
 /// One life of a lease.
@@ -75,9 +79,10 @@ impl Judge {
     pub fn new(members: usize) -> Self {
         let members = (1..=members as u64).map(|id| Member { id, ..Member::default() });
         let founding = Entry { index: Index(1), term: Term(1), command: found(members.collect()) };
-        let (counts, log, calls, decided, leases) = Default::default();
+        let (counts, log, calls, decided, leases, longest) = Default::default();
         let (now, store) = (Ticks(0), Store::new());
-        let mut judge = Self { now, is_calm: false, counts, log, store, calls, decided, leases };
+        let mut judge =
+            Self { now, is_calm: false, counts, log, store, calls, decided, leases, longest };
         judge.committed(&founding);
         judge
     }
@@ -96,6 +101,14 @@ impl Judge {
         let mut store = Store::new();
         self.log[..last.index.0 as usize].iter().for_each(|entry| drop(store.replay(entry)));
         store
+    }
+
+    pub fn written(&mut self, member: NodeId, last: Index) {
+        self.longest.insert(member, self.longest_log(member).max(last));
+    }
+
+    pub fn longest_log(&self, member: NodeId) -> Index {
+        self.longest.get(&member).copied().unwrap_or(Index(1))
     }
 
     /// A member hands an entry to its store.
@@ -129,12 +142,19 @@ impl Judge {
 
     pub fn asked(&mut self, id: RequestId, request: &Request) {
         let (request, committed) = (request.clone(), self.store.applied().index);
-        self.calls.insert(id, Call { request, at: self.now, committed });
+        self.calls.insert(id, Call { request, at: self.now, committed, is_hidden: false });
     }
 
     /// The calls of a member's former process stay without an answer.
     pub fn restarted(&mut self, member: NodeId) {
         self.calls.retain(|id, _| id.member != member);
+    }
+
+    /// A member installs a snapshot.
+    pub fn installed(&mut self, member: NodeId) {
+        for (_, call) in self.calls.iter_mut().filter(|(id, _)| id.member == member) {
+            call.is_hidden = matches!(call.request, Request::Propose(_));
+        }
     }
 
     /// A member whose store has `applied` so far answers. The first answer counts.
@@ -157,7 +177,7 @@ impl Judge {
                 self.told_of_lease(id, &call, (*lease, *life), applied);
             }
             (request, Answer::Failed(why)) => {
-                let must_succeed = self.is_calm && self.is_member(id.member);
+                let must_succeed = self.is_calm && self.is_member(id.member) && !call.is_hidden;
                 assert!(!must_succeed && *request != Request::CatchUp, "{id} fails: {why}");
                 self.counts.failed += 1;
                 if matches!(why, Unavailable::NeverProposed | Unavailable::TooManyRequests) {

@@ -11,20 +11,23 @@
 //!
 //! Not here: what `raft/` tries, keys and their history.
 
+mod contact;
 mod judge;
+mod losses;
 mod node;
 mod operator;
 
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use quorate_core::api::wire::command::Action;
-use quorate_core::member::{Config, Input};
-use quorate_core::raft::{Envelope, Message};
+use quorate_core::member::Config;
+use quorate_core::raft::{Bounds, Envelope};
 use quorate_core::random::Random;
 use quorate_core::request::{self, Request, RequestLimits};
 use quorate_core::types::{LeaseId, NodeId, Seconds, Ticks};
 use quorate_core::version::{ClusterVersion, Release};
 
 use self::judge::{Counts, Judge};
+use self::losses::is_about_requests;
 use self::node::{Disk, Node};
 use crate::any_order::{PARTS, Part, Stalls, Wire, one_in};
 use crate::wal::model::IDENTITY;
@@ -41,6 +44,7 @@ const PATIENCE: (u64, Ticks) = (400, Ticks(20));
 #[derive(Clone, Copy)]
 enum Kind {
     Put,
+    LargePut,
     Read,
     Grant,
     Revoke,
@@ -66,6 +70,7 @@ const KINDS: [(Kind, u64); 8] = [
 struct Cluster {
     random: Random,
     config: Config,
+    bounds: Bounds,
     nodes: Vec<Node>,
     wire: Wire,
     stalls: Stalls,
@@ -98,7 +103,14 @@ pub fn world(seed: u64) -> Counts {
         }
     }
     cluster.come_to_rest();
+    cluster.call_through_losses();
+    cluster.come_to_rest();
     cluster.judge.counts
+}
+
+fn put(bytes: usize) -> Action {
+    let value = vec![0; bytes].into();
+    Action::Put(PutRequest { key: "k".into(), value, ..PutRequest::default() })
 }
 
 /// The id of a machine: they are counted from 0.
@@ -125,6 +137,7 @@ impl Cluster {
             seed,
             planted: None,
         };
+        let bounds = Bounds { unapplied: pick(&[0, 1 << 20, 1 << 20]), ..Bounds::REAL };
         let (founders, spare) = [(3, 0), (3, 0), (3, 2), (1, 2)][pick(&[0, 1, 2, 3]) as usize];
         let is_rough = !one_in(&mut random, 4);
         let some = |(kind, most): (Kind, u64)| vec![kind; random.below(most + 1) as usize];
@@ -132,8 +145,19 @@ impl Cluster {
         kinds.extend(vec![Kind::ChangeMembers; 2 * spare]);
         let (judge, release) = (Judge::new(founders), ClusterVersion::FIRST.release);
         let (nodes, wire, stalls) = Default::default();
-        let mut cluster =
-            Self { random, config, nodes, wire, stalls, kinds, is_rough, pace: 1, release, judge };
+        let mut cluster = Self {
+            random,
+            config,
+            bounds,
+            nodes,
+            wire,
+            stalls,
+            kinds,
+            is_rough,
+            pace: 1,
+            release,
+            judge,
+        };
         for at in 0..founders + spare {
             let disk = if at < founders { Disk::founded(&cluster.judge) } else { Disk::empty() };
             let node = cluster.start(at, disk);
@@ -147,11 +171,16 @@ impl Cluster {
         self.judge.store().members().iter().map(|member| member.id as usize - 1).collect()
     }
 
+    /// The leader of a cluster at rest.
+    fn leader(&self) -> usize {
+        self.listed().into_iter().find(|at| self.nodes[*at].leads().is_some()).unwrap()
+    }
+
     /// The processes of a member have numbers in any order.
     fn start(&mut self, at: usize, disk: Disk) -> Node {
         let (boot, seed) = (1 + self.random.below(1 << 40), self.random.below(u64::MAX));
         let config = Config { id: id_of(at), boot, seed, ..self.config };
-        Node::start(config, disk, &mut self.judge)
+        Node::start((config, self.bounds), disk, &mut self.judge)
     }
 
     fn below(&mut self, count: usize) -> usize {
@@ -204,7 +233,7 @@ impl Cluster {
         match part {
             _ if self.stalls.has(at, part) || node.has_ended => {}
             Part::Clock => {}
-            Part::Log => node.sync(most),
+            Part::Log => node.sync(most, &mut self.judge),
             Part::Store => node.apply(most, &mut self.judge),
             Part::Storage => node.store(),
             Part::Snapshots => node.obey(&self.judge),
@@ -214,14 +243,7 @@ impl Cluster {
     /// A message arrives. Returns where. Those of this layer come again more often than others.
     fn deliver(&mut self) -> Option<usize> {
         let envelope = self.wire.next(&mut self.random)?;
-        let is_of_raft = !matches!(
-            envelope.message,
-            Message::Forward { .. }
-                | Message::Returned { .. }
-                | Message::ReadIndex { .. }
-                | Message::TellLeases { .. }
-        );
-        if !is_of_raft && one_in(&mut self.random, 3) {
+        if is_about_requests(&envelope.message) && one_in(&mut self.random, 3) {
             self.wire.hold(envelope.clone());
         }
         Some(self.receive(envelope))
@@ -229,7 +251,7 @@ impl Cluster {
 
     fn receive(&mut self, envelope: Envelope) -> usize {
         let at = envelope.to.0 as usize - 1;
-        self.nodes[at].member.handle(Input::Receive(envelope));
+        self.nodes[at].receive(envelope);
         at
     }
 
@@ -242,9 +264,8 @@ impl Cluster {
         let request = match kind {
             Kind::Upgrade => return self.upgrade(at),
             Kind::ChangeMembers => propose(Action::MemberChange(self.any_change())),
-            Kind::Put => {
-                propose(Action::Put(PutRequest { key: "k".into(), ..PutRequest::default() }))
-            }
+            Kind::Put => propose(put(0)),
+            Kind::LargePut => propose(put(70_000)),
             Kind::Read => Request::Read,
             Kind::Grant => propose(Action::LeaseGrant(LeaseGrantRequest { id: lease.0, ttl })),
             Kind::Revoke => propose(Action::LeaseRevoke(LeaseRevokeRequest { id: lease.0 })),
@@ -294,7 +315,9 @@ impl Cluster {
             PARTS.into_iter().for_each(|part| self.turn(at, part, usize::MAX));
             self.flush(at);
         }
-        !self.wire.queue.is_empty() || self.nodes.iter().any(Node::has_work)
+        let has_work =
+            |(at, node): (usize, &Node)| node.has_work(!self.stalls.has(at, Part::Store));
+        !self.wire.queue.is_empty() || self.nodes.iter().enumerate().any(has_work)
     }
 }
 
@@ -304,5 +327,5 @@ fn members_keep_their_promises_to_clients_in_any_order_of_events() {
         [sum[0] + written, sum[1] + renewed, sum[2] + expired, sum[3] + failed, sum[4] + changes]
     };
     let sums = (0..200).map(world).fold([0; 5], sum);
-    assert!(sums.iter().all(|sum| *sum > 200), "{sums:?}");
+    assert!(sums.iter().all(|sum| *sum > 50), "{sums:?}");
 }

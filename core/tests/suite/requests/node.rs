@@ -14,13 +14,14 @@ use std::fmt;
 use bytes::Bytes;
 use quorate_core::actors;
 use quorate_core::member::{Config, Input, Member, Output};
-use quorate_core::raft::{self, Entry, RoleKind, Start, View};
+use quorate_core::raft::{self, Bounds, Entry, Envelope, RoleKind, Start, View};
 use quorate_core::request::{Answer, Request};
 use quorate_core::snap::{Chunk, Kept, Order, Piece};
 use quorate_core::store::Store;
 use quorate_core::types::{HardState, LogId, NodeId, RequestId, Ticks};
 use quorate_core::wal::Write;
 
+use super::contact::Contact;
 use super::judge::Judge;
 use crate::any_order::Wire;
 use crate::wal::model::{Model, receipt};
@@ -49,6 +50,7 @@ pub struct Node {
     last: RequestId,
     /// The time at which it has last run.
     seen: Ticks,
+    contact: Contact,
     store: Store,
     writes: VecDeque<Write>,
     work: VecDeque<Work>,
@@ -73,7 +75,7 @@ impl Disk {
 
 impl Node {
     /// Starts, and asks to be told when it is ready.
-    pub fn start(config: Config, mut disk: Disk, judge: &mut Judge) -> Self {
+    pub fn start((config, bounds): (Config, Bounds), mut disk: Disk, judge: &mut Judge) -> Self {
         let Model { hard, base, entries } = disk.log.clone();
         if disk.stored.index < base.index {
             disk.stored = base;
@@ -82,17 +84,18 @@ impl Node {
         let configuration = store.configuration().clone();
         let (promised, lost_store) = (None, None);
         let start = Start { hard, base, entries, applied, configuration, promised, lost_store };
-        let mut member = Member::new(config, start);
+        let mut member = Member::new(config, start).with_bounds(bounds);
         member.handle(Input::Applied { id: applied, facts: store.facts() });
         judge.restarted(config.id);
         let last = RequestId { member: config.id, boot: config.boot, n: 0 };
-        let (has_ended, writes, work, orders, refill) = Default::default();
+        let (has_ended, contact, writes, work, orders, refill) = Default::default();
         let mut node = Self {
             member,
             disk,
             has_ended,
             last,
             seen: judge.now,
+            contact,
             store,
             writes,
             work,
@@ -114,6 +117,11 @@ impl Node {
         self.member.handle(Input::Request(id, request));
     }
 
+    pub fn receive(&mut self, envelope: Envelope) {
+        self.contact.note(&envelope);
+        self.member.handle(Input::Receive(envelope));
+    }
+
     /// Its id, if it believes that it leads.
     pub fn leads(&self) -> Option<NodeId> {
         (self.member.view().role == RoleKind::Leader).then_some(self.last.member)
@@ -121,9 +129,9 @@ impl Node {
 
     /// Consensus learns the time last, as in the server, and lets out what follows.
     pub fn flush(&mut self, wire: &mut Wire, judge: &mut Judge) {
-        let passed = judge.now.0 - std::mem::replace(&mut self.seen, judge.now).0;
-        if passed > 0 {
-            self.member.handle(Input::Tick(Ticks(passed)));
+        let before = std::mem::replace(&mut self.seen, judge.now);
+        if before < judge.now {
+            self.member.handle(Input::Tick(Ticks(judge.now.0 - before.0)));
         }
         let mut out = Vec::new();
         self.member.flush(&mut out);
@@ -137,11 +145,18 @@ impl Node {
                 Output::Moved(id) => judge.moved(id, self.member.view().leader),
             }
         }
+        self.contact.flushed(before);
     }
 
     fn pass_on(&mut self, output: raft::Output, wire: &mut Wire, judge: &mut Judge) {
         match output {
-            raft::Output::Persist(write) => self.writes.push_back(write),
+            raft::Output::Persist(write) => {
+                let own = write.entries.iter().filter(|entry| entry.term == write.hard.term);
+                for (entry, leader) in own.zip(self.leads().into_iter().cycle()) {
+                    self.contact.check(entry, (leader, self.store.members()), judge);
+                }
+                self.writes.push_back(write);
+            }
             raft::Output::Send(envelope) => wire.queue.push_back(envelope),
             raft::Output::Apply(group) => {
                 group.entries.iter().for_each(|entry| judge.committed(entry));
@@ -153,9 +168,10 @@ impl Node {
     }
 
     /// The oldest writes become durable, with one receipt for all.
-    pub fn sync(&mut self, most: usize) {
+    pub fn sync(&mut self, most: usize, judge: &mut Judge) {
         let writes = self.writes.drain(..most.min(self.writes.len()));
         if let Some(last) = writes.inspect(|write| self.disk.log.apply(write)).last() {
+            judge.written(self.last.member, self.disk.log.last().index);
             self.member.handle(Input::Persisted(receipt(last.number)));
         }
     }
@@ -173,6 +189,7 @@ impl Node {
                 }
                 Work::Install(snapshot) => {
                     self.refill = Some(snapshot);
+                    judge.installed(self.last.member);
                     actors::install(&mut self.store, judge.store_at(snapshot)).1
                 }
             };
@@ -206,9 +223,10 @@ impl Node {
         }
     }
 
-    /// Whether something waits in a queue.
-    pub fn has_work(&self) -> bool {
-        let is_idle = self.writes.is_empty() && self.work.is_empty() && self.orders.is_empty();
+    /// Whether something waits in a queue that moves.
+    pub fn has_work(&self, applies: bool) -> bool {
+        let is_idle =
+            self.writes.is_empty() && self.orders.is_empty() && (self.work.is_empty() || !applies);
         !is_idle && !self.has_ended
     }
 

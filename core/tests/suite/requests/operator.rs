@@ -50,8 +50,8 @@ impl Cluster {
     pub(super) fn change_leader(&mut self) {
         let voters: Vec<NodeId> = self.judge.store().configuration().all().collect();
         let request = Request::MoveLeader(voters[self.below(voters.len())]);
-        let leader = self.listed().into_iter().find(|at| self.nodes[*at].leads().is_some());
-        let leader = &mut self.nodes[leader.unwrap()];
+        let leader = self.leader();
+        let leader = &mut self.nodes[leader];
         let id = leader.next_id();
         leader.ask(id, request, &mut self.judge);
     }

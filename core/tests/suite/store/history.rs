@@ -8,8 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use quorate_core::api::etcdserverpb::compare::CompareResult;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
-use quorate_core::api::etcdserverpb::{CompactionRequest, RangeRequest, RequestOp, TxnRequest};
+use quorate_core::api::etcdserverpb::{
+    CompactionRequest, Compare, RangeRequest, RequestOp, TxnRequest,
+};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Refusal, Response};
 use quorate_core::random::Random;
@@ -402,4 +405,22 @@ fn a_hash_ends_if_its_store_is_replaced_by_one_that_lacks_older_history() {
     after.compact(after.store.revision() - 1).unwrap();
     assert_eq!(after.sweep(100), Left::Nothing);
     assert_eq!(after.store.hash_kv(0, first_step(), 9).err(), Some(Refusal::Compacted));
+}
+
+#[test]
+fn a_compare_ends_if_its_store_is_replaced_by_one_that_lacks_its_revision() {
+    let (mut before, mut after) = (Node::new(), Node::new());
+    for key in ["a", "b", "c"] {
+        before.put(key, "1");
+        after.put(key, "1");
+    }
+    let (key, range_end) = ("a".into(), "z".into());
+    let result = CompareResult::Greater.into();
+    let compare = vec![Compare { key, range_end, result, ..Compare::default() }];
+    let txn = TxnRequest { compare, ..TxnRequest::default() };
+    let Ok(TxnStep::More(cursor)) = before.store.read_txn(&txn, None, 1) else { panic!("3 keys") };
+    after.put("c", "2");
+    after.compact(after.store.revision()).unwrap();
+    assert_eq!(after.sweep(100), Left::Nothing);
+    assert_eq!(after.store.read_txn(&txn, Some(cursor), 9).err(), Some(Refusal::Compacted));
 }

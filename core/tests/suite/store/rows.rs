@@ -123,6 +123,16 @@ fn batches_grow_with_the_store() {
 }
 
 #[test]
+fn commands_that_change_nothing_fill_one_batch_and_not_the_next() {
+    let (store, mut image) = (Store::new(), Image::new(None));
+    let large = entry(1, Some(Action::Put(put("a", &"v".repeat(1 << 20)))));
+    image.note(&vec![large; 32]);
+    assert!(image.is_full());
+    image.take(&store);
+    assert!(!image.is_full());
+}
+
+#[test]
 fn no_row_at_all_is_an_empty_store() {
     assert_equal(&Loader::new().finish().unwrap(), &Store::new());
     let mut loader = Loader::new();

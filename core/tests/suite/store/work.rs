@@ -93,6 +93,21 @@ fn a_start_leaves_replaced_pairs_on_the_disk() {
 }
 
 #[test]
+fn a_start_leaves_large_pairs_on_the_disk_that_were_just_deleted() {
+    let mut node = Node::new();
+    (0..20).for_each(|number| _ = node.put(&key(number), &"v".repeat(10_000)));
+    let then = node.store.revision();
+    node.delete("k", "l");
+    node.flush();
+    let loader = Loader::new().keeping(Some(Recent { changes: 1000, bytes: 100_000 }));
+    let mut store = load_with(loader, &node.disk).unwrap();
+    let copy = DiskCopy::of(&mut store, 1000);
+    copy.follow(&node.disk, store.revision());
+    read(&store, &RangeRequest { revision: then, ..all() }).unwrap();
+    assert!(copy.records.load(Ordering::Relaxed) >= 10);
+}
+
+#[test]
 fn large_pairs_on_the_disk_are_read_and_hashed_a_few_in_each_step() {
     let (store, copy, then) = started_again();
     let keys = RangeRequest { revision: then, keys_only: true, ..all() };

@@ -333,6 +333,8 @@ fn streams_end_without_a_leader_and_with_the_member() {
     rig.open(2);
     rig.input(WatchInput::Close(id));
     rig.input(WatchInput::Open { stream: id, needs_leader: true, subject: Subject::Anonymous });
+    // Its next round of progress messages is due later than the end.
+    rig.create(1, WatchCreateRequest { progress_notify: true, ..watch("a", "") });
     let leader = |known| WatchInput::Leader { term: Term(3), known };
     for known in [false, true, false] {
         rig.input(leader(known));

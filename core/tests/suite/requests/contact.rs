@@ -1,0 +1,66 @@
+//! What a leader writes of the other members, held against what has reached it.
+//!
+//! Stores take its word for whom it hears, who is in step, and that all members are there when the version rises. No
+//! store can tell if that is wrong, and a client only in rare moments.
+//!
+//! Not here: what stores make of it.
+
+use std::collections::BTreeMap;
+
+use prost::Message as _;
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::api::wire::Command;
+use quorate_core::api::wire::command::Action;
+use quorate_core::raft::{Entry, Envelope, Message};
+use quorate_core::types::{NodeId, Term, Ticks};
+
+use super::judge::Judge;
+
+/// Who has answered a heartbeat so lately is heard, with any election timeout of this world.
+const LATELY: Ticks = Ticks(4);
+
+/// What has reached one process.
+#[derive(Default)]
+pub struct Contact {
+    /// The latest term in which each member has said anything.
+    terms: BTreeMap<NodeId, Term>,
+    /// The answers to heartbeats since the last flush, and the last one of each member before it.
+    fresh: Vec<(NodeId, Term)>,
+    echoes: BTreeMap<(NodeId, Term), Ticks>,
+}
+
+impl Contact {
+    pub fn note(&mut self, Envelope { from, term, message, .. }: &Envelope) {
+        let known = self.terms.entry(*from).or_default();
+        *known = (*known).max(*term);
+        self.fresh
+            .extend(matches!(message, Message::HeartbeatEcho { .. }).then_some((*from, *term)));
+    }
+
+    /// A flush is over, before which it was that late.
+    pub fn flushed(&mut self, before: Ticks) {
+        self.echoes.extend(self.fresh.drain(..).map(|echo| (echo, before)));
+    }
+
+    /// A leader with this list of members writes an entry of its term.
+    pub fn check(&self, entry: &Entry, (leader, members): (NodeId, &[Member]), judge: &Judge) {
+        let others = members.iter().map(|it| NodeId(it.id)).filter(|other| *other != leader);
+        let action = Command::decode(entry.command.clone()).unwrap().action;
+        if let Some(Action::Running(_)) = action {
+            for other in others {
+                assert!(self.terms.get(&other) >= Some(&entry.term), "{entry} without {other}");
+            }
+        } else if let Some(Action::MemberChange(change)) = action {
+            for other in others {
+                let echo = self.echoes.get(&(other, entry.term));
+                let is_heard = echo.is_some_and(|at| judge.now.0 - at.0 <= LATELY.0);
+                assert!(!is_heard || change.heard.contains(&other.0), "{entry} misses {other}");
+            }
+            let last = entry.index.0 - 1;
+            for other in change.in_step.into_iter().map(NodeId) {
+                let held = judge.longest_log(other).0;
+                assert!(held >= last - last / 10, "{entry}: {other} is in step with {held}");
+            }
+        }
+    }
+}
