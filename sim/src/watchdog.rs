@@ -21,7 +21,7 @@ use crate::run::Engine;
 use crate::sweep::Failure;
 use crate::verdict::{Invariant, Violation};
 
-/// The longest steps, those of the judges, take a second.
+/// In seconds. The longest steps are those of the judges, whose budgets end far sooner.
 const PATIENCE: u32 = 30;
 
 static RUNS: Mutex<Vec<Watched>> = Mutex::new(Vec::new());
