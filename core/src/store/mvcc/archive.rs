@@ -160,37 +160,23 @@ impl KeySpace {
     pub fn archive(&mut self, budget: usize, hash: impl Fn(Revision, &Record) -> u64) -> usize {
         let Some(written) = self.archiving.as_ref().map(|all| self.written(all)) else { return 0 };
         let Some(archiving) = &mut self.archiving else { return 0 };
-        let mut visited = Vec::new();
+        let (mut replaced, mut visited) = (Vec::new(), 0);
         let changes = self.records.since(archiving.next).take_while(|(at, _)| at.main <= written);
         for (at, stored) in changes.take(budget) {
             if !archiving.exceeds(2) {
                 break;
             }
-            visited.push((at, stored));
+            let history = self.index.get(stored.key()).expect("M3: a record has a history");
+            let itself = planted!(self.planted, Bug::NewestArchived).then_some(at);
+            let pair = itself.or(history.at(at.main - 1));
+            replaced.extend(pair.map(|pair| (pair, history.at(pair.main - 1))));
+            visited += 1;
             archiving.next = Revision { sub: at.sub + 1, ..at };
             archiving.changes -= 1;
             archiving.bytes -= stored.len() as u64;
         }
-        let count = visited.len();
-        let replaced = self.replaced_by(&visited);
         replaced.into_iter().for_each(|(at, before)| self.records.archive(at, before, &hash));
-        count
-    }
-
-    /// The pairs that these changes have replaced, each with the one that it had replaced itself.
-    ///
-    /// Little of that is in the processor's caches. So each step is done for all changes before the next one: then their
-    /// waits for memory overlap.
-    fn replaced_by(&self, changes: &[(Revision, &Stored)]) -> Vec<(Revision, Option<Revision>)> {
-        let keys: Vec<&[u8]> = changes.iter().map(|(_, stored)| stored.key()).collect();
-        let history = |key| self.index.get(key).expect("M3: a record has a history");
-        let histories: Vec<&History> = keys.into_iter().map(history).collect();
-        let replaced = changes.iter().zip(histories).filter_map(|((at, _), history)| {
-            let itself = planted!(self.planted, Bug::NewestArchived).then_some(*at);
-            let pair = itself.or(history.at(at.main - 1))?;
-            Some((pair, history.at(pair.main - 1)))
-        });
-        replaced.collect()
+        visited
     }
 
     /// The revision up to which the archive has every record (X1).

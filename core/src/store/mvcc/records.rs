@@ -4,9 +4,9 @@
 //!   page: up to 256 records, in order
 //!   [ 2.0  3.0  4.0  4.1  4.2  5.0 ... ]  [ 255.0  256.0 ... ]  [ ... ] <- new records go here
 //! ```
-//! Where each transaction has a single change, the page of a record follows from its distance to the newest page, and
-//! its place in it from the distance to the first revision. Where that guess fails, a binary search finds it. A page takes
-//! 24 bytes per record besides the record's own bytes, where an entry of an ordered map would take 60.
+//! A binary search finds the page. The place in it can mostly be computed: where each transaction
+//! has a single change, it is the distance from the first revision. A page takes 24 bytes per
+//! record besides the record's own bytes, where an entry of an ordered map would take 60.
 //!
 //! Invariants:
 //! - R1. Revisions rise strictly from record to record. No page is empty, and `first` is at or
@@ -126,21 +126,8 @@ impl Records {
 
     /// The place of the page that has a record.
     fn page(&self, at: Revision) -> usize {
-        self.pages_until(at).checked_sub(1).expect("R1: every record has a page")
-    }
-
-    /// How many pages begin at or before a revision.
-    fn pages_until(&self, at: Revision) -> usize {
-        let is_begun = |page: &Page| page.first <= at;
-        let Some(newest) = self.pages.last().filter(|page| !is_begun(page)) else {
-            return self.pages.len();
-        };
-        let later = (newest.first.main - at.main).cast_unsigned().div_ceil(PAGE as u64);
-        let guess = self.pages.len().saturating_sub(usize::try_from(later).unwrap_or(usize::MAX));
-        match self.pages.get(guess.wrapping_sub(1)..=guess) {
-            Some([page, next]) if is_begun(page) && !is_begun(next) => guess,
-            _ => self.pages.partition_point(is_begun),
-        }
+        let behind = self.pages.partition_point(|page| page.first <= at);
+        behind.checked_sub(1).expect("R1: every record has a page")
     }
 
     /// Merges a small page with a neighbour, if together they are at most half full.
@@ -158,7 +145,8 @@ impl Records {
 
     /// The records at or after a revision, oldest first.
     pub fn since(&self, from: Revision) -> impl Iterator<Item = (Revision, &Stored)> {
-        let (page, behind) = self.pages.split_at(self.pages_until(from));
+        let behind = self.pages.partition_point(|page| page.first <= from);
+        let (page, behind) = self.pages.split_at(behind);
         let page = page.last();
         let first =
             page.map_or(0, |page| page.slots.partition_point(|slot| slot.at(page.first) < from));
