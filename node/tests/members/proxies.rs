@@ -401,7 +401,13 @@ async fn a_proxy_passes_a_member_by_that_accepts_connections_and_says_nothing() 
     server.run();
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let frozen_url = format!("http://{}", frozen.local_addr().unwrap());
-    let proxy = Front::start("grpc-proxy", &[&frozen_url, &server.client_url], &[]);
-    Client::connect(&proxy.url()).await.put("a", "b").await.unwrap();
-    assert!(proxy.log().contains("says nothing"), "{}", proxy.log());
+    // Each proxy draws the member that it begins with.
+    for _ in 0..40 {
+        let proxy = Front::start("grpc-proxy", &[&frozen_url, &server.client_url], &[]);
+        Client::connect(&proxy.url()).await.put("a", "b").await.unwrap();
+        if proxy.log().contains("says nothing") {
+            return;
+        }
+    }
+    panic!("no proxy has told of the frozen member");
 }
