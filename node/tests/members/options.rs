@@ -327,6 +327,7 @@ fn the_password_in_a_url_is_neither_logged_nor_shown_in_a_refusal() {
     let log = server.log();
     assert!(log.contains("http://***@127.0.0.1:1") && !log.contains("secret"), "{log}");
 
-    let (_, said) = server.with_instead(&format!("--listen-client-urls={url}")).refused();
-    assert!(said.contains("http://***@127.0.0.1:1") && !said.contains("secret"), "{said}");
+    let without_port = "--advertise-client-urls=http://ann:secret@127.0.0.1";
+    let (_, said) = server.with_instead(without_port).refused();
+    assert!(said.contains("http://***@127.0.0.1") && !said.contains("secret"), "{said}");
 }
