@@ -62,7 +62,9 @@ fn lessons_are_done_by_clicks() {
     let broken = results["fencing"]["broken"].as_str().unwrap_or_default();
     assert!(broken.starts_with("Violation of"), "a lock without fencing: {broken}");
     let found = results["bug"]["verdict"].as_str().unwrap_or_default();
-    assert!(found.starts_with("Violation of linearizability"), "a planted bug: {found}");
+    // Two judges find it. Which one speaks depends on where the browser's frames end.
+    let by = ["Violation of linearizability", "Violation of an answer holds"];
+    assert!(by.iter().any(|judge| found.starts_with(judge)), "a planted bug: {found}");
     assert!(results["bug"]["now"].as_f64().is_some_and(|now| now < 20e6), "the page stops at once");
     assert_eq!(results["undo"], 1);
     assert_eq!(results["link"], true);
