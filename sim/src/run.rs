@@ -73,26 +73,10 @@ impl FromStr for Engine {
 /// If this build does not have the engine.
 #[must_use]
 pub fn run(plan: Plan, engine: Engine, planted: Option<Bug>, reader: Option<Reader>) -> Outcome {
-    run_plan(plan, engine, planted, reader, false)
-}
-
-/// The same for the plan of a seed. If that is caught in an endless loop, the process ends and names the seed.
-pub(crate) fn run_seed(seed: u64, engine: Engine, planted: Option<Bug>) -> Outcome {
-    run_plan(Plan::of(seed, planted), engine, planted, None, true)
-}
-
-fn run_plan(
-    plan: Plan,
-    engine: Engine,
-    planted: Option<Bug>,
-    reader: Option<Reader>,
-    is_watched: bool,
-) -> Outcome {
     let seed = plan.settings.seed;
     assert!(engine.is_built(), "{}", engine::NO_MADSIM);
     let body = move || {
         let has_small_worlds = plan.settings.small_worlds > 0 && planted.is_none();
-        let _guard = is_watched.then(|| watchdog::watch(seed, engine, planted));
         let world = World::new(plan, planted, reader);
         let mut outcome = match engine {
             Engine::Raw => engine::raw::run(world),
@@ -107,7 +91,7 @@ fn run_plan(
         // Memory that the last run has freed is the fastest there is.
         Engine::Raw => quietly(body),
         // It keeps state in its thread, which must not go from one run into the next.
-        Engine::Madsim => thread::spawn(move || quietly(body)).join().flatten(),
+        Engine::Madsim => thread::spawn(watchdog::elsewhere(|| quietly(body))).join().flatten(),
     };
     ended.unwrap_or_else(|panic| {
         // A panic of a member is a verdict, so this one is a bug in the simulator.

@@ -37,6 +37,7 @@ use crate::plan::Plan;
 use crate::replay;
 use crate::run::{Engine, run};
 use crate::verdict::{Invariant, Outcome, Violation};
+use crate::watchdog;
 
 /// What shrinking may cost.
 #[derive(Clone, Copy, Debug)]
@@ -121,7 +122,10 @@ pub type Each<'a> = &'a mut dyn FnMut(u64, Size);
 
 /// Shrinks a plan that fails on the raw engine. None if it holds.
 pub fn shrink(plan: Plan, planted: Option<Bug>, budget: Budget, each: Each<'_>) -> Option<Shrunk> {
-    let raw = |plan: &Plan, planted| run(plan.clone(), Engine::Raw, planted, None);
+    let raw = |plan: &Plan, planted| {
+        let _guard = watchdog::watch_plan(plan, planted);
+        run(plan.clone(), Engine::Raw, planted, None)
+    };
     let violation = raw(&plan, planted).verdict.err()?;
     let mut fails = |candidate: &Plan| {
         let outcome = raw(candidate, planted);

@@ -19,8 +19,10 @@ use quorate_core::planted::Bug;
 use crate::clock::Micros;
 use crate::counters::Counters;
 use crate::fate::mix;
-use crate::run::{Engine, run_seed};
+use crate::plan::Plan;
+use crate::run::{Engine, run};
 use crate::verdict::Violation;
+use crate::watchdog;
 use crate::world::Fields;
 
 /// What to run.
@@ -126,9 +128,10 @@ impl Sweep {
     }
 
     fn run_one(&self, seed: u64) -> Tally {
-        let outcome = run_seed(seed, self.engine, self.planted);
         let (engine, planted) = (self.engine, self.planted);
-        let failed = |violation| Failure { seed, engine, planted, violation };
+        let failed = move |violation| Failure { seed, engine, planted, violation };
+        let _guard = watchdog::watch(move |violation| failed(violation).with_replay());
+        let outcome = run(Plan::of(seed, planted), engine, planted, None);
         let failure = outcome.verdict.err().map(failed);
         Tally {
             runs: 1,

@@ -1,4 +1,4 @@
-//! Names the seed of a run that is caught in an endless loop.
+//! Names the seed or the plan of a run that is caught in an endless loop.
 //!
 //! ```text
 //!   a run: step, step, step, st................
@@ -9,7 +9,9 @@
 //!
 //! Not here: runs that go on for ever with steps that end (`world/mod.rs`).
 
+use std::cell::RefCell;
 use std::io::{self, Write};
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Once, PoisonError, Weak};
 use std::time::Duration;
@@ -17,8 +19,8 @@ use std::{process, thread};
 
 use quorate_core::planted::Bug;
 
-use crate::run::Engine;
-use crate::sweep::Failure;
+use crate::explore::{FOLDER, Finding};
+use crate::plan::Plan;
 use crate::verdict::{Invariant, Violation};
 
 /// In seconds. The longest steps are those of the judges, whose budgets end far sooner.
@@ -27,17 +29,20 @@ const PATIENCE: u32 = 30;
 static RUNS: Mutex<Vec<Watched>> = Mutex::new(Vec::new());
 
 thread_local! {
-    static STEPS: Arc<AtomicU64> = Arc::default();
+    static STEPS: RefCell<Arc<AtomicU64>> = RefCell::default();
 }
+
+/// Makes the lines that tell which run has failed.
+type Report = dyn Fn(Violation) -> String + Send + Sync;
 
 /// A run is watched until this is dropped.
 pub struct Guard {
-    _failure: Arc<Failure>,
+    _report: Arc<Report>,
 }
 
 struct Watched {
-    /// What to print; gone when the run has ended.
-    failure: Weak<Failure>,
+    /// Gone when the run has ended.
+    report: Weak<Report>,
     steps: Arc<AtomicU64>,
     /// The steps at the last look, and how many looks in a row have found no more.
     seen: u64,
@@ -45,49 +50,69 @@ struct Watched {
 }
 
 /// Watches the run that this thread begins.
-pub fn watch(seed: u64, engine: Engine, planted: Option<Bug>) -> Guard {
+pub fn watch(report: impl Fn(Violation) -> String + Send + Sync + 'static) -> Guard {
     static BEGUN: Once = Once::new();
     // Where there are no threads, nobody watches.
     BEGUN.call_once(|| drop(thread::Builder::new().spawn(keep_watch)));
-    let what = format!("a step has not ended after {PATIENCE} s of real time: an endless loop");
-    let violation = Violation { invariant: Invariant::Liveness, what };
-    let failure = Arc::new(Failure { seed, engine, planted, violation });
-    RUNS.lock().unwrap_or_else(PoisonError::into_inner).push(Watched::new(&failure));
-    Guard { _failure: failure }
+    let report: Arc<Report> = Arc::new(report);
+    RUNS.lock().unwrap_or_else(PoisonError::into_inner).push(Watched::new(&report));
+    Guard { _report: report }
+}
+
+/// The same for a plan that no seed stands for. It is written to a file then.
+pub fn watch_plan(plan: &Plan, planted: Option<Bug>) -> Guard {
+    let plan = plan.clone();
+    watch(move |violation| {
+        let found = Finding { plan: plan.clone(), violation };
+        let saved = found.save(Path::new(FOLDER), planted);
+        saved.unwrap_or_else(|error| format!("{plan}\n{}\n{FOLDER}: {error}", found.violation))
+    })
+}
+
+/// Work for another thread, whose steps count as those of this one.
+pub fn elsewhere<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+    let steps = STEPS.with_borrow(Arc::clone);
+    move || {
+        STEPS.set(steps);
+        work()
+    }
 }
 
 /// The run of this thread takes a step.
 pub fn step() {
-    STEPS.with(|steps| steps.store(steps.load(Ordering::Relaxed) + 1, Ordering::Relaxed));
+    STEPS.with_borrow(|steps| steps.store(steps.load(Ordering::Relaxed) + 1, Ordering::Relaxed));
 }
 
 fn keep_watch() {
     loop {
         thread::sleep(Duration::from_secs(1));
-        if let Some(failure) = look(&mut RUNS.lock().unwrap_or_else(PoisonError::into_inner)) {
+        if let Some(report) = look(&mut RUNS.lock().unwrap_or_else(PoisonError::into_inner)) {
             // Past the test harness, which would drop what it has captured.
-            let _ = writeln!(io::stdout(), "{}", failure.with_replay());
+            let _ = writeln!(io::stdout(), "{report}");
             process::exit(1);
         }
     }
 }
 
-/// Looks at all runs once. Returns the failure of one that stands still.
-fn look(runs: &mut Vec<Watched>) -> Option<Arc<Failure>> {
-    runs.retain(|run| run.failure.strong_count() > 0);
+/// Looks at all runs once. Returns the report of one that stands still.
+fn look(runs: &mut Vec<Watched>) -> Option<String> {
+    runs.retain(|run| run.report.strong_count() > 0);
     for run in runs.iter_mut() {
         let steps = run.steps.load(Ordering::Relaxed);
         run.still = if steps == run.seen { run.still + 1 } else { 0 };
         run.seen = steps;
     }
-    runs.iter().filter(|run| run.still >= PATIENCE).find_map(|run| run.failure.upgrade())
+    let report =
+        runs.iter().filter(|run| run.still >= PATIENCE).find_map(|run| run.report.upgrade())?;
+    let what = format!("a step has not ended after {PATIENCE} s of real time: an endless loop");
+    Some(report(Violation { invariant: Invariant::Liveness, what }))
 }
 
 impl Watched {
-    fn new(failure: &Arc<Failure>) -> Self {
-        let steps = STEPS.with(Arc::clone);
+    fn new(report: &Arc<Report>) -> Self {
+        let steps = STEPS.with_borrow(Arc::clone);
         let seen = steps.load(Ordering::Relaxed);
-        Self { failure: Arc::downgrade(failure), steps, seen, still: 0 }
+        Self { report: Arc::downgrade(report), steps, seen, still: 0 }
     }
 }
 
@@ -97,16 +122,17 @@ mod tests {
 
     #[test]
     fn only_a_run_that_stands_still_for_long_and_has_not_ended_is_named() {
-        let violation = Violation { invariant: Invariant::Liveness, what: String::new() };
-        let failure = Arc::new(Failure { seed: 7, engine: Engine::Raw, planted: None, violation });
-        let mut runs = vec![Watched::new(&failure)];
-        let mut named = |looks| (0..looks).find_map(|_| look(&mut runs)).map(|it| it.seed);
-        assert_eq!(named(PATIENCE - 1), None);
+        let report: Arc<Report> = Arc::new(|violation| violation.what);
+        let mut runs = vec![Watched::new(&report)];
+        let mut is_named = |looks| (0..looks).any(|_| look(&mut runs).is_some());
+        assert!(!is_named(PATIENCE - 1));
         step();
-        assert_eq!(named(PATIENCE), None);
-        assert_eq!(named(1), Some(7));
-        drop(failure);
-        assert_eq!(named(1), None);
+        assert!(!is_named(PATIENCE));
+        thread::spawn(elsewhere(step)).join().unwrap();
+        assert!(!is_named(PATIENCE));
+        assert!(is_named(1));
+        drop(report);
+        assert!(!is_named(1));
         assert!(runs.is_empty());
     }
 }

@@ -4,15 +4,14 @@
 
 use std::cmp::Reverse;
 use std::path::PathBuf;
+use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use std::{fs, thread};
 
 use clap::Args;
 use quorate_core::planted::Bug;
 use quorate_sim::Engine;
 use quorate_sim::explore::compare::{Comparison, Cost, Way};
-use quorate_sim::explore::{Finding, Search};
-use quorate_sim::fate::fold;
+use quorate_sim::explore::{FOLDER, Finding, Search};
 use quorate_sim::shrink::Budget;
 
 use super::bugs::read_seeds;
@@ -39,7 +38,7 @@ pub struct ExploreArgs {
     #[arg(long, value_parser = crate::bug)]
     bug: Option<Bug>,
     /// Where a plan that fails is written.
-    #[arg(long, default_value = "target-explore")]
+    #[arg(long, default_value = FOLDER)]
     folder: PathBuf,
     /// How many runs at once; all processors unless said otherwise.
     #[arg(long)]
@@ -84,15 +83,8 @@ pub fn explore(args: &ExploreArgs) -> Answer {
 
 /// Writes a plan that fails, and says how to go on.
 fn report(args: &ExploreArgs, found: &Finding) -> Result<(), CliError> {
-    let (text, folder) = (found.plan.to_string(), args.folder.as_path());
-    let file = folder.join(format!("{:016x}.plan", fold(text.as_bytes())));
-    let written = fs::create_dir_all(folder).and_then(|()| fs::write(&file, text));
-    written.map_err(|error| file_error(&file, &error))?;
-    let (file, bug) =
-        (file.display(), args.bug.map_or_else(String::new, |bug| format!(" BUG={bug}")));
-    say!("plan {file}, engine raw: {}", found.violation);
-    say!("  replay: make sim PLAN={file} ENGINE=raw{bug}");
-    say!("  shrink: make shrink PLAN={file}{bug}");
+    let saved = found.save(&args.folder, args.bug);
+    say!("{}", saved.map_err(|error| file_error(&args.folder, &error))?);
     Ok(())
 }
 

@@ -19,6 +19,7 @@ use crate::fate::fold;
 use crate::plan::Plan;
 use crate::run::{Engine, run};
 use crate::verdict::Outcome;
+use crate::watchdog;
 
 /// Something that a run can reach, as a hash.
 pub type Feature = u64;
@@ -36,6 +37,7 @@ pub fn reach(plan: Plan, planted: Option<Bug>) -> (Outcome, BTreeSet<Feature>) {
             lines.lock().unwrap_or_else(PoisonError::into_inner).insert(feature);
         }
     };
+    let _guard = watchdog::watch_plan(&plan, planted);
     let outcome = run(plan, Engine::Raw, planted, Some(Box::new(reader)));
     let mut reached = std::mem::take(&mut *reached.lock().unwrap_or_else(PoisonError::into_inner));
     let moved = Counter::ALL.iter().filter(|counter| outcome.counters.get(**counter) > 0);

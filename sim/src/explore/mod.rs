@@ -23,11 +23,14 @@ pub mod corpus;
 pub mod features;
 pub mod vary;
 
+use std::path::Path;
 use std::time::Instant;
+use std::{fs, io};
 
 use quorate_core::planted::Bug;
 use quorate_core::random::Random;
 
+use crate::fate::fold;
 use crate::in_order::in_order;
 use crate::plan::Plan;
 use crate::shrink::Budget;
@@ -56,6 +59,9 @@ pub struct Search {
     is_stuck: bool,
 }
 
+/// Where plans that fail are written, unless said otherwise.
+pub const FOLDER: &str = "target-explore";
+
 /// A plan that breaks an invariant.
 #[derive(Clone, Debug)]
 pub struct Finding {
@@ -63,6 +69,25 @@ pub struct Finding {
     pub plan: Plan,
     /// What did not hold.
     pub violation: Violation,
+}
+
+impl Finding {
+    /// Writes the plan into a folder. Returns lines that tell what did not hold, and how to go on.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn save(&self, folder: &Path, planted: Option<Bug>) -> io::Result<String> {
+        let text = self.plan.to_string();
+        let file = folder.join(format!("{:016x}.plan", fold(text.as_bytes())));
+        fs::create_dir_all(folder)?;
+        fs::write(&file, text)?;
+        let (file, violation) = (file.display(), &self.violation);
+        let bug = planted.map_or_else(String::new, |bug| format!(" BUG={bug}"));
+        Ok(format!(
+            "plan {file}, engine raw: {violation}\n  replay: make sim PLAN={file} ENGINE=raw{bug}\n  \
+             shrink: make shrink PLAN={file}{bug}"
+        ))
+    }
 }
 
 impl Search {
