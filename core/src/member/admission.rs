@@ -3,7 +3,8 @@
 //! The network may repeat a forwarded command, however late. A leader remembers the ids that it
 //! admitted in its term. Forwards name the term, so a later leader ignores the repetition. The
 //! memory is bounded: ids far behind the newest of their origin are not admitted any more, nor any behind
-//! the newest once another process of that member is heard.
+//! the newest once two other processes of that member are heard. One is not enough: it may be a former one, whose
+//! forward is late.
 //!
 //! It is kept after the term, until this member leads again. So when a forward arrives after the
 //! term, the member can tell for certain that no copy of it was admitted, and return it. A member
@@ -23,6 +24,8 @@ pub struct Admission {
     window: usize,
     term: Term,
     origins: BTreeMap<(NodeId, u64), Origin>,
+    /// The process of each member that was heard last.
+    last: BTreeMap<NodeId, u64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -42,7 +45,7 @@ impl Origin {
 impl Admission {
     /// Remembers so many ids of each origin.
     pub fn new(window: usize) -> Self {
-        Self { window, term: Term::default(), origins: BTreeMap::new() }
+        Self { window, term: Term::default(), origins: BTreeMap::new(), last: BTreeMap::new() }
     }
 
     /// This member leads `term`: what it admitted in an earlier one is no longer needed.
@@ -50,6 +53,7 @@ impl Admission {
         if term != self.term {
             self.term = term;
             self.origins.clear();
+            self.last.clear();
         }
     }
 
@@ -63,9 +67,10 @@ impl Admission {
     /// Admits `id` if it is new in this term and not too old to tell. Returns whether it did.
     pub fn admit(&mut self, term: Term, id: RequestId) -> bool {
         self.lead(term);
-        if !self.origins.contains_key(&(id.member, id.boot)) {
-            let earlier = self.origins.range_mut((id.member, 0)..=(id.member, u64::MAX));
-            earlier.for_each(|(_, origin)| origin.close());
+        if let Some(last) = self.last.insert(id.member, id.boot).filter(|last| *last != id.boot) {
+            let all = self.origins.range_mut((id.member, 0)..=(id.member, u64::MAX));
+            let others = all.filter(|((_, boot), _)| ![last, id.boot].contains(boot));
+            others.for_each(|(_, origin)| origin.close());
         }
         let origin = self.origins.entry((id.member, id.boot)).or_default();
         assert!(origin.taken.len() <= self.window, "M1: more ids are remembered than allowed");
@@ -85,7 +90,7 @@ mod tests {
     fn ids_of_an_ended_process_are_freed_and_not_admitted_again() {
         let (mut admission, term) = (Admission::new(100), Term(2));
         let id = |member, boot, n| RequestId { member: NodeId(member), boot, n };
-        for id in [id(1, 9, 1), id(1, 9, 3), id(2, 9, 2), id(1, 5, 2), id(1, 5, 1)] {
+        for id in [id(1, 9, 1), id(1, 9, 3), id(2, 9, 2), id(1, 5, 2), id(1, 7, 1), id(1, 5, 1)] {
             assert!(admission.admit(term, id));
         }
         assert!(admission.origins[&(NodeId(1), 9)].taken.is_empty());
