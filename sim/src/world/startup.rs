@@ -234,7 +234,10 @@ impl World {
         let others: Vec<usize> =
             asking.1.answers().map(|(other, _)| other.0 as usize - 1).collect();
         let remembered = directory.and_then(|directory| self.remembered.get(&directory));
-        if !is_let_in(&others, remembered.unwrap_or(&BTreeSet::new()), is_founder) {
+        // A founder that comes after another one has promised something may have lost what it had itself.
+        let is_late = |answer| matches!(answer, Some(JoinReply::Remembered { founder: false, .. }));
+        let is_in_time = !asking.1.answers().any(|(_, answer)| is_late(answer));
+        if !is_let_in(&others, remembered.unwrap_or(&BTreeSet::new()), is_founder, is_in_time) {
             let what = format!(
                 "{} joins, and of the members {others:?} only {remembered:?} remember its directory",
                 Name(member)
@@ -421,11 +424,15 @@ impl World {
 }
 
 /// Whether a quorum remembers a directory that joins. The `others` are all founders but its member, which counts
-/// as well; or all voters of the cluster that it was added to.
-fn is_let_in(others: &[usize], remembered: &BTreeSet<usize>, is_founder: bool) -> bool {
-    let own = usize::from(is_founder);
+/// as well if it comes in time; or all voters of the cluster that it was added to.
+fn is_let_in(
+    others: &[usize],
+    remembered: &BTreeSet<usize>,
+    is_founder: bool,
+    is_in_time: bool,
+) -> bool {
     let by = others.iter().filter(|other| remembered.contains(other)).count();
-    by + own >= majority(others.len() + own)
+    by + usize::from(is_founder && is_in_time) >= majority(others.len() + usize::from(is_founder))
 }
 
 #[cfg(test)]
@@ -435,14 +442,17 @@ mod tests {
     #[test]
     fn a_directory_that_too_few_remember() {
         let by = |members: &[usize]| members.iter().copied().collect::<BTreeSet<usize>>();
-        for (others, remembered, is_founder, is_right) in [
-            (&[1, 2][..], by(&[2]), true, true),
-            (&[1, 2], by(&[]), true, false),
-            (&[], by(&[]), true, true), // A cluster of one.
-            (&[0, 1, 2], by(&[0, 2]), false, true),
-            (&[0, 1, 2], by(&[0, 4]), false, false), // One of them does not count any more.
+        for (others, remembered, (is_founder, is_in_time), is_right) in [
+            (&[1, 2][..], by(&[2]), (true, true), true),
+            (&[1, 2], by(&[2]), (true, false), false),
+            (&[1, 2, 3], by(&[1, 2]), (true, false), false), // Three of four are a quorum.
+            (&[1, 2], by(&[]), (true, true), false),
+            (&[], by(&[]), (true, true), true), // A cluster of one.
+            (&[0, 1, 2], by(&[0, 2]), (false, false), true),
+            (&[0, 1, 2], by(&[0, 4]), (false, true), false), // One of them does not count any more.
         ] {
-            assert_eq!(is_let_in(others, &remembered, is_founder), is_right, "{remembered:?}");
+            let is_let_in = is_let_in(others, &remembered, is_founder, is_in_time);
+            assert_eq!(is_let_in, is_right, "{remembered:?}");
         }
     }
 }

@@ -46,7 +46,7 @@ mod watch;
 pub type World = (&'static str, fn(u64));
 
 /// All of them.
-pub const ALL: [World; 18] = [
+pub const ALL: [World; 19] = [
     ("the log on a disk that forgets", |seed| {
         let _ = wal::crash::live(seed, seed.is_multiple_of(3));
     }),
@@ -71,7 +71,7 @@ pub const ALL: [World; 18] = [
         let _ = proxy::watches::world(seed, 150);
     }),
     ("a proxy's memory", |seed| {
-        let _ = proxy::cache::world(seed, 200);
+        let _ = (proxy::cache::world(seed, 200), proxy::cache::transactions(seed));
     }),
     ("a proxy's renewals", |seed| {
         let _ = proxy::renewals::world(seed);
@@ -82,5 +82,8 @@ pub const ALL: [World; 18] = [
     ("an index of many keys", store::many_keys::world),
     ("requests in any order of events", |seed| {
         let _ = (2 * seed..2 * seed + 2).map(requests::world).count();
+    }),
+    ("watchers whose rights change", |seed| {
+        let _ = watch::rights::world(seed);
     }),
 ];

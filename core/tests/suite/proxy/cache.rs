@@ -2,12 +2,17 @@
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::api::KeyRange;
 use quorate_core::api::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use quorate_core::api::mvccpb::KeyValue;
-use quorate_core::proxy::{Cache, Limits};
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::{KeyRange, Response};
+use quorate_core::proxy::{Cache, Limits, touched};
 use quorate_core::random::Random;
+use quorate_core::request::check;
 use quorate_core::types::Ticks;
+
+use crate::store::support::draw::Draw;
+use crate::store::support::{Node, outcome};
 
 /// The keys that were written, one a revision, from revision 2 on.
 #[derive(Default)]
@@ -100,6 +105,33 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
         assert!(cache.len() <= limits.answers && cache.newest() == newest);
     }
     (hits, kept_over_a_write)
+}
+
+/// What the proxy reads from the answers to transactions, against what they have done to a store. Returns how many of them
+/// have changed nothing.
+pub fn transactions(seed: u64) -> usize {
+    let keys = ["a", "b", "c", "d"].map(Bytes::from).to_vec();
+    let (mut node, mut draw, mut idle) = (Node::new(), Draw { random: Random::new(seed), keys }, 0);
+    for _ in 0..20 {
+        let txn = draw.txn(node.store.revision(), 2);
+        if check(&Action::Txn(txn.clone())).is_err() {
+            continue;
+        }
+        let effects = node.run(Action::Txn(txn.clone()));
+        let Ok(Response::Txn(answer)) = outcome(&effects) else { continue };
+        let ranges = touched(&txn, &answer);
+        assert_eq!(ranges.is_empty(), effects.events.is_empty(), "{ranges:?} of {txn:?}");
+        for key in effects.events.iter().map(|event| event.record.key_value().key) {
+            assert!(ranges.iter().any(|range| range.contains(&key)), "{key:?} of {txn:?}");
+        }
+        idle += usize::from(ranges.is_empty());
+    }
+    idle
+}
+
+#[test]
+fn a_transaction_touches_what_it_has_changed_and_nothing_if_it_has_made_no_revision() {
+    assert!((0..100).map(transactions).sum::<usize>() > 100);
 }
 
 #[test]

@@ -218,7 +218,6 @@ impl World {
         self.step(WatchInput::Read(id, bytes));
     }
 
-    /// Everybody hears everything. Then few watchers are left at the member.
     /// All clients leave.
     fn leave(&mut self, new: &Self) {
         for client in std::mem::take(&mut self.clients).into_keys() {
@@ -228,6 +227,7 @@ impl World {
         assert_holds_no_more(&self.proxy, &new.proxy);
     }
 
+    /// Everybody hears everything. Then few watchers are left at the member.
     fn finish(&mut self) {
         if !self.is_connected {
             self.change_connection();

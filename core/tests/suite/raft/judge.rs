@@ -78,8 +78,8 @@ impl Judge {
         assert_eq!(view.last, log.last(), "{id} has other entries than it writes");
         let durable = log.at(view.durable);
         assert!(durable.is_none_or(|it| node.disk.log.covers(it)), "{id} counts on {durable:?}");
-        let may_lead = node.disk.promised.is_none();
-        assert!(may_lead || view.role == RoleKind::Follower, "{id} lacks entries, and campaigns");
+        let may_lead = node.disk.promised.is_none() && !node.raft.lacks_store();
+        assert!(may_lead || view.role == RoleKind::Follower, "{node} is not whole, and campaigns");
         if view.role == RoleKind::Leader {
             self.note_leader(id, view.term, log);
         }

@@ -58,6 +58,8 @@ struct Call {
     /// When it came, and what was committed then.
     at: Ticks,
     committed: Index,
+    /// Its member, if that led then.
+    led: Option<NodeId>,
     /// Whether it is a write that a snapshot may hold, so that its member cannot know of it (KV-38).
     is_hidden: bool,
 }
@@ -140,9 +142,10 @@ impl Judge {
         }
     }
 
-    pub fn asked(&mut self, id: RequestId, request: &Request) {
+    /// `led` is the member that is asked, if that leads.
+    pub fn asked(&mut self, id: RequestId, request: &Request, led: Option<NodeId>) {
         let (request, committed) = (request.clone(), self.store.applied().index);
-        self.calls.insert(id, Call { request, at: self.now, committed, is_hidden: false });
+        self.calls.insert(id, Call { request, at: self.now, committed, led, is_hidden: false });
     }
 
     /// The calls of a member's former process stay without an answer.
@@ -188,11 +191,13 @@ impl Judge {
         }
     }
 
-    /// A hand-over is answered by a member that follows this leader.
+    /// A hand-over is answered by a member that follows this leader. Its target leads, or did when it was asked.
     pub fn moved(&mut self, id: RequestId, leader: Option<NodeId>) {
-        let asked = self.calls.remove(&id).map(|call| call.request);
-        let Some(Request::MoveLeader(target)) = asked else { panic!("{id} asked {asked:?}") };
-        assert!(leader == Some(target) || target == id.member, "{id}: {leader:?} leads");
+        let asked = self.calls.remove(&id).map(|call| (call.request, call.led));
+        let Some((Request::MoveLeader(target), led)) = asked else {
+            panic!("{id} asked {asked:?}")
+        };
+        assert!([leader, led].contains(&Some(target)), "{id}: {leader:?} leads");
     }
 
     fn told_of_lease(

@@ -113,7 +113,7 @@ impl Node {
     }
 
     pub fn ask(&mut self, id: RequestId, request: Request, judge: &mut Judge) {
-        judge.asked(id, &request);
+        judge.asked(id, &request, self.leads());
         self.member.handle(Input::Request(id, request));
     }
 
@@ -151,9 +151,10 @@ impl Node {
     fn pass_on(&mut self, output: raft::Output, wire: &mut Wire, judge: &mut Judge) {
         match output {
             raft::Output::Persist(write) => {
-                let own = write.entries.iter().filter(|entry| entry.term == write.hard.term);
-                for (entry, leader) in own.zip(self.leads().into_iter().cycle()) {
-                    self.contact.check(entry, (leader, self.store.members()), judge);
+                if let Some(leader) = self.leads() {
+                    for entry in write.entries.iter().filter(|it| it.term == write.hard.term) {
+                        self.contact.check(entry, (leader, self.store.members()), judge);
+                    }
                 }
                 self.writes.push_back(write);
             }

@@ -10,7 +10,7 @@ mod rows;
 mod rules;
 pub mod support;
 mod txn;
-mod users;
+pub mod users;
 pub mod v2;
 mod versions;
 mod work;

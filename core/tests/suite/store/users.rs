@@ -31,7 +31,7 @@ fn change(change: Change) -> Action {
     Action::Auth(AuthCommand { change: Some(change) })
 }
 
-fn add_user(name: &str) -> Action {
+pub fn add_user(name: &str) -> Action {
     let (name, hashed_password) = (name.to_owned(), format!("hash of {name}"));
     change(Change::UserAdd(AuthUserAddRequest { name, hashed_password, ..Default::default() }))
 }
@@ -46,17 +46,17 @@ fn password(name: &str) -> Action {
     change(Change::UserChangePassword(request))
 }
 
-fn give(user: &str, role: &str) -> Action {
+pub fn give(user: &str, role: &str) -> Action {
     let (user, role) = (user.to_owned(), role.to_owned());
     change(Change::UserGrantRole(AuthUserGrantRoleRequest { user, role }))
 }
 
-fn take(user: &str, role: &str) -> Action {
+pub fn take(user: &str, role: &str) -> Action {
     let (name, role) = (user.to_owned(), role.to_owned());
     change(Change::UserRevokeRole(AuthUserRevokeRoleRequest { name, role }))
 }
 
-fn add_role(name: &str) -> Action {
+pub fn add_role(name: &str) -> Action {
     change(Change::RoleAdd(AuthRoleAddRequest { name: name.to_owned() }))
 }
 
@@ -65,34 +65,34 @@ fn delete_role(name: &str) -> Action {
 }
 
 /// Kinds: 0 reads, 1 writes, 2 does both.
-fn allow(role: &str, kind: i32, key: &str, end: &str) -> Action {
+pub fn allow(role: &str, kind: i32, key: &str, end: &str) -> Action {
     let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
     let perm = Some(Permission { perm_type: kind, key, range_end });
     let name = role.to_owned();
     change(Change::RoleGrantPermission(AuthRoleGrantPermissionRequest { name, perm }))
 }
 
-fn forbid(role: &str, key: &str, end: &str) -> Action {
+pub fn forbid(role: &str, key: &str, end: &str) -> Action {
     let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
     let role = role.to_owned();
     change(Change::RoleRevokePermission(AuthRoleRevokePermissionRequest { role, key, range_end }))
 }
 
-fn enable() -> Action {
+pub fn enable() -> Action {
     change(Change::Enable(AuthEnableRequest {}))
 }
 
-fn disable() -> Action {
+pub fn disable() -> Action {
     change(Change::Disable(AuthDisableRequest {}))
 }
 
 /// A user with a certificate.
-fn certificate(user: &str) -> Option<Caller> {
+pub fn certificate(user: &str) -> Option<Caller> {
     Some(Caller { user: user.to_owned(), ..Caller::default() })
 }
 
 /// The steps of most tests: root, and ann with the role dev; users are checked.
-fn checked() -> Node {
+pub fn checked() -> Node {
     let mut node = Node::new();
     for action in [add_user("root"), give("root", "root"), add_user("ann"), add_role("dev")] {
         node.answer(action).unwrap();

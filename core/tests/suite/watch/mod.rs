@@ -4,7 +4,7 @@
 //! clients that read when they like; `judge.rs` checks each message as a client would, knowing the
 //! truth. `model.rs` runs all of it at random, `rules.rs` one rule at a time, `store.rs` with the
 //! real store, `backlog.rs` a hub that falls behind, `work.rs` how often it reads the history,
-//! `planted.rs` the bugs of the past (in a planted build).
+//! `rights.rs` users whose rights change, `planted.rs` the bugs of the past (in a planted build).
 
 mod backlog;
 mod judge;
@@ -13,6 +13,7 @@ pub mod model;
 #[cfg(planted)]
 mod planted;
 mod rig;
+pub mod rights;
 mod rules;
 mod store;
 mod work;
