@@ -75,7 +75,7 @@ enum Writes {
     MayWait,
     /// Some were, and the connection is to be polled for them.
     Waiting,
-    /// They are sent.
+    /// They wait for other responses no longer.
     Due,
 }
 

@@ -6,6 +6,10 @@
 //! The library flushes behind each frame of more than 256 bytes, and a system call costs more than a small
 //! request. What HTTP/1 writes is not gathered: it has one response at a time, and may give the socket away.
 //!
+//! The gRPC client of Go sends a ping behind nearly each response, to size its windows. Acknowledged at once, these would
+//! double the system calls that send. So while pings come often, an acknowledgement waits for the next response, as those of
+//! TCP do.
+//!
 //! Invariants:
 //! - Whichever call the library makes next, it sends what was gathered, or has the connection polled again.
 //! - Less than `FULL` bytes and one write of the library are gathered. An idle connection has no buffer.
@@ -16,9 +20,11 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, Sleep, sleep};
 
 use crate::authority::AuthorityFilter;
 use crate::connections::Slot;
@@ -31,12 +37,18 @@ const FULL: usize = 48 << 10;
 /// The room with which a buffer begins.
 const FIRST: usize = 4 << 10;
 
+/// The head of a frame that acknowledges a ping. Eight bytes follow.
+const PING_ACK: &[u8] = &[0, 0, 8, 6, 1, 0, 0, 0, 0];
+/// Such a frame waits at most so long, and only if there was another one within that time.
+const ACK_DELAY: Duration = Duration::from_millis(40);
+
 /// The socket of a client or another member.
 pub struct Wire {
     stream: Stream,
     filter: AuthorityFilter,
     metrics: Option<&'static Metrics>,
     gathered: BytesMut,
+    delayed_ack: DelayedAck,
     /// Released when the socket is closed, or when another member has greeted on it.
     _slot: Slot,
 }
@@ -45,7 +57,7 @@ impl Wire {
     /// Wraps a socket. Its bytes are counted in `metrics`, if there are any.
     pub fn new((stream, slot): (Stream, Slot), metrics: Option<&'static Metrics>) -> Self {
         let (filter, gathered) = (AuthorityFilter::default(), BytesMut::new());
-        Self { stream, filter, metrics, gathered, _slot: slot }
+        Self { stream, filter, metrics, gathered, delayed_ack: DelayedAck::default(), _slot: slot }
     }
 
     /// The socket, and the bytes that were read from it and not handed out.
@@ -67,6 +79,33 @@ impl Wire {
     fn count_sent(&self, bytes: usize) -> usize {
         self.metrics.iter().for_each(|metrics| metrics.clients.sent.add(bytes as u64));
         bytes
+    }
+}
+
+fn is_ping_ack(bytes: &[u8]) -> bool {
+    bytes.len() == PING_ACK.len() + 8 && bytes.starts_with(PING_ACK)
+}
+
+/// Decides whether the acknowledgement of a ping waits.
+#[derive(Default)]
+struct DelayedAck {
+    /// When one was last sent alone.
+    last: Option<Instant>,
+    /// It serves all that wait until it ends: a timer for each would cost what is saved.
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl DelayedAck {
+    /// If it does, the connection is polled again within `ACK_DELAY`.
+    fn waits(&mut self, context: &mut Context<'_>) -> bool {
+        if self.timer.is_none() && self.last.is_some_and(|last| last.elapsed() < ACK_DELAY) {
+            self.timer = Some(Box::pin(sleep(ACK_DELAY)));
+        }
+        self.timer.take_if(|timer| timer.as_mut().poll(context).is_ready());
+        if self.timer.is_none() {
+            self.last = Some(Instant::now());
+        }
+        self.timer.is_some()
     }
 }
 
@@ -128,6 +167,9 @@ impl AsyncWrite for Wire {
         if !self.gathered.is_empty() {
             if defer_write() {
                 return Poll::Ready(Ok(()));
+            }
+            if is_ping_ack(&self.gathered) && self.delayed_ack.waits(context) {
+                return Pin::new(&mut self.stream).poll_flush(context);
             }
             ready!(self.poll_send(context))?;
         }

@@ -67,6 +67,31 @@ async fn responses_of_one_turn_are_sent_at_its_end_also_if_the_library_only_read
     assert_eq!(wire.gathered.capacity(), 0, "it is idle");
 }
 
+/// Timers only end while the test yields.
+#[tokio::test]
+async fn acknowledgements_of_frequent_pings_go_with_the_next_response_or_after_a_while() {
+    let (mut wire, mut far) = begun_with(HTTP2).await;
+    let ack = [PING_ACK, &[7; 8]].concat();
+    let mut acknowledge = async |wire: &mut Wire| {
+        wire.write_all(&ack).await.unwrap();
+        wire.flush().await.unwrap();
+        arrived(&mut far)
+    };
+    assert_eq!(acknowledge(&mut wire).await, 17, "the first one");
+    sleep(ACK_DELAY).await;
+    assert_eq!(acknowledge(&mut wire).await, 17, "a rare one");
+    wire.delayed_ack.last = Some(Instant::now() + Duration::from_secs(60));
+    assert_eq!(acknowledge(&mut wire).await, 0);
+    respond(&mut wire, 1).await;
+    assert_eq!(acknowledge(&mut wire).await, 17 + 300);
+    // The library only reads from here on, so the timer must wake it.
+    let _reader = tokio::spawn(async move { wire.read_u8().await });
+    let mut far = UnixStream::from_std(far).unwrap();
+    let mut bytes = [0; 99];
+    let late = tokio::time::timeout(Duration::from_secs(30), far.read(&mut bytes)).await;
+    assert_eq!(late.unwrap().unwrap(), 17);
+}
+
 #[tokio::test]
 async fn what_was_gathered_is_sent_before_the_end() {
     let (mut wire, mut far) = begun_with(HTTP2).await;
