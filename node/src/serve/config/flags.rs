@@ -14,6 +14,7 @@ use std::os::unix::ffi::OsStrExt;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::unused::{self, Remark};
+use super::url::without_password;
 
 /// An invalid command line: what to print, and the exit code of the process.
 #[derive(Debug)]
@@ -156,6 +157,9 @@ pub fn did_you_mean(name: Option<impl fmt::Display>) -> String {
 
 /// An error of clap, in etcd's words where scripts rely on them. `names` are the flags that exist.
 pub fn misuse(error: &clap::Error, names: &[String]) -> Misuse {
+    if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) {
+        return Misuse::new(without_password(&error.to_string(), value));
+    }
     if error.kind() != ErrorKind::UnknownArgument {
         return Misuse::new(error);
     }

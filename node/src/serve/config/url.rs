@@ -41,6 +41,12 @@ impl FromStr for Url {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim();
+        Self::read(text).map_err(|why| without_password(&why, text))
+    }
+}
+
+impl Url {
+    fn read(text: &str) -> Result<Self, String> {
         if text.contains(" #") {
             return Err(format!("\"{text}\": a comment needs a line of its own"));
         }
@@ -87,9 +93,7 @@ impl FromStr for Url {
         let text = format!("{name}://{credentials}{host}:{port}");
         Ok(Self { text, scheme, host: plain.to_owned(), port })
     }
-}
 
-impl Url {
     fn of_file(text: &str, path: &str) -> Result<Self, String> {
         if path.is_empty() {
             return Err(format!("\"{text}\" has no path: write unix:///run/quorate.sock"));
@@ -139,6 +143,14 @@ impl Url {
         found.sort_unstable();
         found.dedup();
         found
+    }
+}
+
+/// The refusal of a value, without what may be a password in that. The log could not tell where it is in what is no URL.
+pub fn without_password(refusal: &str, value: &str) -> String {
+    match value.rsplit_once('@') {
+        Some((before, _)) if before.contains(':') => refusal.replace(&format!("{before}@"), "***@"),
+        Some(_) | None => refusal.to_owned(),
     }
 }
 
@@ -205,7 +217,14 @@ mod tests {
     fn a_password_is_no_part_of_the_host_and_no_refusal_has_it_where_the_log_would_show_it() {
         let url: Url = "https://ann:s@cret@h:1".parse().unwrap();
         assert_eq!((url.address(), &*url.to_string()), (("h", 1), "https://ann:s@cret@h:1"));
-        for text in ["http://ann:secret@h", "http://ann:secret@::1:1", "http://ann:se/cret@h:1"] {
+        for text in [
+            "http://ann:secret@h",
+            "http://ann:secret@::1:1",
+            "http://ann:se/cret@h:1",
+            "ann:secret@h:1",
+            "ftp://ann:se/cret@h:1",
+            "http://ann:se cret@h:1 # all",
+        ] {
             let refusal = text.parse::<Url>().unwrap_err();
             assert!(!without_credentials(&refusal).contains("cret"), "{refusal}");
         }
