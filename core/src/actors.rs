@@ -63,7 +63,9 @@ pub use self::inbox::{Dropped, INBOX_BYTES, Inbox};
 pub use self::keep_alive::{KeepAliveLimits, KeepAlives, KeptAlive};
 pub use self::log_ins::{Attempt, Crowded, LogIns, Source};
 pub use self::publish::{Publish, PublishInput, PublishStep};
-pub use self::receiving::{RECEIVING_BYTES, RECEIVING_TIME, Receiving, Room};
+pub use self::receiving::{
+    RECEIVING_BYTES, RECEIVING_TIME, REQUEST_WINDOW, Receiving, Room, Ticket, UNREAD_BYTES,
+};
 pub use self::reclaim::Sizes;
 pub use self::resign::{LastCalls, Resign, ResignInput, ResignStep, Resigned};
 pub use self::turning_away::{TurnedAway, TurningAway};

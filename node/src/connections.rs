@@ -70,6 +70,11 @@ impl Connections {
         state.tasks.insert(number, task);
     }
 
+    /// Keeps a connection from being closed for its silence.
+    pub fn stay(&self, number: u64) {
+        self.lock().open.stay(number);
+    }
+
     /// Closes connections on which no member greets in time, for as long as the runtime runs.
     pub async fn close_silent(self: Arc<Self>) {
         let mut clock = interval(TICK * TIME_STEP);

@@ -22,6 +22,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
+use quorate_core::actors::{RECEIVING_BYTES, REQUEST_WINDOW, UNREAD_BYTES};
 use rustix::io::Errno;
 use socket2::{Domain, SockAddr, SockRef, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
@@ -41,16 +42,20 @@ use crate::wire::Wire;
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
 /// Bytes that a client may send on a stream before the server has read them.
-const STREAM_WINDOW: u32 = 256 << 10;
+const STREAM_WINDOW: u32 = REQUEST_WINDOW as u32;
 /// The same for a whole connection. The HTTP/2 library counts each unread frame as 256 bytes, and
 /// closes the connection with all its streams when they come to half of this window. It is so large
 /// that a single stream cannot cause that, even if its window is full of the smallest gRPC
-/// messages, which have 5 bytes.
-const CONNECTION_WINDOW: u32 = 64 << 20;
+/// messages, which have 5 bytes. Nor can large requests that wait for room use it up (receiving V3).
+const CONNECTION_WINDOW: u32 = 256 << 20;
+const _: () = assert!(CONNECTION_WINDOW as usize > UNREAD_BYTES + RECEIVING_BYTES);
 const _: () = assert!(CONNECTION_WINDOW / 2 >= STREAM_WINDOW / 5 * 256);
 /// Requests that a client may cancel at once before the library takes it for an attack and closes
 /// the connection. Clients of etcd cancel many at once when a context ends.
 const CANCELLED: usize = 65_536;
+/// The same for frames of streams that are over, in all the life of a connection. Clients cannot help these: they
+/// are under way when a request is refused before its end. But each takes memory until its client reads the answer.
+const LATE_FRAMES: usize = 65_536;
 /// The keep-alive interval of TCP, as etcd has it.
 pub const KEEPALIVE: Duration = Duration::from_secs(30);
 
@@ -274,7 +279,7 @@ async fn connection(
     watcher: Watcher,
 ) {
     let hosts = if stream.is_encrypted() { Hosts::default() } else { hosts };
-    let remote = Arc::new(stream.remote());
+    let remote = Arc::new(stream.remote(slot.number()));
     let io = TokioIo::new(Wire::new((stream, slot), metrics));
     let service = hyper::service::service_fn(move |request| {
         let response = match hosts.refusal(&request) {
@@ -301,7 +306,9 @@ async fn connection(
 fn builder(limits: Http2) -> auto::Builder<InConnection> {
     let mut builder = auto::Builder::new(InConnection);
     // For scripts that search the headers for the usual spelling.
-    builder.http1().timer(TokioTimer::new()).title_case_headers(true);
+    builder.http1().title_case_headers(true);
+    // It would also end idle connections, and lose the request of a client that polls at that very interval.
+    builder.http1().header_read_timeout(None);
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -311,6 +318,7 @@ fn builder(limits: Http2) -> auto::Builder<InConnection> {
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_concurrent_streams(limits.streams)
         .max_pending_accept_reset_streams(CANCELLED)
+        .max_local_error_reset_streams(LATE_FRAMES)
         .keep_alive_interval(limits.ping)
         .keep_alive_timeout(limits.patience);
     builder

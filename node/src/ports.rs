@@ -30,6 +30,7 @@ use tonic::codegen::{BoxFuture, Service};
 use tonic::{Code, Status};
 
 use crate::call::{self, GRPC_STATUS};
+use crate::connections::Connections;
 use crate::gateway;
 use crate::http as web;
 use crate::listener::{Handler, unprocessed};
@@ -123,6 +124,7 @@ struct PeerServices {
     member: Arc<Member>,
     peers: Arc<Peers>,
     acceptor: OnceJoined,
+    connections: Arc<Connections>,
 }
 
 /// Accepts the connections of other members; set when this one has joined.
@@ -341,15 +343,20 @@ impl Future for ResponseFuture {
 
 impl PeerPort {
     /// The port of this member. Until `acceptor` is set, greetings are refused.
-    pub fn new(member: &Arc<Member>, peers: Arc<Peers>, acceptor: OnceJoined) -> Self {
-        Self(Arc::new(PeerServices { member: Arc::clone(member), peers, acceptor }))
+    pub fn new(
+        member: &Arc<Member>,
+        peers: Arc<Peers>,
+        acceptor: OnceJoined,
+        connections: Arc<Connections>,
+    ) -> Self {
+        Self(Arc::new(PeerServices { member: Arc::clone(member), peers, acceptor, connections }))
     }
 }
 
 impl Handler for PeerPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
-    fn handle(&self, request: Request<Incoming>, _: &Arc<Remote>) -> Self::Future {
+    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future {
         ready(match request.uri().path() {
             greeting::PATH => match self.0.acceptor.get() {
                 Some(acceptor) => acceptor.answer(request),
@@ -358,11 +365,12 @@ impl Handler for PeerPort {
             join_request::PATH => join_request::answer(request.headers(), &self.0.member),
             members_request::PATH => members_request::answer(&self.0.member),
             hash_request::PATH => {
-                let services = Arc::clone(&self.0);
+                let (services, number) = (Arc::clone(&self.0), remote.number);
                 return Box::pin(async move {
                     let (head, _) = request.into_parts();
-                    let PeerServices { member, peers, .. } = &*services;
-                    Ok(hash_request::answer(head.headers, member, peers).await)
+                    let PeerServices { member, peers, connections, .. } = &*services;
+                    let stay = || connections.stay(number);
+                    Ok(hash_request::answer(head.headers, member, peers, stay).await)
                 });
             }
             _ if is_grpc(request.headers()) => unknown_service(&request),

@@ -11,13 +11,12 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use quorate_core::actors::{RECEIVING_BYTES, RECEIVING_TIME, Receiving, Room};
+use quorate_core::actors::{RECEIVING_BYTES, RECEIVING_TIME, Receiving, Room, Ticket};
 use quorate_core::api::Unavailable;
 use quorate_core::types::Ticks;
 use tokio::time::{Sleep, sleep};
@@ -38,7 +37,7 @@ pub struct AllReceived(Arc<Mutex<Receiving>>);
 pub struct Share(Arc<Taken>);
 
 struct Taken {
-    bytes: AtomicUsize,
+    ticket: Mutex<Option<Ticket>>,
     all: AllReceived,
 }
 
@@ -112,7 +111,7 @@ impl AllReceived {
 
     /// The share of a request that is read in another way. It takes no room yet.
     pub fn share(&self) -> Share {
-        Share(Arc::new(Taken { bytes: AtomicUsize::new(0), all: self.clone() }))
+        Share(Arc::new(Taken { ticket: Mutex::default(), all: self.clone() }))
     }
 
     fn lock(&self) -> MutexGuard<'_, Receiving> {
@@ -143,24 +142,35 @@ impl Share {
 }
 
 impl Taken {
-    /// Takes room for a message, in the place of the one before.
+    /// Asks for room for a message: at first in the place of the one before, and again when it has `waited`.
     fn enter(&self, bytes: usize, waited: Ticks) -> Room {
-        self.leave();
+        if waited == Ticks(0) {
+            self.leave();
+        }
         if !Receiving::counts(bytes) {
             return Room::Enter;
         }
-        let room = self.all.lock().enter(bytes, waited);
-        if room == Room::Enter {
-            self.bytes.store(bytes, Ordering::Relaxed);
+        let (mut held, mut all) = (self.ticket(), self.all.lock());
+        let ticket = match held.take().map_or_else(|| all.arrive(bytes), Ok) {
+            Ok(ticket) => ticket,
+            Err(why) => return Room::Refuse(why),
+        };
+        let room = all.room(&ticket, waited);
+        match room {
+            Room::Enter | Room::Wait(_) => *held = Some(ticket),
+            Room::Refuse(_) => all.leave(ticket),
         }
         room
     }
 
     fn leave(&self) {
-        let bytes = self.bytes.swap(0, Ordering::Relaxed);
-        if bytes > 0 {
-            self.all.lock().leave(bytes);
+        if let Some(ticket) = self.ticket().take() {
+            self.all.lock().leave(ticket);
         }
+    }
+
+    fn ticket(&self) -> MutexGuard<'_, Option<Ticket>> {
+        self.ticket.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -34,6 +34,8 @@ pub struct Remote {
     pub address: Option<SocketAddr>,
     /// The name in the client's certificate, which was checked.
     pub certificate: Option<Arc<str>>,
+    /// The number of the connection among those of its port.
+    pub number: u64,
     /// When it connected.
     pub since: Instant,
     /// Which version the client is of, for the metrics: its first call says so.
@@ -48,14 +50,14 @@ impl Remote {
 
     /// The same, as if its client had shown no certificate.
     pub fn without_certificate(&self) -> Arc<Self> {
-        let Self { address, since, .. } = *self;
-        Arc::new(Self { address, certificate: None, since, version: OnceLock::new() })
+        let Self { address, number, since, .. } = *self;
+        Arc::new(Self { address, certificate: None, number, since, version: OnceLock::new() })
     }
 }
 
 impl Stream {
-    /// Whom it is from.
-    pub fn remote(&self) -> Remote {
+    /// Whom it is from, as the connection with this number.
+    pub fn remote(&self, number: u64) -> Remote {
         let address = self.tcp().and_then(|stream| stream.peer_addr().ok());
         let certificate = match self {
             Self::Tcp(_) | Self::Unix(_) => None,
@@ -65,7 +67,7 @@ impl Stream {
             }
         };
         let (since, version) = (Instant::now(), OnceLock::new());
-        Remote { address, certificate: certificate.map(Arc::from), since, version }
+        Remote { address, certificate: certificate.map(Arc::from), number, since, version }
     }
 
     /// Whether nobody can read along.

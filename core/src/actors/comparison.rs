@@ -29,8 +29,10 @@ use crate::types::{NodeId, Ticks};
 
 /// Members may be so far behind without being left out.
 const LAG: Ticks = Ticks::from_millis(1000);
-/// After this, a member that was asked counts as not reached.
-const PATIENCE: Ticks = Ticks::from_millis(30_000);
+/// After this, a member that was asked counts as not reached. It reads all of its history, from a disk that may be slow.
+const PATIENCE: Ticks = Ticks::from_millis(180_000);
+/// The same for a single comparison, for which a start waits.
+const PATIENCE_AT_START: Ticks = Ticks::from_millis(30_000);
 
 /// When members are compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -113,16 +115,17 @@ impl Comparison {
     /// A single comparison, which begins at once.
     #[must_use]
     pub fn once(members: Vec<NodeId>, revision: i64) -> Self {
-        let mut comparison = Self::new(members, Comparisons::default());
+        let mut comparison =
+            Self::new(members, Comparisons::default()).with_patience(PATIENCE_AT_START);
         comparison.begin(revision, Ticks(0));
         comparison
     }
 
-    /// The members have changed. A comparison under way is given up.
-    pub fn among(&mut self, members: Vec<NodeId>) {
-        if members != self.members {
-            (self.members, self.round) = (members, None);
-        }
+    /// Notes who the members are. If they have changed, a comparison under way is given up: returns whether one was.
+    pub fn among(&mut self, members: Vec<NodeId>) -> bool {
+        let have_changed = members != self.members;
+        self.members = members;
+        self.round.take_if(|_| have_changed).is_some()
     }
 
     /// The same with a planted bug, if any.

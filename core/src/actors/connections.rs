@@ -10,7 +10,7 @@
 //!
 //! On the port of members, a connection counts until the other side has greeted, which a member
 //! does at once. Silent connections must not keep members out: the oldest one is closed for a new
-//! one if there is no room, and all are closed after a while.
+//! one if there is no room, and all are closed after a while, but those on which a member waits for a hash.
 //!
 //! Not here: sockets, what the process may open at all, and connections that members have greeted
 //! on (`link/`).
@@ -62,8 +62,8 @@ pub struct Connections {
     /// is refused.
     timeout: Option<Ticks>,
     now: Ticks,
-    /// When each began, by its number. Numbers grow.
-    open: BTreeMap<u64, Ticks>,
+    /// When each began, by its number; none if it may stay. Numbers grow.
+    open: BTreeMap<u64, Option<Ticks>>,
     last: u64,
     /// Whether it was reported that there is no room.
     reported: bool,
@@ -142,7 +142,7 @@ impl Connections {
             instead_of = self.open.pop_first().map(|(number, _)| number);
         }
         self.last += 1;
-        self.open.insert(self.last, self.now);
+        self.open.insert(self.last, Some(self.now));
         Ok(Entered { number: self.last, instead_of })
     }
 
@@ -156,6 +156,11 @@ impl Connections {
         }
     }
 
+    /// A member has asked something on a connection that takes long. It still counts, and may be closed to make room.
+    pub fn stay(&mut self, number: u64) {
+        self.open.entry(number).and_modify(|since| *since = None);
+    }
+
     /// Time has passed. Returns the connections that are to be closed.
     pub fn tick(&mut self, ticks: Ticks) -> Vec<u64> {
         self.now.0 += ticks.0;
@@ -163,8 +168,10 @@ impl Connections {
             return Vec::new();
         }
         let (now, timeout) = (self.now, self.timeout);
-        let late = |since: &mut Ticks| timeout.is_some_and(|it| since.0 + it.0 <= now.0);
-        self.open.extract_if(.., |_, since| late(since)).map(|(number, _)| number).collect()
+        let late = |since: Option<Ticks>| {
+            since.zip(timeout).is_some_and(|(since, it)| since.0 + it.0 <= now.0)
+        };
+        self.open.extract_if(.., |_, since| late(*since)).map(|(number, _)| number).collect()
     }
 
     /// How many there are.
@@ -229,5 +236,16 @@ mod tests {
         assert_eq!(connections.tick(Ticks(SILENCE.0 - 1)), []);
         assert_eq!(connections.tick(Ticks(1)), [2]);
         assert_eq!(connections.open(), 0);
+    }
+
+    #[test]
+    fn a_connection_with_a_long_question_stays_until_its_room_is_needed() {
+        let mut connections = Connections::of_members(1, None);
+        let asking = connections.enter().unwrap().number;
+        connections.stay(asking);
+        assert_eq!(connections.tick(Ticks(100 * SILENCE.0)), []);
+        assert_eq!(connections.enter().unwrap().instead_of, Some(asking));
+        connections.stay(asking);
+        assert_eq!(connections.open(), 1, "what was closed does not come back");
     }
 }

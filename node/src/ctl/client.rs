@@ -50,6 +50,9 @@ const SHORTEST_SILENCE: Duration = Duration::from_secs(1);
 /// The largest part of an answer that a server may send at once. Each has its price at both ends, which
 /// counts for a backup.
 const FRAME: u32 = 1 << 20;
+/// The HTTP/2 library ends a connection whose unread frames, at 256 bytes each, come to half of its window. With this one, a
+/// stream's own window stops small events before that.
+const CONNECTION_WINDOW: u32 = 64 << 20;
 
 /// Servers disconnect a client that pings more often. Go's client has the same minimum.
 const SHORTEST_KEEPALIVE: Duration = Duration::from_secs(10);
@@ -406,6 +409,9 @@ pub fn endpoint(text: &str, place: &Place, settings: &Settings) -> Result<Endpoi
         .http2_keep_alive_interval(settings.keepalive_time.max(SHORTEST_KEEPALIVE))
         .keep_alive_timeout(settings.keepalive_timeout)
         .max_frame_size(FRAME)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        // Answers to calls that were given up would count as an attack, in all the life of a connection.
+        .http2_max_local_error_reset_streams(None)
         .tcp_nodelay(true))
 }
 

@@ -81,7 +81,12 @@ pub async fn ask(
     client
         .call(Repeat::Harmless, |channel| {
             let request = request.clone();
-            async move { AuthClient::new(channel).role_get(request).await }
+            async move {
+                AuthClient::new(channel)
+                    .max_decoding_message_size(usize::MAX)
+                    .role_get(request)
+                    .await
+            }
         })
         .await
 }

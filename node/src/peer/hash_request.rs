@@ -8,15 +8,12 @@
 //!
 //! Not here: when that is done, and what follows (core's `Comparison`).
 
-use std::time::Duration;
-
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use quorate_core::router::{Call, Caller, Request as RouterRequest, Response as RouterResponse};
 use quorate_core::store::KvHash;
 use quorate_core::types::NodeId;
-use tokio::time::timeout;
 use tonic::body::Body;
 
 use super::dial::{describe, open, refusal, request};
@@ -24,9 +21,6 @@ use super::greeting::{Greeting, Refusal, number};
 use super::link::Peers;
 use crate::serve::Member;
 use crate::serve::config::url::Url;
-
-/// How long a member may take: it reads all of its keys.
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The path of the request.
 pub const PATH: &str = "/quorate/hash";
@@ -51,9 +45,14 @@ pub async fn own(member: &Member, revision: i64) -> Result<KvHash, String> {
     }
 }
 
-/// Answers the request of another member.
-pub async fn answer(headers: HeaderMap, member: &Member, peers: &Peers) -> Response<Body> {
-    match receive(&headers, member, peers).await {
+/// Answers the request of another member. Calls `stay` once it is known to be one: the connection must last from then on.
+pub async fn answer(
+    headers: HeaderMap,
+    member: &Member,
+    peers: &Peers,
+    stay: impl FnOnce(),
+) -> Response<Body> {
+    match receive(&headers, member, peers, stay).await {
         Ok(hash) => {
             let mut response = Response::new(Body::empty());
             for (name, value) in
@@ -70,9 +69,15 @@ pub async fn answer(headers: HeaderMap, member: &Member, peers: &Peers) -> Respo
     }
 }
 
-async fn receive(headers: &HeaderMap, member: &Member, peers: &Peers) -> Result<KvHash, Refusal> {
+async fn receive(
+    headers: &HeaderMap,
+    member: &Member,
+    peers: &Peers,
+    stay: impl FnOnce(),
+) -> Result<KvHash, Refusal> {
     let greeting = Greeting::read(headers, member.identity)?;
     peers.urls(greeting.from).ok_or_else(|| greeting.unknown_member())?;
+    stay();
     let refuse = |status, text| Refusal { status, text, directory: None };
     let revision = number(headers, &REVISION).map(u64::cast_signed);
     let revision = revision
@@ -80,7 +85,7 @@ async fn receive(headers: &HeaderMap, member: &Member, peers: &Peers) -> Result<
     own(member, revision).await.map_err(|why| refuse(StatusCode::RANGE_NOT_SATISFIABLE, why))
 }
 
-/// Asks `peer`, at the first of its URLs that answers, for the hash of its keys up to a revision.
+/// Asks `peer`, at the first of its URLs that answers, for the hash of its keys up to a revision. The caller bounds the time.
 pub async fn send(
     member: &Member,
     peers: &Peers,
@@ -89,10 +94,9 @@ pub async fn send(
 ) -> Result<KvHash, String> {
     let mut trouble = "it has no address".to_owned();
     for url in peers.urls(peer).unwrap_or_default() {
-        match timeout(TIMEOUT, send_to(&url.parse()?, member, peers, peer, revision)).await {
-            Ok(Ok(hash)) => return Ok(hash),
-            Ok(Err(error)) => trouble = error,
-            Err(_) => trouble = format!("no answer within {TIMEOUT:?}"),
+        match send_to(&url.parse()?, member, peers, peer, revision).await {
+            Ok(hash) => return Ok(hash),
+            Err(error) => trouble = error,
         }
     }
     Err(trouble)

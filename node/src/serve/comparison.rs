@@ -13,7 +13,7 @@ use quorate_core::raft::RoleKind;
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::store::KvHash;
 use quorate_core::types::NodeId;
-use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::{Interval, interval};
 
 use crate::peer::hash_request;
@@ -63,17 +63,14 @@ struct Running {
     clock: Interval,
     /// Up to when time was handed in.
     last: Instant,
-    answers: Sender,
-    answered: mpsc::UnboundedReceiver<(NodeId, Option<KvHash>)>,
+    /// The questions of the present comparison. They end with it: the next one must not take their answers for its own.
+    asking: JoinSet<(NodeId, Option<KvHash>)>,
 }
-
-type Sender = mpsc::UnboundedSender<(NodeId, Option<KvHash>)>;
 
 impl Running {
     fn new(member: Arc<Member>, peers: Arc<Peers>, machine: Comparison) -> Self {
-        let (answers, answered) = mpsc::unbounded_channel();
         let (clock, last) = (interval(STEP), Instant::now());
-        Self { member, peers, machine, clock, last, answers, answered }
+        Self { member, peers, machine, clock, last, asking: JoinSet::new() }
     }
 
     /// Waits for the end of a comparison. Returns the members whose keys are wrong.
@@ -82,10 +79,12 @@ impl Running {
         loop {
             let input = tokio::select! {
                 _ = self.clock.tick() => {
-                    self.machine.among(everybody(&self.member, &self.peers));
+                    if self.machine.among(everybody(&self.member, &self.peers)) {
+                        self.asking = JoinSet::new();
+                    }
                     ComparisonInput::Tick(passed(&mut self.last), sight(&self.member))
                 }
-                Some((peer, hash)) = self.answered.recv() => ComparisonInput::Told(peer, hash),
+                Some(Ok((peer, hash))) = self.asking.join_next() => ComparisonInput::Told(peer, hash),
             };
             self.machine.step(input, &mut out);
             for output in out.drain(..) {
@@ -97,6 +96,7 @@ impl Running {
                     }
                     ComparisonOutput::Compared(members) => {
                         tracing::info!(members, wrong = wrong.len(), "compared the members' keys");
+                        self.asking = JoinSet::new();
                         return wrong;
                     }
                 }
@@ -104,10 +104,9 @@ impl Running {
         }
     }
 
-    fn ask(&self, who: NodeId, revision: i64) {
+    fn ask(&mut self, who: NodeId, revision: i64) {
         let (member, peers) = (Arc::clone(&self.member), Arc::clone(&self.peers));
-        let answers = self.answers.clone();
-        tokio::spawn(async move {
+        self.asking.spawn(async move {
             let hash = if who == member.identity.member {
                 hash_request::own(&member, revision).await
             } else {
@@ -116,8 +115,7 @@ impl Running {
             let hash = hash.inspect_err(|why| {
                 tracing::info!(peer = %who, revision, "no hash to compare: {why}");
             });
-            // An error: the comparison is over.
-            let _ = answers.send((who, hash.ok()));
+            (who, hash.ok())
         });
     }
 }

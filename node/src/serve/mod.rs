@@ -223,11 +223,11 @@ impl Ports {
         // Connections between members never end by themselves, so there is no time to wait for
         // them.
         let end = (stopped.clone(), Duration::ZERO);
-        let port = PeerPort::new(member, Arc::clone(peers), acceptor);
         let shares = start::descriptors::shares();
         let connections = actors::Connections::of_members(shares.members, None);
         let connections = Connections::new("members", connections);
         runtime.spawn(Arc::clone(&connections).close_silent());
+        let port = PeerPort::new(member, Arc::clone(peers), acceptor, Arc::clone(&connections));
         let (http2, hosts) = (config.http2, Hosts::default());
         let settings = Settings { metrics: None, tls: security.members, http2, hosts };
         let members = runtime.spawn(self.members.serve(port, connections, settings, end));

@@ -2,6 +2,7 @@
 //! to the member.
 
 use std::collections::BTreeMap;
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -140,6 +141,33 @@ async fn streams_keep_no_room_for_requests_that_are_handled() {
         stream.send(&create);
         assert!(stream.next::<WatchResponse>().await.unwrap().created);
         streams.push(stream);
+    }
+}
+
+/// A client cannot help them: they are under way when a request is refused before its end.
+#[test]
+fn thousands_of_frames_of_streams_that_are_over_do_not_end_their_connection() {
+    const PING: u8 = 6;
+    const GO_AWAY: u8 = 7;
+    let frame = |kind: u8, flags: u8, stream: u32, body: &[u8]| {
+        [&[0, 0, body.len() as u8, kind, flags], &stream.to_be_bytes()[..], body].concat()
+    };
+    let mut member = Server::single();
+    member.run();
+    let mut socket = TcpStream::connect(&member.client_url["http://".len()..]).unwrap();
+    // Settings, and a `GET /` that ends all streams with lower numbers.
+    let begin = [frame(4, 0, 0, b""), frame(1, 5, 99_999, b"\x82\x86\x84\x01\x01h")].concat();
+    socket.write_all(&[b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &begin[..]].concat()).unwrap();
+    for streams in (0..2000).collect::<Vec<u32>>().chunks(100) {
+        let late = streams.iter().flat_map(|stream| frame(0, 0, 2 * stream + 1, &[7; 255]));
+        socket.write_all(&late.chain(frame(PING, 0, 0, &[0; 8])).collect::<Vec<_>>()).unwrap();
+        let mut head = [0; 9];
+        while head[3] != PING {
+            socket.read_exact(&mut head).unwrap();
+            let mut body = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+            socket.read_exact(&mut body).unwrap();
+            assert_ne!(head[3], GO_AWAY, "{}", String::from_utf8_lossy(&body));
+        }
     }
 }
 
