@@ -240,6 +240,9 @@ impl Call {
     pub fn admission(&self, state: MemberState) -> Admission {
         let MemberState { ready, led, outdated, learner, versions } = state;
         match self.caller {
+            Caller::System if outdated && self.request.is_new() => {
+                Admission::Refuse(Unavailable::OldMember)
+            }
             Caller::System => Admission::Enter,
             Caller::Health if ready || self.request.is_local() => Admission::Enter,
             Caller::Health => Admission::Refuse(Unavailable::NotReady),

@@ -321,10 +321,11 @@ fn what_would_stop_a_member_of_the_first_release_is_refused_while_there_is_one()
         (Request::Auth(AuthCommand::default()), true),
         (Request::Alarm(AlarmRequest::default()), true),
     ] {
-        let call = Call::of_client(request);
-        let refused = Admission::Refuse(Unavailable::OldMember);
-        assert_eq!(call.admission(state(false)), Admission::Enter);
-        assert_eq!(call.admission(state(true)) == refused, is_new);
+        for call in [Call::of_client(request.clone()), Call { caller: Caller::System, request }] {
+            let refused = Admission::Refuse(Unavailable::OldMember);
+            assert_eq!(call.admission(state(false)), Admission::Enter);
+            assert_eq!(call.admission(state(true)) == refused, is_new);
+        }
     }
 }
 
