@@ -102,7 +102,9 @@ impl<F: Answer> PairsMessage<F> {
             Piece::Later => false,
             Piece::None => return None,
         };
-        let mut out = BytesMut::with_capacity(PREFIX + FRAME + PIECE.min(self.length as usize));
+        // A pair is never split.
+        let most = if is_first && self.found.pairs() == 1 { usize::MAX } else { PIECE };
+        let mut out = BytesMut::with_capacity(PREFIX + FRAME + most.min(self.length as usize));
         if is_first {
             out.put_u8(0);
             out.put_u32(self.length);

@@ -58,7 +58,8 @@ impl Member {
     /// Waits until the store is not older than this call.
     async fn catch_up(&self) -> Result<(), Failure> {
         let request = Request::Members { linearizable: true };
-        self.call(Call { caller: Caller::System, request }).await.map(drop)
+        // Boxed, or every stream would carry what so few need.
+        Box::pin(self.call(Call { caller: Caller::System, request })).await.map(drop)
     }
 
     /// Asks the leader to renew a lease. A caller may wait for many renewals at a time.
