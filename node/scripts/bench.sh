@@ -7,7 +7,8 @@
 #   KEY_SIZE VAL_SIZE   20 and 256 bytes            BASE_PORT     25000
 #   QUORATE=<path>      this program instead of a built one; it is also the load generator
 #   SUBJECT=<path>      the server under test, if it is not $QUORATE (etcd: how fair is the script?)
-#   ONLY=loads|guarded|watch|values|large|catch-up   some parts of it (several: ONLY="watch large")
+#   BENCHMARK=<path>    etcd's load generator: adds the part `go`, in which that is the client
+#   ONLY=loads|guarded|watch|values|large|catch-up|go   some parts of it (several: ONLY="watch large")
 #
 # What is fair here:
 # - Both run with their defaults, so both wait for the disk before they acknowledge.
@@ -28,7 +29,7 @@ SUBJECT=${SUBJECT:-$QUORATE}
 BASE_PORT=${BASE_PORT:-25000}
 KEY_SIZE=${KEY_SIZE:-20}
 VAL_SIZE=${VAL_SIZE:-256}
-ONLY=${ONLY:-loads guarded watch values large catch-up}
+ONLY=${ONLY:-loads guarded watch values large catch-up${BENCHMARK:+ go}}
 CTL=("$QUORATE" ctl)
 if [[ -n ${QUICK:-} ]]; then
   ROUNDS=${ROUNDS:-1} CLIENTS=(1 64) KEYS=10000 SCALE=1 MILLION=100000 MANY=20000 WINDOW=2
@@ -41,6 +42,7 @@ MEMBERS=1 SERVER=
 for name in ${!ETCDCTL_*} ${!ETCD_*}; do unset "$name"; done
 
 source node/scripts/cluster.sh
+source node/scripts/bench_go.sh
 trap 'stop_all; rm -rf "$DIR"' EXIT
 
 install_etcd() {
@@ -285,6 +287,8 @@ if [[ $QUORATE == "$BUILT" ]]; then
   work cargo build --release --quiet -p quorate-node
 fi
 [[ -x $QUORATE ]] || fail "there is no program $QUORATE"
+[[ $ONLY != *go* ]] || command -v "${BENCHMARK:-}" >/dev/null ||
+  fail "BENCHMARK must name etcd's load generator (tools/benchmark of its source)"
 install_etcd
 MEMBERS=3
 check_ports
@@ -342,6 +346,9 @@ if [[ $ONLY == *large* ]]; then
 fi
 if [[ $ONLY == *catch-up* ]]; then
   in_turns catch_up "catching up a member"
+fi
+if [[ $ONLY == *go* ]]; then
+  for MEMBERS in 1 3; do in_turns go_turn "$MEMBERS member(s), etcd's load generator"; done
 fi
 progress "done; raw figures in $RESULTS"
 
