@@ -16,7 +16,6 @@
 //!
 //! Not here: what an alarm forbids (`store/alarms.rs`).
 
-use crate::api::etcdserverpb::AlarmMember;
 use crate::planted;
 use crate::planted::Bug;
 use crate::store::Store;
@@ -104,15 +103,14 @@ impl Room {
 }
 
 /// The quota in bytes; none: the store may grow without limit. `given` is what the member was told: 0
-/// stands for the usual one, and a negative number for none. A store that is larger already, and has
-/// raised no alarm, is from before there was a quota: it goes on without one until one is given.
+/// stands for the usual one, and a negative number for none. A store that `is_exempt` was larger than the usual quota
+/// at its first start with one: it goes on without one until one is given.
 #[must_use]
-pub fn quota(given: Option<i64>, in_use: u64, alarms: &[AlarmMember]) -> Option<u64> {
-    let is_older = given.is_none() && in_use > USUAL_QUOTA && alarms.is_empty();
-    match given.unwrap_or(0) {
-        0 if is_older => None,
-        0 => Some(USUAL_QUOTA),
-        given => u64::try_from(given).ok(),
+pub fn quota(given: Option<i64>, is_exempt: bool) -> Option<u64> {
+    match given {
+        None if is_exempt => None,
+        None | Some(0) => Some(USUAL_QUOTA),
+        Some(given) => u64::try_from(given).ok(),
     }
 }
 

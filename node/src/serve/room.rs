@@ -14,12 +14,12 @@ use std::time::{Duration, Instant};
 
 use quorate_core::actors::Sizes;
 use quorate_core::api::etcdserverpb::AlarmMember;
-use quorate_core::router::{Room, quota};
+use quorate_core::router::Room;
 use quorate_core::store::{Store, alarm_name};
 use quorate_core::types::NodeId;
 use tokio::sync::watch;
 
-pub use self::disks::Directories;
+pub use self::disks::{Directories, measure};
 use self::disks::{Disks, Look};
 use crate::serve::allocator;
 use crate::serve::config;
@@ -46,23 +46,15 @@ pub struct Space {
 
 impl Space {
     /// That of a member which has just read its store, and writes into these directories. `config` is
-    /// what the flags say.
+    /// what the flags say, and `quota` what the start has made of that.
     pub fn new(
         member: NodeId,
-        config: config::Space,
+        (config, quota): (config::Space, Option<u64>),
         tables: Tables,
         store: &Store,
         directories: Directories,
     ) -> Self {
-        let given = config.quota;
         allocator::choose_pages(store.size_in_use());
-        let quota = quota(given, store.size_in_use(), &store.alarms(0));
-        if given.is_none() && quota.is_none() {
-            tracing::warn!(
-                "there is no quota: more is stored already than the usual 2 GiB; give \
-                 --quota-backend-bytes, so that an alarm comes before the disk is full"
-            );
-        }
         let disks = Disks::new(directories, &tables);
         let (room, files) = (Mutex::new(Room::ENDLESS), AtomicU64::new(tables.bytes()));
         let space = Self {
@@ -126,16 +118,9 @@ impl Space {
     pub fn defragment(&self, in_use: u64, metrics: &Metrics) -> Result<(), StorageError> {
         // After a compaction one may run by itself. It takes room, and then gives more back.
         self.tables.wait_for_merge();
-        let needed = in_use.min(self.tables.bytes());
         let free = self.disks.look(&self.tables, Duration::ZERO).data.free;
-        if free < needed {
-            return Err(StorageError::Failed(format!(
-                "defragmentation needs {} MiB of free disk, and there are {}: delete keys and \
-                 compact, or make room on the disk",
-                needed.div_ceil(1 << 20),
-                free >> 20
-            )));
-        }
+        check_room_for_merge(in_use.min(self.tables.bytes()), free)
+            .map_err(StorageError::Failed)?;
         let begin = Instant::now();
         self.defragmenting.send_modify(|count| *count += 1);
         let merged = self.tables.merge();
@@ -173,6 +158,19 @@ impl Space {
     fn lock(&self) -> MutexGuard<'_, Room> {
         self.room.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Refuses a defragmentation that would fill the disk.
+pub fn check_room_for_merge(needed: u64, free: u64) -> Result<(), String> {
+    if free >= needed {
+        return Ok(());
+    }
+    Err(format!(
+        "defragmentation needs {} MiB of free disk, and there are {}: delete keys and compact, or \
+         make room on the disk",
+        needed.div_ceil(1 << 20),
+        free >> 20
+    ))
 }
 
 /// Says in the log which alarms are raised now.

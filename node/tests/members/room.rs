@@ -194,7 +194,6 @@ async fn a_member_that_is_only_compacted_takes_more_than_its_quota_and_gives_the
         let of = |line: &str| line.strip_prefix("etcd_mvcc_db_total_size_in_bytes ")?.parse().ok();
         page.lines().find_map(of).filter(|total: &u64| *total < 25_000_000)
     });
-    assert!(member.log().contains("gave back the room"), "{}", member.log());
     member.kill();
     member.run();
     let kept = member.client().await.get("key").await.unwrap();

@@ -102,19 +102,16 @@ fn alarms_are_told_kept_and_found_again() {
 
 #[test]
 fn what_was_large_before_there_was_a_quota_goes_on_without_one() {
-    let mut node = Node::new();
-    let large = USUAL_QUOTA + 1;
-    for (given, in_use, expected) in [
-        (None, 0, Some(USUAL_QUOTA)),
-        (None, large, None),
-        (Some(0), large, Some(USUAL_QUOTA)),
-        (Some(-1), 0, None),
-        (Some(77), large, Some(77)),
+    for (given, is_exempt, expected) in [
+        (None, false, Some(USUAL_QUOTA)),
+        (None, true, None),
+        (Some(0), true, Some(USUAL_QUOTA)),
+        (Some(-1), false, None),
+        (Some(77), true, Some(77)),
     ] {
-        assert_eq!(quota(given, in_use, &[]), expected, "{given:?} {in_use}");
+        assert_eq!(quota(given, is_exempt), expected, "{given:?} {is_exempt}");
     }
-    // An alarm says that there was a quota before.
+    let mut node = Node::new();
     node.run(Action::RaisedAlarm(AlarmMember { member_id: 1, alarm: NOSPACE }));
-    assert_eq!(quota(None, large, &node.store.alarms(0)), Some(USUAL_QUOTA));
     assert_ne!(Room::new(None, &node.store, NodeId(1)), Room::new(None, &node.store, NodeId(2)));
 }

@@ -80,8 +80,8 @@ impl Directories {
     }
 }
 
-/// A file system that does not tell has all the room that is needed.
-fn measure(directory: &Path) -> DiskRoom {
+/// The room on the file system of a directory. One that does not tell has all that is needed.
+pub fn measure(directory: &Path) -> DiskRoom {
     let disk = statvfs(directory).ok().filter(|disk| disk.f_blocks > 0);
     let room = disk.map(|disk| (disk.f_frsize * disk.f_blocks, disk.f_frsize * disk.f_bavail));
     let (size, free) = room.unwrap_or((u64::MAX, u64::MAX));

@@ -9,8 +9,6 @@
 //! It happens once, though the flag may stay where it is: a file beside the data notes it. Otherwise the
 //! next restart would cut off members that were added since.
 
-use std::fs::File;
-
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::request;
 use quorate_core::store::{Image, Store};
@@ -19,11 +17,16 @@ use quorate_core::wal::Recovered;
 
 use super::datadir::DataDir;
 use super::member_list::replayed;
-use crate::serve::disk::{Disk, sync_directory};
+use crate::serve::disk::{Disk, make_empty_file};
 use crate::serve::storage::Storage;
 
 /// The file that notes it.
 const DONE: &str = "forced";
+
+/// Whether it was carried out in this directory.
+pub fn is_done(data: &DataDir) -> bool {
+    data.member().join(DONE).exists()
+}
 
 /// All members, if this one is to be cut off from the others. `members` are those of the store.
 pub fn due(
@@ -32,12 +35,11 @@ pub fn due(
     store: &Store,
     log: &Recovered,
 ) -> Result<Option<Vec<Member>>, String> {
-    let done = data.member().join(DONE);
-    if done.exists() {
+    if is_done(data) {
         tracing::warn!(
             "--force-new-cluster was carried out before, and is ignored: take the flag away; to do it \
              again, remove {}",
-            done.display()
+            data.member().join(DONE).display()
         );
         return Ok(None);
     }
@@ -73,9 +75,7 @@ pub fn cut_off(
 
 fn note_done(data: &DataDir) -> Result<(), String> {
     let done = data.member().join(DONE);
-    let noted = File::create(&done).and_then(|file| file.sync_all());
-    let noted = noted.and_then(|()| sync_directory(data.member()));
-    noted.map_err(|error| format!("cannot write {}: {error}", done.display()))
+    make_empty_file(&done).map_err(|error| format!("cannot write {}: {error}", done.display()))
 }
 
 /// Applies all of the log: nobody is left who could have another one.

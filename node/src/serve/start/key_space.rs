@@ -10,6 +10,7 @@ use quorate_core::wal::{Identity, Recovered};
 
 use super::datadir::DataDir;
 use crate::serve::disk::Disk;
+use crate::serve::room::{check_room_for_merge, measure};
 use crate::serve::storage::{Recovery, Storage, StorageError, read_snapshot};
 
 /// Why a key space is not used.
@@ -102,8 +103,14 @@ pub fn defragment_stopped(data: &DataDir) -> Result<(), String> {
     if found.position().map_err(|error| refused(data, &error))?.is_none() {
         return Ok(());
     }
+    let (free, tables) = (|| measure(&data.store()).free, found.table_bytes());
+    // The records are only counted where that matters.
+    let store = (free() < tables).then(|| found.load_recent()).transpose();
+    let in_use = store.map_err(|error| refused(data, &error))?.map(|store| store.size_in_use());
     let storage = found.open().map_err(|error| unwritten(data, &error))?;
-    storage.tables().merge().map(drop).map_err(|error| unwritten(data, &error))
+    // To open it has removed what earlier merges had left.
+    check_room_for_merge(in_use.unwrap_or(0).min(tables), free())?;
+    storage.defragment().map_err(|error| unwritten(data, &error))
 }
 
 /// The store, from its durable copy; or, if a crash cut the installation of a snapshot short, from

@@ -8,7 +8,8 @@
 //!   a snapshot     --> if a crash cut its installation short, it is installed again
 //! ```
 //! If these do not fit together, the start ends with a sentence that says what is wrong, and no
-//! file is changed. Only a snapshot that was never received whole is removed in any case.
+//! file is changed. Only a snapshot that was never received whole is removed in any case, and what a merge
+//! has left if the key space cannot be read otherwise.
 //!
 //! Not here: what makes a log valid (core's `wal/recover.rs`) or a key space (core's `Loader`).
 
@@ -36,8 +37,8 @@ use crate::serve::start::member_list::{
 };
 use crate::serve::start::mend::read_or_mend;
 use crate::serve::start::others::Others;
-use crate::serve::start::owner;
 use crate::serve::start::repair::repair;
+use crate::serve::start::{owner, quota};
 use crate::serve::storage::Storage;
 use crate::serve::threads::fresh;
 use crate::serve::version;
@@ -71,6 +72,8 @@ pub struct DurableState {
     pub voters: Option<BTreeSet<NodeId>>,
     /// Whether the key space is lost, and another member is to give its own.
     pub lacks_store: bool,
+    /// Bytes that it may store; none: any number.
+    pub quota: Option<u64>,
 }
 
 /// Reads the data directory. If there is no member in it, founds a cluster first, or joins one. A start
@@ -164,6 +167,7 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
     if joining.is_none() {
         name_ignored_flags(config, data.root(), recovered.identity.member, &members);
     }
+    let quota = quota::decide(data.member(), config.space.quota, &store)?;
     let files = Disk::new(data.member());
     let replace = replacement(config, Some(recovered.identity.member));
     let directory = DirectoryIdentity::new(recovered.identity, data, (roster, files), replace)?;
@@ -181,6 +185,7 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
         directory,
         voters,
         lacks_store,
+        quota,
     })
 }
 

@@ -14,6 +14,7 @@
 //!   repair.rs              replaces a damaged key space     others.rs  asks other members for that
 //!   waiting.rs             what clients are told while a start waits for other members
 //!   alone.rs               lets a member go on without the others
+//!   quota.rs               lets data that begins above the usual quota go on without one
 //!   restored.rs            makes the data directory of a member that goes on from a backup
 //!   directory_identity.rs  which directory this is, and which ones the other members have
 //!   join.rs                asks the other members, if the directory is new
@@ -39,6 +40,7 @@ pub mod mend;
 pub mod others;
 pub mod owner;
 pub mod publish;
+pub mod quota;
 pub mod repair;
 pub mod restored;
 pub mod security;

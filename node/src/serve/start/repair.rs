@@ -37,7 +37,7 @@ pub fn repair(
         );
         return clear(data).map(|()| None);
     }
-    if config.force_new_cluster {
+    if config.force_new_cluster && !super::alone::is_done(data) {
         return Err(format!(
             "{damage}; nothing was changed; the log does not have all entries, and with \
              --force-new-cluster nobody else is asked: restore a backup"

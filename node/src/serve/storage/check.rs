@@ -12,6 +12,7 @@
 //!
 //! Not here: the journals (`journal.rs`).
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::error::StorageError;
 use super::journal;
-use crate::serve::disk::{remove_all_if_there, remove_if_there};
+use crate::serve::disk::{remove_all_if_there, remove_if_there, sync_directory};
 
 const VERSION: &str = "version";
 const KEYSPACES: &str = "keyspaces";
@@ -48,7 +49,7 @@ pub fn check(store: &Path) -> Result<Option<PathBuf>, StorageError> {
         }
         let (current, tables) = (keyspace.join(CURRENT), keyspace.join(TABLES));
         if current.exists() {
-            check_keyspace(&keyspace, &current)?;
+            check_keyspace(&keyspace)?;
         } else if tables.exists() && !list(&tables)?.is_empty() {
             return Err(damaged(&current, "it is missing"));
         } else {
@@ -90,7 +91,24 @@ fn check_format(version: &Path) -> Result<(), StorageError> {
     if named == FORMAT { Ok(()) } else { Err(damaged(version, what)) }
 }
 
-fn check_keyspace(keyspace: &Path, current: &Path) -> Result<(), StorageError> {
+/// Removes the tables that are on no list, as fjall does when it opens the store. A merge that fails leaves them.
+/// Only for a store that has passed [`check`].
+pub fn remove_unlisted(store: &Path) -> Result<(), StorageError> {
+    for keyspace in list(&store.join(KEYSPACES))?.into_iter().filter(|path| path.is_dir()) {
+        sync_directory(&keyspace)?; // An earlier list may name them, and must not come back.
+        let (tables, listed) = (keyspace.join(TABLES), listed(&current_list(&keyspace)?)?);
+        let kept: BTreeSet<_> = listed.iter().map(|(it, _)| tables.join(it.to_string())).collect();
+        list(&tables)?
+            .iter()
+            .filter(|table| !kept.contains(*table))
+            .try_for_each(fs::remove_file)?;
+    }
+    Ok(())
+}
+
+/// The file with the list that counts.
+fn current_list(keyspace: &Path) -> Result<PathBuf, StorageError> {
+    let current = &keyspace.join(CURRENT);
     let named = read(current)?;
     let parts = named.split_first_chunk::<8>();
     let parts = parts.and_then(|(number, rest)| Some((number, rest.split_first_chunk::<16>()?)));
@@ -106,7 +124,11 @@ fn check_keyspace(keyspace: &Path, current: &Path) -> Result<(), StorageError> {
         let what = format!("it does not match its checksum in {}", current.display());
         return Err(damaged(&list_file, &what));
     }
-    let tables = keyspace.join(TABLES);
+    Ok(list_file)
+}
+
+fn check_keyspace(keyspace: &Path) -> Result<(), StorageError> {
+    let (list_file, tables) = (current_list(keyspace)?, keyspace.join(TABLES));
     for (number, sum) in listed(&list_file)? {
         let table = tables.join(number.to_string());
         if checksum(&table).map_err(|error| failed(&table, &error))? != sum {

@@ -110,7 +110,15 @@ impl Storage {
 
     /// Its tables, for whoever looks after the room that they take.
     pub fn tables(&self) -> Tables {
-        Tables::new(self.rows.clone())
+        Tables::new(self.path.clone(), self.rows.clone())
+    }
+
+    /// Merges all tables of a member that does not run.
+    pub fn defragment(&self) -> Result<(), StorageError> {
+        // Nobody would notice that fjall's worker has failed, so this does not wait for it.
+        self.rows.rotate_memtable()?;
+        self.flush_sealed()?;
+        self.tables().merge_all().map(drop)
     }
 
     /// Its history, for the store that it is a copy of.
@@ -198,13 +206,17 @@ impl Storage {
 
     /// Begins to write to a table what is in fjall's memory.
     pub fn flush(&self) -> Result<(), StorageError> {
-        let tree = &self.rows.tree;
-        if tree.sealed_memtable_count() >= MOST_MEMTABLES {
-            // T4. As the worker does it: no table is ahead of the journal.
-            self.sync()?;
-            tree.flush(&tree.get_flush_lock(), 0).map_err(fjall::Error::from)?;
+        if self.rows.tree.sealed_memtable_count() >= MOST_MEMTABLES {
+            self.flush_sealed()?; // T4
         }
         Ok(self.rows.rotate_memtable().map(drop)?)
+    }
+
+    /// Writes the full memtables to a table, as fjall's worker does it: no table is ahead of the journal.
+    fn flush_sealed(&self) -> Result<(), StorageError> {
+        self.sync()?;
+        let tree = &self.rows.tree;
+        Ok(tree.flush(&tree.get_flush_lock(), 0).map(drop).map_err(fjall::Error::from)?)
     }
 
     /// Writes the newest journal anew and syncs. What an earlier process wrote may be in the page

@@ -13,7 +13,8 @@
 //! which it does change in place, are not in that directory: they are read here.
 //!
 //! Invariants:
-//! - R1. Until [`Recovery::open`] no file of the store is changed.
+//! - R1. Until [`Recovery::open`] no file of the store is changed. Only tables that are on no list may go, if
+//!   the links cannot be made.
 //! - R2. The rows are those that fjall will have after opening the store: a later batch replaces
 //!   the rows of earlier ones and of the tables. The tables hold all batches up to a certain
 //!   number.
@@ -31,7 +32,7 @@ use fjall::{AbstractTree, Database, Keyspace};
 use quorate_core::store::{Loader, Store, position_key, position_of};
 use quorate_core::types::LogId;
 
-use super::check::{aside, check, clear};
+use super::check::{aside, check, clear, remove_unlisted};
 use super::error::StorageError;
 use super::journal::{self, Batch, Journal};
 use super::{KEYSPACE, Storage, builder};
@@ -88,7 +89,11 @@ impl Recovery {
         if recovery.missing.is_some() {
             return Ok(recovery);
         }
-        let tables = Tables::open(path)?;
+        let tables = Tables::open(path).or_else(|error| match error {
+            // What a merge has left may fill the disk, and even the links take some room.
+            StorageError::Failed(_) => remove_unlisted(path).and_then(|()| Tables::open(path)),
+            StorageError::Damage(_) => Err(error),
+        })?;
         let Some(rows) = &tables.rows else { return Ok(recovery) };
         let (id, journal_rows) = (rows.id(), &mut recovery.journal_rows);
         journal_rows.stored = rows.tree.get_highest_persisted_seqno();
@@ -114,6 +119,11 @@ impl Recovery {
             Ok(())
         })?;
         Ok(position)
+    }
+
+    /// The size of its tables in bytes.
+    pub fn table_bytes(&self) -> u64 {
+        self.tables.as_ref().and_then(|tables| tables.rows.as_ref()).map_or(0, Keyspace::disk_space)
     }
 
     /// The whole store.

@@ -8,30 +8,36 @@
 //! They hold the files of merged tables, and the memory of rows that are in a table by now. So they are
 //! released early.
 //!
+//! A merge that fails leaves its tables behind, and only the next start can tell them from those that fjall is writing. So
+//! a member stops if the disk has failed. After damage it goes on, for a backup may still be had, and merges no more.
+//!
 //! Invariants:
 //! - L1. An open database is read with `get` and `range` alone, which take the newest list. `iter`, `len` and
 //!   fjall's snapshots may ask for one that was released, so `clippy.toml` forbids them.
 
+use std::fs;
+use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::thread::sleep;
-use std::{fs, io};
 
 use fjall::{AbstractTree, Keyspace, SeqNo};
 
 use super::StorageError;
 use super::check::TABLES;
+use super::thread::give_up;
 use crate::serve::threads::consensus::TICK;
 
 /// The tables of an open database.
 pub struct Tables {
+    path: PathBuf,
     rows: Keyspace,
-    /// Held by whoever merges them. Inside: whether nobody may any more.
-    is_closed: Mutex<bool>,
+    /// Held by whoever merges them. Inside: why nobody may any more.
+    closed: Mutex<Option<String>>,
 }
 
 impl Tables {
-    pub(super) fn new(rows: Keyspace) -> Self {
-        Self { rows, is_closed: Mutex::default() }
+    pub(super) fn new(path: PathBuf, rows: Keyspace) -> Self {
+        Self { path, rows, closed: Mutex::default() }
     }
 
     /// Their size in bytes. What was written last is in a journal, and in no table yet.
@@ -46,18 +52,28 @@ impl Tables {
         all.saturating_sub(self.bytes())
     }
 
-    /// Merges all tables. Returns how many bytes they had before, and how many they have.
+    /// Merges all tables of a member that runs. Returns how many bytes they had before, and how many they have.
     pub fn merge(&self) -> Result<(u64, u64), StorageError> {
-        let is_closed = self.is_closed.lock().unwrap_or_else(PoisonError::into_inner);
-        if *is_closed {
-            return Err(fjall::Error::from(io::Error::other("the member stops")).into());
+        let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(why) = &*closed {
+            return Err(StorageError::Failed(why.clone()));
         }
+        self.merge_all().inspect_err(|error| match error {
+            StorageError::Failed(_) => give_up(&self.path, error),
+            StorageError::Damage(what) => {
+                *closed = Some(format!("a merge has found damage, which a start names: {what}"));
+            }
+        })
+    }
+
+    pub(super) fn merge_all(&self) -> Result<(u64, u64), StorageError> {
         // fjall's `rotate_memtable_and_wait` does not wait for a flush that somebody else has begun.
         self.rows.rotate_memtable()?;
         while self.rows.tree.sealed_memtable_count() > 0 {
             sleep(TICK);
         }
         let before = self.bytes();
+        self.release_former()?; // Their room may be needed.
         self.rows.major_compact()?;
         self.release_former()?;
         Ok((before, self.bytes()))
@@ -65,13 +81,14 @@ impl Tables {
 
     /// Waits until nobody merges all tables.
     pub fn wait_for_merge(&self) {
-        drop(self.is_closed.lock());
+        drop(self.closed.lock());
     }
 
     /// Waits until nobody merges, and refuses that from then on. A merge needs fjall's worker, and the lock of the data
     /// directory.
     pub fn close(&self) {
-        *self.is_closed.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.closed.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some("the member stops".to_owned());
     }
 
     /// Frees the files and the memory that only former lists of tables refer to. A read that is under way

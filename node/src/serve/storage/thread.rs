@@ -191,7 +191,8 @@ fn check_engine(path: &Path, database: &Database, tables: &Tables, ended: &Recei
     }
 }
 
-fn give_up(path: &Path, error: &StorageError) -> ! {
+/// Ends the process, because the durable copy cannot be written.
+pub(super) fn give_up(path: &Path, error: &StorageError) -> ! {
     // If its worker has ended, fjall does not tell why: a full disk is found by writing to it.
     let error = error.to_string();
     let reason = probe(path).err().map(|error| error.to_string());

@@ -104,6 +104,7 @@ impl Threads {
             snap: files,
             snapshot_files,
             directory,
+            quota,
             ..
         } = state;
         let identity = recovered.identity;
@@ -115,7 +116,7 @@ impl Threads {
         let waiters = Waiters::new(identity.member, boot, answers);
         let auth = Authenticator::new(&config.auth, identity.cluster)?;
         let directories = Directories { data: snap.clone(), log: disk.directory().to_owned() };
-        let (space, tables) = (config.space, storage.tables());
+        let (space, tables) = ((config.space, quota), storage.tables());
         let space = Space::new(identity.member, space, tables, &store, directories);
         let member = Arc::new(Member::new(
             (&settings, config),

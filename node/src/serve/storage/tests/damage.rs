@@ -24,7 +24,7 @@ use quorate_core::types::{Index, LogId, Term};
 use quorate_core::wal::{Identity, Recovered, Wal, Write};
 use tempfile::TempDir;
 
-use super::super::Storage;
+use super::super::{Recovery, Storage};
 use super::writer::entry;
 use super::{files, scratch, written};
 use crate::serve::config::{self, Config, Task};
@@ -349,4 +349,20 @@ fn half_a_snapshot_is_removed_before_the_key_space_is_read() {
     fs::write(&draft, "half").unwrap();
     fs::remove_dir_all(root.join("member/store")).unwrap();
     assert!(start(&root, &None).is_err() && !draft.exists());
+}
+
+/// They may have filled the disk. A file in the place of the links makes these fail as well.
+#[test]
+fn tables_that_a_merge_has_left_are_removed_only_if_the_key_space_cannot_be_read_otherwise() {
+    let (directory, hash, _) = killed(false);
+    let root = directory.path().join("data");
+    let (store, links) = (root.join("member/store"), root.join("member/store.check"));
+    let (before, left) = (files(&store), store.join("keyspaces/1/tables/99"));
+    fs::write(&left, "half").unwrap();
+    assert!(Recovery::read(&store).is_ok() && left.exists());
+    fs::write(&links, "").unwrap();
+    assert!(Recovery::read(&store).is_err());
+    assert!(files(&store) == before, "{:?}", files(&store).keys());
+    fs::remove_file(links).unwrap();
+    assert_eq!(start(&root, &None), Ok(hash));
 }

@@ -1,13 +1,16 @@
 //! What fjall leaves to whoever uses it: the pace of writes, the size of journals, the count of batches.
 
 use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use bytes::Bytes;
 use fjall::{AbstractTree, KeyspaceCreateOptions};
 use quorate_core::store::{RefillStep, Row};
 
-use super::super::{KEYSPACE, MEMTABLE, Recovery, Storage, builder, journal, options, pace};
+use super::super::{
+    KEYSPACE, MEMTABLE, Recovery, Storage, StorageError, builder, journal, options, pace,
+};
 use super::scratch;
 
 fn row(bytes: usize) -> Vec<Row> {
@@ -82,7 +85,7 @@ fn a_batch_with_the_highest_number_counts_as_torn() {
     open().write(row(1)).unwrap();
     let path = directory.path().join("0.jnl");
     let journal = File::options().write(true).open(path).unwrap();
-    std::os::unix::fs::FileExt::write_all_at(&journal, &[0x80], 12).unwrap();
+    journal.write_all_at(&[0x80], 12).unwrap();
     let flaw = Recovery::read(directory.path()).unwrap().flaw().unwrap();
     assert!(flaw.ends_with("0.jnl at byte 0: no batch has so high a number"), "{flaw}");
     open().write(row(2)).unwrap();
@@ -114,6 +117,32 @@ fn a_merge_takes_in_removals_that_are_on_their_way_to_a_table() {
     std::thread::sleep(std::time::Duration::from_millis(200));
     drop(busy);
     assert_eq!(merge.join().unwrap().1, 0);
+}
+
+#[test]
+fn a_stopped_member_is_defragmented_though_the_worker_has_ended() {
+    let directory = scratch();
+    let storage = without_worker(directory.path(), options());
+    storage.write(row(1000)).unwrap();
+    storage.defragment().unwrap();
+    assert_eq!(storage.rows.tree.table_count(), 1);
+}
+
+#[test]
+fn a_merge_that_finds_damage_is_not_tried_again() {
+    let directory = scratch();
+    let storage = without_worker(directory.path(), options());
+    for _ in 0..2 {
+        storage.write(row(1000)).unwrap();
+        storage.rows.rotate_memtable().unwrap();
+        storage.flush_sealed().unwrap();
+    }
+    let table = fs::read_dir(storage.rows.path().join("tables")).unwrap().next().unwrap();
+    let table = File::options().write(true).open(table.unwrap().path()).unwrap();
+    table.write_all_at(b"rot", 50).unwrap();
+    let tables = storage.tables();
+    assert!(matches!(tables.merge(), Err(StorageError::Damage(_))));
+    assert!(tables.merge().unwrap_err().to_string().starts_with("a merge has found damage"));
 }
 
 #[test]
