@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{env, thread};
 
-use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t, mi_thread_init};
+use libmimalloc_sys::{mi_collect, mi_option_purge_delay, mi_option_set, mi_thread_init};
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 
 use crate::serve::observe::metrics::process::page_faults;
@@ -32,9 +32,7 @@ use crate::serve::threads::spawn;
 /// A store of so many bytes is large.
 const LARGE: u64 = 512 << 20;
 
-/// The allocator's option for how long it keeps freed memory. Its bindings have no name for it.
-const PURGE_DELAY: mi_option_t = 15;
-/// The default of that option, in milliseconds.
+/// How long the allocator keeps freed memory by default, in milliseconds.
 const SECOND: c_long = 1000;
 /// How often page faults are counted.
 const LOOK: Duration = Duration::from_millis(250);
@@ -115,7 +113,7 @@ fn collect(all: bool) {
 fn set_delay(milliseconds: c_long) {
     // SAFETY: options have no lock. In the version that `Cargo.toml` pins, this one is an aligned word that only
     // one thread writes, and none of its readers depends on what it has read before.
-    unsafe { mi_option_set(PURGE_DELAY, milliseconds) };
+    unsafe { mi_option_set(mi_option_purge_delay, milliseconds) };
 }
 
 /// The page faults of the process.
@@ -143,14 +141,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_delay_is_the_only_option_that_is_a_second_and_it_is_switched() {
-        // SAFETY: no other test sets an option.
-        let value = |option| unsafe { mi_option_get(option) };
-        let seconds: Vec<_> = (0..=30).filter(|option| value(*option) == SECOND).collect();
-        assert_eq!(seconds, [PURGE_DELAY]);
+    fn the_delay_is_switched() {
         for (keeps, delay) in [(false, 0), (true, SECOND)] {
             keep_freed_memory(keeps);
-            assert_eq!(value(PURGE_DELAY), delay);
+            // SAFETY: no other test sets an option.
+            assert_eq!(unsafe { mi_option_get(mi_option_purge_delay) }, delay);
         }
     }
 
