@@ -381,7 +381,8 @@ impl Member {
         }
     }
 
-    async fn admit(&self, call: &Call) -> Result<(), Unavailable> {
+    /// Waits until a call may begin, or is refused.
+    pub async fn admit(&self, call: &Call) -> Result<(), Unavailable> {
         loop {
             match call.admission(self.standing(call)) {
                 Admission::Enter => return Ok(()),

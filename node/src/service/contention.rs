@@ -100,6 +100,14 @@ impl Task {
             }
         };
         tokio::pin!(over);
+        // A call that has done nothing yet must not begin long after its client has gone.
+        let first = Call { caller: self.caller.clone(), request: RouterRequest::Stream };
+        tokio::select! {
+            biased;
+            _ = self.member.admit(&first) => {} // The work meets a refusal again.
+            () = client.closed() => return,
+            () = &mut over => return,
+        }
         // Afterwards nobody is told anything.
         let mut is_over = false;
         loop {
@@ -136,8 +144,15 @@ impl Task {
     }
 
     async fn tell(&self, result: Result<Told, Failure>) -> bool {
-        let (receipt, received) = oneshot::channel();
-        self.client.send(News { result, receipt }).await.is_ok() && received.await.is_ok()
+        let (receipt, mut received) = oneshot::channel();
+        if self.client.send(News { result, receipt }).await.is_err() {
+            return false;
+        }
+        // What is sent just as the client leaves stays in the channel, and its receipt with it.
+        tokio::select! {
+            read = &mut received => read.is_ok(),
+            () = self.client.closed() => received.try_recv().is_ok(),
+        }
     }
 
     /// The next message of these watches.

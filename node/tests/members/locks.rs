@@ -23,7 +23,7 @@ use crate::common::cluster::{leader, started};
 use crate::common::etcd::Etcd;
 use crate::common::front::Front;
 use crate::common::lease::KeepAlive;
-use crate::common::{SOON, Server, http_post, http_post_with, request, wait};
+use crate::common::{SOON, Server, http_post, http_post_with, request, try_http_get, wait};
 use crate::membership::ctl;
 
 const LOCK: &str = "/v3lockpb.Lock/Lock";
@@ -306,6 +306,26 @@ async fn a_proxy_that_stops_tells_everybody_who_waits() {
     for ended in [lock.map(drop), campaign.map(drop), leader.map(drop), renewal.map(drop)] {
         assert_eq!(ended.unwrap_err().message(), "etcdserver: server stopped");
     }
+}
+
+/// By then its client may hold the lock again, with the same key.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unlock_that_is_given_up_before_its_member_is_ready_is_not_carried_out_later() {
+    let mut members = started(&[]);
+    let client = Client::to(&members[0].client_url);
+    client.grant(1, 600).await;
+    let key = client.lock("a", 1).await.unwrap().key;
+    members.iter_mut().for_each(Server::kill);
+    members[0].start();
+    let url = members[0].client_url.clone();
+    wait("its port", || try_http_get(&url, "/livez").ok().filter(|(status, _)| *status == 200));
+    let (client, brief) = (Client::to(&url), Duration::from_millis(500));
+    let told =
+        client.ask_for::<_, UnlockResponse>("/v3lockpb.Lock/Unlock", UnlockRequest { key }, brief);
+    told.await.unwrap_err();
+    members[1].run();
+    client.grant(2, 600).await;
+    assert_eq!(client.keys("a").await, ["a/1"]);
 }
 
 /// Its key would get the lock, and its client would not know.
