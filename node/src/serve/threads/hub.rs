@@ -158,11 +158,11 @@ impl HubThread {
     pub fn run(mut self) {
         let member = Arc::clone(&self.member);
         let inbox = &member.watchers.inbox;
-        let (mut tasks, mut more) = (Vec::new(), false);
+        let (mut tasks, mut more, mut has_rest) = (Vec::new(), false, false);
         loop {
-            if self.inputs.is_empty()
-                && inbox.take(&mut tasks, self.until(more), WakeOn::ANY) == InboxState::Closed
-            {
+            // Only what a drain has left keeps tasks waiting. Watchers that catch up cause new inputs with each piece.
+            let until = self.until(more || !self.inputs.is_empty());
+            if !has_rest && inbox.take(&mut tasks, until, WakeOn::ANY) == InboxState::Closed {
                 break;
             }
             // First, for whether a stream that needs a leader may open depends on the present one.
@@ -170,7 +170,7 @@ impl HubThread {
             tasks.drain(..).for_each(|task| self.accept(task));
             let Dispatch { messages, endings, taken, more: left } =
                 self.watching.drain(&mut self.inputs, &*member);
-            more = left;
+            (more, has_rest) = (left, !self.inputs.is_empty());
             self.send(messages);
             endings.into_iter().for_each(|(stream, why)| self.end(stream, why));
             self.publish_counts();
