@@ -8,6 +8,7 @@
 
 mod disks;
 
+use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -106,11 +107,12 @@ impl Space {
         self.note(store);
     }
 
-    /// The same after tables were written.
-    pub fn note_tables(&self, store: &Store) {
+    /// The same after tables were written. The store is locked last: to ask for their size may wait for a sync of fjall.
+    pub fn note_tables<S: Deref<Target = Store>>(&self, store: impl FnOnce() -> S) {
         self.files.store(self.tables.bytes(), Ordering::Relaxed);
         self.disks.look(&self.tables, Duration::ZERO);
-        self.note(store);
+        let store = store();
+        self.note(&store);
         allocator::choose_pages(store.size_in_use());
     }
 

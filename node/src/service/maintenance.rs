@@ -134,7 +134,7 @@ impl maintenance_server::Maintenance for Maintenance {
         let merged = spawn_blocking(move || {
             let in_use = member.store().size_in_use();
             let merged = member.space.defragment(in_use, member.metrics);
-            member.space.note_tables(&member.store());
+            member.space.note_tables(|| member.store());
             merged
         });
         match merged.await {

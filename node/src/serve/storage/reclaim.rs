@@ -51,6 +51,6 @@ fn run(member: &Member, woken: &Receiver<()>) {
         if let Err(error) = member.space.reclaim(in_use) {
             tracing::warn!("cannot give back the room of compacted history: {error}");
         }
-        member.space.note_tables(&member.store());
+        member.space.note_tables(|| member.store());
     }
 }

@@ -155,7 +155,7 @@ impl StorageThread {
         self.member.metrics.disk.store_syncs.observe(begin.elapsed());
         self.member.inbox.push(Input::Stored(applied.index));
         self.member.update_held(|held| held.synced(removed));
-        self.member.space.note_tables(&self.member.store());
+        self.member.space.note_tables(|| self.member.store());
     }
 
     fn monitor(&self) -> Monitor {
