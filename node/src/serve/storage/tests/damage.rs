@@ -366,3 +366,19 @@ fn tables_that_a_merge_has_left_are_removed_only_if_the_key_space_cannot_be_read
     fs::remove_file(links).unwrap();
     assert_eq!(start(&root, &None), Ok(hash));
 }
+
+/// The flag may stay where it is, while the cluster grows again.
+#[test]
+fn a_new_cluster_that_was_forced_earlier_keeps_no_key_space_from_being_replaced() {
+    let (directory, _, given) = killed(false);
+    let root = directory.path().join("data");
+    fs::remove_dir_all(root.join("member/store")).unwrap();
+    let config = Config { force_new_cluster: true, ..*config(&root) };
+    let asks_others = || {
+        let data = DataDir::open(&root, None)?;
+        load_or_found(&config, &data, &given).map(|state| state.lacks_store)
+    };
+    assert!(asks_others().unwrap_err().contains("restore a backup"));
+    File::create(root.join("member/forced")).unwrap();
+    assert_eq!(asks_others(), Ok(true));
+}
