@@ -54,7 +54,7 @@ use crate::request::{RequestLimits, TxnKind, check_txn, txn_kind};
 use crate::types::{LeaseId, NodeId, Seconds};
 
 pub use self::response::Response;
-pub use self::room::{DiskRoom, Room, USUAL_QUOTA, quota};
+pub use self::room::{DiskRoom, Past, Room, USUAL_QUOTA, quota};
 pub use self::route::{Next, Route};
 pub use self::waiters::{WaitLimits, Waiters};
 

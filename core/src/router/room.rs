@@ -102,13 +102,42 @@ impl Room {
     }
 }
 
+/// What a start knows of a store's quota so far.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Past {
+    /// It has had none here: it is new, of release 0.1.0, or from a backup.
+    Unknown {
+        /// Its bytes.
+        in_use: u64,
+        /// An alarm says that there was a quota where it comes from.
+        has_alarm: bool,
+    },
+    /// It was exempt at the last start.
+    Exempt,
+    /// It was not.
+    Bound,
+}
+
+impl Past {
+    /// Whether it goes on without a quota: it has begun above the usual one, and none was `given` since. Its size at a
+    /// later start does not tell: writes under way may exceed a quota, and a key space may be compacted or lost.
+    #[must_use]
+    pub const fn exempts(self, given: Option<i64>) -> bool {
+        given.is_none()
+            && match self {
+                Self::Unknown { in_use, has_alarm } => in_use > USUAL_QUOTA && !has_alarm,
+                Self::Exempt => true,
+                Self::Bound => false,
+            }
+    }
+}
+
 /// The quota in bytes; none: the store may grow without limit. `given` is what the member was told: 0
-/// stands for the usual one, and a negative number for none. A store that `is_exempt` was larger than the usual quota
-/// at its first start with one: it goes on without one until one is given.
+/// stands for the usual one, and a negative number for none.
 #[must_use]
-pub fn quota(given: Option<i64>, is_exempt: bool) -> Option<u64> {
+pub fn quota(given: Option<i64>, past: Past) -> Option<u64> {
     match given {
-        None if is_exempt => None,
+        _ if past.exempts(given) => None,
         None | Some(0) => Some(USUAL_QUOTA),
         Some(given) => u64::try_from(given).ok(),
     }

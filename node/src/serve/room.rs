@@ -23,7 +23,6 @@ use tokio::sync::watch;
 pub use self::disks::{Directories, measure};
 use self::disks::{Disks, Look};
 use crate::serve::allocator;
-use crate::serve::config;
 use crate::serve::observe::metrics::Metrics;
 use crate::serve::storage::{StorageError, Tables};
 
@@ -46,11 +45,11 @@ pub struct Space {
 }
 
 impl Space {
-    /// That of a member which has just read its store, and writes into these directories. `config` is
-    /// what the flags say, and `quota` what the start has made of that.
+    /// That of a member which has just read its store, and writes into these directories.
     pub fn new(
         member: NodeId,
-        (config, quota): (config::Space, Option<u64>),
+        quota: Option<u64>,
+        stops_for_defragmentation: bool,
         tables: Tables,
         store: &Store,
         directories: Directories,
@@ -66,7 +65,7 @@ impl Space {
             disks,
             room,
             defragmenting: watch::Sender::new(0),
-            stops_for_defragmentation: config.stops_for_defragmentation,
+            stops_for_defragmentation,
         };
         space.note(store);
         space

@@ -10,7 +10,7 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::wire::LeaseEnd;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Refusal, Response};
-use quorate_core::router::{Room, USUAL_QUOTA, quota};
+use quorate_core::router::{Past, Room, USUAL_QUOTA, quota};
 use quorate_core::types::NodeId;
 
 use crate::store::support::{Node, delete, load, outcome, put};
@@ -102,14 +102,19 @@ fn alarms_are_told_kept_and_found_again() {
 
 #[test]
 fn what_was_large_before_there_was_a_quota_goes_on_without_one() {
-    for (given, is_exempt, expected) in [
-        (None, false, Some(USUAL_QUOTA)),
-        (None, true, None),
-        (Some(0), true, Some(USUAL_QUOTA)),
-        (Some(-1), false, None),
-        (Some(77), true, Some(77)),
+    let first = |in_use, has_alarm| Past::Unknown { in_use, has_alarm };
+    let large = first(USUAL_QUOTA + 1, false);
+    for (given, past, expected) in [
+        (None, first(USUAL_QUOTA, false), Some(USUAL_QUOTA)),
+        (None, large, None),
+        (None, first(USUAL_QUOTA + 1, true), Some(USUAL_QUOTA)),
+        (None, Past::Exempt, None),
+        (None, Past::Bound, Some(USUAL_QUOTA)),
+        (Some(0), large, Some(USUAL_QUOTA)),
+        (Some(-1), Past::Bound, None),
+        (Some(77), Past::Exempt, Some(77)),
     ] {
-        assert_eq!(quota(given, is_exempt), expected, "{given:?} {is_exempt}");
+        assert_eq!(quota(given, past), expected, "{given:?} {past:?}");
     }
     let mut node = Node::new();
     node.run(Action::RaisedAlarm(AlarmMember { member_id: 1, alarm: NOSPACE }));

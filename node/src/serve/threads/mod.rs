@@ -116,8 +116,8 @@ impl Threads {
         let waiters = Waiters::new(identity.member, boot, answers);
         let auth = Authenticator::new(&config.auth, identity.cluster)?;
         let directories = Directories { data: snap.clone(), log: disk.directory().to_owned() };
-        let (space, tables) = ((config.space, quota), storage.tables());
-        let space = Space::new(identity.member, space, tables, &store, directories);
+        let (stops, tables) = (config.space.stops_for_defragmentation, storage.tables());
+        let space = Space::new(identity.member, quota, stops, tables, &store, directories);
         let member = Arc::new(Member::new(
             (&settings, config),
             directory,
