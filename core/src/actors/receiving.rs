@@ -109,7 +109,7 @@ impl Receiving {
     pub fn leave(&mut self, ticket: Ticket) {
         match self.waiting.remove(&ticket.number) {
             Some(bytes) => self.unread -= bytes.min(REQUEST_WINDOW),
-            None => self.taken -= ticket.bytes,
+            None => self.taken = self.taken.checked_sub(ticket.bytes).expect("V1: it had room"),
         }
         self.admit();
     }

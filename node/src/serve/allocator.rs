@@ -141,11 +141,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_delay_is_switched() {
-        for (keeps, delay) in [(false, 0), (true, SECOND)] {
+    fn the_delay_is_a_second_until_it_is_switched() {
+        // SAFETY: no other test sets an option.
+        let delay = || unsafe { mi_option_get(mi_option_purge_delay) };
+        assert!(delay() == SECOND || env::var_os("MIMALLOC_PURGE_DELAY").is_some());
+        for (keeps, expected) in [(false, 0), (true, SECOND)] {
             keep_freed_memory(keeps);
-            // SAFETY: no other test sets an option.
-            assert_eq!(unsafe { mi_option_get(mi_option_purge_delay) }, delay);
+            assert_eq!(delay(), expected);
         }
     }
 
