@@ -327,9 +327,12 @@ fn the_password_in_a_url_is_neither_logged_nor_shown_in_a_refusal() {
     let log = server.log();
     assert!(log.contains("http://***@127.0.0.1:1") && !log.contains("secret"), "{log}");
 
-    for wrong in ["http://ann:secret@127.0.0.1", "ann:secret@127.0.0.1:1"] {
+    for (wrong, shown) in [
+        ("http://ann:secret@127.0.0.1", "\"http://***@127.0.0.1\""),
+        ("ann:secret@127.0.0.1:1", "\"***@127.0.0.1:1\""),
+    ] {
         let flag = format!("--advertise-client-urls={wrong}");
         let (_, said) = Server::single().with_instead(&flag).refused();
-        assert!(said.contains("***@127.0.0.1") && !said.contains("secret"), "{said}");
+        assert!(said.contains(shown) && !said.contains("secret"), "{said}");
     }
 }

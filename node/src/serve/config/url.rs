@@ -71,7 +71,7 @@ impl Url {
         // The log could not tell where they end, nor could any other reader.
         if credentials.contains(['/', '"', ' ']) {
             return Err(format!(
-                "\"{name}://***@{rest}\": before the @, write / as %2F, \" as %22 and a space as %20"
+                "\"{text}\": before the @, write / as %2F, \" as %22 and a space as %20"
             ));
         }
         let rest = rest.strip_suffix('/').unwrap_or(rest);
@@ -148,10 +148,14 @@ impl Url {
 
 /// The refusal of a value, without what may be a password in that. The log could not tell where it is in what is no URL.
 pub fn without_password(refusal: &str, value: &str) -> String {
-    match value.rsplit_once('@') {
-        Some((before, _)) if before.contains(':') => refusal.replace(&format!("{before}@"), "***@"),
-        Some(_) | None => refusal.to_owned(),
-    }
+    let Some((before, _)) = value.rsplit_once('@') else { return refusal.to_owned() };
+    let is_scheme = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let shown = match before.split_once("://") {
+        Some((scheme, _)) if is_scheme(scheme) => format!("{scheme}://***@"),
+        _ if before.contains(':') => "***@".to_owned(),
+        _ => return refusal.to_owned(),
+    };
+    refusal.replace(&format!("{before}@"), &shown)
 }
 
 /// Whether two lists name the same places, if need be after asking the resolver (BO-2).
@@ -224,6 +228,7 @@ mod tests {
             "ann:secret@h:1",
             "ftp://ann:se/cret@h:1",
             "http://ann:se cret@h:1 # all",
+            "http://se/cret@h:1",
         ] {
             let refusal = text.parse::<Url>().unwrap_err();
             assert!(!without_credentials(&refusal).contains("cret"), "{refusal}");
