@@ -14,13 +14,13 @@
 //!
 //! Not here: whether the entries of a log fit the key space (core's `actors::fit`).
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::Path;
 
 use quorate_core::types::ClusterId;
 
 use super::datadir::DataDir;
-use crate::serve::disk::sync_directory;
+use crate::serve::disk::{make_empty_file, sync_directory};
 use crate::serve::threads::fresh;
 
 /// Whose a directory is.
@@ -89,10 +89,10 @@ impl Mark {
         let path = directory.join(self.name());
         let written = match Self::read(directory)? {
             Some(old) if old == self => return Ok(()),
-            Some(old) => fs::rename(directory.join(old.name()), &path),
-            None => File::create(&path).and_then(|file| file.sync_all()),
+            Some(old) => fs::rename(directory.join(old.name()), &path)
+                .and_then(|()| sync_directory(directory)),
+            None => make_empty_file(&path),
         };
-        let synced = written.and_then(|()| sync_directory(directory));
-        synced.map_err(|error| format!("cannot write {}: {error}", path.display()))
+        written.map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 }
