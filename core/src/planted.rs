@@ -683,6 +683,10 @@ bugs! {
     /// A leader begins a change to voters of whom it hears no quorum. Found in this project. Takes: a removal while
     /// another member is down. Caught by: members change safely.
     ChangeNeedsTheAbsent = "change-needs-the-absent",
+    /// A call for a lock begins when its member has become ready, though its client has gone: a late `Unlock` takes a lock
+    /// that is held again. Found in this project. Takes: a member without a quorum since its start. Caught by: nothing
+    /// left of a cancelled wait.
+    AbandonedCallBegins = "abandoned-call-begins",
 }
 
 impl fmt::Display for Bug {

@@ -10,7 +10,8 @@
 //! still has it changes nothing once he has lost the lock.
 //!
 //! ```text
-//!   Request --> Work: Call  ---> the request router, for the same caller --+
+//!   Request --> Work: Admit ---> the member, until it is ready -------------+
+//!                 |   Call  ---> the request router, for the same caller ---+
 //!                 ^   Watch ---> the hub -----------------------------------+
 //!                 |   Tell  ---> the client ---------------------------------+
 //!                 +------------------------------------------------------- Done
@@ -22,6 +23,7 @@
 //! Invariants:
 //! - Y1. A lock is granted only as of a revision at which its key was there and no older one.
 //! - Y2. A call that has given up removes its key only if no other call has relied on it since.
+//! - Y3. A call that gives up before its member is ready does nothing: it could begin at any later time.
 //!
 //! Not here: the leases, which the clients keep alive.
 
@@ -33,13 +35,14 @@ mod once;
 
 use alloc::vec::Vec;
 
-use crate::api::Failure as CallFailure;
 use crate::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use crate::api::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
 use crate::api::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use crate::api::{Failure as CallFailure, Unavailable};
+use crate::planted;
 use crate::planted::Bug;
 use crate::router;
 
@@ -84,6 +87,8 @@ pub enum Response {
 /// What the work needs next.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Next {
+    /// Nothing is done yet. Wait until the member would let this call in: [`Work::admitted`], unless it gives up before.
+    Admit(router::Request),
     /// This call, for the same caller: [`Work::answered`], however long that takes.
     Call(router::Request),
     /// These watches, on a stream of their own, until [`Work::watched`] has heard enough.
@@ -96,7 +101,18 @@ pub enum Next {
 
 /// The progress of one call.
 #[derive(Debug)]
-pub struct Work(Kind);
+pub struct Work {
+    kind: Kind,
+    admission: Admission,
+    planted: Option<Bug>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Admission {
+    Awaited,
+    Over,
+    Withdrawn,
+}
 
 #[derive(Debug)]
 enum Kind {
@@ -109,7 +125,7 @@ impl Work {
     /// Begins a call.
     #[must_use]
     pub fn new(request: Request, planted: Option<Bug>) -> Self {
-        Self(match request {
+        let kind = match request {
             Request::Lock(lock) => Kind::Contender(Contender::lock(lock, planted)),
             Request::Campaign(campaign) => Kind::Contender(Contender::campaign(campaign, planted)),
             Request::Observe(observe) => Kind::Observer(Observer::new(&observe.name, planted)),
@@ -117,23 +133,38 @@ impl Work {
             Request::Proclaim(proclaim) => Kind::Once(Once::proclaim(proclaim)),
             Request::Leader(leader) => Kind::Once(Once::leader(&leader)),
             Request::Resign(resign) => Kind::Once(Once::resign(resign)),
-        })
+        };
+        Self { kind, admission: Admission::Awaited, planted }
     }
 
     /// What it needs next.
     #[must_use]
     pub fn next(&self) -> Next {
-        match &self.0 {
+        let next = match &self.kind {
             Kind::Contender(contender) => contender.next(),
             Kind::Once(once) => once.next(),
             Kind::Observer(observer) => observer.next(),
+        };
+        match (self.admission, next) {
+            (Admission::Withdrawn, _) => Next::Done,
+            (Admission::Awaited, Next::Call(request)) => Next::Admit(request),
+            (Admission::Awaited | Admission::Over, next) => next,
+        }
+    }
+
+    /// The member lets the first call in, or refuses it.
+    pub fn admitted(&mut self, admitted: Result<(), Unavailable>) {
+        assert_eq!(self.admission, Admission::Awaited, "Y3: {self:?} was admitted");
+        self.admission = Admission::Over;
+        if let Err(why) = admitted {
+            self.answered(Err(why.into()));
         }
     }
 
     /// Whether its next call removes what it has made. That waits for a leader, even if the client would not.
     #[must_use]
     pub const fn is_leaving(&self) -> bool {
-        match &self.0 {
+        match &self.kind {
             Kind::Contender(contender) => contender.is_leaving(),
             Kind::Once(_) | Kind::Observer(_) => false,
         }
@@ -141,7 +172,7 @@ impl Work {
 
     /// Takes the answer to a [`Next::Call`].
     pub fn answered(&mut self, answer: Result<router::Response, CallFailure>) {
-        match &mut self.0 {
+        match &mut self.kind {
             Kind::Contender(contender) => contender.answered(answer),
             Kind::Once(once) => once.answered(answer),
             Kind::Observer(observer) => observer.answered(answer),
@@ -151,7 +182,7 @@ impl Work {
     /// Takes a message of the watches. If [`Work::next`] asks for the same ones again, it goes on
     /// with their stream, unless one of them was canceled.
     pub fn watched(&mut self, message: &WatchResponse) {
-        match &mut self.0 {
+        match &mut self.kind {
             Kind::Contender(contender) => contender.watched(message),
             Kind::Observer(observer) => observer.watched(message),
             Kind::Once(once) => panic!("{once:?} watches nothing"),
@@ -160,7 +191,7 @@ impl Work {
 
     /// The stream of the watches has ended, or was not opened.
     pub fn unwatched(&mut self, why: CallFailure) {
-        match &mut self.0 {
+        match &mut self.kind {
             Kind::Contender(contender) => contender.unwatched(why),
             Kind::Observer(observer) => observer.unwatched(why),
             Kind::Once(once) => panic!("{once:?} watches nothing"),
@@ -169,7 +200,7 @@ impl Work {
 
     /// Whether the client was told what [`Next::Tell`] said, or had gone.
     pub fn told(&mut self, received: bool) {
-        match &mut self.0 {
+        match &mut self.kind {
             Kind::Contender(contender) => contender.told(received),
             Kind::Once(once) => once.told(),
             Kind::Observer(observer) => observer.told(received),
@@ -178,7 +209,10 @@ impl Work {
 
     /// The client has gone, or its time is over. A call that is in progress is still to be answered.
     pub fn give_up(&mut self) {
-        match &mut self.0 {
+        if self.admission == Admission::Awaited && !planted!(self.planted, Bug::AbandonedCallBegins) {
+            self.admission = Admission::Withdrawn; // Y3
+        }
+        match &mut self.kind {
             Kind::Contender(contender) => contender.give_up(),
             Kind::Once(_) => {}
             Kind::Observer(observer) => observer.give_up(),
@@ -188,7 +222,7 @@ impl Work {
     /// The key of a contender, once that is there.
     #[must_use]
     pub fn place(&self) -> Option<Place> {
-        match &self.0 {
+        match &self.kind {
             Kind::Contender(contender) => contender.place(),
             Kind::Once(_) | Kind::Observer(_) => None,
         }

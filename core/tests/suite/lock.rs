@@ -101,6 +101,7 @@ impl Room {
 
     fn go_on(&mut self, who: &'static str, call: &mut Work) -> bool {
         match call.next() {
+            Next::Admit(_) => call.admitted(Ok(())),
             Next::Call(request) => {
                 let (line, action) = asked(request);
                 self.lines.push(format!("{who}: {line}"));
@@ -314,9 +315,25 @@ fn a_repeated_call_takes_no_second_place() {
 #[test]
 fn who_got_no_lease_has_nothing_to_revoke() {
     let mut call = Work::new(Request::Lock(LockRequest { name: "l".into(), lease: 0 }), None);
+    call.admitted(Ok(()));
     call.answered(Err(Unavailable::NoLeader.into()));
     call.told(true);
     assert_eq!(call.next(), Next::Done);
+}
+
+#[test]
+fn a_call_that_gives_up_or_is_refused_before_its_member_is_ready_does_nothing() {
+    let lock = Request::Lock(LockRequest { name: "l".into(), lease: 10 });
+    let observe = Request::Observe(LeaderRequest { name: "e".into() });
+    for request in [lock, observe, Request::Unlock(UnlockRequest { key: "l/a".into() })] {
+        let [mut gone, mut refused] = [(); 2].map(|()| Work::new(request.clone(), None));
+        assert!(matches!(gone.next(), Next::Admit(_)), "{request:?}");
+        gone.give_up();
+        refused.admitted(Err(Unavailable::TooManyRequests));
+        assert!(matches!(refused.next(), Next::Tell(Err(_))), "{request:?}");
+        refused.told(true);
+        assert_eq!([gone.next(), refused.next()], [Next::Done, Next::Done]);
+    }
 }
 
 /// The calls take turns, so each one finds that another has put the key since.

@@ -100,18 +100,19 @@ impl Task {
             }
         };
         tokio::pin!(over);
-        // A call that has done nothing yet must not begin long after its client has gone.
-        let first = Call { caller: self.caller.clone(), request: RouterRequest::Stream };
-        tokio::select! {
-            biased;
-            _ = self.member.admit(&first) => {} // The work meets a refusal again.
-            () = client.closed() => return,
-            () = &mut over => return,
-        }
         // Afterwards nobody is told anything.
         let mut is_over = false;
         loop {
             match work.next() {
+                Next::Admit(request) => {
+                    let call = Call { caller: self.caller.clone(), request };
+                    tokio::select! {
+                        biased;
+                        admitted = self.member.admit(&call) => work.admitted(admitted),
+                        () = client.closed() => work.give_up(),
+                        () = &mut over => work.give_up(),
+                    }
+                }
                 Next::Call(request) => {
                     if let Caller::Client { needs_leader, .. } = &mut self.caller {
                         *needs_leader &= !work.is_leaving();

@@ -176,7 +176,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::AppendsPileUp | Bug::LargeChangesReadAtOnce => &[BoundedMemory],
         Bug::KeptPartToldOnce | Bug::SilentAtLastPart | Bug::LeasesAwaitHandover => &[Promptness],
         Bug::LeadsWithoutDisk | Bug::LeadsWithoutStore => &[LeaderKeepsUp],
-        Bug::UntoldLockStays => &[NothingLeft],
+        Bug::UntoldLockStays | Bug::AbandonedCallBegins => &[NothingLeft],
         Bug::FormerLeaderAsked => &[Promptness, CallsSucceed],
         Bug::RoomByLargestSize | Bug::LateChangeDenied | Bug::LearnerConfirmsItsRead => {
             &[AnswersHold]

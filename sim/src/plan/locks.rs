@@ -64,6 +64,7 @@ fn is_about_locks(bug: Bug) -> bool {
             | Bug::OlderLeaderNotTold
             | Bug::ObserverSkipsMessage
             | Bug::UntoldLockStays
+            | Bug::AbandonedCallBegins
             | Bug::WaitEndsWithLeader
     )
 }

@@ -174,24 +174,30 @@ impl World {
         let view = running.view;
         let (ready, led) = (running.waiters.is_ready(), view.leader.is_some());
         let guarded = running.store.auth().is_enabled();
-        let route =
-            match call.admission(MemberState { ready, led, outdated, learner, versions: Ok(()) }) {
-                Admission::Enter if !ready && must_wait(&call) => {
-                    let what = format!("{} serves a client before it is ready", Name(member));
-                    return self.fail(Violation { invariant: Invariant::AnswersHold, what });
+        let limits = running.limits;
+        let state = MemberState { ready, led, outdated, learner, versions: Ok(()) };
+        let route = match call.admission(state) {
+            Admission::Enter if !ready && must_wait(&call) => {
+                let what = format!("{} serves a client before it is ready", Name(member));
+                return self.fail(Violation { invariant: Invariant::AnswersHold, what });
+            }
+            Admission::Enter => {
+                let route = Route::new(call, guarded, &limits);
+                route.map(|route| route.at_lone_member(view.alone)).map_err(Failure::from)
+            }
+            Admission::Refuse(why) => Err(why.into()),
+            Admission::Wait => {
+                match running.waiters.wait_until_ready(PendingCall::New(origin, call)) {
+                    Ok(_) => return self.counters.count(Counter::EarlyCalls),
+                    Err(why) => Err(why.into()),
                 }
-                Admission::Enter => {
-                    let route = Route::new(call, guarded, &running.limits);
-                    route.map(|route| route.at_lone_member(view.alone)).map_err(Failure::from)
-                }
-                Admission::Refuse(why) => Err(why.into()),
-                Admission::Wait => {
-                    match running.waiters.wait_until_ready(PendingCall::New(origin, call)) {
-                        Ok(_) => return self.counters.count(Counter::EarlyCalls),
-                        Err(why) => Err(why.into()),
-                    }
-                }
-            };
+            }
+        };
+        if let CallOrigin::Lock(id, _) = origin
+            && !self.lock_admitted(id)
+        {
+            return;
+        }
         match route {
             Ok(route) => self.advance(member, origin, route),
             Err(failure) => self.tell(member, origin, Err(failure)),

@@ -17,6 +17,7 @@
 //! - X3. Whoever was told that he has resigned leads no longer.
 //! - X4. A call whose watch was compacted away does not watch from there again.
 //! - X5. A call that has given up waits for nobody.
+//! - X6. A call that has given up does not begin.
 //!
 //! Not here: what clients do with locks (`lock_clients.rs`).
 
@@ -233,7 +234,10 @@ impl World {
                 Steps::Work(work) => work.next(),
             };
             match next {
-                Next::Call(request) => return self.call_for_lock(id, request),
+                // It waits at the member like any other call, and `lock_admitted` hears of its turn.
+                Next::Admit(request) | Next::Call(request) => {
+                    return self.call_for_lock(id, request);
+                }
                 Next::Watch(requests) => return self.watch_for_lock(id, requests),
                 Next::Tell(result) => {
                     let Steps::Work(work) = &mut call.steps else { return };
@@ -295,6 +299,26 @@ impl World {
         if !self.put_call(member, CallOrigin::Lock(id, number), Call { caller, request }) {
             self.lose_lock_call(id, "connection refused");
         }
+    }
+
+    /// A member lets a call for a lock in, or refuses it. Returns whether that is still wanted.
+    pub(super) fn lock_admitted(&mut self, id: u64) -> bool {
+        let Some(call) = self.locks.open.get_mut(&id) else { return true };
+        let Steps::Work(work) = &mut call.steps else { return true };
+        match work.next() {
+            Next::Admit(_) if call.is_given_up => {
+                let what = format!("lock call {id} begins, though its client has gone");
+                self.fail(Violation { invariant: Invariant::NothingLeft, what });
+                return false;
+            }
+            Next::Admit(_) => work.admitted(Ok(())), // A refusal follows as its answer.
+            Next::Done => {
+                self.end_lock_call(id);
+                return false;
+            }
+            Next::Call(_) | Next::Watch(_) | Next::Tell(_) => {}
+        }
+        true
     }
 
     /// A member answers a call that was made for a lock.
