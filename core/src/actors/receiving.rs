@@ -14,7 +14,7 @@
 //! - V1. Large requests are admitted while they have at most `limit` bytes together. One that is larger
 //!   is admitted when there is no other.
 //! - V2. They are admitted in the order in which they came.
-//! - V3. Of those that wait, clients can send at most [`UNREAD_BYTES`]. A connection must take more than that, or the
+//! - V3. Of those that wait, clients can send at most [`UNREAD_BYTES`]: a window each, whatever length they have announced. A connection must take more than that, or the
 //!   admitted ones could not come whole, and nothing else would get through.
 //!
 //! Not here: how large one request may be (`request.rs`), how many may wait (`router/waiters.rs`).
@@ -45,7 +45,6 @@ pub struct Receiving {
     taken: usize,
     /// The sizes of those that wait, by their numbers.
     waiting: BTreeMap<u64, usize>,
-    unread: usize,
     last: u64,
 }
 
@@ -71,7 +70,7 @@ impl Receiving {
     /// Nothing is under way. `limit` is in bytes.
     #[must_use]
     pub const fn new(limit: usize) -> Self {
-        Self { limit, taken: 0, waiting: BTreeMap::new(), unread: 0, last: 0 }
+        Self { limit, taken: 0, waiting: BTreeMap::new(), last: 0 }
     }
 
     /// Whether requests of this size are counted at all.
@@ -82,11 +81,10 @@ impl Receiving {
 
     /// A large request begins.
     pub fn arrive(&mut self, bytes: usize) -> Result<Ticket, Unavailable> {
-        let unread = self.unread + bytes.min(REQUEST_WINDOW);
-        if unread > UNREAD_BYTES {
+        if self.waiting.len() >= UNREAD_BYTES / REQUEST_WINDOW {
             return Err(Unavailable::TooManyRequests); // V3
         }
-        (self.unread, self.last) = (unread, self.last + 1);
+        self.last += 1;
         self.waiting.insert(self.last, bytes);
         self.admit();
         Ok(Ticket { number: self.last, bytes })
@@ -107,9 +105,8 @@ impl Receiving {
     /// A large request is answered or refused, or its client has gone.
     #[expect(clippy::needless_pass_by_value, reason = "it can leave only once")]
     pub fn leave(&mut self, ticket: Ticket) {
-        match self.waiting.remove(&ticket.number) {
-            Some(bytes) => self.unread -= bytes.min(REQUEST_WINDOW),
-            None => self.taken = self.taken.checked_sub(ticket.bytes).expect("V1: it had room"),
+        if self.waiting.remove(&ticket.number).is_none() {
+            self.taken = self.taken.checked_sub(ticket.bytes).expect("V1: it had room");
         }
         self.admit();
     }
@@ -119,9 +116,7 @@ impl Receiving {
         while let Some(first) = self.waiting.first_entry()
             && (self.taken == 0 || self.taken + first.get() <= self.limit)
         {
-            let bytes = first.remove();
-            self.taken += bytes;
-            self.unread -= bytes.min(REQUEST_WINDOW);
+            self.taken += first.remove();
         }
     }
 }
@@ -161,11 +156,11 @@ mod tests {
     #[test]
     fn requests_that_wait_count_with_what_their_clients_can_send() {
         let mut all = Receiving::new(1);
-        for (bytes, sent) in [(10 * REQUEST_WINDOW, REQUEST_WINDOW), (2 * SMALL, 2 * SMALL)] {
+        for bytes in [10 * REQUEST_WINDOW, SMALL + 1] {
             let tickets: Vec<_> = (0..10_000).map_while(|_| all.arrive(bytes).ok()).collect();
-            assert_eq!(tickets.len(), 1 + UNREAD_BYTES / sent);
+            assert_eq!(tickets.len(), 1 + UNREAD_BYTES / REQUEST_WINDOW);
             tickets.into_iter().rev().for_each(|ticket| all.leave(ticket));
-            assert_eq!((all.taken, all.unread), (0, 0));
+            assert_eq!((all.taken, all.waiting.len()), (0, 0));
         }
     }
 }

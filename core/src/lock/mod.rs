@@ -209,7 +209,8 @@ impl Work {
 
     /// The client has gone, or its time is over. A call that is in progress is still to be answered.
     pub fn give_up(&mut self) {
-        if self.admission == Admission::Awaited && !planted!(self.planted, Bug::AbandonedCallBegins) {
+        if self.admission == Admission::Awaited && !planted!(self.planted, Bug::AbandonedCallBegins)
+        {
             self.admission = Admission::Withdrawn; // Y3
         }
         match &mut self.kind {

@@ -17,7 +17,8 @@ const EXEMPT: &str = "no-quota";
 /// The quota of the member in this directory. To be asked before the identity file is
 /// written, which no earlier release has.
 pub fn decide(member: &Path, given: Option<i64>, store: &Store) -> Result<Option<u64>, String> {
-    let first = Past::Unknown { in_use: store.size_in_use(), has_alarm: !store.alarms(0).is_empty() };
+    let first =
+        Past::Unknown { in_use: store.size_in_use(), has_alarm: !store.alarms(0).is_empty() };
     let past = note(member, given, first)?;
     if past.exempts(given) {
         tracing::warn!(
