@@ -34,6 +34,7 @@ mod forwards;
 mod lease;
 mod membership;
 mod moves;
+mod pending;
 mod proposals;
 mod reads;
 mod ready;
@@ -58,6 +59,7 @@ pub use border::{Input, Output};
 use lease::Leases;
 use membership::Membership;
 use moves::{Goal, Moves};
+use pending::PendingRequests;
 use proposals::{Pending, Repetitions};
 use reads::Reads;
 use versions::Versions;
@@ -110,7 +112,7 @@ pub struct Member {
     boot: u64,
     timeout: Ticks,
     now: Ticks,
-    pending: BTreeMap<u64, Pending>,
+    pending: PendingRequests,
     deadlines: VecDeque<(Ticks, u64)>,
     unsent: BTreeMap<u64, Bytes>,
     repetitions: Repetitions,
@@ -182,7 +184,7 @@ impl Member {
             boot,
             timeout,
             now: Ticks(0),
-            pending: BTreeMap::new(),
+            pending: PendingRequests::default(),
             deadlines: VecDeque::new(),
             unsent: BTreeMap::new(),
             repetitions: Repetitions::default(),
@@ -310,7 +312,7 @@ impl Member {
         self.raft.tick(ticks);
         // Deadlines of answered requests go early: those of a whole timeout would take megabytes.
         while let Some(&(deadline, n)) = self.deadlines.front()
-            && (deadline <= self.now || !self.pending.contains_key(&n))
+            && (deadline <= self.now || !self.pending.contains(n))
         {
             self.deadlines.pop_front();
             self.give_up(n);
@@ -355,10 +357,7 @@ impl Member {
         if !matches!(request, Request::CatchUp) {
             self.deadlines.push_back((Ticks(self.now.0 + self.timeout.0), id.n));
         }
-        self.pending.insert(
-            id.n,
-            Pending::new(self.changes, matches!(request, Request::Read | Request::CatchUp)),
-        );
+        self.pending.insert(id.n, Pending::new(self.changes, &request));
         match request {
             Request::Propose(command) => _ = self.unsent.insert(id.n, command),
             Request::Read => self.reads.arrived(id.n),
@@ -386,7 +385,7 @@ impl Member {
         };
         match target {
             Ok(target) if target == self.raft.id() => {
-                self.pending.remove(&n);
+                self.pending.remove(n);
                 self.replies.push(Output::Moved(self.id(n)));
             }
             Ok(target) => {
@@ -394,7 +393,7 @@ impl Member {
                 self.moves.wait(n, goal);
             }
             Err(why) => {
-                self.pending.remove(&n);
+                self.pending.remove(n);
                 self.replies.push(Output::Reply(self.id(n), why));
             }
         }
@@ -402,7 +401,7 @@ impl Member {
 
     fn answer_moves(&mut self) {
         for n in self.moves.fulfilled(self.raft.id(), self.raft.leader()) {
-            self.pending.remove(&n);
+            self.pending.remove(n);
             self.replies.push(Output::Moved(self.id(n)));
         }
     }
@@ -419,6 +418,7 @@ impl Member {
         log.committed().0.saturating_sub(self.raft.applied_index().0) > MAX_UNAPPLIED
             || self.raft.is_store_far_behind()
             || log.uncommitted_bytes() > MAX_UNCOMMITTED_BYTES
+            || self.pending.bytes() > MAX_UNCOMMITTED_BYTES
     }
 
     /// Reads that wait for a read index from the former leader fail (semantics KV-21).
@@ -439,7 +439,7 @@ impl Member {
         self.catch_up_blindly();
         for n in self.reads.leader_changed() {
             if !self.retry_catch_up(n) {
-                self.pending.remove(&n);
+                self.pending.remove(n);
                 self.replies.push(Output::Reply(self.id(n), Unavailable::LeaderChanged));
             }
         }
@@ -459,7 +459,7 @@ impl Member {
         let early = planted!(self.planted, Bug::ReadBeforeApplied);
         let seen = if early { self.raft.log().committed() } else { self.raft.applied_index() };
         for n in self.reads.readable(seen) {
-            if self.pending.remove(&n).is_some() {
+            if self.pending.remove(n).is_some() {
                 out.push(Output::Readable(self.id(n)));
             }
         }
@@ -467,7 +467,7 @@ impl Member {
 
     /// M2: the request has timed out.
     fn give_up(&mut self, n: u64) {
-        let Some(pending) = self.pending.remove(&n) else { return };
+        let Some(pending) = self.pending.remove(n) else { return };
         if pending.is_read {
             self.reads.forget(n);
         }

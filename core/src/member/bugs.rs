@@ -18,7 +18,7 @@ impl Member {
         if blindly
             && self.raft.leader().is_some()
             && let Some(n) = self.catching_up
-            && self.pending.remove(&n).is_some()
+            && self.pending.remove(n).is_some()
         {
             self.replies.push(Output::Readable(self.id(n)));
         }

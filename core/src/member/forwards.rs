@@ -64,7 +64,7 @@ impl Member {
     pub(super) fn on_returned(&mut self, term: Term, command: Bytes) {
         let own = |id: &RequestId| (id.member, id.boot) == (self.raft.id(), self.boot);
         let Some(RequestId { n, .. }) = requester_of(&command).filter(own) else { return };
-        let Some(pending) = self.pending.get_mut(&n) else { return };
+        let Some(pending) = self.pending.get_mut(n) else { return };
         if pending.proposed == Some(term) && is_sound(&command) {
             pending.withdraw();
             self.ended_term = self.ended_term.max(term);

@@ -402,7 +402,7 @@ impl Member {
     }
 
     fn answer_lease(&mut self, n: u64, life: Option<LeaseLife>) {
-        if self.pending.remove(&n).is_some() {
+        if self.pending.remove(n).is_some() {
             self.replies.push(Output::Lease(self.id(n), life));
         }
     }

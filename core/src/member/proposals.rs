@@ -32,7 +32,7 @@ use crate::entry::Entry;
 use crate::planted;
 use crate::planted::Bug;
 use crate::raft::{self, Message};
-use crate::request::{changes_members, requester_of};
+use crate::request::{Request, changes_members, requester_of};
 use crate::types::{Term, Ticks};
 
 /// How often a member looks for forwards that are without an answer.
@@ -64,12 +64,17 @@ pub struct Pending {
     pub changes: u64,
     /// Whether it waits among the reads.
     pub is_read: bool,
+    /// The bytes of its command.
+    pub bytes: u64,
 }
 
 impl Pending {
     /// One that has just come.
-    pub fn new(changes: u64, is_read: bool) -> Self {
-        Self { proposed: None, command: None, sent: Ticks(0), pause: ASK_AGAIN, changes, is_read }
+    pub fn new(changes: u64, request: &Request) -> Self {
+        let is_read = matches!(request, Request::Read | Request::CatchUp);
+        let bytes = if let Request::Propose(command) = request { command.len() as u64 } else { 0 };
+        let (sent, pause) = (Ticks(0), ASK_AGAIN);
+        Self { proposed: None, command: None, sent, pause, changes, is_read, bytes }
     }
 
     /// It is certainly in no log, and goes back to those that wait.
@@ -106,7 +111,7 @@ impl Member {
         let waits = self.raft.is_handing_over() || term <= self.ended_term;
         let Some(leader) = self.raft.leader().filter(|_| !waits) else { return };
         while let Some((n, command)) = self.unsent.pop_first() {
-            let Some(pending) = self.pending.get_mut(&n) else { continue };
+            let Some(pending) = self.pending.get_mut(n) else { continue };
             pending.propose(term, command.clone(), self.now);
             if leader == self.raft.id() {
                 self.append(command);
@@ -128,7 +133,7 @@ impl Member {
         self.repetitions.next_look = Ticks(now.0 + LOOK_AT_FORWARDS.0);
         let room = &mut self.repetitions.room;
         *room = (*room + REPEATED).min(MOST_REPEATED);
-        for pending in self.pending.values_mut().filter(|it| it.proposed == Some(term)) {
+        for (_, pending) in self.pending.iter_mut().filter(|(_, it)| it.proposed == Some(term)) {
             if let Some(command) = pending.repeat(now, room) {
                 self.raft.send(leader, Message::Forward { command });
             }
@@ -167,8 +172,8 @@ impl Member {
             .filter(|id| (id.member, id.boot) == (self.raft.id(), self.boot));
         let Some(id) = own else { return };
         if !changes_members(&entry.command) {
-            self.pending.remove(&id.n);
-        } else if let Some(pending) = self.pending.get_mut(&id.n) {
+            self.pending.remove(id.n);
+        } else if let Some(pending) = self.pending.get_mut(id.n) {
             pending.command = None;
             if planted!(self.planted, Bug::LateChangeDenied) {
                 pending.proposed = None;
@@ -179,12 +184,12 @@ impl Member {
     /// M1: no entry of a term before this one can still be committed, so what was proposed in one and
     /// has not come by then is proposed again.
     pub(super) fn propose_again(&mut self, term: Term) {
-        for (n, pending) in &mut self.pending {
+        for (n, pending) in self.pending.iter_mut() {
             if pending.was_proposed_before(term)
                 && let Some(command) = pending.command.take()
             {
                 pending.withdraw();
-                self.unsent.insert(*n, command);
+                self.unsent.insert(n, command);
             }
         }
     }
@@ -192,7 +197,7 @@ impl Member {
     /// The store gets a snapshot that ends with an entry of this term. Whatever was proposed up to then
     /// may be in there, or not.
     fn lose_sight(&mut self, term: Term) {
-        for pending in self.pending.values_mut() {
+        for (_, pending) in self.pending.iter_mut() {
             if pending.was_proposed_before(term.next()) {
                 pending.command = None;
             }

@@ -86,6 +86,25 @@ fn an_answered_request_leaves_nothing_behind_after_the_next_tick() {
 fn only_so_many_bytes_wait_for_the_disk() {
     let mut alone = Alone::new(1);
     alone.pass(1000);
+    assert_eq!(large_puts_taken(&mut alone), 8, "256 MiB");
+    alone.member.handle(Input::Tick(Ticks(100_000)));
+    alone.member.flush(&mut Vec::new());
+    assert_eq!(alone.member.view().pending, 0, "their time is over");
+    assert_eq!(large_puts_taken(&mut alone), 0, "they are still in the log");
+}
+
+/// Their clients may have given up long ago, and made room for others.
+#[test]
+fn only_so_many_bytes_wait_for_a_leader_and_only_until_their_time_is_over() {
+    let mut leaderless = Alone::new(3);
+    for _ in 0..2 {
+        assert_eq!(large_puts_taken(&mut leaderless), 8, "256 MiB");
+        leaderless.pass(1000);
+    }
+}
+
+/// How many puts of 32 MiB a member takes, of which none is written.
+fn large_puts_taken(alone: &mut Alone) -> usize {
     let put = PutRequest { value: vec![0; 32 << 20].into(), ..Default::default() };
     let put = request::put(id(1), PutRequest { key: "key".into(), ..put }, usize::MAX).unwrap();
     let mut is_taken = || {
@@ -96,5 +115,5 @@ fn only_so_many_bytes_wait_for_the_disk() {
         let refusal = |it: &Output| matches!(it, Output::Reply(_, Unavailable::TooManyRequests));
         !outputs.iter().any(refusal)
     };
-    assert_eq!((0..20).take_while(|_| is_taken()).count(), 8, "256 MiB");
+    (0..20).take_while(|_| is_taken()).count()
 }
