@@ -60,8 +60,7 @@ pub struct Chunk {
     pub bytes: Bytes,
     /// Whether nothing follows.
     pub last: bool,
-    /// How many bytes the whole snapshot has, about; 0 if its sender does not tell. Only people look at
-    /// it.
+    /// How many bytes the whole snapshot has, about; 0 if its sender does not tell.
     pub total: u64,
 }
 
@@ -84,8 +83,39 @@ pub enum Kept {
     /// It was the last one: the snapshot is complete, checked, and durable under its final name. This
     /// is who counts in quorums according to it.
     Whole(Configuration),
-    /// The snapshot is damaged: nothing of it can be used.
+    /// The snapshot is damaged, or there is no room for it: nothing of it can be used.
     Refused,
+}
+
+/// What a member has on its disk for a snapshot, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SnapshotRoom {
+    /// What is free.
+    pub free: u64,
+    /// What the durable copy of its store takes. That is removed before the new one is written.
+    pub store: u64,
+}
+
+impl SnapshotRoom {
+    /// Enough for any.
+    pub const ENDLESS: Self = Self { free: u64::MAX, store: 0 };
+
+    /// How many bytes are missing for the rest of a snapshot's file, and for the durable copy that is made of it. Once
+    /// the log begins behind the snapshot, the member cannot start without that copy.
+    #[must_use]
+    pub fn lacks(self, chunk: &Chunk) -> Option<u64> {
+        let whole = chunk.total.max(chunk.end());
+        let copy = room_for_tables(whole).saturating_sub(self.store);
+        let needed = (whole - chunk.offset).saturating_add(copy);
+        (needed > self.free).then(|| needed - self.free)
+    }
+}
+
+/// The free bytes that it takes to write tables of so many bytes of records: with their indexes, a journal, and the log
+/// that goes on meanwhile. What is added, about 32 MiB in practice, is less than the smallest reserve of a disk (`router/room.rs`).
+#[must_use]
+pub fn room_for_tables(records: u64) -> u64 {
+    records.saturating_add(records.min(56 << 20))
 }
 
 /// What consensus wants done about snapshots, in order.

@@ -8,17 +8,18 @@
 //!   a complete one    --> the store with that state, to be installed
 //! ```
 //! A received snapshot is read as it arrives, so that a damaged one is refused before anything
-//! relies on it, and a good one need not be read again.
+//! relies on it, and a good one need not be read again. One that the disk has no room for is refused, too.
 //!
 //! Not here: the execution of file operations (`node/src/serve/`, `sim/src/world/`).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::fmt;
 
 use crate::member::Input;
 use crate::planted;
 use crate::planted::Bug;
-use crate::snap::{Chunk, IncomingId, Kept, OutgoingId, Piece, SnapshotFiles};
+use crate::snap::{Chunk, IncomingId, Kept, OutgoingId, Piece, SnapshotFiles, SnapshotRoom};
 use crate::store::{Capture, Damage, Loader, Reader, Store};
 use crate::types::LogId;
 use crate::wal::{FileOp, Identity};
@@ -44,6 +45,26 @@ pub struct Snapshotter {
 pub struct Unkept {
     incoming: IncomingId,
     kept: Kept,
+}
+
+/// Why a snapshot is refused.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Unusable {
+    /// It is not what a member sends.
+    Damaged(Damage),
+    /// So many more bytes must be free.
+    NoRoom(u64),
+}
+
+impl fmt::Display for Unusable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Damaged(damage) => damage.fmt(f),
+            Self::NoRoom(bytes) => {
+                write!(f, "the disk has no room for it: free {} MiB more", bytes.div_ceil(1 << 20))
+            }
+        }
+    }
 }
 
 impl Unkept {
@@ -105,20 +126,30 @@ impl Snapshotter {
         self.incoming.is_some() || self.ready.is_some()
     }
 
-    /// Checks a received chunk and plans to keep it. If it is refused, also returns what is wrong
-    /// with it.
-    pub fn keep(&mut self, piece: &Piece, out: &mut Vec<FileOp>) -> (Unkept, Option<Damage>) {
+    /// Checks a received chunk and plans to keep it. If it is refused, also returns why.
+    pub fn keep(
+        &mut self,
+        piece: &Piece,
+        room: SnapshotRoom,
+        out: &mut Vec<FileOp>,
+    ) -> (Unkept, Option<Unusable>) {
         let Piece { incoming, chunk, .. } = piece;
-        let (kept, damage) = match self.read(*incoming, chunk) {
+        let read = if let Some(bytes) = room.lacks(chunk) {
+            self.incoming = None;
+            Err(Unusable::NoRoom(bytes))
+        } else {
+            self.read(*incoming, chunk).map_err(Unusable::Damaged)
+        };
+        let (kept, why) = match read {
             Ok(()) => {
                 self.snapshot_files.keep(chunk, out);
                 let whole = self.ready.as_ref().filter(|_| chunk.last);
                 let whole = whole.map(|(_, store)| Kept::Whole(store.configuration().clone()));
                 (whole.unwrap_or(Kept::Part(chunk.end())), None)
             }
-            Err(damage) => (Kept::Refused, Some(damage)),
+            Err(why) => (Kept::Refused, Some(why)),
         };
-        (Unkept { incoming: *incoming, kept }, damage)
+        (Unkept { incoming: *incoming, kept }, why)
     }
 
     fn read(&mut self, incoming: IncomingId, chunk: &Chunk) -> Result<(), Damage> {

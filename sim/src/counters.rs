@@ -202,6 +202,8 @@ counters! {
     Races = "races to catch up",
     /// Parts of snapshots that were spoilt before they were sent.
     SnapshotsSpoilt = "snapshot parts spoilt",
+    /// Parts of snapshots that were refused because the disk was full.
+    SnapshotsWithoutRoom = "snapshot parts without room",
     /// Snapshots that replaced the store of a follower.
     SnapshotsInstalled = "snapshots installed",
     /// Restarts that finished the installation of a snapshot after a crash.

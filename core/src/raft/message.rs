@@ -149,7 +149,7 @@ pub enum Message {
         /// In bytes.
         end: u64,
     },
-    /// The follower refuses a snapshot: its bytes are damaged.
+    /// The follower refuses a snapshot: its bytes are damaged, or it has no room for it.
     SnapshotRefused {
         /// As it was sent.
         outgoing: OutgoingId,

@@ -166,7 +166,7 @@ pub struct Raft {
     /// The incoming snapshot, and the number of the last one that began.
     incoming: IncomingSnapshot,
     incoming_begun: IncomingId,
-    /// The last incoming snapshot that was refused as damaged.
+    /// The last incoming snapshot that was refused.
     refused: Option<Arrival>,
     /// The number of the last outgoing snapshot, and those whose end the driver is still to be told.
     last_outgoing: OutgoingId,

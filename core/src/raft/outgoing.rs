@@ -16,7 +16,7 @@
 //! catches up. The last chunk is answered by an acknowledgement of the log.
 //!
 //! A peer that refuses a snapshot will most likely refuse the next one, too, because the leader's
-//! own bytes are damaged. So each refusal is followed by a longer pause (`progress.rs`). Meanwhile
+//! own bytes are damaged, or its disk is full. So each refusal is followed by a longer pause (`progress.rs`). Meanwhile
 //! the peer still gets heartbeats, and counts for the quorum.
 //!
 //! Invariants:
@@ -220,7 +220,7 @@ impl Raft {
         }
     }
 
-    /// The follower found that a snapshot is damaged.
+    /// The follower cannot use a snapshot.
     pub(super) fn on_snapshot_refused(&mut self, from: NodeId, id: OutgoingId) {
         let election = self.config.election;
         let Role::Leader(leadership) = &mut self.role else { return };

@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::LeaseGrantRequest;
 use quorate_core::api::wire::command::Action;
-use quorate_core::snap::{Chunk, IncomingId, Opening, Piece, SnapshotFiles};
-use quorate_core::snapshotter::Snapshotter;
+use quorate_core::snap::{Chunk, IncomingId, Opening, Piece, SnapshotFiles, SnapshotRoom};
+use quorate_core::snapshotter::{Snapshotter, Unusable};
 use quorate_core::store::{Loader, Reader, Refill, RefillStep, Store};
 use quorate_core::types::{ClusterId, Index, LogId, NodeId, Term};
 use quorate_core::wal::{FileOp, Identity, ReadDisk};
@@ -116,10 +116,43 @@ fn a_snapshot_that_goes_on_behind_its_end_is_refused() {
         assert_eq!(damage, None);
         let chunk = Chunk { last: false, ..chunk };
         let piece = Piece { incoming: IncomingId(1), from: NodeId(2), chunk };
-        (_, damage) = snapshotter.keep(&piece, &mut ops);
+        (_, damage) = snapshotter.keep(&piece, SnapshotRoom::ENDLESS, &mut ops);
     }
     let damage = damage.map(|damage| damage.to_string());
     assert_eq!(damage.as_deref(), Some("a received snapshot ends before its end"));
+}
+
+#[test]
+fn a_snapshot_needs_room_for_its_file_and_for_what_its_store_has_more_than_the_old_one() {
+    let mib = |size: u64| size << 20;
+    for (total, offset, store, needed) in [
+        (100, 0, 0, 256),
+        (100, 60, 0, 196),
+        (100, 0, 120, 136),
+        (100, 0, 900, 100),
+        (1000, 0, 1000, 1056),
+        (0, 10, 0, 20), // Its sender does not tell.
+    ] {
+        let (bytes, offset, total) = (Bytes::new(), mib(offset), mib(total));
+        let chunk = Chunk { snapshot: id(1, 1), offset, bytes, last: false, total };
+        let lacks = |free| SnapshotRoom { free, store: mib(store) }.lacks(&chunk);
+        assert_eq!([lacks(mib(needed)), lacks(mib(needed) - 1)], [None, Some(1)], "{chunk}");
+    }
+}
+
+#[test]
+fn nothing_more_is_kept_of_a_snapshot_once_the_room_is_gone() {
+    let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
+    let mut snapshotter = Snapshotter::new(identity, 300, SnapshotFiles::default(), None);
+    let rooms = [SnapshotRoom::ENDLESS, SnapshotRoom { free: 0, store: 0 }, SnapshotRoom::ENDLESS];
+    let keep = |(chunk, room)| {
+        let (piece, mut ops) = (Piece { incoming: IncomingId(1), from: NodeId(2), chunk }, vec![]);
+        let (_, why) = snapshotter.keep(&piece, room, &mut ops);
+        (matches!(why, Some(Unusable::NoRoom(_))), !ops.is_empty(), snapshotter.holds_store())
+    };
+    let kept: Vec<_> =
+        parts(&mut filled(30), 300, |_| {}).into_iter().zip(rooms).map(keep).collect();
+    assert_eq!(kept, [(false, true, true), (true, false, false), (false, false, false)]);
 }
 
 /// The position goes first and comes back last: a table in between counts as empty.

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use quorate_core::actors::Sizes;
 use quorate_core::api::etcdserverpb::AlarmMember;
 use quorate_core::router::Room;
+use quorate_core::snap::{SnapshotRoom, room_for_tables};
 use quorate_core::store::{Store, alarm_name};
 use quorate_core::types::NodeId;
 use tokio::sync::watch;
@@ -77,7 +78,7 @@ impl Space {
     }
 
     /// Bytes that the key space takes: those of its tables, or of the records if these are more,
-    /// because tables are compressed, and written late.
+    /// because tables are written late.
     pub fn size(&self, store: &Store) -> u64 {
         self.files.load(Ordering::Relaxed).max(store.size_in_use())
     }
@@ -91,6 +92,11 @@ impl Space {
     pub fn free_on_disk(&self) -> u64 {
         let Look { data, log, .. } = self.disks.look(&self.tables, LOOK);
         data.free.min(log.free)
+    }
+
+    /// What there is for a snapshot at this moment.
+    pub fn room_for_snapshot(&self) -> SnapshotRoom {
+        SnapshotRoom { free: self.disks.free_for_data(), store: self.files.load(Ordering::Relaxed) }
     }
 
     /// Notes what is left now.
@@ -161,8 +167,9 @@ impl Space {
     }
 }
 
-/// Refuses a defragmentation that would fill the disk.
-pub fn check_room_for_merge(needed: u64, free: u64) -> Result<(), String> {
+/// Refuses a defragmentation of so many bytes of records that would fill the disk.
+pub fn check_room_for_merge(records: u64, free: u64) -> Result<(), String> {
+    let needed = room_for_tables(records);
     if free >= needed {
         return Ok(());
     }

@@ -19,8 +19,9 @@ use quorate_core::member::Input;
 use quorate_core::planted::Bug;
 use quorate_core::snap::{
     self, Clearing, IncomingId, Kept, Opening, Order, OutgoingId, Piece, SnapshotFiles,
+    SnapshotRoom,
 };
-use quorate_core::snapshotter::{Snapshotter, Unkept};
+use quorate_core::snapshotter::{Snapshotter, Unkept, Unusable};
 use quorate_core::store::{Damage, Loader, Refill, RefillStep, Store, position_key, position_of};
 use quorate_core::types::LogId;
 use quorate_core::wal::{FileOp, Identity, ReadDisk};
@@ -228,7 +229,22 @@ impl World {
         Ok(())
     }
 
+    /// Half of the processes learn that their disk is full only when they write. Where parts are spoilt, the others also
+    /// lack room now and then.
+    fn room_for_snapshot(&self, member: usize) -> SnapshotRoom {
+        let host = &self.hosts[member];
+        let fate = || self.fate("room for snapshot").of(member as u64).of(host.boots);
+        let is_tight = self.plan.settings.spoiled > 0
+            && self.phase == Phase::Safety
+            && fate().of(self.now).below(8) == 0;
+        if (is_tight || !host.full.is_empty()) && fate().below(2) == 0 {
+            return SnapshotRoom { free: 0, store: 0 };
+        }
+        SnapshotRoom::ENDLESS
+    }
+
     fn next_order(&mut self, member: usize) -> Result<(), Violation> {
+        let room = self.room_for_snapshot(member);
         let Some(running) = self.hosts[member].running() else { return Ok(()) };
         let snapshots = &mut running.snapshots;
         let mut ops = Vec::new();
@@ -248,9 +264,13 @@ impl World {
                 }
                 Some(Order::Release { outgoing, .. }) => snapshots.snapshotter.release(outgoing),
                 Some(Order::Keep(piece)) => {
-                    let (unkept, damage) = snapshots.snapshotter.keep(&piece, &mut ops);
+                    let (unkept, damage) = snapshots.snapshotter.keep(&piece, room, &mut ops);
                     snapshots.unkept = Some(unkept);
-                    let whole = snapshots.follows(&piece);
+                    let mut whole = snapshots.follows(&piece);
+                    if matches!(damage, Some(Unusable::NoRoom(_))) {
+                        (snapshots.received, whole) = (None, false);
+                        self.counters.count(Counter::SnapshotsWithoutRoom);
+                    }
                     self.note_snapshot_part(member, piece.chunk.offset);
                     if let Some(damage) = damage {
                         let line = format!("{} refuses {}: {damage}", Name(member), piece.chunk);

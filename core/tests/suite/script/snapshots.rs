@@ -10,7 +10,7 @@ use std::mem::take;
 
 use quorate_core::member::Input;
 use quorate_core::snap::Order;
-use quorate_core::snap::{Opening, SnapshotFiles};
+use quorate_core::snap::{Opening, SnapshotFiles, SnapshotRoom};
 use quorate_core::snapshotter::Snapshotter;
 use quorate_core::store::{Loader, Reader, Store};
 use quorate_core::types::{ClusterId, LogId};
@@ -70,7 +70,9 @@ impl Snapshots {
                 self.snapshotter.release(outgoing);
                 None
             }
-            Order::Keep(piece) => Some(self.snapshotter.keep(&piece, &mut ops).0.done()),
+            Order::Keep(piece) => {
+                Some(self.snapshotter.keep(&piece, SnapshotRoom::ENDLESS, &mut ops).0.done())
+            }
             Order::Forget(snapshot) => {
                 self.snapshotter.forget(snapshot, &mut ops);
                 None

@@ -49,6 +49,11 @@ impl Disks {
         Self { directories, last }
     }
 
+    /// The free bytes beside the key space, at this moment.
+    pub fn free_for_data(&self) -> u64 {
+        measure(&self.directories.data).free
+    }
+
     /// How they were no longer ago than `age`.
     pub fn look(&self, tables: &Tables, age: Duration) -> Look {
         let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);

@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_core::snap::{Order, OutgoingId, Piece};
-use quorate_core::snapshotter::Snapshotter;
-use quorate_core::store::{Damage, Store};
+use quorate_core::snapshotter::{Snapshotter, Unusable};
+use quorate_core::store::Store;
 use quorate_core::types::{LogId, NodeId};
 use quorate_core::wal::FileOp;
 
@@ -134,22 +134,23 @@ impl SnapshotThread {
             self.member.catching_up.begin(from, piece.chunk.total);
         }
         let mut ops = Vec::new();
-        let (unkept, damage) = self.snapshots.lock().keep(piece, &mut ops);
+        let room = self.member.space.room_for_snapshot();
+        let (unkept, refusal) = self.snapshots.lock().keep(piece, room, &mut ops);
         self.execute(&ops);
         if let Some(incoming) = &mut self.incoming {
             incoming.kept += begin.elapsed();
             // Not for the parts that were under way behind a refused one.
-            log(piece, damage.as_ref());
+            log(piece, refusal.as_ref());
         }
         let catching_up = &self.member.catching_up;
         catching_up.advance(piece.chunk.end());
-        match damage {
+        match refusal {
             Some(_) => drop(catching_up.end()),
             None if piece.chunk.last => catching_up.install(),
             None => {}
         }
-        if piece.chunk.last || damage.is_some() {
-            self.end_incoming(damage.is_none());
+        if piece.chunk.last || refusal.is_some() {
+            self.end_incoming(refusal.is_none());
         }
         self.member.inbox.push(unkept.done());
     }
@@ -193,10 +194,10 @@ impl SnapshotThread {
 
 /// Logs each snapshot that is whole or refused. That is never often: the sender of a refused one
 /// makes a pause before it tries again.
-fn log(Piece { from, chunk, .. }: &Piece, damage: Option<&Damage>) {
+fn log(Piece { from, chunk, .. }: &Piece, refusal: Option<&Unusable>) {
     let (snapshot, bytes) = (chunk.snapshot, chunk.end());
-    match damage {
-        Some(damage) => tracing::error!(%from, "refused {chunk}: {damage}"),
+    match refusal {
+        Some(why) => tracing::error!(%from, "refused {chunk}: {why}"),
         None if chunk.last => tracing::info!(%from, %snapshot, bytes, "received a snapshot"),
         None => {}
     }
