@@ -136,6 +136,25 @@ async fn the_last_member_goes_on_alone_and_the_cluster_grows_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_went_on_alone_takes_no_key_space_from_those_that_it_has_cut_off() {
+    let mut members = with_short_logs().await;
+    members.iter_mut().for_each(Server::kill);
+    let mut last = members.remove(0).with("--force-new-cluster");
+    last.run();
+    last.kill();
+    let store = last.data.join("member/store");
+    fs::remove_dir_all(store.join("keyspaces")).unwrap();
+    let before = files(&store);
+    start_all(&mut members);
+    for _ in 0..2 {
+        let (code, said) = last.refused();
+        last = last.without("--force-new-cluster");
+        assert!(code == Some(1) && said.contains("--force-new-cluster has cut off"), "{said}");
+    }
+    assert!(files(&store) == before, "it has changed its key space");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn forcing_a_member_that_is_alone_has_had_its_effect_too() {
     let mut members = vec![Server::single().with("--force-new-cluster")];
     members[0].run();

@@ -7,7 +7,11 @@
 //! so, and ends.
 //!
 //! It happens once, though the flag may stay where it is: a file beside the data notes it. Otherwise the
-//! next restart would cut off members that were added since.
+//! next restart would cut off members that were added since. The file has the ids of those that were cut off, a line
+//! each: a member that has lost its key space knows them from nowhere else.
+
+use std::fs::{self, File};
+use std::io::Write;
 
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::request;
@@ -17,7 +21,7 @@ use quorate_core::wal::Recovered;
 
 use super::datadir::DataDir;
 use super::member_list::replayed;
-use crate::serve::disk::{Disk, make_empty_file};
+use crate::serve::disk::{Disk, sync_directory};
 use crate::serve::storage::Storage;
 
 /// The file that notes it.
@@ -26,6 +30,12 @@ const DONE: &str = "forced";
 /// Whether it was carried out in this directory.
 pub fn is_done(data: &DataDir) -> bool {
     data.member().join(DONE).exists()
+}
+
+/// One of these members that it has cut off. Whoever lists it has the history from before.
+pub fn find_cut_off<'a>(data: &DataDir, members: &'a [Member]) -> Option<&'a Member> {
+    let ids = fs::read_to_string(data.member().join(DONE)).ok()?;
+    members.iter().find(|member| ids.lines().any(|id| id == NodeId(member.id).to_string()))
 }
 
 /// All members, if this one is to be cut off from the others. `members` are those of the store.
@@ -50,7 +60,7 @@ pub fn due(
         return Ok(Some(members));
     }
     tracing::info!("--force-new-cluster: this member is alone already");
-    note_done(data).map(|()| None)
+    note_done(data, &[]).map(|()| None)
 }
 
 /// Appends the entry that makes it the only member. The log must be read anew afterwards.
@@ -63,19 +73,25 @@ pub fn cut_off(
     let own = recovered.identity.member;
     let (stays, lost): (Vec<Member>, Vec<Member>) =
         members.iter().cloned().partition(|member| NodeId(member.id) == own);
-    let lost: Vec<String> =
+    let names: Vec<String> =
         lost.iter().map(|member| format!("{} ({})", NodeId(member.id), member.name)).collect();
-    tracing::warn!("--force-new-cluster: going on without {}, for good", lost.join(", "));
+    tracing::warn!("--force-new-cluster: going on without {}, for good", names.join(", "));
     let stays = stays.into_iter().map(|member| Member { is_learner: false, ..member });
     let mut plan = Vec::new();
     recovered.go_on_alone(request::found(stays.collect()), &mut plan);
     plan.iter().try_for_each(|op| disk.execute(op)).map_err(|failed| failed.to_string())?;
-    note_done(data)
+    note_done(data, &lost)
 }
 
-fn note_done(data: &DataDir) -> Result<(), String> {
+fn note_done(data: &DataDir, lost: &[Member]) -> Result<(), String> {
     let done = data.member().join(DONE);
-    make_empty_file(&done).map_err(|error| format!("cannot write {}: {error}", done.display()))
+    let ids: String = lost.iter().map(|member| format!("{}\n", NodeId(member.id))).collect();
+    let written = File::create(&done).and_then(|mut file| {
+        file.write_all(ids.as_bytes())?;
+        file.sync_all()?;
+        sync_directory(data.member())
+    });
+    written.map_err(|error| format!("cannot write {}: {error}", done.display()))
 }
 
 /// Applies all of the log: nobody is left who could have another one.

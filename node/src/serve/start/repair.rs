@@ -12,9 +12,10 @@
 //!
 //! Not here: a damaged log (`mend.rs`), and how the state comes (core's `raft/lost_store.rs`).
 
-use quorate_core::types::Index;
+use quorate_core::types::{Index, NodeId};
 use quorate_core::wal::Recovered;
 
+use super::alone;
 use super::existing::Joining;
 use super::others::Others;
 use crate::serve::config::Config;
@@ -37,14 +38,27 @@ pub fn repair(
         );
         return clear(data).map(|()| None);
     }
-    if config.force_new_cluster && !super::alone::is_done(data) {
+    if config.force_new_cluster && !alone::is_done(data) {
         return Err(format!(
             "{damage}; nothing was changed; the log does not have all entries, and with \
              --force-new-cluster nobody else is asked: restore a backup"
         ));
     }
+    if alone::is_done(data) {
+        tracing::warn!(
+            "{damage}; only members that were added after --force-new-cluster can replace it: name \
+             them with --initial-cluster; if there are none, restore a backup"
+        );
+    }
     let cluster = others.find(Some(recovered.identity), NEEDS_STORE);
     let cluster = cluster.map_err(|why| format!("{damage}; nothing was changed; {why}"))?;
+    if let Some(lost) = alone::find_cut_off(data, &cluster.members) {
+        return Err(format!(
+            "{damage}; nothing was changed; whoever has answered still lists member {}, which \
+             --force-new-cluster has cut off, and lacks all that was written since: stop it",
+            NodeId(lost.id)
+        ));
+    }
     tracing::warn!("{damage}; this member votes as before, and gets the key space of another one");
     clear(data).map(|()| Some(cluster))
 }
