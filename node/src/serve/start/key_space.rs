@@ -135,7 +135,13 @@ fn load_store(
             let file = data.snap().join(&name);
             let store = read_snapshot(recovered.identity.cluster, &file, snapshot);
             let store = store.map_err(|error| {
-                Unusable::Damaged(format!("cannot install {}: {error}", file.display()))
+                let why = format!("cannot install {}: {error}", file.display());
+                match error {
+                    StorageError::Damage(_) => Unusable::Damaged(why),
+                    StorageError::Failed(_) => {
+                        Unusable::Refused(format!("{why}; nothing was changed"))
+                    }
+                }
             })?;
             Ok((store, Some(name)))
         }

@@ -43,7 +43,11 @@ impl Parts {
 pub fn read(cluster: ClusterId, file: &Path, announced: LogId) -> Result<Store, StorageError> {
     let mut reader = Reader::new(cluster, Loader::new());
     let mut parts = Parts::open(file)?;
-    while let Some(part) = parts.next(reader.blocks())? {
+    let unread = |error: io::Error| match error.kind() {
+        io::ErrorKind::UnexpectedEof => StorageError::damage("it is cut short".to_owned()),
+        _ => error.into(),
+    };
+    while let Some(part) = parts.next(reader.blocks()).map_err(unread)? {
         reader.part(part)?;
     }
     Ok(reader.finish(announced)?)

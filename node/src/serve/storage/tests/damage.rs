@@ -367,6 +367,23 @@ fn tables_that_a_merge_has_left_are_removed_only_if_the_key_space_cannot_be_read
     assert_eq!(start(&root, &None), Ok(hash));
 }
 
+/// A directory in its place stands for wrong rights, which do not hold root back.
+#[test]
+fn a_snapshot_that_cannot_be_read_is_not_given_up_like_one_that_is_cut_short() {
+    let (directory, _, given) = killed(true);
+    let root = directory.path().join("data");
+    let file = files(&root.join("member/snap")).into_keys().next().unwrap();
+    let file = root.join("member/snap").join(file);
+    let lacks_store = || {
+        let data = DataDir::open(&root, None)?;
+        load_or_found(&config(&root), &data, &given).map(|state| state.lacks_store)
+    };
+    fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
+    assert!(lacks_store().unwrap_err().contains("nothing was changed"));
+    fs::remove_dir(&file).and_then(|()| fs::write(&file, "Q")).unwrap();
+    assert_eq!(lacks_store(), Ok(true));
+}
+
 /// The flag may stay where it is, while the cluster grows again.
 #[test]
 fn a_new_cluster_that_was_forced_earlier_keeps_no_key_space_from_being_replaced() {
