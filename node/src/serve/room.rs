@@ -2,7 +2,7 @@
 //!
 //! Clients' commands are compared with what is noted here, so that a put does not wait for the store's
 //! lock. It is noted anew whenever something may have changed: entries were applied, history was
-//! removed, tables were written or merged.
+//! removed, tables were written or merged, or a second has passed.
 //!
 //! Not here: what follows from it (core's `router/room.rs` and `actors/reclaim.rs`).
 

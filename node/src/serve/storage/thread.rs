@@ -161,14 +161,20 @@ impl StorageThread {
     fn monitor(&self) -> Monitor {
         let (end, ended) = channel();
         let (path, database) = (self.storage.path.clone(), self.storage.database.clone());
-        let tables = self.storage.tables();
-        let thread = spawn("engine", move || check_engine(&path, &database, &tables, &ended));
+        let (tables, member) = (self.storage.tables(), Arc::clone(&self.member));
+        let thread = spawn("engine", move || {
+            while ended.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                check_engine(&path, &database, &tables);
+                // Somebody else may have filled the disk, or made room.
+                member.space.note_tables(|| member.store());
+            }
+        });
         let thread = thread.unwrap_or_else(|error| die(error));
         Monitor { end, thread }
     }
 }
 
-/// The thread that checks whether fjall still works.
+/// The thread that checks whether fjall still works, and how much room there is.
 struct Monitor {
     end: Sender<()>,
     thread: JoinHandle<()>,
@@ -182,13 +188,11 @@ impl Monitor {
     }
 }
 
-fn check_engine(path: &Path, database: &Database, tables: &Tables, ended: &Receiver<()>) {
-    while ended.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-        if let Err(error) = database.persist(PersistMode::Buffer) {
-            give_up(path, &error.into());
-        }
-        tables.release_former().unwrap_or_else(|error| give_up(path, &error));
+fn check_engine(path: &Path, database: &Database, tables: &Tables) {
+    if let Err(error) = database.persist(PersistMode::Buffer) {
+        give_up(path, &error.into());
     }
+    tables.release_former().unwrap_or_else(|error| give_up(path, &error));
 }
 
 /// Ends the process, because the durable copy cannot be written.
