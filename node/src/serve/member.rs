@@ -361,7 +361,9 @@ impl Member {
             let mut pending = self.waiters.begin(0)?;
             let id = pending.id();
             self.update_held(|held| held.hold(mark, id, Answer::Readable));
-            pending.answer().await;
+            if let Answer::Failed(why) = pending.answer().await {
+                return Err(why);
+            }
         }
         Ok(())
     }
