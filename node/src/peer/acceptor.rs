@@ -130,7 +130,7 @@ impl Acceptor {
             let met = self.member.directory.meet(&said, Status { removed, ..Status::default() });
             met.map_err(|why| directory_headers::refusal(greeting.from, why))?;
         }
-        let connections = self.connections(greeting.from).filter(|_| !removed);
+        let connections = (!removed).then(|| self.connections(greeting.from)).flatten();
         let connections = connections.ok_or_else(|| greeting.unknown_member())?;
         release_headers::meet(&self.member, greeting.from, request.headers())?;
         Ok((greeting, connections))
