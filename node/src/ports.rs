@@ -357,25 +357,30 @@ impl Handler for PeerPort {
     type Future = BoxFuture<Response<Body>, Infallible>;
 
     fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future {
-        ready(match request.uri().path() {
-            greeting::PATH => match self.0.acceptor.get() {
+        let (services, number) = (Arc::clone(&self.0), remote.number);
+        Box::pin(async move { Ok(services.answer(request, number).await) })
+    }
+}
+
+impl PeerServices {
+    /// Answers a request that has come over the connection of this number.
+    async fn answer(&self, request: Request<Incoming>, number: u64) -> Response<Body> {
+        let Self { member, peers, connections, acceptor } = self;
+        member.store_is_free().await;
+        match request.uri().path() {
+            greeting::PATH => match acceptor.get() {
                 Some(acceptor) => acceptor.answer(request),
                 None => web::text(StatusCode::SERVICE_UNAVAILABLE, NOT_JOINED),
             },
-            join_request::PATH => join_request::answer(request.headers(), &self.0.member),
-            members_request::PATH => members_request::answer(&self.0.member),
+            join_request::PATH => join_request::answer(request.headers(), member),
+            members_request::PATH => members_request::answer(member),
             hash_request::PATH => {
-                let (services, number) = (Arc::clone(&self.0), remote.number);
-                return Box::pin(async move {
-                    let (head, _) = request.into_parts();
-                    let PeerServices { member, peers, connections, .. } = &*services;
-                    let stay = || connections.stay(number);
-                    Ok(hash_request::answer(head.headers, member, peers, stay).await)
-                });
+                let (headers, stay) = (request.into_parts().0.headers, || connections.stay(number));
+                hash_request::answer(headers, member, peers, stay).await
             }
             _ if is_grpc(request.headers()) => unknown_service(&request),
             _ => web::text(StatusCode::NOT_FOUND, web::NOT_FOUND),
-        })
+        }
     }
 }
 

@@ -205,8 +205,10 @@ impl PeerConnections {
         let directory = &self.member.directory;
         let reached = || self.step(Input::Reached(attempt));
         let place = (url, self.link.tls.as_deref());
-        let met =
-            |headers: &HeaderMap| release_headers::meet(&self.member, self.link.peer, headers);
+        let met = async |headers: &HeaderMap| {
+            self.member.store_is_free().await;
+            release_headers::meet(&self.member, self.link.peer, headers)
+        };
         match dial::connect(place, self.link.peer, directory, reached, met).await {
             Ok((stream, said, protocol)) => {
                 let id = ConnectionId::Dialled(attempt);

@@ -43,7 +43,7 @@ pub async fn connect(
     peer: NodeId,
     directory: &DirectoryIdentity,
     reached: impl FnOnce(),
-    met: impl FnOnce(&HeaderMap) -> Result<(), greeting::Refusal>,
+    met: impl AsyncFnOnce(&HeaderMap) -> Result<(), greeting::Refusal>,
 ) -> Result<(Stream, Bytes, u64), String> {
     let url = url.parse()?;
     let stream = open(&url, tls).await?;
@@ -94,7 +94,7 @@ async fn greet(
     url: &Url,
     peer: NodeId,
     directory: &DirectoryIdentity,
-    met: impl FnOnce(&HeaderMap) -> Result<(), greeting::Refusal>,
+    met: impl AsyncFnOnce(&HeaderMap) -> Result<(), greeting::Refusal>,
 ) -> Result<(Stream, Bytes, u64), String> {
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
@@ -114,7 +114,7 @@ async fn greet(
     if let Some(Err(why)) = said.map(|said| directory.meet(&said, Status::default())) {
         return Err(directory_headers::refusal(peer, why).text);
     }
-    met(response.headers()).map_err(|why| why.text)?;
+    met(response.headers()).await.map_err(|why| why.text)?;
     let protocol = greeting::common_protocol(response.headers()).map_err(|why| why.to_string())?;
     let upgraded = hyper::upgrade::on(response).await.map_err(|error| describe(&error))?;
     let parts = upgraded.downcast::<TokioIo<Stream>>();

@@ -50,6 +50,8 @@ use crate::v2;
 const INBOX: usize = 65_536;
 /// How long a removed member still serves its clients.
 const FAREWELL: Duration = Duration::from_millis(500);
+/// A step of the store that takes longer is a long one.
+const BRIEF: Duration = Duration::from_millis(1);
 /// Keys that are read while the store is locked once.
 const KEYS_PER_STEP: usize = 1000;
 
@@ -161,6 +163,13 @@ impl Member {
     /// The store, for a short look.
     pub fn store(&self) -> RwLockReadGuard<'_, Store> {
         self.store.read()
+    }
+
+    /// Waits for the end of a long step of the store. The one thread that hears all other members must not block on it.
+    pub async fn store_is_free(&self) {
+        while self.store.try_read_for(BRIEF).is_none() {
+            tokio::time::sleep(TICK).await;
+        }
     }
 
     /// The store, for whoever applies entries.

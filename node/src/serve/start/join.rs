@@ -46,6 +46,7 @@ pub async fn join(
     let accepting = acceptor.get_or_init(|| Acceptor::new(Arc::clone(&member), peers));
     loop {
         member.members_changed.notified().await;
+        member.store_is_free().await;
         accepting.follow_members();
     }
 }
