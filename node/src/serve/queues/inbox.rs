@@ -49,6 +49,8 @@ struct State<T> {
     immediate: Vec<T>,
     deferred: usize,
     batched: Vec<T>,
+    /// How many of the former were offered, and how many of the latter.
+    offered: (usize, usize),
     receiver: Receiver,
     closed: bool,
 }
@@ -109,10 +111,6 @@ impl<T> Sleeper<'_, T> {
 }
 
 impl<T> State<T> {
-    fn len(&self) -> usize {
-        self.immediate.len() + self.batched.len()
-    }
-
     fn add(&mut self, item: T, urgency: Urgency) {
         match urgency {
             Urgency::Immediate => self.immediate.push(item),
@@ -147,11 +145,12 @@ pub enum InboxState {
 pub struct Refused;
 
 impl<T> Inbox<T> {
-    /// An empty inbox that refuses offers while `limit` items wait.
+    /// An empty inbox that refuses offers while `limit` offered items wait.
     pub fn new(limit: usize) -> Self {
         let (immediate, batched) = (Vec::new(), Vec::new());
         let receiver = Receiver::Awake;
-        let state = State { immediate, deferred: 0, batched, receiver, closed: false };
+        let state =
+            State { immediate, deferred: 0, batched, offered: (0, 0), receiver, closed: false };
         Self { state: Mutex::new(state), arrived: Condvar::new(), limit }
     }
 
@@ -166,8 +165,12 @@ impl<T> Inbox<T> {
     /// The same without a wakeup. Returns whether one is due: then the sender must call [`Inbox::overdue`].
     pub fn offer_quietly(&self, item: T, urgency: Urgency) -> Result<bool, Refused> {
         let mut state = self.lock();
-        if state.closed || state.len() >= self.limit {
+        if state.closed || state.offered.0 + state.offered.1 >= self.limit {
             return Err(Refused);
+        }
+        match urgency {
+            Urgency::Immediate | Urgency::Deferred => state.offered.0 += 1,
+            Urgency::Batched => state.offered.1 += 1,
         }
         state.add(item, urgency);
         Ok(matches!(state.receiver, Receiver::Asleep(wake_on, _) if state.wakes(wake_on)))
@@ -240,8 +243,9 @@ impl<T> Inbox<T> {
     fn empty(mut state: MutexGuard<'_, State<T>>, into: &mut Vec<T>, batched: bool) -> InboxState {
         assert!(into.is_empty(), "a batch was not worked off");
         std::mem::swap(into, &mut state.immediate);
-        state.deferred = 0;
+        (state.deferred, state.offered.0) = (0, 0);
         if batched || state.closed {
+            state.offered.1 = 0;
             into.append(&mut state.batched);
         }
         if state.closed && into.is_empty() { InboxState::Closed } else { InboxState::Open }

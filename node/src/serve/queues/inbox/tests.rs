@@ -29,6 +29,20 @@ fn offers_are_bounded_and_answers_are_not() {
 }
 
 #[test]
+fn only_offers_that_still_wait_count() {
+    let inbox = Inbox::new(2);
+    inbox.push_all(vec![1, 2, 3]);
+    assert_eq!(inbox.offer(4, Urgency::Batched), Ok(()));
+    for (takes_batched, room) in [(false, 1), (true, 1), (false, 2)] {
+        assert_eq!(
+            (0..9).take_while(|n| inbox.offer(*n, Urgency::Immediate).is_ok()).count(),
+            room
+        );
+        inbox.take_present(&mut Vec::new(), takes_batched);
+    }
+}
+
+#[test]
 fn what_waits_is_taken_before_the_end() {
     let inbox = Inbox::new(9);
     inbox.push(1);
