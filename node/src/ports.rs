@@ -70,8 +70,9 @@ const AUTH: &str = "etcdserverpb.Auth";
 
 /// The calls whose clients send a stream of messages.
 pub const STREAMS: [&str; 2] = [watch::PATH, "/etcdserverpb.Lease/LeaseKeepAlive"];
-/// The calls that wait for other clients, so long that they must not keep the room of large requests.
-const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
+/// The calls that wait for other clients, so long that they must give the room of large requests back by themselves.
+pub const WAITING: [&str; 3] =
+    ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign", "/v3electionpb.Election/Observe"];
 
 const METRICS: &str = "/metrics";
 
@@ -214,13 +215,18 @@ impl ClientPort {
             request.extensions_mut().insert(Arc::clone(remote));
         }
         let limit = services.limit;
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
         let metrics = services.pages.member.metrics;
         let call = Call::begin(metrics, head.uri.path(), &head.headers, &remote.version);
         let counter = call.as_ref().filter(|call| call.is_stream()).map(Call::received);
         let takes_stream = STREAMS.contains(&head.uri.path());
         let (body, share) = services.received.receive(body, limit, takes_stream, counter);
-        let share = (!WAITING.contains(&head.uri.path())).then_some(share);
+        let share = if WAITING.contains(&head.uri.path()) {
+            head.extensions.insert(share);
+            None
+        } else {
+            Some(share)
+        };
         let request = Request::from_parts(head, body);
         let response: BoxFuture<_, _> = match service_of(request.uri().path()) {
             Some("etcdserverpb.KV") => {

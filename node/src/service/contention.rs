@@ -24,6 +24,7 @@ use tonic::codec::Codec as _;
 use tonic::{Request, Status, Streaming};
 
 use crate::codec::Codec;
+use crate::received::Share;
 use crate::serve::Member;
 use crate::serve::observe::metrics::calls::timeout;
 use crate::serve::queues::stream::{StreamQueue, WatchBody};
@@ -52,14 +53,15 @@ impl News {
 /// Begins a call. When nobody waits for its news any more, it gives up.
 pub fn begin<T>(
     member: &Arc<Member>,
-    request: Request<T>,
+    mut request: Request<T>,
     translate: impl FnOnce(T) -> LockCall,
 ) -> mpsc::Receiver<News> {
+    let share = request.extensions_mut().remove();
     let caller = caller(member, request.metadata(), request.extensions());
     let deadline = timeout(request.metadata().as_ref());
     let work = Work::new(translate(request.into_inner()), None);
     let (client, news) = mpsc::channel(1);
-    let task = Task { member: Arc::clone(member), caller, client };
+    let task = Task { member: Arc::clone(member), caller, client, share };
     tokio::spawn(task.run(work, deadline));
     news
 }
@@ -81,6 +83,8 @@ struct Task {
     member: Arc<Member>,
     caller: Caller,
     client: mpsc::Sender<News>,
+    /// The room of its request, until it waits for other clients.
+    share: Option<Share>,
 }
 
 /// An open stream of watches.
@@ -144,7 +148,8 @@ impl Task {
         }
     }
 
-    async fn tell(&self, result: Result<Told, Failure>) -> bool {
+    async fn tell(&mut self, result: Result<Told, Failure>) -> bool {
+        self.share = None;
         let (receipt, mut received) = oneshot::channel();
         if self.client.send(News { result, receipt }).await.is_err() {
             return false;
@@ -162,6 +167,7 @@ impl Task {
         open: &mut Option<Watches>,
         requests: Vec<WatchCreateRequest>,
     ) -> Result<WatchResponse, CallFailure> {
+        self.share = None;
         if open.as_ref().is_none_or(|open| open.requests != requests) {
             *open = Some(self.open(requests).await?);
         }

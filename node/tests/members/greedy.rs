@@ -14,6 +14,7 @@ use quorate_core::api::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, PutResponse,
     WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
+use quorate_core::api::v3lockpb::{LockRequest, LockResponse};
 
 const KEEP_ALIVE: &str = "Lease/LeaseKeepAlive";
 const WATCH: &str = "Watch/Watch";
@@ -142,6 +143,25 @@ async fn streams_keep_no_room_for_requests_that_are_handled() {
         assert!(stream.next::<WatchResponse>().await.unwrap().created);
         streams.push(stream);
     }
+}
+
+/// Each of them keeps its name in memory.
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_for_locks_keep_their_room_while_the_member_is_not_ready() {
+    let mut member = Server::cluster(3).remove(0);
+    member.start();
+    wait("its port", || member.try_get("/livez").ok());
+    let mut connection = Connection::open(&member.client_url).await;
+    let lock = LockRequest { name: vec![7; 2_000_000].into(), lease: 1 };
+    let mut calls = Vec::new();
+    for _ in 0..18 {
+        let mut call = connection.stream("/v3lockpb.Lock/Lock").await;
+        call.send(&lock);
+        call.finish();
+        calls.push(Box::pin(async move { call.next::<LockResponse>().await }));
+    }
+    let (first, ..) = futures_util::future::select_all(calls).await;
+    assert_eq!(first.unwrap_err().message(), "etcdserver: too many requests");
 }
 
 /// A client cannot help them: they are under way when a request is refused before its end.

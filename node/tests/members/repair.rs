@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use tonic::Code;
 
-use crate::common::cluster::{assert_equal, leader, put_somehow, started};
+use crate::common::cluster::{assert_equal, leader, put_somehow, start_all, started};
 use crate::common::{Server, http_get, try_http_get, wait};
 use crate::membership::{ctl, id_of};
 
@@ -144,14 +144,14 @@ async fn a_member_that_went_on_alone_takes_no_key_space_from_those_that_it_has_c
     last.kill();
     let store = last.data.join("member/store");
     fs::remove_dir_all(store.join("keyspaces")).unwrap();
-    let before = files(&store);
+    let before = crate::common::files(&store);
     start_all(&mut members);
     for _ in 0..2 {
         let (code, said) = last.refused();
         last = last.without("--force-new-cluster");
         assert!(code == Some(1) && said.contains("--force-new-cluster has cut off"), "{said}");
     }
-    assert!(files(&store) == before, "it has changed its key space");
+    assert!(crate::common::files(&store) == before, "it has changed its key space");
 }
 
 #[tokio::test(flavor = "multi_thread")]
