@@ -41,6 +41,8 @@ pub struct Options {
     pub ttl: Duration,
     /// The work factor of bcrypt.
     pub cost: u32,
+    /// Whether a client's certificate stands for a user.
+    pub takes_certificates: bool,
 }
 
 /// Recognises clients, and lets them log in.
@@ -51,6 +53,7 @@ pub struct Authenticator {
     pub passwords: Passwords,
     /// Whether users are checked, as far as this member has applied.
     enabled: AtomicBool,
+    takes_certificates: bool,
 }
 
 /// A simple token that a client will get when its log-in is applied.
@@ -65,6 +68,7 @@ impl Authenticator {
             tokens: Mutex::new((Tokens::new(Ticks::from_millis(ttl)), Instant::now())),
             passwords: Passwords::new(options.cost),
             enabled: AtomicBool::new(false),
+            takes_certificates: options.takes_certificates,
         })
     }
 
@@ -102,7 +106,7 @@ impl Authenticator {
             let token = token.to_str().unwrap_or_default();
             return self.read(token.strip_prefix("Bearer ").unwrap_or(token));
         }
-        let remote = extensions.get::<Arc<Remote>>();
+        let remote = extensions.get::<Arc<Remote>>().filter(|_| self.takes_certificates);
         let name = remote.and_then(|remote| remote.certificate.clone());
         name.map_or(Credentials::None, Credentials::Certificate)
     }

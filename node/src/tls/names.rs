@@ -52,10 +52,10 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
     <[u8; 16]>::try_from(bytes).ok().map(|v6| Ipv6Addr::from(v6).into())
 }
 
-/// The common name of a certificate's subject.
+/// The common name of a certificate's subject. Of several, the last one counts, as in etcd.
 pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    let name = parsed.subject().iter_common_name().next()?.as_str().ok()?.to_owned();
+    let name = parsed.subject().iter_common_name().last()?.as_str().ok()?.to_owned();
     Some(name)
 }
 

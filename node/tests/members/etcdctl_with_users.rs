@@ -5,9 +5,12 @@
 
 use std::process::Stdio;
 
+use rcgen::DnType;
+
 use crate::common::etcd;
 use crate::common::secured::Secured;
 use crate::common::session::Stream;
+use crate::common::tls::params;
 
 const ETCDCTL: [&str; 1] = ["etcdctl"];
 const BY_PASSWORD: (Option<&str>, &str) = (Some("program"), "--user ann:ann's ");
@@ -36,6 +39,23 @@ fn etcdctl_does_what_a_user_may_and_no_more() {
         return;
     }
     Secured::each("etcdctl_does_what_a_user_may_and_no_more").for_each(do_what_ann_may);
+}
+
+/// Of several common names the last one is the user, and none is without `--client-cert-auth`.
+fn certificates_count_as_in_etcd(mut secured: Secured) {
+    let mut two_names = params("root", &[]);
+    two_names.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "ann");
+    secured.authority.issue_as("two", two_names);
+    assert_eq!(secured.etcdctl((Some("two"), ""), "get a/1").0, Some(0));
+    assert!(secured.etcdctl((Some("two"), ""), "get z").1.contains("permission denied"));
+
+    let mut member = secured.members.remove(0).without("--client-cert-auth");
+    member.kill();
+    member.run();
+    secured.members.insert(0, member);
+    let (_, text) = secured.etcdctl(BY_CERTIFICATE, "get a/1");
+    assert!(text.contains("user name is empty"), "{text}");
+    assert_eq!(secured.etcdctl(BY_PASSWORD, "get a/1").0, Some(0));
 }
 
 fn do_what_ann_may(mut secured: Secured) {
@@ -85,6 +105,7 @@ fn do_what_ann_may(mut secured: Secured) {
         assert_eq!(got, (Some(0), "one\n".to_owned()));
         assert_ne!(secured.etcdctl(ann, "get z").0, Some(0));
     }
+    certificates_count_as_in_etcd(secured);
 }
 
 /// Commands that go on, and what they are made of.

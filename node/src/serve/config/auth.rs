@@ -37,8 +37,12 @@ pub struct AuthFlags {
 }
 
 impl AuthFlags {
-    /// Checks them all.
-    pub fn check(self, remarks: &mut Vec<Remark>) -> Result<Options, String> {
+    /// Checks them all. `takes_certificates` is what `--client-cert-auth` says.
+    pub fn check(
+        self,
+        takes_certificates: bool,
+        remarks: &mut Vec<Remark>,
+    ) -> Result<Options, String> {
         let cost = if COSTS.contains(&self.bcrypt_cost) { self.bcrypt_cost } else { COST };
         if cost != self.bcrypt_cost {
             let text = format!(
@@ -55,7 +59,7 @@ impl AuthFlags {
             }
         };
         let ttl = if self.auth_token_ttl == 0 { SIMPLE_TTL } else { self.auth_token_ttl };
-        Ok(Options { jwt, ttl: Duration::from_secs(ttl), cost })
+        Ok(Options { jwt, ttl: Duration::from_secs(ttl), cost, takes_certificates })
     }
 }
 
@@ -89,7 +93,7 @@ mod tests {
     fn check(token: &str, cost: u32) -> (Result<Options, String>, usize) {
         let (auth_token, mut remarks) = (token.to_owned(), Vec::new());
         let flags = AuthFlags { auth_token, auth_token_ttl: 300, bcrypt_cost: cost };
-        (flags.check(&mut remarks), remarks.len())
+        (flags.check(false, &mut remarks), remarks.len())
     }
 
     #[test]

@@ -40,6 +40,7 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
     check_apart("--listen-metrics-urls", &flags.listen_metrics_urls, &listen_client)?;
     let all = [&listen_client[..], &flags.listen_metrics_urls].concat();
     check_apart("--listen-peer-urls", &flags.listen_peer_urls, &all)?;
+    let takes_certificates = flags.tls.client_cert_auth;
     let (client_tls, peer_tls) = flags.tls.check(&all, &flags.listen_peer_urls)?;
     if let Some(url) =
         flags.listen_peer_urls.iter().chain(&advertise_peer).find(|url| url.is_file())
@@ -59,7 +60,7 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
         v2: flags.enable_v2,
         client_tls,
         peer_tls,
-        auth: flags.auth.check(&mut remarks)?,
+        auth: flags.auth.check(takes_certificates, &mut remarks)?,
         member_changes: flags.membership.check()?,
         force_new_cluster: flags.membership.force_new_cluster,
         space: flags.space.check(features, &mut remarks)?,

@@ -28,7 +28,7 @@ pub struct TlsFlags {
     /// Serve only clients with a certificate of a trusted authority
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
-    client_cert_auth: bool,
+    pub client_cert_auth: bool,
     /// Authorities of clients' certificates; asks clients for one as well
     #[arg(long, value_name = "FILE")]
     trusted_ca_file: Option<PathBuf>,

@@ -51,10 +51,11 @@ impl Connection {
         Self { authority, requests }
     }
 
-    /// Calls `service/method`.
+    /// Calls `service/method`, or a whole path.
     pub async fn stream(&mut self, path: &str) -> Stream {
         poll_fn(|context| self.requests.poll_ready(context)).await.unwrap();
-        let uri = format!("http://{}/etcdserverpb.{path}", self.authority);
+        let package = if path.starts_with('/') { "" } else { "/etcdserverpb." };
+        let uri = format!("http://{}{package}{path}", self.authority);
         let head = Request::post(uri).version(Version::HTTP_2);
         let head = head.header("content-type", "application/grpc").header("te", "trailers");
         let sent = self.requests.send_request(head.body(()).unwrap(), false);
