@@ -120,6 +120,7 @@ pub fn check_given(is_given: impl Fn(&str) -> bool) -> Result<(), String> {
         "warning-unary-request-duration",
         "corrupt-check-time",
         "compact-hash-check-time",
+        "peer-skip-client-san-verification",
     ] {
         let id = name.replace('-', "_");
         if is_given(&id) && is_given(&format!("experimental_{id}")) {

@@ -27,6 +27,15 @@ fn allowed_names_count_or_are_refused() {
     assert!(of_file(&two_in_one).is_err_and(|why| why.contains("line 6: a name in allowed-cn")));
 }
 
+/// Files and variables do not know aliases.
+#[test]
+fn the_old_name_of_a_switch_counts_in_a_file() {
+    let checks = |file| of_file(file).unwrap().peer_tls.options.checks_address;
+    assert!(
+        checks("name: m\n") && !checks("experimental-peer-skip-client-san-verification: true\n")
+    );
+}
+
 #[test]
 fn a_proxy_that_checks_no_certificate_takes_no_allowed_names() {
     let words = ["quorate", "--peer-auto-tls", "--peer-cert-allowed-cn=m"];

@@ -80,9 +80,13 @@ pub struct TlsFlags {
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', action = ArgAction::Set)]
     peer_cert_allowed_hostname: Vec<String>,
     /// Accept a member's certificate though it is not for the address that it connects from
-    #[arg(long, alias = "experimental-peer-skip-client-san-verification", value_name = "BOOL", num_args = 0..=1, require_equals = true,
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
     peer_skip_client_san_verification: bool,
+    /// The old name of --peer-skip-client-san-verification
+    #[arg(long, value_name = "BOOL", value_parser = bool_of, num_args = 0..=1,
+        require_equals = true, default_missing_value = "true", hide = true)]
+    experimental_peer_skip_client_san_verification: Option<bool>,
     /// Make a certificate for members, which they do not check
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
@@ -173,7 +177,9 @@ impl TlsFlags {
             trusted,
             revoked: self.peer_crl_file,
             allowed,
-            checks_address: !self.peer_skip_client_san_verification,
+            checks_address: !self
+                .experimental_peer_skip_client_san_verification
+                .unwrap_or(self.peer_skip_client_san_verification),
             ..common
         };
         let years = self.self_signed_cert_validity;
