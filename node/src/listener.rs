@@ -11,7 +11,7 @@
 use std::convert::Infallible;
 use std::fs;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -147,6 +147,9 @@ impl Port {
             let socket = socket.map_err(|error| explain(url, &place, flag, &error))?;
             listeners.push(Listener { place, socket: Arc::new(socket), accepts });
         }
+        // An error: the machine has no IPv6, or another URL has that port there.
+        let twins: Vec<Listener> = listeners.iter().filter_map(|it| it.twin().ok()?).collect();
+        listeners.extend(twins);
         Ok(Self { listeners })
     }
 
@@ -171,8 +174,26 @@ impl Port {
     }
 }
 
+impl Listener {
+    /// `0.0.0.0` stands for the addresses of IPv6 as well, as in etcd. This listens at those.
+    fn twin(&self) -> io::Result<Option<Self>> {
+        let Place::Address(SocketAddr::V4(address)) = self.place else { return Ok(None) };
+        if !address.ip().is_unspecified() {
+            return Ok(None);
+        }
+        let (socket, address) =
+            (TcpSocket::new_v6()?, (Ipv6Addr::UNSPECIFIED, address.port()).into());
+        SockRef::from(&socket).set_only_v6(true)?;
+        let socket = Arc::new(Socket::Tcp(listen(socket, address)?));
+        Ok(Some(Self { place: Place::Address(address), socket, accepts: self.accepts }))
+    }
+}
+
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    listen(if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? }, address)
+}
+
+fn listen(socket: TcpSocket, address: SocketAddr) -> io::Result<TcpListener> {
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
@@ -326,6 +347,8 @@ fn builder(limits: Http2) -> auto::Builder<InConnection> {
 
 #[cfg(test)]
 mod tests {
+    use rustix::thread::{UnshareFlags, unshare_unsafe};
+
     use super::*;
 
     #[tokio::test]
@@ -336,6 +359,19 @@ mod tests {
         assert_eq!(bind_file(&live).unwrap_err().kind(), io::ErrorKind::AddrInUse);
         let _takes_no_connections = std::os::unix::net::UnixDatagram::bind(&left).unwrap();
         bind_file(&left).unwrap();
+    }
+
+    /// The thread gets a network of its own, so that nobody else can reach these ports.
+    #[tokio::test]
+    async fn all_addresses_of_ipv4_are_those_of_ipv6_too() {
+        // SAFETY: only the table of files is unsafe to unshare.
+        let is_alone = unsafe { unshare_unsafe(UnshareFlags::NEWNET) }.is_ok();
+        if !is_alone || TcpSocket::new_v6().is_err() {
+            return to_stderr!("SKIPPED: no network of its own with IPv6");
+        }
+        let port = Port::bind(&["http://0.0.0.0:2379".parse().unwrap()], "").unwrap();
+        let places: Vec<String> = port.listeners.iter().map(|it| it.place.to_string()).collect();
+        assert_eq!(places, ["0.0.0.0:2379", "[::]:2379"]);
     }
 
     #[tokio::test]
