@@ -308,7 +308,10 @@ fn the_last_writes_of_a_killed_etcd_with_users_come_along() {
     etcd.kill();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("backup");
-    done(["snapshot", "save", &format!("--data-dir={}", etcd.data.display()), text(&file)]);
+    let data = format!("--data-dir={}", etcd.data.display());
+    let (code, said) = utl(["snapshot", "save", &data, "--wal-dir", text(&etcd.data), text(&file)]);
+    assert!(code == Some(1) && said.contains("no file *.wal") && !file.exists(), "{said}");
+    done(["snapshot", "save", &data, text(&file)]);
     let mut ours = Server::single();
     restore(&ours, &file, &[]);
     ours.run();
@@ -322,7 +325,6 @@ fn the_last_writes_of_a_killed_etcd_with_users_come_along() {
     let txn = r#"{"success":[{"request_put":{"key":"cm9vdA=="}}]}"#;
     assert_eq!(http_post_with(&etcd.client_url, "/v3/kv/txn", &token, txn).0, 403);
     etcd.kill();
-    let data = format!("--data-dir={}", etcd.data.display());
     let (code, said) = utl(["snapshot", "save", &data, text(&file)]);
     assert!(code == Some(1) && said.contains("has permitted a transaction"), "{said}");
     etcd.run();

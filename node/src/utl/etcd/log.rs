@@ -208,6 +208,10 @@ fn entries(wal: &Path) -> Result<BTreeMap<u64, Entry>, String> {
     let paths = files.filter_map(|file| file.ok().map(|file| file.path()));
     let mut paths: Vec<_> =
         paths.filter(|path| path.extension().is_some_and(|it| it == "wal")).collect();
+    if paths.is_empty() {
+        return Err("there is no file *.wal, so the last writes would be lost: give the --wal-dir of this etcd"
+            .to_owned());
+    }
     paths.sort_unstable();
     let (mut entries, mut sum) = (BTreeMap::new(), 0);
     for (place, path) in paths.iter().enumerate() {
