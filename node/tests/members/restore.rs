@@ -158,6 +158,23 @@ fn the_log_from_before_a_restore_is_not_replayed_over_the_backup() {
 }
 
 #[test]
+fn the_usual_place_of_the_log_may_be_spelt_out() {
+    let mut member = Server::single();
+    member.run();
+    let (ctl, file) =
+        ([env!("CARGO_BIN_EXE_quorate"), "ctl"], member.data.with_file_name("backup"));
+    for line in ["put k precious", &format!("snapshot save {}", text(&file))] {
+        shown(&ctl, &member.client_url, line);
+    }
+    let restored = Server::single();
+    let wal = format!("--wal-dir={}", text(&restored.data.join("member/wal")));
+    restore(&restored, &file, &[&wal]);
+    let mut restored = restored.with(&wal);
+    restored.run();
+    assert!(shown(&ctl, &restored.client_url, "get k").contains("precious"));
+}
+
+#[test]
 fn no_empty_cluster_is_founded_where_a_restore_was_interrupted() {
     let member = Server::single();
     fs::create_dir_all(member.data.join("member.new/store")).unwrap();

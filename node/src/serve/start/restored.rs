@@ -13,7 +13,7 @@
 
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::{self, Path, PathBuf};
 
 use quorate_core::store::{RESTORED, Store};
 use quorate_core::wal::{Identity, Wal};
@@ -75,14 +75,23 @@ impl Target {
         Ok(identity)
     }
 
+    /// Where the log is written. One that is to be below `member` is below the draft until then.
+    fn wal_beside(&self, draft: &Path, member: &Path) -> PathBuf {
+        let Some(wal) = &self.wal else { return draft.join("wal") };
+        let below = || {
+            let (wal, member) = (path::absolute(wal).ok()?, path::absolute(member).ok()?);
+            Some(draft.join(wal.strip_prefix(member).ok()?))
+        };
+        below().unwrap_or_else(|| wal.clone())
+    }
+
     fn write(&self, identity: Identity, store: &Store) -> Result<(), String> {
         let (draft, member) = (self.data.join(DRAFT), self.data.join("member"));
         let failed = |what: &Path, error: &dyn std::fmt::Display| {
             format!("cannot write {}: {error}", what.display())
         };
         remove_all_if_there(&draft).map_err(|error| failed(&draft, &error))?;
-        let (wal, rows) =
-            (self.wal.clone().unwrap_or_else(|| draft.join("wal")), draft.join("store"));
+        let (wal, rows) = (self.wal_beside(&draft, &member), draft.join("store"));
         for directory in [&draft, &wal, &rows, &draft.join("snap")] {
             make_directory(directory).map_err(|error| failed(directory, &error))?;
         }
