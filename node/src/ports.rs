@@ -180,6 +180,11 @@ impl ClientPort {
         }))
     }
 
+    /// A place among the large requests. It takes no room yet.
+    pub fn share(&self) -> Share {
+        self.0.received.share()
+    }
+
     /// Bytes that a message of a client may have.
     pub fn limit(&self) -> usize {
         self.0.limit
@@ -198,7 +203,7 @@ impl ClientPort {
         let services = &self.0;
         let member = (Arc::clone(&services.pages.member), Arc::clone(&services.pages.peers));
         let (pages, remote) = (Arc::clone(&services.pages), Arc::clone(remote));
-        let room = (services.received.share(), services.limit);
+        let room = (self.share(), services.limit);
         Box::pin(async move {
             let origin = request.headers().get(ORIGIN).cloned();
             let mut response = v2::answer(member, request, remote, room).await;

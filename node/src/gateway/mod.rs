@@ -18,6 +18,7 @@
 
 mod decode;
 mod encode;
+mod metered;
 mod paths;
 pub mod requests;
 mod responses;
@@ -74,7 +75,7 @@ pub async fn answer(
         }
         websocket::read_token(headers, &mut metadata);
         let limit = requests::letters(port.limit());
-        return websocket::open(request, limit, move |body| async move {
+        return websocket::open(request, (port.share(), limit), move |body| async move {
             call(&port, method, metadata, (body, None), &remote).await
         });
     }

@@ -8,7 +8,10 @@
 //! The token comes in the header `Sec-WebSocket-Protocol: Bearer, TOKEN`, the only one that a script can
 //! set. When the client closes the socket, its call ends.
 //!
-//! Not here: what is in the messages (`requests.rs`, `responses.rs`).
+//! Nothing waits in memory for a client that does not read: a long line goes in fragments, and neither the next one of
+//! them is made nor the next ping read until that has left.
+//!
+//! Not here: what is in the messages (`requests.rs`, `responses.rs`), room for large ones (`metered.rs`).
 
 use bytes::Bytes;
 use futures_util::SinkExt;
@@ -25,14 +28,26 @@ use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Error;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame as Fragment;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 use tonic::Status;
 use tonic::body::Body;
 
-const BEARER: &str = "Bearer";
+use super::metered::Metered;
+use crate::received::Share;
 
-type Socket = WebSocketStream<TokioIo<Upgraded>>;
+const BEARER: &str = "Bearer";
+/// Bytes of a line from which on they are sent,
+const FRAGMENT: usize = 64 << 10;
+/// and how many are read at a time.
+const READ: usize = 16 << 10;
+/// What a ping or a pong of a client has besides its content.
+const HEAD: usize = 6;
+
+type Socket = WebSocketStream<Metered<TokioIo<Upgraded>>>;
 
 /// Whether a client wants one.
 pub fn is_wanted(headers: &HeaderMap) -> bool {
@@ -54,7 +69,7 @@ pub fn read_token(headers: &HeaderMap, metadata: &mut HeaderMap) {
 /// Opens a websocket of messages up to `limit` bytes, and has `call` answer what comes.
 pub fn open<F>(
     mut request: Request<Incoming>,
-    limit: usize,
+    (share, limit): (Share, usize),
     call: impl FnOnce(Body) -> F + Send + 'static,
 ) -> Response<Body>
 where
@@ -78,27 +93,27 @@ where
         let Ok(stream) = upgraded.await else { return };
         let limits =
             WebSocketConfig::default().max_message_size(Some(limit)).max_frame_size(Some(limit));
-        let role = Role::Server;
-        let socket = WebSocketStream::from_raw_socket(TokioIo::new(stream), role, Some(limits));
+        let (stream, limits) =
+            (Metered::new(TokioIo::new(stream), share, limit), limits.read_buffer_size(READ));
+        let socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(limits));
         // An error: the client has gone.
         let _ = serve(socket.await, call).await;
     });
     response
 }
 
-async fn serve<F>(
-    mut socket: Socket,
-    call: impl FnOnce(Body) -> F,
-) -> Result<(), tokio_tungstenite::tungstenite::Error>
+async fn serve<F>(mut socket: Socket, call: impl FnOnce(Body) -> F) -> Result<(), Error>
 where
     F: Future<Output = Response<Body>>,
 {
     let (requests, incoming) = mpsc::channel::<Result<Frame<Bytes>, Status>>(1);
     let call = call(Body::new(StreamBody::new(ReceiverStream::new(incoming))));
     let mut call = std::pin::pin!(call);
-    let (mut response, mut text) = (None::<Body>, Vec::new());
+    let (mut response, mut line) = (None::<Body>, Line::default());
     // What the client has said last, until the call takes it.
     let mut said = None::<Bytes>;
+    // A large message keeps its room until the call has taken it.
+    let mut is_held = false;
     loop {
         tokio::select! {
             answer = &mut call, if response.is_none() => response = Some(answer.into_body()),
@@ -106,28 +121,36 @@ where
                 let Some(Ok(frame)) = frame else { break };
                 let Some(bytes) = frame.data_ref() else { continue };
                 for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-                    text.extend_from_slice(piece);
-                    if text.pop_if(|last| *last == b'\n').is_some() {
-                        socket.send(message(std::mem::take(&mut text))).await?;
-                    }
+                    line.add(piece, &mut socket).await?;
                 }
             }
-            room = requests.reserve(), if said.is_some() => {
+            room = requests.reserve(), if said.is_some() || is_held => match (said.take(), room) {
+                (Some(text), Ok(room)) => room.send(Ok(Frame::data(text))),
                 // An error: the call does not want any more, and goes on.
-                if let (Some(text), Ok(room)) = (said.take(), room) {
-                    room.send(Ok(Frame::data(text)));
+                (None, _) | (_, Err(_)) => {
+                    is_held = false;
+                    socket.get_mut().end_message();
                 }
-            }
-            message = socket.next(), if said.is_none() => match message.transpose()? {
-                Some(Message::Text(text)) => said = Some(text.into()),
-                Some(Message::Binary(bytes)) => said = Some(bytes),
-                Some(Message::Ping(_) | Message::Pong(_) | Message::Frame(_)) => {}
-                Some(Message::Close(_)) | None => return Ok(()),
+            },
+            message = socket.next(), if said.is_none() && !is_held => match message.transpose()? {
+                Some(message @ (Message::Text(_) | Message::Binary(_))) => {
+                    is_held = socket.get_ref().has_room();
+                    if !is_held {
+                        socket.get_mut().end_message();
+                    }
+                    said = Some(message.into_data());
+                }
+                Some(message @ (Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => {
+                    socket.get_mut().pass_over(HEAD + message.len());
+                    socket.flush().await?;
+                }
+                Some(Message::Close(_)) => return socket.flush().await,
+                None => return Ok(()),
             },
         }
     }
-    if !text.is_empty() {
-        socket.send(message(text)).await?;
+    if line.is_begun || !line.text.is_empty() {
+        line.send(true, &mut socket).await?;
     }
     socket.close(None).await
 }
@@ -137,7 +160,30 @@ async fn next(response: &mut Option<Body>) -> Option<Option<Result<Frame<Bytes>,
     Some(response.as_mut()?.frame().await)
 }
 
-fn message(line: Vec<u8>) -> Message {
-    let text = String::from_utf8(line);
-    Message::text(text.unwrap_or_else(|not| String::from_utf8_lossy(not.as_bytes()).into_owned()))
+/// The line of the response that is the next message.
+#[derive(Default)]
+struct Line {
+    /// What is not sent yet.
+    text: Vec<u8>,
+    /// Whether something is.
+    is_begun: bool,
+}
+
+impl Line {
+    /// Takes more of it, which may end it.
+    async fn add(&mut self, piece: &[u8], socket: &mut Socket) -> Result<(), Error> {
+        self.text.extend_from_slice(piece);
+        let is_whole = self.text.pop_if(|last| *last == b'\n').is_some();
+        // Not in the middle of a letter.
+        let is_long = self.text.len() >= FRAGMENT && self.text.last().is_some_and(u8::is_ascii);
+        if is_whole || is_long { self.send(is_whole, socket).await } else { Ok(()) }
+    }
+
+    async fn send(&mut self, is_whole: bool, socket: &mut Socket) -> Result<(), Error> {
+        let text = String::from_utf8(std::mem::take(&mut self.text));
+        let text = text.unwrap_or_else(|not| String::from_utf8_lossy(not.as_bytes()).into_owned());
+        let was_begun = std::mem::replace(&mut self.is_begun, !is_whole);
+        let kind = OpCode::Data(if was_begun { Data::Continue } else { Data::Text });
+        socket.send(Message::Frame(Fragment::message(text, kind, is_whole))).await
+    }
 }

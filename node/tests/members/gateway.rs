@@ -6,9 +6,11 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::Command;
+use std::time::Duration;
 
 use futures_util::SinkExt;
 use serde_json::Value;
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream as TcpSocket;
 use tokio_stream::StreamExt;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
@@ -217,18 +219,70 @@ fn it_can_be_switched_off() {
 async fn websockets_keep_no_room_for_requests_that_are_handled() {
     let mut server = Server::single();
     server.run();
-    let address = server.client_url.strip_prefix("http://").unwrap();
     let create = format!(r#"{{"create_request":{{"key":"{}"}}}}"#, "Zm9v".repeat(5000));
     let mut sockets = Vec::new();
     for _ in 0..6 {
-        let socket = TcpSocket::connect(address).await.unwrap();
-        let (mut socket, _) =
-            client_async(format!("ws://{address}/v3/watch"), socket).await.unwrap();
+        let mut socket = websocket(&server, "watch").await;
         socket.send(create.as_str().into()).await.unwrap();
         let answer = socket.next().await.unwrap().unwrap().into_text().unwrap();
         assert!(answer.contains(r#""created":true"#), "{answer}");
         sockets.push(socket);
     }
+}
+
+async fn websocket(server: &Server, path: &str) -> WebSocketStream<TcpSocket> {
+    let address = server.client_url.strip_prefix("http://").unwrap();
+    let socket = TcpSocket::connect(address).await.unwrap();
+    client_async(format!("ws://{address}/v3/{path}"), socket).await.unwrap().0
+}
+
+#[tokio::test]
+async fn a_websocket_that_reads_no_pongs_cannot_ping_for_ever() {
+    let mut server = Server::single();
+    server.run();
+    let mut socket = websocket(&server, "kv/range").await;
+    let pings = [&[0x89, 0x80 + 125, 0, 0, 0, 0][..], &[7; 125]].concat().repeat(8000);
+    for _megabyte in 0..64 {
+        let sending = socket.get_mut().write_all(&pings);
+        let Ok(sent) = tokio::time::timeout(Duration::from_secs(2), sending).await else { return };
+        sent.unwrap();
+    }
+    panic!("the member has read all of them");
+}
+
+#[tokio::test]
+async fn a_long_answer_is_one_message_of_a_websocket_in_fragments() {
+    let mut server = Server::single();
+    server.run();
+    let (client, value) = (server.client().await, "v".repeat(1_000_000));
+    for n in 0..12 {
+        client.put(&format!("k{n}"), &value).await.unwrap();
+    }
+    let mut socket = websocket(&server, "kv/range").await;
+    socket.send(r#"{"key":"aw==","range_end":"bA=="}"#.into()).await.unwrap();
+    let mut first = [0];
+    socket.get_ref().peek(&mut first).await.unwrap();
+    assert_eq!(first, [0x01], "text, which goes on in the next frame");
+    let text = socket.next().await.unwrap().unwrap().into_text().unwrap();
+    let answer: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(answer["kvs"].as_array().unwrap().len(), 12);
+    assert!(socket.next().await.unwrap().unwrap().is_close());
+}
+
+/// Each takes a quarter of that room.
+#[tokio::test]
+async fn large_messages_that_websockets_do_not_finish_share_the_room_for_large_requests() {
+    let mut server = Server::single();
+    server.run();
+    let begun = [&[0x81, 0x80 + 126, 0xff, 0xff, 0, 0, 0, 0][..], &[b' '; 40_000]].concat();
+    let mut ends = Vec::new();
+    for _ in 0..5 {
+        let mut socket = websocket(&server, "watch").await;
+        socket.get_mut().write_all(&begun).await.unwrap();
+        ends.push(Box::pin(async move { socket.next().await }));
+    }
+    let first = tokio::time::timeout(SOON, futures_util::future::select_all(ends)).await;
+    assert!(first.expect("one of them is closed").0.unwrap().is_err());
 }
 
 #[test]
