@@ -1,11 +1,12 @@
 //! The gateway and the gRPC proxy, between clients and members that come and go.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorate_core::api::etcdserverpb::{
     CompactionRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest,
 };
 use quorate_core::api::mvccpb::Event;
+use tokio::time::timeout;
 
 use crate::common::cluster::start_all;
 use crate::common::cluster::started;
@@ -25,7 +26,7 @@ async fn put(url: &str, key: &str, value: &str) {
     let begin = Instant::now();
     while let Err(why) = Client::connect(url).await.put(key, value).await {
         assert!(begin.elapsed() < SOON, "{why}");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -257,7 +258,7 @@ async fn proxies_are_listed_in_the_place_of_members_and_have_pages() {
                 return;
             }
             assert!(begin.elapsed() < SOON, "{listed:?}");
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
     let mut both = vec![&one.address, &other.address];
@@ -404,7 +405,15 @@ async fn a_proxy_passes_a_member_by_that_accepts_connections_and_says_nothing() 
     // Each proxy draws the member that it begins with.
     for _ in 0..40 {
         let proxy = Front::start("grpc-proxy", &[&frozen_url, &server.client_url], &[]);
-        Client::connect(&proxy.url()).await.put("a", "b").await.unwrap();
+        // None of these calls waits as long as a dial does.
+        let (client, begin) = (Client::connect(&proxy.url()).await, Instant::now());
+        while timeout(Duration::from_secs(1), client.put("a", "b"))
+            .await
+            .map(Result::unwrap)
+            .is_err()
+        {
+            assert!(begin.elapsed() < SOON, "{}", proxy.log());
+        }
         if proxy.log().contains("says nothing") {
             return;
         }

@@ -17,6 +17,7 @@ use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
 use quorate_core::api::Unavailable;
 use quorate_core::proxy::{Endpoint, Endpoints, Trouble};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_stream::Stream;
 use tonic::client::Grpc;
@@ -50,8 +51,8 @@ const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 pub struct Upstream {
     endpoints: Mutex<Endpoints>,
     channels: Mutex<BTreeMap<Arc<str>, Channel>>,
-    /// Held by whoever dials. Inside: when each member was last dialled in vain.
-    dialling: tokio::sync::Mutex<BTreeMap<Arc<str>, Instant>>,
+    /// Held by whoever waits for a dial.
+    dialling: tokio::sync::Mutex<Dials>,
     settings: Settings,
     limits: MessageLimits,
     clock: Clock,
@@ -65,6 +66,18 @@ pub struct MessageLimits {
     /// From a member.
     pub receive: usize,
 }
+
+#[derive(Default)]
+struct Dials {
+    /// When each member was last dialled in vain.
+    in_vain: BTreeMap<Arc<str>, Instant>,
+    /// The present one, and when it has ended. It outlives its caller: else a member that says nothing would never be
+    /// given up, if no client waits as long as a dial does.
+    under_way: Option<(Arc<str>, Dial)>,
+}
+
+type Dial = JoinHandle<(Dialled, Instant)>;
+type Dialled = Result<Channel, String>;
 
 /// A member that is connected.
 struct Reached {
@@ -260,31 +273,48 @@ impl Upstream {
         if let Some(reached) = self.connected(tried) {
             return Some(reached);
         }
-        let mut in_vain = self.dialling.lock().await;
-        // What others have found meanwhile holds for this call, too. That a member has refused their calls does not.
-        let down = in_vain.iter().filter(|(_, when)| **when >= since);
-        tried.extend(down.map(|(address, _)| Arc::clone(address)));
+        let mut dials = self.dialling.lock().await;
         loop {
+            if let Some((address, dial)) = &mut dials.under_way {
+                let (ended, address) = (dial.await, Arc::clone(address));
+                dials.under_way = None;
+                // An error: the process ends.
+                self.note_dial(address, ended.ok()?, &mut dials.in_vain);
+            }
+            // What others have found meanwhile holds for this call, too. That a member has refused their calls does not.
+            let down = dials.in_vain.iter().filter(|(it, at)| **at >= since && !tried.contains(it));
+            let down: Vec<_> = down.map(|(address, _)| Arc::clone(address)).collect();
+            tried.extend(down);
             if let Some(reached) = self.connected(tried) {
                 return Some(reached);
             }
             let address = lock(&self.endpoints).stay(tried)?;
-            match self.dial(&address).await {
-                Ok(channel) => {
-                    lock(&self.channels).insert(Arc::clone(&address), channel);
-                    if lock(&self.endpoints).worked(&address) {
-                        tracing::info!(address = &*address, "reached a member again");
-                    }
+            let dial = self.dial(&address);
+            let dial = tokio::spawn(async move { (dial.await, Instant::now()) });
+            dials.under_way = Some((address, dial));
+        }
+    }
+
+    fn note_dial(
+        &self,
+        address: Arc<str>,
+        (dialled, at): (Dialled, Instant),
+        in_vain: &mut BTreeMap<Arc<str>, Instant>,
+    ) {
+        match dialled {
+            Ok(channel) => {
+                lock(&self.channels).insert(Arc::clone(&address), channel);
+                if lock(&self.endpoints).worked(&address) {
+                    tracing::info!(address = &*address, "reached a member again");
                 }
-                Err(why) => {
-                    if lock(&self.endpoints).failed(&address, self.clock.now()) {
-                        tracing::warn!(address = &*address, "cannot reach a member: {why}");
-                    }
-                    let listed = self.endpoints();
-                    in_vain.retain(|known, _| listed.iter().any(|it| it.address == *known));
-                    in_vain.insert(Arc::clone(&address), Instant::now());
-                    tried.push(address);
+            }
+            Err(why) => {
+                if lock(&self.endpoints).failed(&address, self.clock.now()) {
+                    tracing::warn!(address = &*address, "cannot reach a member: {why}");
                 }
+                let listed = self.endpoints();
+                in_vain.retain(|known, _| listed.iter().any(|it| it.address == *known));
+                in_vain.insert(address, at);
             }
         }
     }
@@ -303,14 +333,17 @@ impl Upstream {
         Some(Reached { address, channel })
     }
 
-    async fn dial(&self, address: &str) -> Result<Channel, String> {
-        let place = place(address, &self.settings, b"h2").map_err(Failure::into_text)?;
-        let endpoint = endpoint(address, &place, &self.settings).map_err(Failure::into_text)?;
-        let endpoint = endpoint.initial_connection_window_size(CONNECTION_WINDOW);
-        let reason = Reason::default();
-        let connector = Connector::new(place, reason.clone());
+    fn dial(&self, address: &str) -> impl Future<Output = Dialled> + use<> {
+        let ends = place(address, &self.settings, b"h2")
+            .and_then(|place| Ok((endpoint(address, &place, &self.settings)?, place)));
         let patience = (self.endpoints().len() > 1).then_some(self.settings.dial_timeout);
-        connector.channel(&endpoint, patience).await.map_err(|why| reason.take().unwrap_or(why))
+        async move {
+            let (endpoint, place) = ends.map_err(Failure::into_text)?;
+            let endpoint = endpoint.initial_connection_window_size(CONNECTION_WINDOW);
+            let reason = Reason::default();
+            let connector = Connector::new(place, reason.clone());
+            connector.channel(&endpoint, patience).await.map_err(|why| reason.take().unwrap_or(why))
+        }
     }
 
     fn client(&self, channel: Channel) -> Grpc<Channel> {
