@@ -4,7 +4,9 @@
 //! Not here: the same at a member (`greedy.rs`).
 
 use bytes::Bytes;
-use quorate_core::api::etcdserverpb::{RangeRequest, RangeStreamResponse, WatchResponse};
+use quorate_core::api::etcdserverpb::{
+    RangeRequest, RangeStreamResponse, TxnResponse, WatchResponse,
+};
 use tonic::Code;
 
 use crate::common::front::Front;
@@ -58,6 +60,21 @@ async fn a_watch_request_that_cannot_be_read_or_passed_on_ends_its_own_stream() 
     let mut large = Stream::open(&proxy.url()).await;
     large.create(one(&"k".repeat(512 << 10)));
     assert_eq!(large.next().await.unwrap_err().code(), Code::ResourceExhausted);
+    hears(&proxy, &mut witness).await;
+}
+
+/// Together they are more than the room for large requests.
+#[tokio::test(flavor = "multi_thread")]
+async fn large_requests_that_are_not_finished_share_their_room_as_at_a_member() {
+    let (_member, proxy, mut witness) = watched(&[]).await;
+    let (mut connection, mut calls) = (Connection::open(&proxy.url()).await, Vec::new());
+    for _ in 0..18 {
+        let mut call = connection.stream("KV/Txn").await;
+        call.begin(2_000_000, &Bytes::from_static(&[0x12, 0]));
+        calls.push(Box::pin(async move { call.next::<TxnResponse>().await }));
+    }
+    let (first, _, _unfinished) = futures_util::future::select_all(calls).await;
+    assert_eq!(first.unwrap_err().message(), "etcdserver: too many requests");
     hears(&proxy, &mut witness).await;
 }
 

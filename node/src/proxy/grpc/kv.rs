@@ -72,7 +72,7 @@ impl Proxy {
             "/etcdserverpb.KV/Range" => call.range(decoded(message)?).await,
             "/etcdserverpb.KV/Put" => call.put(decoded(message)?).await,
             "/etcdserverpb.KV/DeleteRange" => call.delete(decoded(message)?).await,
-            "/etcdserverpb.KV/Txn" => call.txn(decoded(message)?).await,
+            "/etcdserverpb.KV/Txn" => call.txn(message).await,
             "/etcdserverpb.KV/Compact" => call.compact(message).await,
             "/etcdserverpb.Cluster/MemberList" => call.members(message).await,
             "/etcdserverpb.Lease/LeaseTimeToLive" => {
@@ -170,9 +170,12 @@ impl Call<'_> {
         self.outside::<DeleteRangeResponse>(response)
     }
 
-    async fn txn(&self, request: TxnRequest) -> Result<Response<Bytes>, Status> {
-        let request = self.proxy.namespace.inside(request);
-        let response = self.ask(request.encode_to_vec().into()).await?;
+    /// It waits as bytes: decoded, one of very many operations takes 64 times as much memory.
+    async fn txn(&self, mut message: Bytes) -> Result<Response<Bytes>, Status> {
+        message =
+            self.proxy.namespace.inside(decoded::<TxnRequest>(message)?).encode_to_vec().into();
+        let response = self.ask(message.clone()).await?;
+        let request: TxnRequest = decoded(message)?;
         let answer: TxnResponse = decoded(response.get_ref().clone())?;
         let header = answer.header.unwrap_or_default();
         match &touched(&request, &answer)[..] {

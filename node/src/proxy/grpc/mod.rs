@@ -40,6 +40,7 @@ use super::Clock;
 use crate::connections::Connections;
 use crate::hosts::Hosts;
 use crate::listener::{Port, Settings};
+use crate::received::AllReceived;
 use crate::serve::observe::metrics::proxy::GrpcProxy;
 use crate::serve::observe::systemd;
 use crate::serve::start::descriptors;
@@ -68,6 +69,8 @@ pub struct Proxy {
     is_readonly: bool,
     /// Bytes that a message of a client may have.
     limit: usize,
+    /// The large requests that are under way.
+    received: AllReceived,
 }
 
 impl Proxy {
@@ -124,6 +127,7 @@ async fn serve(config: Config) -> Result<(), String> {
         is_ordered: config.is_ordered,
         is_readonly: config.is_readonly,
         limit: config.http.message,
+        received: AllReceived::default(),
     });
     let connections = actors::Connections::of_clients(descriptors::shares().clients);
     let connections = Connections::new("clients", connections);

@@ -29,7 +29,8 @@ use super::watch::Watch;
 use crate::call;
 use crate::codec::Codec;
 use crate::listener::Handler;
-use crate::ports::{correct_too_large, is_grpc};
+use crate::ports::{STREAMS, WAITING, correct_too_large, is_grpc};
+use crate::received::Source;
 use crate::stream::Remote;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -154,6 +155,11 @@ impl Proxy {
             return Status::permission_denied(why).into_http();
         }
         let limit = self.limit;
+        let (head, body) = request.into_parts();
+        let takes_stream = STREAMS.contains(&path.path());
+        let (body, share) = self.received.receive(Source::Grpc(body), limit, takes_stream, None);
+        let _until_answered = (!WAITING.contains(&path.path())).then_some(share);
+        let request = Request::from_parts(head, body);
         let mut response = match Kind::of(path.path()) {
             Kind::Watch => {
                 let mut grpc = Grpc::new(Codec::default()).max_decoding_message_size(limit);
