@@ -119,6 +119,12 @@ pub fn problems_of<'a>(options: &Options, hosts: impl Iterator<Item = &'a str>) 
     missing.collect()
 }
 
+/// The user that a member may take this program for.
+pub fn own_name(options: &Options) -> Option<String> {
+    let pair = options.outgoing.as_ref().or(options.own.as_ref())?;
+    names::common_name(files::certificates(&pair.certificate).ok()?.first()?)
+}
+
 /// What may be wrong with the revocation list: it is of an authority that is not trusted, and so it
 /// revokes nothing, unless that authority stands between a certificate and a trusted one.
 pub fn doubts_about_revoked(options: &Options) -> Vec<String> {

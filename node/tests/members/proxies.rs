@@ -293,6 +293,7 @@ fn a_proxy_speaks_tls_on_both_sides_and_passes_users_on() {
         ["--trusted-ca-file", &ca, "--cert-file", &certificate, "--key-file", &key],
     ];
     let proxy = Front::start("grpc-proxy", &[&secure(&server.client_url)], flags.as_flattened());
+    assert!(proxy.log().contains("has the common name proxy: if that is a user"));
     let url = secure(&proxy.url());
     let run = |certificate, line: &str| authority.ctl(&QUORATE, &url, certificate, line);
     for line in [

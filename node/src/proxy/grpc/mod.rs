@@ -109,6 +109,12 @@ pub fn run(config: Config) -> Result<(), String> {
 
 async fn serve(config: Config) -> Result<(), String> {
     config.remarks.iter().for_each(|remark| tracing::warn!("{remark}"));
+    if let Some(name) = crate::tls::own_name(&config.members.tls) {
+        tracing::warn!(
+            "the certificate for members has the common name {name}: if that is a user, every client \
+             without a token has its rights"
+        );
+    }
     let port = Port::bind(&config.listen, "--listen-addr")?;
     let metrics = Port::bind(&config.listen_metrics, "--metrics-addr")?;
     let tls = config.tls.clone().map(Server::new).transpose()?.map(Arc::new);
