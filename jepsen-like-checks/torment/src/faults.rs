@@ -12,6 +12,7 @@ mod files;
 
 pub use files::remove;
 
+use std::io;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -22,15 +23,40 @@ use crate::expected::Promises;
 use crate::forward::Rules;
 use crate::schedule::{Cut, Fault, Members, Step};
 
+/// Why a round does not go on; in words.
+#[derive(Debug)]
+pub enum Stop {
+    /// The cluster did what it must not do.
+    Found(String),
+    /// This program could not do its part. That says nothing of the server.
+    Unable(String),
+}
+
+/// What members and cluster complain of is found.
+impl From<String> for Stop {
+    fn from(what: String) -> Self {
+        Self::Found(what)
+    }
+}
+
+impl Stop {
+    /// The words, whoever is to blame.
+    pub fn into_text(self) -> String {
+        let (Self::Found(text) | Self::Unable(text)) = self;
+        text
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn unstarted(error: io::Error) -> Stop {
+    Stop::Unable(format!("cannot start a member: {error}"))
+}
+
 /// Makes the faults of one step, and takes them back.
 ///
 /// # Errors
-/// The cluster did what it must not do; in words.
-pub async fn carry_out(
-    cluster: &mut Cluster,
-    step: &Step,
-    promises: Promises,
-) -> Result<(), String> {
+/// The cluster did what it must not do, or this program could not do its part.
+pub async fn carry_out(cluster: &mut Cluster, step: &Step, promises: Promises) -> Result<(), Stop> {
     sleep(step.after).await;
     all_run(cluster)?;
     if let Fault::Harm(harm) = step.fault {
@@ -52,7 +78,7 @@ pub async fn carry_out(
 ///
 /// # Errors
 /// One of them cannot be killed.
-pub async fn kill_all(cluster: &mut Cluster) -> Result<(), String> {
+pub async fn kill_all(cluster: &mut Cluster) -> Result<(), Stop> {
     let all = Fault::Kill(Members((0..cluster.members.len()).collect()));
     make(cluster, &all).await
 }
@@ -61,28 +87,28 @@ pub async fn kill_all(cluster: &mut Cluster) -> Result<(), String> {
 ///
 /// # Errors
 /// A process cannot be started.
-pub fn heal(cluster: &mut Cluster) -> Result<(), String> {
+pub fn heal(cluster: &mut Cluster) -> Result<(), Stop> {
     cluster.obey(Rules::default());
     for member in &mut cluster.members {
         member.signal(Signal::CONT);
         if !member.is_started() {
-            member.start().map_err(|error| error.to_string())?;
+            member.start().map_err(unstarted)?;
         }
     }
     Ok(())
 }
 
 /// Holds the cluster to N2.
-fn all_run(cluster: &mut Cluster) -> Result<(), String> {
+fn all_run(cluster: &mut Cluster) -> Result<(), Stop> {
     for member in &mut cluster.members {
         if let Some(status) = member.ended() {
-            return Err(format!("{} ended by itself ({status})", member.name()));
+            return Err(Stop::Found(format!("{} ended by itself ({status})", member.name())));
         }
     }
     Ok(())
 }
 
-async fn make(cluster: &mut Cluster, fault: &Fault) -> Result<(), String> {
+async fn make(cluster: &mut Cluster, fault: &Fault) -> Result<(), Stop> {
     match fault {
         Fault::Kill(who) => {
             // All at once, and only then one by one.
@@ -106,12 +132,11 @@ async fn make(cluster: &mut Cluster, fault: &Fault) -> Result<(), String> {
     Ok(())
 }
 
-fn undo(cluster: &mut Cluster, fault: &Fault) -> Result<(), String> {
+fn undo(cluster: &mut Cluster, fault: &Fault) -> Result<(), Stop> {
     match fault {
         Fault::Kill(who) | Fault::Terminate(who) => {
             for place in &who.0 {
-                let started = cluster.members[*place].start();
-                started.map_err(|error| format!("cannot start a member: {error}"))?;
+                cluster.members[*place].start().map_err(unstarted)?;
             }
         }
         Fault::Pause(who) => {
@@ -141,3 +166,30 @@ fn rules(cut: Cut, members: usize) -> Rules {
 /// How long all members may take to answer again when nothing is wrong any more. Debug builds on
 /// shared cores are slow; an election, a snapshot and a start are a matter of seconds.
 pub const RECOVERY: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+    use crate::schedule::Schedule;
+
+    #[tokio::test]
+    async fn a_member_that_ends_is_a_finding_and_a_log_that_cannot_be_opened_is_not() {
+        let directory = tempfile::tempdir().unwrap();
+        let schedule = Schedule { members: 1, ..Schedule::draw(1, &[crate::schedule::Kind::Kill]) };
+        // Only the last of a member's ports is listened on.
+        let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let (command, port) = (["true".to_owned()], free + 1 - crate::cluster::PORTS);
+        let mut cluster = Cluster::new(&schedule, &command, directory.path(), port).await.unwrap();
+        let log = directory.path().join("m1.log");
+        std::fs::create_dir(&log).unwrap();
+        assert!(matches!(heal(&mut cluster), Err(Stop::Unable(_))));
+        std::fs::remove_dir(&log).unwrap();
+        heal(&mut cluster).unwrap();
+        while cluster.members[0].ended().is_none() {
+            sleep(Duration::from_millis(10)).await;
+        }
+        assert!(matches!(all_run(&mut cluster), Err(Stop::Found(_))));
+    }
+}

@@ -150,7 +150,9 @@ async fn torment(options: &Options) -> Result<End, String> {
                 let again = again(options, &round);
                 say(&format!("\n{wrong}\n\n{again}"));
                 scratch.keep();
-                report::keep(&round, &outcome, &again).map_err(|error| error.to_string())?;
+                if let Err(error) = report::keep(&round, &outcome, &again) {
+                    say(&format!("the history could not be kept: {error}"));
+                }
                 say(&format!("torment: FOUND something with seed {seed}; {total}"));
                 return Ok(End::Found);
             }

@@ -18,13 +18,14 @@ use quorate_checks::history::{Healthy, History, PutRequest, RangeRequest, Record
 use quorate_checks::lease::Bounds;
 use quorate_checks::revision::endpoints;
 use quorate_checks::{FullReport, examine_all};
+use rustix::fs::statvfs;
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
 
 use crate::client::Reply;
 use crate::cluster::Cluster;
 use crate::expected::Promises;
-use crate::faults::{self, RECOVERY};
+use crate::faults::{self, RECOVERY, Stop};
 use crate::load::{Load, Scene};
 use crate::operator::Operator;
 use crate::random::Random;
@@ -38,6 +39,8 @@ const SPAN: Duration = Duration::from_secs(42);
 const CALM: Duration = Duration::from_secs(13);
 /// How long it may take until all members hold the same data, when nobody writes.
 const AGREEING: Duration = Duration::from_secs(30);
+/// With fewer free bytes in its directory, members may fail for that reason.
+const LEAST_ROOM: u64 = 128 << 20;
 
 /// What a round needs.
 #[derive(Debug)]
@@ -77,11 +80,11 @@ impl Round {
     pub async fn run(&self, line: &ProgressBar) -> Result<Outcome, String> {
         let mut cluster =
             Cluster::new(&self.schedule, &self.command, &self.directory, self.port).await?;
-        faults::heal(&mut cluster)?;
+        faults::heal(&mut cluster).map_err(Stop::into_text)?;
         if let Some(span) = self.schedule.first_life {
             sleep(span).await;
-            faults::kill_all(&mut cluster).await?;
-            faults::heal(&mut cluster)?;
+            faults::kill_all(&mut cluster).await.map_err(Stop::into_text)?;
+            faults::heal(&mut cluster).map_err(Stop::into_text)?;
         }
         if let Err(why) = cluster.ready(RECOVERY).await {
             return self.stillborn(cluster, &why).await;
@@ -90,14 +93,14 @@ impl Round {
         let mut random = Random::new(!self.schedule.seed);
         let load = Load::start(&scene, &mut random);
         let operator = Operator::start(cluster.addresses.clone(), random.fork());
-        let mut wrong = Vec::new();
-        let steps = self.torment(&mut cluster, &scene, line, &mut wrong).await;
-        if wrong.is_empty() {
+        let (steps, mut ended) = self.torment(&mut cluster, &scene, line).await;
+        if ended.is_ok() {
             line.set_message("all is mended: they must all answer");
-            wrong.extend(calm(&mut cluster, &scene, line).await.err());
+            ended = calm(&mut cluster, &scene, line).await;
         }
         drop(operator);
         load.stop().await?;
+        let mut wrong = Vec::from_iter(ended.err().map(|stop| self.finding(stop)).transpose()?);
         if wrong.is_empty() {
             line.set_message("last reads, and the same data everywhere");
             wrong.extend(last_words(&scene, &mut random).await.err());
@@ -120,6 +123,18 @@ impl Round {
         .await
         .map_err(|error| format!("a judge broke down: {error}"))?;
         Ok(Outcome { history, tally, steps, judged, wrong })
+    }
+
+    /// What has stopped a round, unless the server is not to blame.
+    fn finding(&self, stop: Stop) -> Result<String, String> {
+        let free = statvfs(&self.directory).map(|disk| disk.f_bavail * disk.f_frsize);
+        match stop {
+            Stop::Found(what) if free.is_ok_and(|free| free < LEAST_ROOM) => {
+                Err(format!("the disk of {} is nearly full, and {what}", self.directory.display()))
+            }
+            Stop::Found(what) => Ok(what),
+            Stop::Unable(why) => Err(why),
+        }
     }
 
     /// A cluster that never answered. That is a finding only if it was killed before, and another one starts.
@@ -152,24 +167,23 @@ impl Round {
         let started = async {
             made?;
             let mut cluster = Cluster::new(&schedule, &self.command, &directory, self.port).await?;
-            faults::heal(&mut cluster)?;
+            faults::heal(&mut cluster).map_err(Stop::into_text)?;
             cluster.ready(RECOVERY).await
         };
         started.await.is_ok()
     }
 
-    /// Carries out the schedule while there is time. How many steps that were.
+    /// Carries out the schedule while there is time. How many steps that were, and how the last one ended.
     async fn torment(
         &self,
         cluster: &mut Cluster,
         scene: &Scene,
         line: &ProgressBar,
-        wrong: &mut Vec<String>,
-    ) -> usize {
+    ) -> (usize, Result<(), Stop>) {
         let end = Instant::now() + SPAN;
         for (place, step) in self.schedule.steps.iter().enumerate() {
             if Instant::now() >= end {
-                return place;
+                return (place, Ok(()));
             }
             let at = scene.recorder.now().0 / 1_000_000;
             line.suspend(|| say(&format!("{at:5} s  {step}")));
@@ -179,11 +193,10 @@ impl Round {
                 tally.answered, tally.unknown
             ));
             if let Err(why) = faults::carry_out(cluster, step, self.promises).await {
-                wrong.push(why);
-                return place + 1;
+                return (place + 1, Err(why));
             }
         }
-        self.schedule.steps.len()
+        (self.schedule.steps.len(), Ok(()))
     }
 }
 
@@ -195,7 +208,7 @@ fn judge(history: &History, bounds: Bounds) -> Result<FullReport, AnyFinding> {
 }
 
 /// Takes everything back, and gives the members time to be well.
-async fn calm(cluster: &mut Cluster, scene: &Scene, line: &ProgressBar) -> Result<(), String> {
+async fn calm(cluster: &mut Cluster, scene: &Scene, line: &ProgressBar) -> Result<(), Stop> {
     faults::heal(cluster)?;
     let ready = cluster.ready(RECOVERY).await;
     ready.map_err(|why| format!("nothing is wrong any more, and {why}"))?;

@@ -10,14 +10,15 @@
 //!
 //! Not here: which of the two it may do (`expected.rs`), the damage itself (`faults/files.rs`).
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
 
 use super::files::{self, Damage};
-use super::{RECOVERY, disk};
+use super::{RECOVERY, Stop, disk, unstarted};
 use crate::cluster::Cluster;
 use crate::expected::{Promises, Return};
 use crate::schedule::Harm;
@@ -28,21 +29,21 @@ const SILENCE: Duration = Duration::from_secs(5);
 /// Does harm to one member, and makes it good again.
 ///
 /// # Errors
-/// The cluster did what it must not do; in words.
+/// The cluster did what it must not do, or this program could not do its part.
 pub async fn carry_out(
     cluster: &mut Cluster,
     harm: Harm,
     lasts: Duration,
     promises: Promises,
-) -> Result<(), String> {
+) -> Result<(), Stop> {
     cluster.ready(RECOVERY).await?;
     let (Harm::Disk(who) | Harm::Flip(who, _) | Harm::Wipe(who, _) | Harm::Old(who)) = harm;
     let data = cluster.members[who].data().to_owned();
-    let io = |error: std::io::Error| format!("{}: {error}", data.display());
+    let io = unable(&data);
     let damage = match harm {
         Harm::Disk(_) => {
             full(cluster, who, lasts, promises).await?;
-            return cluster.disarm_alarms().await;
+            return Ok(cluster.disarm_alarms().await?);
         }
         Harm::Flip(_, draw) => {
             cluster.members[who].stop(Signal::KILL).await?;
@@ -73,6 +74,10 @@ pub async fn carry_out(
     Ok(())
 }
 
+fn unable(path: &Path) -> impl Fn(io::Error) -> Stop + Copy {
+    move |error| Stop::Unable(format!("{}: {error}", path.display()))
+}
+
 fn in_file(damage: &Damage) -> String {
     match damage {
         Damage::Flipped { file, at, bit } => {
@@ -83,14 +88,14 @@ fn in_file(damage: &Damage) -> String {
 }
 
 /// Starts a member, and waits for what it does.
-async fn start(cluster: &mut Cluster, who: usize) -> Result<Return, String> {
+async fn start(cluster: &mut Cluster, who: usize) -> Result<Return, Stop> {
     let before = cluster.members[who].said().len();
-    cluster.members[who].start().map_err(|error| error.to_string())?;
+    cluster.members[who].start().map_err(unstarted)?;
     match cluster.answers(who, Instant::now() + RECOVERY).await {
         Ok(()) => Ok(Return::Whole),
         Err(why) => {
             if cluster.members[who].ended().is_none() {
-                return Err(format!("{why}; and it does not end either"));
+                return Err(Stop::Found(format!("{why}; and it does not end either")));
             }
             cluster.members[who].stop(Signal::KILL).await?;
             let said = cluster.members[who].said();
@@ -100,22 +105,23 @@ async fn start(cluster: &mut Cluster, who: usize) -> Result<Return, String> {
 }
 
 /// Starts a member that must be whole.
-async fn whole(cluster: &mut Cluster, who: usize, how: &str) -> Result<(), String> {
+async fn whole(cluster: &mut Cluster, who: usize, how: &str) -> Result<(), Stop> {
     match start(cluster, who).await? {
         Return::Whole => Ok(()),
         Return::Refused(said) => {
             let last = said.lines().last().unwrap_or("nothing").to_owned();
-            Err(format!("{} refuses to start {how}, and says: {last}", cluster.members[who].name()))
+            let name = cluster.members[who].name();
+            Err(Stop::Found(format!("{name} refuses to start {how}, and says: {last}")))
         }
     }
 }
 
 /// A copy of a member's directory, from before it went on for a while.
-async fn older(cluster: &mut Cluster, who: usize, lasts: Duration) -> Result<PathBuf, String> {
+async fn older(cluster: &mut Cluster, who: usize, lasts: Duration) -> Result<PathBuf, Stop> {
     let data = cluster.members[who].data().to_owned();
     let old = data.with_extension("old");
     cluster.members[who].stop(Signal::KILL).await?;
-    files::remove(&old).and_then(|()| files::copy(&data, &old)).map_err(|e| e.to_string())?;
+    files::remove(&old).and_then(|()| files::copy(&data, &old)).map_err(unable(&old))?;
     whole(cluster, who, "after a kill").await?;
     sleep(lasts).await;
     cluster.ready(RECOVERY).await?;
@@ -130,33 +136,33 @@ async fn forget(
     who: usize,
     behind: usize,
     lasts: Duration,
-) -> Result<(), String> {
+) -> Result<(), Stop> {
     cluster.members[behind].stop(Signal::KILL).await?;
     sleep(lasts).await;
     for place in (0..cluster.members.len()).filter(|place| *place != behind) {
         cluster.members[place].stop(Signal::KILL).await?;
     }
     let data = cluster.members[who].data().to_owned();
-    let damage = Damage::replace(&data, None).map_err(|error| error.to_string())?;
+    let damage = Damage::replace(&data, None).map_err(unable(&data))?;
     for place in [behind, who] {
-        cluster.members[place].start().map_err(|error| error.to_string())?;
+        cluster.members[place].start().map_err(unstarted)?;
         sleep(Duration::from_millis(700)).await;
     }
     if cluster.answers(behind, Instant::now() + SILENCE).await.is_ok() {
         let name = |place: usize| cluster.members[place].name();
-        return Err(format!(
+        return Err(Stop::Found(format!(
             "{} answers beside {} alone, which has lost its directory: what only that one and a third \
              member had acknowledged is forgotten",
             name(behind),
             name(who),
-        ));
+        )));
     }
     cluster.members[who].stop(Signal::KILL).await?;
-    damage.undo().map_err(|error| error.to_string())?;
+    damage.undo().map_err(unable(&data))?;
     for member in cluster.members.iter_mut().filter(|member| !member.is_started()) {
-        member.start().map_err(|error| error.to_string())?;
+        member.start().map_err(unstarted)?;
     }
-    cluster.ready(RECOVERY).await
+    Ok(cluster.ready(RECOVERY).await?)
 }
 
 /// Lets a member's disk be full for a while.
@@ -165,9 +171,9 @@ async fn full(
     who: usize,
     lasts: Duration,
     promises: Promises,
-) -> Result<(), String> {
+) -> Result<(), Stop> {
     let disk = cluster.members[who].disk().to_owned();
-    let io = |error: std::io::Error| format!("{}: {error}", disk.display());
+    let io = unable(&disk);
     let before = cluster.members[who].said().len();
     disk::fill(&disk).map_err(io)?;
     sleep(lasts).await;
@@ -190,6 +196,6 @@ async fn full(
             cluster.members[who].stop(Signal::KILL).await?;
             whole(cluster, who, "though there is room on its disk again").await
         }
-        answered => answered,
+        answered => Ok(answered?),
     }
 }
