@@ -9,7 +9,7 @@
 
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::{CertificateError, Error};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{ExtendedKeyUsage, FromDer, X509Certificate, X509Version};
 
 use super::names::check_time;
 
@@ -32,6 +32,27 @@ pub fn is_marked(certificate: &CertificateDer<'_>) -> bool {
     parsed(certificate).is_ok_and(|parsed| parsed.is_ca())
 }
 
+/// Whether a certificate may issue others for this purpose. Those of version 1 have no marks.
+pub fn may_issue(certificate: &CertificateDer<'_>, purpose: Purpose) -> bool {
+    parsed(certificate).is_ok_and(|it| {
+        (it.is_ca() || it.version() == X509Version::V1) && signs(&it) && is_for(&it, purpose)
+    })
+}
+
+/// Whether its key is for signing certificates, if it says what that is for.
+fn signs(certificate: &X509Certificate<'_>) -> bool {
+    certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+}
+
+/// Whether it is for this purpose, if it says what it is for.
+fn is_for(certificate: &X509Certificate<'_>, purpose: Purpose) -> bool {
+    let allows = |usage: &ExtendedKeyUsage<'_>| match purpose {
+        Purpose::Server => usage.any || usage.server_auth,
+        Purpose::Client => usage.any || usage.client_auth,
+    };
+    certificate.extended_key_usage().is_ok_and(|usage| usage.is_none_or(|it| allows(it.value)))
+}
+
 /// Checks such a certificate, but for its names.
 pub fn check(
     certificate: &CertificateDer<'_>,
@@ -41,22 +62,15 @@ pub fn check(
 ) -> Result<(), Error> {
     check_time(certificate, now)?;
     let leaf = parsed(certificate)?;
-    let usage = leaf.extended_key_usage().map_err(|_| encoding())?;
-    let is_allowed = usage.is_none_or(|usage| {
-        usage.value.any
-            || match purpose {
-                Purpose::Server => usage.value.server_auth,
-                Purpose::Client => usage.value.client_auth,
-            }
-    });
-    if !is_allowed {
+    if !is_for(&leaf, purpose) {
         return Err(Error::InvalidCertificate(CertificateError::InvalidPurpose));
     }
-    let is_valid = |authority: &CertificateDer<'_>| check_time(authority, now).is_ok();
-    let trusted: Vec<_> =
-        trusted.iter().filter(|it| is_valid(it)).filter_map(|it| parsed(it).ok()).collect();
-    let between: Vec<_> =
-        between.iter().filter(|it| is_valid(it)).filter_map(|it| parsed(it).ok()).collect();
+    let usable = |authority| {
+        let parsed = parsed(authority).ok().filter(|it| signs(it) && is_for(it, purpose));
+        parsed.filter(|_| check_time(authority, now).is_ok())
+    };
+    let trusted: Vec<_> = trusted.iter().filter_map(usable).collect();
+    let between: Vec<_> = between.iter().filter_map(usable).collect();
     if leads_to(&leaf, &between, &trusted, 0, &mut { SIGNATURES }) {
         return Ok(());
     }
@@ -113,9 +127,37 @@ fn encoding() -> Error {
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+    use rcgen::{
+        BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa,
+        KeyPair, KeyUsagePurpose,
+    };
 
     use super::*;
+
+    #[test]
+    fn an_authority_between_must_be_for_signing_and_for_the_purpose() {
+        let marked = || {
+            let mut params = CertificateParams::default();
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            params
+        };
+        let key = || KeyPair::generate().unwrap();
+        let root = CertifiedIssuer::self_signed(marked(), key()).unwrap();
+        for (usage, purpose, is_good) in [
+            (KeyUsagePurpose::KeyCertSign, Purpose::Server, true),
+            (KeyUsagePurpose::KeyCertSign, Purpose::Client, false),
+            (KeyUsagePurpose::CrlSign, Purpose::Server, false),
+        ] {
+            let mut middle = marked();
+            middle.key_usages = vec![usage];
+            middle.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+            let middle = CertifiedIssuer::signed_by(middle, key(), &root).unwrap();
+            let leaf = marked().signed_by(&key(), &middle).unwrap();
+            let [between, trusted] = [&middle, &root].map(|it| [it.der().clone()]);
+            let checked = check(leaf.der(), &between, &trusted, (purpose, UnixTime::now()));
+            assert_eq!(checked.is_ok(), is_good, "{usage:?} {purpose:?}");
+        }
+    }
 
     /// Without a bound these are 500 million signatures, in a handshake that anybody can begin.
     #[test]

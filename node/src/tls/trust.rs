@@ -21,7 +21,8 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use tokio_rustls::rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
+    SignatureScheme,
 };
 
 use super::marked::{self, Purpose};
@@ -30,7 +31,11 @@ use super::{Allowed, Options, files};
 
 /// Accepts the certificates of clients.
 #[derive(Debug)]
-pub struct ClientTrust(Trust<dyn ClientCertVerifier>);
+pub struct ClientTrust {
+    trust: Trust<dyn ClientCertVerifier>,
+    /// The names of the listed ones, by which clients choose theirs.
+    hints: Vec<DistinguishedName>,
+}
 
 /// Accepts the certificates of servers.
 #[derive(Debug)]
@@ -44,8 +49,8 @@ pub struct AnyServer(Arc<CryptoProvider>);
 struct Trust<Chain: ?Sized> {
     /// Certificates that are trusted by themselves.
     listed: Vec<CertificateDer<'static>>,
-    /// Checks those that others have issued.
-    chain: Arc<Chain>,
+    /// Checks those that others have issued; none if no listed one may issue any.
+    chain: Option<Arc<Chain>>,
     allowed: Allowed,
     revoked: BTreeSet<Issue>,
     provider: Arc<CryptoProvider>,
@@ -67,12 +72,29 @@ impl ClientTrust {
     /// As the options say.
     pub fn new(options: &Options) -> Result<Arc<Self>, String> {
         let listed = files::authorities(options.trusted.as_deref())?;
-        let store = files::store(&listed, options.trusted.as_deref())?;
-        let chain =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(store), options.provider());
-        let chain = chain.build().map_err(|error| error.to_string())?;
-        Ok(Arc::new(Self(Trust::new(listed, chain, options)?)))
+        let hints = files::store(&listed, options.trusted.as_deref())?.subjects();
+        let chain = issuers(&listed, Purpose::Client)?.map(|issuers| {
+            WebPkiClientVerifier::builder_with_provider(issuers, options.provider()).build()
+        });
+        let chain = chain.transpose().map_err(|error| error.to_string())?;
+        Ok(Arc::new(Self { trust: Trust::new(listed, chain, options)?, hints }))
     }
+}
+
+/// Those of these certificates that may issue others. The library would take any for an authority: whoever is listed
+/// with a certificate of his own could make one in another name.
+fn issuers(
+    listed: &[CertificateDer<'static>],
+    purpose: Purpose,
+) -> Result<Option<Arc<RootCertStore>>, String> {
+    if listed.is_empty() {
+        let why = "no certificate authority is trusted: the system has none, and no file names one";
+        return Err(why.to_owned());
+    }
+    let issuers: Vec<_> =
+        listed.iter().filter(|it| marked::may_issue(it, purpose)).cloned().collect();
+    let store = files::store(&issuers, None)?;
+    Ok((!store.is_empty()).then(|| Arc::new(store)))
 }
 
 /// What accepts the certificates of servers, as the options say.
@@ -81,21 +103,19 @@ pub fn of_servers(options: &Options) -> Result<Arc<dyn ServerCertVerifier>, Stri
         return Ok(Arc::new(AnyServer(options.provider())));
     }
     let listed = files::authorities(options.trusted.as_deref())?;
-    let store = files::store(&listed, options.trusted.as_deref())?;
-    if store.is_empty() {
-        let why = "no certificate authority is trusted: the system has none, and no file names one";
-        return Err(why.to_owned());
-    }
-    let chain = WebPkiServerVerifier::builder_with_provider(Arc::new(store), options.provider());
-    let chain = chain.build().map_err(|error| error.to_string())?;
-    let chain: Arc<dyn ServerCertVerifier> = chain;
+    files::store(&listed, options.trusted.as_deref())?; // Names one that cannot be read.
+    let chain = issuers(&listed, Purpose::Server)?.map(|issuers| {
+        WebPkiServerVerifier::builder_with_provider(issuers, options.provider()).build()
+    });
+    let chain = chain.transpose().map_err(|error| error.to_string())?;
+    let chain = chain.map(|chain| -> Arc<dyn ServerCertVerifier> { chain });
     Ok(Arc::new(ServerTrust(Trust::new(listed, chain, options)?)))
 }
 
 impl<Chain: ?Sized> Trust<Chain> {
     fn new(
         listed: Vec<CertificateDer<'static>>,
-        chain: Arc<Chain>,
+        chain: Option<Arc<Chain>>,
         options: &Options,
     ) -> Result<Self, String> {
         let revoked = options.revoked.as_deref().map(files::revoked).transpose()?;
@@ -110,11 +130,11 @@ impl<Chain: ?Sized> Trust<Chain> {
         certificate: &CertificateDer<'_>,
         between: &[CertificateDer<'_>],
         (purpose, now): (Purpose, UnixTime),
-        chain: impl FnOnce() -> Result<(), Error>,
+        chain: impl FnOnce(&Chain) -> Result<(), Error>,
     ) -> Result<bool, Error> {
         let is_whole = !self.lists(certificate) && !marked::is_marked(certificate);
         if is_whole {
-            chain()?;
+            chain(self.chain.as_deref().ok_or(CertificateError::UnknownIssuer)?)?;
         } else if self.lists(certificate) {
             check_time(certificate, now)?;
         } else {
@@ -186,7 +206,7 @@ macro_rules! check_signatures {
 
 impl ClientCertVerifier for ClientTrust {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.0.chain.root_hint_subjects()
+        &self.hints
     }
 
     fn verify_client_cert(
@@ -195,12 +215,13 @@ impl ClientCertVerifier for ClientTrust {
         between: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let chain = || self.0.chain.verify_client_cert(certificate, between, now).map(drop);
-        self.0.check(certificate, between, (Purpose::Client, now), chain)?;
+        self.trust.check(certificate, between, (Purpose::Client, now), |chain| {
+            chain.verify_client_cert(certificate, between, now).map(drop)
+        })?;
         Ok(ClientCertVerified::assertion())
     }
 
-    check_signatures!(self => self.0.provider);
+    check_signatures!(self => self.trust.provider);
 }
 
 impl ServerCertVerifier for ServerTrust {
@@ -212,11 +233,9 @@ impl ServerCertVerifier for ServerTrust {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let chain = || {
-            let checked = self.0.chain.verify_server_cert(certificate, between, server, ocsp, now);
-            checked.map(drop)
-        };
-        let is_whole = self.0.check(certificate, between, (Purpose::Server, now), chain)?;
+        let is_whole = self.0.check(certificate, between, (Purpose::Server, now), |chain| {
+            chain.verify_server_cert(certificate, between, server, ocsp, now).map(drop)
+        })?;
         if !is_whole && !is_for_host(certificate, &server.to_str()) {
             return Err(Error::InvalidCertificate(CertificateError::NotValidForName));
         }
@@ -239,4 +258,41 @@ impl ServerCertVerifier for AnyServer {
     }
 
     check_signatures!(self => self.0);
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+
+    use super::*;
+
+    fn named(name: &str, is_ca: IsCa) -> CertificateParams {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = is_ca;
+        params
+    }
+
+    #[test]
+    fn a_listed_certificate_vouches_for_others_only_if_it_is_an_authoritys() {
+        let key = || KeyPair::generate().unwrap();
+        let authority = || named("shop", IsCa::Ca(BasicConstraints::Unconstrained));
+        let mut of_servers = authority();
+        of_servers.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
+        for (shop, vouches) in [
+            (authority(), true),
+            (of_servers, false),
+            (named("shop", IsCa::ExplicitNoCa), false),
+            (named("shop", IsCa::NoCa), false),
+        ] {
+            let shop = CertifiedIssuer::self_signed(shop, key()).unwrap();
+            let root = named("root", IsCa::ExplicitNoCa).signed_by(&key(), &shop).unwrap();
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, shop.pem()).unwrap();
+            let options = Options { trusted: Some(file.path().to_owned()), ..Options::default() };
+            let trust = ClientTrust::new(&options).unwrap();
+            let accepts = |it| trust.verify_client_cert(it, &[], UnixTime::now()).is_ok();
+            assert_eq!([accepts(shop.der()), accepts(root.der())], [true, vouches]);
+        }
+    }
 }
