@@ -12,7 +12,7 @@ use tokio_rustls::rustls::pki_types::{
 };
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
-use super::names::Issue;
+use super::names::{Issue, issuer};
 use crate::text_file::decoded;
 
 /// The first byte of what is in DER, and of no text.
@@ -77,9 +77,9 @@ pub fn revoked(path: &Path) -> Result<BTreeSet<Issue>, String> {
     let mut revoked = BTreeSet::new();
     for list in &revocation_lists(path)? {
         let list = parsed_list(path, list)?;
-        let issuer = list.issuer().as_raw();
+        let issuer = issuer(list.issuer());
         let serials = list.iter_revoked_certificates().map(|revoked| revoked.raw_serial().to_vec());
-        revoked.extend(serials.map(|serial| (issuer.to_vec(), serial)));
+        revoked.extend(serials.map(|serial| (issuer.clone(), serial)));
     }
     Ok(revoked)
 }
@@ -89,13 +89,13 @@ pub fn strange_revokers(path: &Path, trusted: &Path) -> Result<Vec<String>, Stri
     let authorities = certificates(trusted)?;
     let subjects = authorities.iter().filter_map(|authority| {
         let (_, parsed) = X509Certificate::from_der(authority).ok()?;
-        Some(parsed.subject().as_raw().to_vec())
+        Some(issuer(parsed.subject()))
     });
-    let subjects: BTreeSet<Vec<u8>> = subjects.collect();
+    let subjects: BTreeSet<_> = subjects.collect();
     let mut strange = Vec::new();
     for list in &revocation_lists(path)? {
         let list = parsed_list(path, list)?;
-        if !subjects.contains(list.issuer().as_raw()) {
+        if !subjects.contains(&issuer(list.issuer())) {
             strange.push(list.issuer().to_string());
         }
     }

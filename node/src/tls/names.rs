@@ -2,6 +2,7 @@
 //!
 //! Not here: whether it can be trusted (`trust.rs`).
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -10,7 +11,7 @@ use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{CertificateError, Error};
-use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Name};
 
 /// The names that a certificate is valid for.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -67,13 +68,23 @@ pub fn not_valid(certificate: &CertificateDer<'_>) -> Option<String> {
     Some(format!("is valid from {} to {}", validity.not_before, validity.not_after))
 }
 
-/// What revocation lists know a certificate by: its issuer's name and its serial number, encoded.
-pub type Issue = (Vec<u8>, Vec<u8>);
+/// What revocation lists know a certificate by: its issuer's name and its serial number.
+pub type Issue = (Issuer, Vec<u8>);
+
+/// The parts of a name, without their order and their kinds of string: a list that a program in Go has made has the name
+/// of its authority written anew.
+pub type Issuer = BTreeSet<(Vec<u8>, Vec<u8>)>;
+
+/// A name as one of an issuer.
+pub fn issuer(name: &X509Name<'_>) -> Issuer {
+    let parts = name.iter_attributes();
+    parts.map(|part| (part.attr_type().as_bytes().to_vec(), part.as_slice().to_vec())).collect()
+}
 
 /// By what revocation lists know this certificate.
 pub fn issue(certificate: &CertificateDer<'_>) -> Option<Issue> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    Some((parsed.issuer().as_raw().to_vec(), parsed.raw_serial().to_vec()))
+    Some((issuer(parsed.issuer()), parsed.raw_serial().to_vec()))
 }
 
 /// Checks the validity of a certificate whose issuer need not be checked.

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer,
-    DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair,
-    KeyUsagePurpose, RevokedCertParams, SerialNumber, date_time_ymd,
+    DistinguishedName, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod,
+    KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber, date_time_ymd,
 };
 use tempfile::TempDir;
 
@@ -17,6 +17,7 @@ use super::{Server, ended};
 /// An authority, and the certificates that it has issued.
 pub struct Authority {
     pub issuer: CertifiedIssuer<'static, KeyPair>,
+    name: String,
     directory: TempDir,
 }
 
@@ -28,7 +29,7 @@ impl Authority {
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("ca.crt"), issuer.pem()).unwrap();
-        Self { issuer, directory }
+        Self { issuer, name: name.to_owned(), directory }
     }
 
     /// The path of a file, as text.
@@ -69,7 +70,8 @@ impl Authority {
         fs::write(self.path(&format!("{name}.crt")), certificate.pem() + &middle.pem()).unwrap();
     }
 
-    /// Writes `revoked.pem`, a list with the certificate of this number.
+    /// Writes `revoked.pem`, a list with the certificate of this number. It has the own name in another kind of string, as
+    /// those of cfssl do.
     pub fn revoke(&self, serial: u64) {
         let revoked = RevokedCertParams {
             serial_number: SerialNumber::from(serial),
@@ -85,7 +87,10 @@ impl Authority {
             revoked_certs: vec![revoked],
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let list = list.signed_by(&self.issuer).unwrap().pem().unwrap();
+        let mut anew = params("", &[]);
+        let name = DnValue::PrintableString(self.name.as_str().try_into().unwrap());
+        anew.distinguished_name.push(DnType::CommonName, name);
+        let list = list.signed_by(&Issuer::new(anew, self.issuer.key())).unwrap().pem().unwrap();
         fs::write(self.path("revoked.pem"), list).unwrap();
     }
 
