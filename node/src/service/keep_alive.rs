@@ -17,7 +17,7 @@ use std::task::{Context, Poll};
 
 use quorate_core::actors::{KeepAliveLimits, KeepAlives, KeptAlive};
 use quorate_core::api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
-use quorate_core::api::{Failure, Subject, Unavailable};
+use quorate_core::api::{Failure, Subject, TokenId, Unavailable};
 use quorate_core::types::{LeaseId, LeaseLife};
 use tokio::sync::mpsc;
 use tokio_stream::Stream;
@@ -38,11 +38,19 @@ const AT_ONCE: usize = 4096;
 
 type Answers = mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>;
 
+/// Who renews.
+pub struct Client {
+    /// As the stream was admitted.
+    pub subject: Subject,
+    /// Its simple token, of which each renewal is a use (AU-13).
+    pub token: Option<TokenId>,
+}
+
 /// Begins a stream.
 pub fn answer(
     member: &Arc<Member>,
     requests: Streaming<LeaseKeepAliveRequest>,
-    client: Subject,
+    client: Client,
     leader: LeaderWatch,
 ) -> BoxStream<LeaseKeepAliveResponse> {
     let (answers, stream) = mpsc::channel(SENDING);
@@ -60,7 +68,7 @@ pub fn answer(
 async fn serve(
     member: &Member,
     mut requests: Streaming<LeaseKeepAliveRequest>,
-    client: &Subject,
+    client: &Client,
     leader: LeaderWatch,
     answers: &Answers,
 ) -> Result<(), Status> {
@@ -73,7 +81,8 @@ async fn serve(
         let mut due = DueRound::default();
         let (revision, room) = (|| member.store().revision(), || member.waiters.room());
         while let Some(lease) = stream.question(revision, room) {
-            member.permit_renewal(client, lease).await.map_err(status)?;
+            client.token.iter().for_each(|token| drop(member.auth.find(token)));
+            member.permit_renewal(&client.subject, lease).await.map_err(status)?;
             let (renewal, round) = member.renew(lease).map_err(status)?;
             asked.push_back((lease, renewal));
             due.join(round);

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use quorate_core::api::Credentials;
 use quorate_core::api::Response as Applied;
 use quorate_core::api::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
@@ -47,7 +48,10 @@ impl lease_server::Lease for Lease {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<BoxStream<LeaseKeepAliveResponse>>, Status> {
-        let client = admit_stream(request.metadata(), request.extensions(), &self.0).await?;
+        let subject = admit_stream(request.metadata(), request.extensions(), &self.0).await?;
+        let shown = self.0.auth.credentials(request.metadata().as_ref(), request.extensions());
+        let token = if let Credentials::Token(token) = shown { Some(token) } else { None };
+        let client = keep_alive::Client { subject, token };
         let leader = LeaderWatch::new(request.metadata(), &self.0);
         Ok(Response::new(keep_alive::answer(&self.0, request.into_inner(), client, leader)))
     }

@@ -1,6 +1,8 @@
 //! The services Lock and Election, as their clients see them: beside a genuine etcd, and in what they
 //! do better.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::Duration;
 
 use prost::Message;
@@ -375,5 +377,27 @@ fn a_wait_outlasts_its_token() {
         as_root("/v3/lock/unlock", &format!(r#"{{"key":{}}}"#, held["key"]));
         waiting.join().unwrap()
     });
+    assert_eq!(status, 200, "{told}");
+}
+
+#[test]
+fn keep_alives_keep_their_token_alive() {
+    let mut members = [Server::single().with("--bcrypt-cost=4").with("--auth-token-ttl=5")];
+    members[0].run();
+    for line in ["user add root:r", "auth enable"] {
+        ctl(&members, line);
+    }
+    let url = &members[0].client_url;
+    let log_in = http_post(url, "/v3/auth/authenticate", r#"{"name":"root","password":"r"}"#).1;
+    let log_in: serde_json::Value = serde_json::from_str(&log_in).unwrap();
+    let token = format!("Authorization: {}", log_in["token"].as_str().unwrap());
+    let mut stream = TcpStream::connect(url.strip_prefix("http://").unwrap()).unwrap();
+    let head = format!("Host: h\r\n{token}\r\nTransfer-Encoding: chunked");
+    write!(stream, "POST /v3/lease/keepalive HTTP/1.1\r\n{head}\r\n\r\n").unwrap();
+    for _ in 0..14 {
+        stream.write_all(b"8\r\n{\"ID\":7}\r\n").unwrap();
+        std::thread::sleep(Duration::from_millis(500));
+    }
+    let (status, told) = http_post_with(url, "/v3/kv/put", &token, r#"{"key":"YQ=="}"#);
     assert_eq!(status, 200, "{told}");
 }

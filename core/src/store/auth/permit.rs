@@ -121,7 +121,10 @@ impl Store {
         if planted!(self.planted, Bug::CompactionUnchecked) && method == Method::Compact {
             return Ok(());
         }
-        if method.right() == Right::Keys && self.auth.is_outdated(subject) {
+        if method.right() == Right::Keys
+            && self.auth.is_outdated(subject)
+            && !self.renews_freely(subject, method, target)
+        {
             return Err(Refusal::OldToken);
         }
         let (login, user) = self.auth.find(subject)?;
@@ -134,6 +137,13 @@ impl Store {
             Right::Keys => is_root || user.is_some_and(|user| self.permits(&user.rights, target)),
         };
         if permitted { Ok(()) } else { Err(Refusal::PermissionDenied) }
+    }
+
+    /// Whether it is a keep-alive that no right to a key is looked up for (AU-14).
+    fn renews_freely(&self, subject: &Subject, method: Method, target: Target<'_>) -> bool {
+        let (Method::LeaseKeepAlive, Target::Lease(lease)) = (method, target) else { return false };
+        let user = self.auth.find(subject).ok().and_then(|(_, user)| user);
+        user.is_some_and(|user| user.rights.all) || self.leases.first_key_from(lease, &[]).is_none()
     }
 
     /// Whether a user with these rights may do something with keys.

@@ -372,6 +372,26 @@ fn a_signed_token_must_be_as_new_as_the_last_change() {
 }
 
 #[test]
+fn an_old_signed_token_still_renews_where_no_right_to_a_key_is_needed() {
+    let mut node = checked();
+    as_root(&mut node, allow("dev", 2, "a", "")).unwrap();
+    for id in [7, 8] {
+        as_root(&mut node, Action::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
+    }
+    as_root(&mut node, Action::Put(PutRequest { lease: 7, ..put("a", "1") })).unwrap();
+    let revision = Some(node.store.auth().revision());
+    as_root(&mut node, add_user("eve")).unwrap();
+    let renew = |node: &Node, user: &str, lease| {
+        let subject = Subject::Signed(Login { user: user.into(), revision });
+        node.store.permit(&subject, Method::LeaseKeepAlive, Target::Lease(LeaseId(lease)))
+    };
+    assert_eq!([renew(&node, "root", 7), renew(&node, "ann", 8)], [Ok(()); 2]);
+    assert_eq!(renew(&node, "ann", 7), Err(Refusal::OldToken));
+    as_root(&mut node, password("ann")).unwrap();
+    assert_eq!(renew(&node, "ann", 8), Err(Refusal::InvalidToken));
+}
+
+#[test]
 fn a_user_sees_herself_and_her_roles_and_nobody_else() {
     let mut node = checked();
     as_root(&mut node, add_role("ops")).unwrap();
