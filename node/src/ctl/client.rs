@@ -11,7 +11,7 @@
 //! then only reads are repeated. Those that need a leader go first to a member that has one.
 //!
 //! Streams outlive their connections. The commands that use them open them again at the next
-//! endpoint ([`Client::connect`]) if [`is_transient`] says that this may help.
+//! endpoint ([`Client::connect`]) if [`Client::is_transient`] says that this may help.
 //!
 //! If there is a user, its login precedes everything else. A call whose token is refused has changed
 //! nothing, so any call is made again then, once.
@@ -26,6 +26,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::ResponseHeader;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
@@ -162,6 +163,29 @@ impl Client {
     /// How many endpoints there are.
     pub fn endpoints(&self) -> usize {
         self.endpoints.len()
+    }
+
+    /// The index of the one that was reached last.
+    pub fn place(&self) -> usize {
+        self.first.load(Ordering::Relaxed)
+    }
+
+    /// How long an endpoint may say nothing before the next one is asked; none if there is no other.
+    pub fn patience(&self) -> Option<Duration> {
+        (self.endpoints() > 1).then_some(self.dial_timeout)
+    }
+
+    /// Whether a stream that ended with this status can be continued elsewhere, or later.
+    pub fn is_transient(&self, status: &Status) -> bool {
+        is_unanswered(status)
+            || status.code() == Code::Internal
+            || status.message() == Unavailable::TooManyRequests.status().1
+            || self.is_for_another(status)
+    }
+
+    /// Whether another endpoint may do what this one has refused.
+    fn is_for_another(&self, status: &Status) -> bool {
+        self.endpoints() > 1 && is_of_learner(status)
     }
 
     /// Logs in, unless that is done or there is no user. Calls do it by themselves. Whoever opens a
@@ -318,7 +342,7 @@ impl Client {
     where
         Waiting: Future<Output = Result<Response<Answer>, Status>>,
     {
-        let (count, first) = (self.endpoints(), self.first.load(Ordering::Relaxed));
+        let (count, first) = (self.endpoints(), self.place());
         let mut needs_leader = count > 1 && repeat == Repeat::Harmless;
         loop {
             for place in (first..count).chain(0..first) {
@@ -331,7 +355,7 @@ impl Client {
                 }
                 match answer {
                     Err(status) if is_unanswered(&status) && repeat != Repeat::Never => {}
-                    Err(status) if is_unprocessed(&status) => {}
+                    Err(status) if is_unprocessed(&status) || self.is_for_another(&status) => {}
                     answer => return answer,
                 }
             }
@@ -344,8 +368,7 @@ impl Client {
     async fn open(&self, place: usize) -> Result<Option<(Channel, Token)>, Status> {
         let (endpoint, at) = &self.endpoints[place];
         let (name, connector) = (at.to_string(), Connector::new(at.clone(), self.trouble.clone()));
-        let patience = (self.endpoints() > 1).then_some(self.dial_timeout);
-        let channel = match connector.channel(endpoint, patience).await {
+        let channel = match connector.channel(endpoint, self.patience()).await {
             Ok(channel) => channel,
             Err(why) => {
                 // What is wrong with TLS is told in its own words.
@@ -363,7 +386,7 @@ impl Client {
         };
         match token {
             Ok(token) => Ok(Some((channel, token))),
-            Err(status) if is_unanswered(&status) => Ok(None),
+            Err(status) if is_unanswered(&status) || self.is_for_another(&status) => Ok(None),
             Err(status) => Err(status),
         }
     }
@@ -441,9 +464,9 @@ pub fn revision(header: Option<ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
-/// Whether a stream that ended with this status can be continued elsewhere, or later.
-pub fn is_transient(status: &Status) -> bool {
-    is_unanswered(status) || status.code() == Code::Internal
+/// Whether a learner has refused what another member would do.
+pub fn is_of_learner(status: &Status) -> bool {
+    status.message() == Unavailable::Learner.status().1
 }
 
 /// Whether a member has refused because it knows no leader.

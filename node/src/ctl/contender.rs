@@ -14,6 +14,7 @@
 //! - C2. A contender that has left cannot come back by a late request: its lease is revoked, and a
 //!   put with that lease fails.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -39,11 +40,15 @@ pub const CANCELED: &str = "context canceled";
 /// The refusal for a lease that has ended.
 const NO_LEASE: &str = "etcdserver: requested lease not found";
 
+/// How long to try to revoke a lease that counts as gone.
+const LAST_TRY: Duration = Duration::from_millis(500);
+
 /// Somebody who wants to be first under a name.
 pub struct Contender<'a> {
     client: &'a Client,
     lease: i64,
     ttl: Duration,
+    has_expired: Cell<bool>,
     /// The name and a slash.
     prefix: Vec<u8>,
     /// Its own key.
@@ -85,13 +90,14 @@ impl<'a> Contender<'a> {
         let prefix = prefix(name);
         let key = [prefix.as_slice(), format!("{:x}", granted.id).as_bytes()].concat().into();
         let ttl = Duration::from_secs(granted.ttl.unsigned_abs());
-        Ok(Self { client, lease: granted.id, ttl, prefix, key })
+        Ok(Self { client, lease: granted.id, ttl, has_expired: Cell::new(false), prefix, key })
     }
 
     /// Keeps the lease alive. Returns when it is gone.
     pub async fn expired(&self) {
         // The only error would be one of the callback.
-        let _ = keep_alive::until_gone(self.client, self.lease, |_| Ok(())).await;
+        let _ = keep_alive::until_gone(self.client, self.lease, Some(self.ttl), |_| Ok(())).await;
+        self.has_expired.set(true);
     }
 
     /// Creates the key and waits until it is first. Returns the revision at which that was seen;
@@ -122,7 +128,9 @@ impl<'a> Contender<'a> {
         let revoked = self.client.call(Repeat::Harmless, |channel| async move {
             LeaseClient::new(channel).lease_revoke(request).await
         });
-        match tokio::time::timeout(self.ttl, revoked).await {
+        // That this process runs is all that tells others that it is still first.
+        let patience = if self.has_expired.get() { LAST_TRY } else { self.ttl };
+        match tokio::time::timeout(patience, revoked).await {
             Ok(Err(failure)) if failure.text != NO_LEASE => Err(failure),
             Ok(Ok(_) | Err(_)) | Err(_) => Ok(()),
         }

@@ -45,7 +45,7 @@ pub async fn keep_alive(
     if flags.bool("once") {
         return renew_once(Renewer::new(&client, id), printer).await;
     }
-    until_gone(&client, id, |answer| printer.lease_keep_alive(answer)).await?;
+    until_gone(&client, id, None, |answer| printer.lease_keep_alive(answer)).await?;
     printer.lease_gone(id)
 }
 
@@ -66,17 +66,18 @@ async fn renew_once(
 }
 
 /// Renews a lease again and again, and shows each answer. Ends without an error when it is gone.
+/// `granted` is its TTL if it was granted just now. Else there is no time limit for the first answer.
 pub async fn until_gone(
     client: &Client,
     id: i64,
+    granted: Option<Duration>,
     mut show: impl FnMut(&LeaseKeepAliveResponse) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let mut renewer = Renewer::new(client, id);
-    let mut deadline = None;
+    let mut deadline = granted.and_then(|ttl| renewer.lives_for(ttl));
     loop {
         let renewal = renewer.renew();
         let answer = match deadline {
-            // There is no time limit for the first answer.
             None => renewal.await,
             Some(deadline) => match tokio::time::timeout_at(deadline, renewal).await {
                 Ok(answer) => answer,
@@ -84,8 +85,7 @@ pub async fn until_gone(
             },
         };
         let Some((answer, ttl)) = answer.ok().and_then(with_ttl) else { return Ok(()) };
-        deadline = Instant::now().checked_add(ttl);
-        renewer.patience = (client.endpoints() > 1).then(|| ttl / 4);
+        deadline = renewer.lives_for(ttl);
         show(&answer)?;
         tokio::time::sleep(ttl / 3).await;
     }
@@ -104,7 +104,7 @@ struct Renewer<'a> {
     /// The index of the endpoint that is asked next.
     place: usize,
     stream: Option<Stream>,
-    /// How long a stream that has answered before may be silent. Pings find a dead machine too late for a short TTL.
+    /// How long an endpoint may be silent, if there are others. Pings find a dead machine too late for a short TTL.
     patience: Option<Duration>,
     /// Whether the token was refused since the last answer.
     is_refused: bool,
@@ -117,15 +117,28 @@ struct Stream {
 
 impl<'a> Renewer<'a> {
     fn new(client: &'a Client, id: i64) -> Self {
-        Self { client, id, place: 0, stream: None, patience: None, is_refused: false }
+        let (place, patience) = (client.place(), client.patience());
+        Self { client, id, place, stream: None, patience, is_refused: false }
+    }
+
+    /// The lease has this TTL from now on. Returns when that is over.
+    fn lives_for(&mut self, ttl: Duration) -> Option<Instant> {
+        self.patience = self.patience.map(|_| ttl / 4);
+        Instant::now().checked_add(ttl)
     }
 
     /// Returns the answer of the first endpoint that gives one, or an error that is not transient.
     async fn renew(&mut self) -> Result<LeaseKeepAliveResponse, Status> {
+        let mut silences = 0;
         loop {
-            let attempt = match self.patience.take() {
-                Some(limit) => {
-                    tokio::time::timeout(limit, self.attempt()).await.unwrap_or(Ok(None))
+            let attempt = match self.patience {
+                Some(patience) => {
+                    // After each round they get more time: all may be slow.
+                    let rounds = u32::try_from(silences / self.client.endpoints()).unwrap_or(0);
+                    let limit = patience.saturating_mul(rounds + 1);
+                    let attempt = tokio::time::timeout(limit, self.attempt()).await;
+                    silences += usize::from(attempt.is_err());
+                    attempt.unwrap_or(Ok(None))
                 }
                 None => self.attempt().await,
             };
@@ -140,7 +153,7 @@ impl<'a> Renewer<'a> {
                     self.is_refused = true;
                     self.stream = None;
                 }
-                Err(status) if !client::is_transient(&status) => return Err(status),
+                Err(status) if !self.client.is_transient(&status) => return Err(status),
                 // The connection broke or is silent, or the server has ended the stream.
                 Ok(None) | Err(_) => {
                     self.stream = None;

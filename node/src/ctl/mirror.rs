@@ -255,7 +255,7 @@ impl Destination {
                 }
                 // The deadline is that of a member that has had no leader.
                 Err(status)
-                    if client::is_transient(&status)
+                    if self.client.is_transient(&status)
                         || status.code() == tonic::Code::DeadlineExceeded =>
                 {
                     tokio::time::sleep(client::PAUSE).await;

@@ -23,6 +23,7 @@
 //! Not here: what is done with the messages (`watch.rs`).
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::{
@@ -158,7 +159,12 @@ impl Watchers {
         self.creating = send_until_creation(&self.watchers, &mut self.orders, &requests);
         let outgoing = client::with_leader(UnboundedReceiverStream::new(outgoing));
         let mut service = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
-        match service.watch(outgoing).await {
+        // A member that is not ready lets it wait for as long as that takes.
+        let patience = self.client.patience().unwrap_or(Duration::MAX);
+        let Ok(opened) = tokio::time::timeout(patience, service.watch(outgoing)).await else {
+            return self.stream_ended(None).await;
+        };
+        match opened {
             Ok(answers) => {
                 self.stream = Some(Stream { requests, answers: answers.into_inner() });
             }
@@ -194,7 +200,9 @@ impl Watchers {
         self.place += 1;
         match status.filter(|status| !(self.waits_for_leader && client::is_leaderless(status))) {
             Some(status) if self.is_first_refusal(status.message()) => {}
-            Some(status) if !client::is_transient(&status) || client::is_leaderless(&status) => {
+            Some(status)
+                if !self.client.is_transient(&status) || client::is_leaderless(&status) =>
+            {
                 for number in 0..self.watchers.len() {
                     self.refuse(number, client::error_text(&status));
                 }

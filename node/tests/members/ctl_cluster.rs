@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
+use std::time::{Duration, Instant};
 
 use crate::common::cluster::started;
 use crate::common::ports::free_port;
@@ -139,6 +140,37 @@ fn an_endpoint_that_says_nothing_or_has_no_leader_is_passed_over() {
     assert_eq!(ctl(&[&others[0], &healthy], "get a").stdout, b"a\n1\n");
     let alone = ctl(&[&others[0], &healthy], "get a --consistency=s");
     assert_eq!((alone.status.code(), alone.stdout), (Some(0), Vec::new()), "this needs no leader");
+}
+
+#[test]
+fn streams_pass_over_a_member_that_is_not_ready() {
+    let (mut healthy, mut waits) = (Server::single(), Server::cluster(3).remove(0));
+    waits.start();
+    healthy.run();
+    wait("its port", || waits.try_get("/livez").ok());
+    ctl(&[&healthy], "put key 0");
+    let granted = String::from_utf8(ctl(&[&healthy], "lease grant 60").stdout).unwrap();
+    let lease = granted.split(' ').nth(1).unwrap();
+    let all = [&waits, &waits, &healthy];
+    let mut watch = start(&all, "watch key --rev 1 --dial-timeout=500ms");
+    let mut keeper = start(&all, &format!("lease keep-alive {lease} --dial-timeout=500ms"));
+    assert_eq!(watch.next_lines(3), ["PUT\n", "key\n", "0\n"]);
+    assert_eq!(keeper.next_lines(1), [format!("lease {lease} keepalived with TTL(60)\n")]);
+}
+
+/// It has two TTLs if it tries to revoke its lease for one more.
+#[test]
+fn a_holder_that_is_cut_off_ends_with_its_lease() {
+    let mut server = Server::single();
+    server.run();
+    let mut command = command(&QUORATE, &[&server], "lock a --ttl 6");
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut holder = Stream::new(command.spawn().unwrap(), "lock");
+    holder.next_lines(1);
+    server.kill();
+    let begin = Instant::now();
+    assert_eq!(holder.end().0, Some(1));
+    assert!(begin.elapsed() < Duration::from_secs(10), "{:?}", begin.elapsed());
 }
 
 #[test]

@@ -168,6 +168,11 @@ async fn a_learner_serves_little_until_it_is_promoted() {
     assert!(status.is_learner);
     let (code, page) = members[1].get("/readyz");
     assert!(code == 503 && page.contains("[-]non_learner failed"), "{page}");
+    members.reverse();
+    for line in ["put x 1", "lock l -- true"] {
+        ctl(&members, line); // It passes the learner over.
+    }
+    members.reverse();
     let id = id_of(&members[1]).await;
     let begin = Instant::now();
     // Only the leader knows how far the learner is.

@@ -25,7 +25,7 @@ use tonic::{Code, Status};
 
 use super::Proxy;
 use super::kv::decoded;
-use super::upstream::is_of_learner;
+use crate::ctl::client::is_of_learner;
 use crate::service::{NO_LEADER, asks_for_leader};
 
 /// The headers that decide how a member treats a stream.

@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
-use quorate_core::api::Unavailable;
 use quorate_core::proxy::{Endpoint, Endpoints, Trouble};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -27,7 +26,7 @@ use tonic::{Code, ConnectError, Extensions, Request, Response, Status, Streaming
 
 use super::bytes::Whole;
 use crate::ctl::Failure;
-use crate::ctl::client::{endpoint, is_unprocessed, place};
+use crate::ctl::client::{endpoint, is_of_learner, is_unprocessed, place};
 use crate::ctl::connector::{Connector, Trouble as Reason, Watched};
 use crate::ctl::settings::Settings;
 use crate::proxy::{Clock, ticks};
@@ -379,11 +378,6 @@ fn trouble(status: &Status) -> Option<Trouble> {
     } else {
         (status.code() == Code::Unavailable).then_some(Trouble::Unserved)
     }
-}
-
-/// Whether a learner has refused what another member would do.
-pub fn is_of_learner(status: &Status) -> bool {
-    status.message() == Unavailable::Learner.status().1
 }
 
 /// The status for the client: the library's own words for a lost connection mean nothing to it.
