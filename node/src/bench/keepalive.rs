@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 
 use super::access::Access;
 use super::load::{Outcome, PROGRESS_INTERVAL, Progress, STALL, Tally};
+use super::pace::{self, Rate};
 use super::wire::{Connection, Failure, Incoming, Outgoing, frame};
 
 const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
@@ -34,6 +35,8 @@ pub struct KeepAliveLoad {
     pub ttl: i64,
     /// Renewals in all.
     pub total: u64,
+    /// How fast they come.
+    pub rate: Rate,
 }
 
 /// Leases with their streams.
@@ -46,6 +49,8 @@ struct Lease {
 }
 
 struct RunState {
+    start: Instant,
+    rate: Rate,
     total: u64,
     drawn: AtomicU64,
     done: AtomicU64,
@@ -72,7 +77,7 @@ impl KeepAliveLoad {
     pub async fn run(self, leases: Leases, show: Progress) -> Result<Outcome, String> {
         let start = Instant::now();
         let (drawn, done) = (AtomicU64::new(0), AtomicU64::new(0));
-        let run = Arc::new(RunState { total: self.total, drawn, done });
+        let run = Arc::new(RunState { start, rate: self.rate, total: self.total, drawn, done });
         let mut clients = JoinSet::new();
         for lease in leases.0 {
             clients.spawn(renew(Arc::clone(&run), lease));
@@ -120,8 +125,10 @@ impl Lease {
 
 async fn renew(run: Arc<RunState>, mut lease: Lease) -> Tally {
     let mut tally = Tally::new();
-    while run.drawn.fetch_add(1, Ordering::Relaxed) < run.total {
-        let since = Instant::now();
+    while let ticket = run.drawn.fetch_add(1, Ordering::Relaxed)
+        && ticket < run.total
+    {
+        let since = pace::due(run.start, run.rate, ticket).await;
         match lease.renew().await {
             Ok(true) => tally.answered(since.elapsed()),
             Ok(false) => tally.failed("the lease has ended".to_owned()),

@@ -431,6 +431,7 @@ async fn measure_keep_alives(load: &LoadArgs, ttl: i64) -> Result<Summary, Strin
         conns: load.conns as usize,
         ttl,
         total: load.total,
+        rate: load.pace(),
     };
     let leases = plan.connect().await?;
     let progress = progress(load.total);

@@ -178,10 +178,11 @@ impl RunState {
 }
 
 async fn write(run: Arc<RunState>, mut connection: Connection) -> Tally {
-    let (plan, mut tally) = (&run.plan, Tally::new());
+    let (plan, all, mut tally) = (&run.plan, run.plan.events(), Tally::new());
     loop {
         let ticket = run.drawn.fetch_add(1, Ordering::Relaxed);
-        if ticket >= plan.puts {
+        // Nobody watches the keys of the last ones, if there are more keys than watchers.
+        if ticket >= plan.puts || run.delivered.load(Ordering::Relaxed) >= all {
             return tally;
         }
         let mut value = vec![b'0'; plan.value_size.max(STAMP)];
