@@ -154,6 +154,40 @@ async fn a_member_that_went_on_alone_takes_no_key_space_from_those_that_it_has_c
     assert!(crate::common::files(&store) == before, "it has changed its key space");
 }
 
+/// Its disk is not mounted, say.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_without_its_data_does_not_go_on_alone() {
+    let mut members = started(&[]);
+    put_somehow(&members[leader(&members).await].client().await, "precious", "value").await;
+    let mut emptied = members.remove(0).with("--force-new-cluster");
+    emptied.kill();
+    fs::remove_dir_all(&emptied.data).unwrap();
+    let (code, said) = emptied.refused();
+    assert!(code == Some(1) && said.contains("has no data to go on with"), "{said}");
+    assert!(said.contains("is not the data directory with which"), "{said}");
+    assert_eq!(ctl(&members, "member list").lines().count(), 3);
+}
+
+/// Its flags still name the others, so it mends its log and waits for them.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_is_alone_and_has_lost_entries_can_go_on_without_them() {
+    let mut last = started(&[]).remove(0).with("--force-new-cluster");
+    last.kill();
+    last.run();
+    let client = last.client().await;
+    for key in 0..200 {
+        client.put(&format!("k{key:03}"), "value").await.unwrap();
+    }
+    last.kill();
+    let newest = files(&last.data.join("member/wal")).pop().unwrap();
+    damage(&newest, end(&newest) / 2);
+    fs::remove_dir_all(last.data.join("member/store")).unwrap();
+    fs::remove_file(last.data.join("member/forced")).unwrap();
+    last.run();
+    assert!(last.log().contains("going on without the lost entries"), "{}", last.log());
+    last.client().await.put("later", "value").await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn forcing_a_member_that_is_alone_has_had_its_effect_too() {
     let mut members = vec![Server::single().with("--force-new-cluster")];

@@ -16,7 +16,7 @@ use std::io::Write;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::request;
 use quorate_core::store::{Image, Store};
-use quorate_core::types::NodeId;
+use quorate_core::types::{Index, NodeId};
 use quorate_core::wal::Recovered;
 
 use super::datadir::DataDir;
@@ -32,10 +32,10 @@ pub fn is_done(data: &DataDir) -> bool {
     data.member().join(DONE).exists()
 }
 
-/// One of these members that it has cut off. Whoever lists it has the history from before.
-pub fn find_cut_off<'a>(data: &DataDir, members: &'a [Member]) -> Option<&'a Member> {
-    let ids = fs::read_to_string(data.member().join(DONE)).ok()?;
-    members.iter().find(|member| ids.lines().any(|id| id == NodeId(member.id).to_string()))
+/// The members that it has cut off. Whoever lists one of them has the history from before.
+pub fn lost(data: &DataDir) -> Vec<NodeId> {
+    let ids = fs::read_to_string(data.member().join(DONE)).unwrap_or_default();
+    ids.lines().filter_map(|id| u64::from_str_radix(id, 16).ok().map(NodeId)).collect()
 }
 
 /// All members, if this one is to be cut off from the others. `members` are those of the store.
@@ -56,10 +56,20 @@ pub fn due(
     // The store is some seconds behind the log, and whoever was added in these counts already.
     let later = || replayed(store.clone(), log).members().to_vec();
     let members = if members.len() > 1 { members.to_vec() } else { later() };
-    if members.len() > 1 {
+    let has_data = log.base.index > Index(0) || log.entries.len() > 1;
+    // One that waits for entries which it has lost does not lead, even if it is alone.
+    if has_data && (members.len() > 1 || log.promised.is_some()) {
         return Ok(Some(members));
     }
-    tracing::info!("--force-new-cluster: this member is alone already");
+    if members.len() > 1 {
+        // It would serve an empty key space in the name of the cluster, and remove those that have the data.
+        tracing::warn!(
+            "--force-new-cluster is ignored: {} has no data to go on with",
+            data.root().display()
+        );
+    } else {
+        tracing::info!("--force-new-cluster: this member is alone already");
+    }
     note_done(data, &[]).map(|()| None)
 }
 
@@ -75,7 +85,8 @@ pub fn cut_off(
         members.iter().cloned().partition(|member| NodeId(member.id) == own);
     let names: Vec<String> =
         lost.iter().map(|member| format!("{} ({})", NodeId(member.id), member.name)).collect();
-    tracing::warn!("--force-new-cluster: going on without {}, for good", names.join(", "));
+    let without = if lost.is_empty() { "the lost entries".to_owned() } else { names.join(", ") };
+    tracing::warn!("--force-new-cluster: going on without {without}, for good");
     let stays = stays.into_iter().map(|member| Member { is_learner: false, ..member });
     let mut plan = Vec::new();
     recovered.go_on_alone(request::found(stays.collect()), &mut plan);

@@ -44,7 +44,8 @@ pub fn repair(
              --force-new-cluster nobody else is asked: restore a backup"
         ));
     }
-    if alone::is_done(data) {
+    let lost = alone::lost(data);
+    if !lost.is_empty() {
         tracing::warn!(
             "{damage}; only members that were added after --force-new-cluster can replace it: name \
              them with --initial-cluster; if there are none, restore a backup"
@@ -52,11 +53,11 @@ pub fn repair(
     }
     let cluster = others.find(Some(recovered.identity), NEEDS_STORE);
     let cluster = cluster.map_err(|why| format!("{damage}; nothing was changed; {why}"))?;
-    if let Some(lost) = alone::find_cut_off(data, &cluster.members) {
+    if let Some(lost) = cluster.members.iter().map(|it| NodeId(it.id)).find(|id| lost.contains(id))
+    {
         return Err(format!(
-            "{damage}; nothing was changed; whoever has answered still lists member {}, which \
-             --force-new-cluster has cut off, and lacks all that was written since: stop it",
-            NodeId(lost.id)
+            "{damage}; nothing was changed; whoever has answered still lists member {lost}, which \
+             --force-new-cluster has cut off, and lacks all that was written since: stop it"
         ));
     }
     tracing::warn!("{damage}; this member votes as before, and gets the key space of another one");
