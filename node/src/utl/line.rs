@@ -70,6 +70,9 @@ pub enum Snapshot {
         /// The directory of its log, if that is elsewhere
         #[arg(long, value_name = "DIR")]
         wal_dir: Option<PathBuf>,
+        /// Save the key space alone, because the log is damaged or lost: the last writes are left out
+        #[arg(long, conflicts_with = "wal_dir")]
+        without_log: bool,
         #[arg(value_name = "FILE")]
         files: Vec<PathBuf>,
     },

@@ -65,8 +65,11 @@ fn perform(line: Line) -> Result<(), Failure> {
             print::status(&Summary::read(&database).map_err(failed)?, format)
         }
         Command::Snapshot(Snapshot::Restore(flags)) => restore::restore(flags),
-        Command::Snapshot(Snapshot::Save { data_dir, wal_dir, files }) => {
+        Command::Snapshot(Snapshot::Save { data_dir, wal_dir, without_log, files }) => {
             let [file] = one(files, "snapshot save expects one argument <filename>")?;
+            if without_log {
+                return stopped::save_without_log(&data_dir, &file);
+            }
             stopped::save(&data_dir, wal_dir.as_deref(), &file)
         }
         Command::Hashkv { file, rev } => {

@@ -18,7 +18,7 @@ use crate::serve::config::texts;
 use crate::serve::config::url::Url;
 use crate::serve::start::datadir::DataDir;
 use crate::serve::start::founders::Founders;
-use crate::serve::start::key_space::defragment_stopped;
+use crate::serve::start::key_space::{defragment_stopped, read_without_log};
 use crate::serve::start::load::read_stopped;
 use crate::serve::start::restored::Target;
 
@@ -27,18 +27,48 @@ const STEP: usize = 2 << 20;
 
 /// `snapshot save --data-dir`: a backup of all that the member has.
 pub fn save(data: &Path, wal: Option<&Path>, path: &Path) -> Result<(), Failure> {
-    let read = if etcd::is_here(data).map_err(failed)? {
-        etcd::read(data, wal).map(|etcd| (etcd.last, etcd.store))
-    } else {
-        open(data, wal).and_then(|data| read_stopped(&data)).map(|store| (store.applied(), store))
-    };
-    let (LogId { index, term }, store) = read.map_err(failed)?;
+    let (last, store) = read(data, wal).map_err(failed)?;
+    save_store(&store, path)?;
+    // Not the revision: a leader that was cut off has a high one, of writes that nobody was told of.
+    to_stderr!("The log ends in term {}, at index {}", last.term.0, last.index.0);
+    Ok(())
+}
+
+fn read(data: &Path, wal: Option<&Path>) -> Result<(LogId, Store), String> {
+    if etcd::is_here(data)? {
+        return etcd::read(data, wal).map(|etcd| (etcd.last, etcd.store));
+    }
+    let (store, promised) = read_stopped(&open(data, wal)?).map_err(|why| {
+        format!("{why}; if only the log is beyond help, --without-log saves the key space")
+    })?;
+    if let Some(LogId { index, term }) = promised {
+        to_stderr!(
+            "Warning: this member has lost acknowledged entries, up to index {} in term {}; prefer another one",
+            index.0,
+            term.0
+        );
+    }
+    Ok((store.applied(), store))
+}
+
+/// The same with `--without-log`: all but its last seconds.
+pub fn save_without_log(data: &Path, path: &Path) -> Result<(), Failure> {
+    if etcd::is_here(data).map_err(failed)? {
+        return Err(failed(
+            "--without-log is for members of Quorate: of an etcd, restore member/snap/db with --skip-hash-check",
+        ));
+    }
+    let store = open(data, None).and_then(|data| read_without_log(&data)).map_err(failed)?;
+    save_store(&store, path)?;
+    to_stderr!("Warning: whatever was written after revision {} is left out", store.revision());
+    Ok(())
+}
+
+fn save_store(store: &Store, path: &Path) -> Result<(), Failure> {
     let mut draft = Draft::create(path)?;
-    write(&store, &mut draft)?;
+    write(store, &mut draft)?;
     draft.finish()?;
     println!("Snapshot saved at {}", path.display());
-    // Not the revision: a leader that was cut off has a high one, of writes that nobody was told of.
-    to_stderr!("The log ends in term {}, at index {}", term.0, index.0);
     Ok(())
 }
 

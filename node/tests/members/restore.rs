@@ -158,6 +158,26 @@ fn the_log_from_before_a_restore_is_not_replayed_over_the_backup() {
 }
 
 #[test]
+fn the_key_space_of_a_member_whose_log_is_lost_can_be_saved_alone() {
+    let mut member = Server::single();
+    member.run();
+    let (ctl, file) =
+        ([env!("CARGO_BIN_EXE_quorate"), "ctl"], member.data.with_file_name("backup"));
+    shown(&ctl, &member.client_url, "put k precious");
+    member.stop("TERM");
+    fs::remove_dir_all(member.data.join("member/wal")).unwrap();
+    let save = ["snapshot", "save", "--data-dir", text(&member.data), text(&file)];
+    let (code, said) = utl(save);
+    assert!(code == Some(1) && said.contains("--without-log saves"), "{said}");
+    let said = done(save.into_iter().chain(["--without-log"]));
+    assert!(said.contains("after revision 2 is left out"), "{said}");
+    let mut restored = Server::single();
+    restore(&restored, &file, &[]);
+    restored.run();
+    assert!(shown(&ctl, &restored.client_url, "get k").contains("precious"));
+}
+
+#[test]
 fn the_usual_place_of_the_log_may_be_spelt_out() {
     let mut member = Server::single();
     member.run();

@@ -6,6 +6,7 @@
 use quorate_core::actors;
 use quorate_core::snap::{Opening, SnapshotFiles, file_name};
 use quorate_core::store::Store;
+use quorate_core::types::Index;
 use quorate_core::wal::{Identity, Recovered};
 
 use super::datadir::DataDir;
@@ -91,6 +92,16 @@ pub fn remove_drafts(data: &DataDir) -> Result<(), String> {
     let mut snap = Disk::new(&data.snap());
     let drafts = SnapshotFiles::drafts(&snap)?;
     drafts.iter().try_for_each(|op| snap.execute(op)).map_err(|failed| failed.to_string())
+}
+
+/// Reads the key space of a stopped member alone, whatever has become of its log.
+pub fn read_without_log(data: &DataDir) -> Result<Store, String> {
+    let found = Recovery::read(&data.store()).map_err(|error| refused(data, &error))?;
+    let store = found.load().map_err(|error| refused(data, &error))?;
+    if store.applied().index == Index(0) {
+        return Err(format!("the key space in {} holds nothing yet", data.store().display()));
+    }
+    Ok(store)
 }
 
 /// Gives the room of what was deleted back to the file system, while the member does not run. Only the log could tell

@@ -22,7 +22,7 @@ use quorate_core::request;
 use quorate_core::snap::{Clearing, SnapshotFiles};
 use quorate_core::startup::{self, Incarnation, LogLost, Roster};
 use quorate_core::store::Store;
-use quorate_core::types::{Index, NodeId, Term};
+use quorate_core::types::{Index, LogId, NodeId, Term};
 use quorate_core::wal::{self, Damage, FileOp, Found, Layout, Recovered, Wal};
 
 use crate::serve::config::Config;
@@ -213,12 +213,13 @@ fn is_empty(log: &Recovered) -> bool {
 }
 
 /// Reads what a stopped member has: its key space, with the effects of all entries in its log. Some of
-/// them may not be committed, but none that is acknowledged is left out.
-pub fn read_stopped(data: &DataDir) -> Result<Store, String> {
+/// them may not be committed. None that is acknowledged is left out, unless the log was damaged: then the last one is
+/// returned, too.
+pub fn read_stopped(data: &DataDir) -> Result<(Store, Option<LogId>), String> {
     let log = read_log(&Disk::new(&data.wal()))?;
     let log = log.ok_or_else(|| format!("there is no log in {}", data.wal().display()))?;
     owner::check(data, log.identity.cluster)?;
-    Ok(replayed(Contents::read_whole(data, &log)?.store, &log))
+    Ok((replayed(Contents::read_whole(data, &log)?.store, &log), log.promised))
 }
 
 /// Which data directory this is, and which ones the other members have. A new one gets its random
