@@ -47,9 +47,10 @@ pub fn replacement(config: &Config, member: Option<NodeId>) -> String {
     let id = member.map_or_else(|| "ID (see member list)".to_owned(), |id| id.to_string());
     format!(
         "quorate ctl member remove {id}, then quorate ctl member add {} --peer-urls={}, and start it with \
-         an empty --data-dir and --initial-cluster-state existing",
+         an empty --data-dir{} and --initial-cluster-state existing",
         config.name,
-        texts(&config.advertise_peer).join(",")
+        texts(&config.advertise_peer).join(","),
+        if config.wal_dir.is_some() { ", an empty --wal-dir" } else { "" }
     )
 }
 
