@@ -28,7 +28,9 @@ pub fn are_brief(entries: &[Entry]) -> bool {
 fn is_brief(entry: &Entry) -> bool {
     let action = Command::decode(entry.command.clone()).ok().and_then(|command| command.action);
     let Some(action) = action else { return false };
-    matches!(&action, Action::Put(_) | Action::LeaseGrant(_))
+    // The value that a put keeps is copied, and may be large.
+    matches!(&action, Action::Put(put) if !put.ignore_value)
+        || matches!(&action, Action::LeaseGrant(_))
         || matches!(&action, Action::DeleteRange(delete) if delete.range_end.is_empty())
         || matches!(&action, Action::Txn(txn) if is_of_single_keys(txn))
 }
@@ -37,7 +39,7 @@ fn is_of_single_keys(txn: &TxnRequest) -> bool {
     let mut operations = txn.success.iter().chain(&txn.failure);
     txn.compare.iter().all(|compare| compare.range_end.is_empty())
         && operations.all(|operation| match &operation.request {
-            Some(Request::RequestPut(_)) => true,
+            Some(Request::RequestPut(put)) => !put.ignore_value,
             Some(Request::RequestRange(range)) => range.range_end.is_empty() && range.revision <= 0,
             Some(Request::RequestDeleteRange(delete)) => delete.range_end.is_empty(),
             Some(Request::RequestTxn(_)) | None => false,
@@ -81,7 +83,11 @@ mod tests {
         let many = DeleteRangeRequest { range_end: all(), ..one.clone() };
         let get = RangeRequest::default;
         let compare = vec![Compare { range_end: all(), ..Compare::default() }];
+        let keeps = PutRequest { ignore_value: true, ..PutRequest::default() };
         let cases = [
+            (otherwise(Request::RequestPut(PutRequest::default())), true),
+            (otherwise(Request::RequestPut(keeps.clone())), false),
+            (Action::Put(keeps), false),
             (Action::DeleteRange(one.clone()), true),
             (otherwise(Request::RequestDeleteRange(one)), true),
             (otherwise(Request::RequestRange(get())), true),
