@@ -97,6 +97,21 @@ impl Reading {
         view: impl FnOnce() -> View,
         page: usize,
     ) -> Result<Option<Stage>, Refusal> {
+        let is_begun = matches!(self, Self::Range(_, Some(_)));
+        match self.read(store, subject, view, page) {
+            // A snapshot has replaced the store. Nothing is sent yet, so it begins anew (KV-10).
+            Err(Refusal::Compacted) if is_begun => Ok(None),
+            read => read,
+        }
+    }
+
+    fn read(
+        &mut self,
+        store: &Store,
+        subject: &Subject,
+        view: impl FnOnce() -> View,
+        page: usize,
+    ) -> Result<Option<Stage>, Refusal> {
         let header = short_header(store.revision());
         Ok(Some(Stage::Done(match self {
             Self::Range(range, cursor) => match store.find(range, cursor.take(), page)? {

@@ -1,10 +1,11 @@
 //! What calls go through: who is let in when, how many may wait, and what an answer shows.
 
 use prost::Message as _;
+use quorate_core::api::etcdserverpb::compare::CompareResult;
 use quorate_core::api::etcdserverpb::downgrade_request::DowngradeAction;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{
-    AlarmRequest, CompactionRequest, DowngradeRequest, Member, PutRequest, RangeRequest,
+    AlarmRequest, CompactionRequest, Compare, DowngradeRequest, Member, PutRequest, RangeRequest,
     RangeResponse, RequestOp, TxnRequest,
 };
 use quorate_core::api::wire::command::Action;
@@ -22,6 +23,8 @@ use quorate_core::types::{
     Index, LeaseCounts, LeaseId, LeaseLife, LogId, NodeId, RequestId, Seconds, Term,
 };
 use quorate_core::version::{Release, Releases};
+
+use crate::store::support::Node;
 
 /// A ready member of a healthy cluster.
 const READY: MemberState =
@@ -201,6 +204,51 @@ fn a_streamed_range_goes_on_at_its_revision_until_that_is_compacted() {
         store.apply(&[Entry { index, term: Term(1), command }]);
     });
     assert_eq!(compacted.err(), Some(Refusal::Compacted));
+}
+
+#[test]
+fn a_read_of_the_present_begins_anew_if_a_snapshot_replaces_the_store() {
+    let (before, mut after) = (store(&["a", "b", "c"]), Node::new());
+    for key in ["a", "b", "c", "a", "d"] {
+        after.put(key, "");
+    }
+    after.compact(after.store.revision()).unwrap();
+    after.sweep(100);
+    let read = |revision| {
+        let Request::Range(range) = everything(true) else { panic!("a range") };
+        let mut route = route(Request::Range(RangeRequest { revision, ..range }))?;
+        let mut stores = [&before].into_iter().chain(std::iter::repeat_n(&after.store, 9));
+        while route.next() == Next::Look {
+            route.look(
+                stores.next().unwrap(),
+                |_| None,
+                || unreachable!("nobody else"),
+                &LIMITS,
+            )?;
+        }
+        let Response::Range(found) = route.finish() else { panic!("a range was asked for") };
+        Ok(found.response().count)
+    };
+    assert_eq!([read(0), read(4)], [Ok(4), Err(Refusal::Compacted)]);
+}
+
+#[test]
+fn a_transaction_that_is_refused_on_a_later_page_does_not_begin_anew() {
+    let Request::Range(all) = everything(true) else { panic!("a range") };
+    let compare =
+        Compare { key: all.key.clone(), range_end: all.key.clone(), ..Compare::default() };
+    let old =
+        vec![RequestOp { request: Some(Op::RequestRange(RangeRequest { revision: 2, ..all })) }];
+    let compare = vec![Compare { result: CompareResult::Greater.into(), ..compare }];
+    let txn = TxnRequest { compare, success: old.clone(), failure: old };
+    let (mut route, mut node) = (route(Request::Txn(txn)).unwrap(), Node::new());
+    for key in ["a", "b", "c"] {
+        node.put(key, "");
+    }
+    node.compact(4).unwrap();
+    let mut look = || route.look(&node.store, |_| None, || unreachable!("nobody else"), &LIMITS);
+    assert_eq!(look(), Ok(()), "its compare takes several pages");
+    assert_eq!((0..9).find_map(|_| look().err()), Some(Refusal::Compacted));
 }
 
 #[test]

@@ -55,14 +55,13 @@ impl KeySpace {
         budget: usize,
     ) -> Result<TxnStep, Refusal> {
         assert!(budget > 0, "a step needs a budget");
+        // If the store was replaced between two steps, it begins anew.
+        let cursor = cursor.filter(|cursor| self.removal.keeps(cursor.window.newest));
         let mut cursor = cursor.unwrap_or_else(|| TxnCursor {
             window: self.window(),
             _pin: self.pin(),
             stage: Stage::Comparing(0, Compared::default()),
         });
-        if !self.removal.keeps(cursor.window.newest) {
-            return Err(Refusal::Compacted); // The store was replaced between two steps.
-        }
         let mut budget = budget;
         loop {
             let stage = match cursor.stage {

@@ -383,7 +383,9 @@ fn what_is_read_in_steps_ends_if_its_store_is_replaced() {
     let Ok(HashStep::More(hashes)) = before.store.hash_kv(0, None, 1) else { panic!("as many") };
     let compacted = Some(Refusal::Compacted);
     assert_eq!(after.store.range(&all(), Some(read), 1).err(), compacted);
-    assert_eq!(after.store.read_txn(&txn, Some(reads), 1).err(), compacted);
+    let anew = after.store.read_txn(&txn, Some(reads), 9);
+    let Ok(TxnStep::Done(anew)) = anew else { panic!("a transaction begins anew") };
+    assert_eq!(anew.response().header.unwrap().revision, after.store.revision());
     assert_eq!(after.store.hash_kv(0, Some(hashes), 1).err(), compacted);
 }
 
@@ -408,7 +410,7 @@ fn a_hash_ends_if_its_store_is_replaced_by_one_that_lacks_older_history() {
 }
 
 #[test]
-fn a_compare_ends_if_its_store_is_replaced_by_one_that_lacks_its_revision() {
+fn a_compare_begins_anew_if_its_store_is_replaced_by_one_that_lacks_its_revision() {
     let (mut before, mut after) = (Node::new(), Node::new());
     for key in ["a", "b", "c"] {
         before.put(key, "1");
@@ -422,5 +424,9 @@ fn a_compare_ends_if_its_store_is_replaced_by_one_that_lacks_its_revision() {
     after.put("c", "2");
     after.compact(after.store.revision()).unwrap();
     assert_eq!(after.sweep(100), Left::Nothing);
-    assert_eq!(after.store.read_txn(&txn, Some(cursor), 9).err(), Some(Refusal::Compacted));
+    let Ok(TxnStep::Done(anew)) = after.store.read_txn(&txn, Some(cursor), 9) else {
+        panic!("it ends")
+    };
+    let anew = anew.response();
+    assert_eq!((anew.succeeded, anew.header.unwrap().revision), (true, after.store.revision()));
 }
