@@ -17,7 +17,7 @@
 //! That a lease is dead is proven by its revoke, by the log
 //! ([`LeaseEnd`](crate::history::LeaseEnd)), and by every answer that says so: a keep-alive with 0
 //! s, a question for the time left with -1 s, a put or a revoke that is refused because there is no
-//! such lease. So does a read that misses a key which nothing else can have removed.
+//! such lease. So do a second grant of its id, and a read that misses a key which nothing else can have removed.
 //!
 //! Not here: the order of grants, puts and revokes (`linearizable/`), and who holds a lock
 //! (`lock.rs`).
@@ -31,7 +31,7 @@ mod evidence;
 mod removal;
 mod vanished;
 
-use evidence::{Evidence, Latest, Restart, Restarts, Statement};
+use evidence::{Begun, Evidence, Latest, Restart, Restarts, Statement};
 
 /// How wrong the members' clocks may be, and how long a store may take.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -219,23 +219,50 @@ impl LeaseCheck<'_> {
     /// K3: nothing shows it dead before its time, unless it was revoked.
     fn check_not_early(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
         let acknowledged = Latest::of(&self.evidence.acknowledged);
+        let (grants, revokes) =
+            (Begun::of(&self.evidence.grants), Begun::of(&self.evidence.revokes));
+        let check_time = |given, death| self.check_time(given, death, &revokes);
+        let renewals = Begun::of(self.evidence.acknowledged.iter().filter(|given| given.renewal));
         for death in self.evidence.deaths.iter().filter(|death| !death.revoke) {
-            let Some(given) = acknowledged.before(death) else { continue };
-            let mut revokes = self.evidence.revokes.iter();
-            if revokes.any(|revoke| revoke.may_be_between(given, death)) {
-                continue;
+            if let Some(given) = acknowledged.before(death) {
+                counters.deaths += usize::from(check_time(given, death)?);
             }
-            counters.deaths += 1;
-            let earliest = self.bounds.earliest(given.invoked, given.ttl);
-            if death.returned.is_some_and(|returned| returned < earliest) {
-                let what = format!(
-                    "it was given {} s and cannot have ended before {} us",
-                    given.ttl, earliest.0,
-                );
-                return Err(self.fault(Rule::EndedEarly, given, death, what));
+            // One that was under way came before the end, or has renewed what was dead.
+            if let Some(renewal) = renewals.before_end_of(death).next()
+                && !renewal.ended_before(death)
+                && !grants.any_between(death, renewal)
+            {
+                check_time(renewal, death)?;
+            }
+        }
+        // An id is granted only if it is free.
+        for grant in self.evidence.acknowledged.iter().filter(|given| !given.renewal) {
+            if let Some(given) = acknowledged.before(grant) {
+                check_time(given, grant)?;
             }
         }
         Ok(())
+    }
+
+    /// The time that was given is over when something shows it dead. Returns false if a revoke may explain that.
+    fn check_time(
+        &self,
+        given: &Statement<'_>,
+        death: &Statement<'_>,
+        revokes: &Begun<'_, '_>,
+    ) -> Result<bool, Box<Fault>> {
+        if revokes.any_between(given, death) {
+            return Ok(false);
+        }
+        let earliest = self.bounds.earliest(given.invoked, given.ttl);
+        if death.returned.is_some_and(|returned| returned < earliest) {
+            let what = format!(
+                "it was given {} s and cannot have ended before {} us",
+                given.ttl, earliest.0
+            );
+            return Err(self.fault(Rule::EndedEarly, given, death, what));
+        }
+        Ok(true)
     }
 
     /// K3: it is not renewed once it is dead, unless it was granted again.

@@ -84,6 +84,30 @@ impl<'s, 'h> Latest<'s, 'h> {
     }
 }
 
+/// Some statements, in the order in which they were invoked.
+pub(super) struct Begun<'s, 'h>(Vec<&'s Statement<'h>>);
+
+impl<'s, 'h> Begun<'s, 'h> {
+    pub(super) fn of(statements: impl IntoIterator<Item = &'s Statement<'h>>) -> Self {
+        let mut all: Vec<_> = statements.into_iter().collect();
+        all.sort_by_key(|it| it.invoked);
+        Self(all)
+    }
+
+    /// Those that were invoked before another one returned, the last one first.
+    pub(super) fn before_end_of(
+        &self,
+        other: &Statement<'_>,
+    ) -> impl Iterator<Item = &'s Statement<'h>> {
+        self.0[..self.0.partition_point(|it| !other.ended_before(it))].iter().rev().copied()
+    }
+
+    /// Whether one of them may have taken effect after one statement and before another.
+    pub(super) fn any_between(&self, one: &Statement<'_>, other: &Statement<'_>) -> bool {
+        self.before_end_of(other).any(|it| it.may_be_between(one, other))
+    }
+}
+
 /// The last of the attempts up to some moment, from whose answer the time of a lease counts at the latest.
 #[derive(Clone, Copy)]
 pub(super) struct Restart<'s, 'h> {

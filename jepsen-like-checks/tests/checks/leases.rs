@@ -119,6 +119,13 @@ fn a_revoke_explains_an_end_unless_its_revision_shows_that_the_grant_came_later(
 }
 
 #[test]
+fn a_renewal_may_overlap_an_end_if_the_id_is_granted_again_meanwhile() {
+    let late = 6 * SECOND;
+    let (end, renewal) = (left(2, late, 7, -1), kept(3, late + 2, 7, 5));
+    check(vec![grant(1, 0, 7, 5), end, renewal, grant(4, late + 4, 7, 5)], vec![]).expect("fine");
+}
+
+#[test]
 fn each_rule_is_broken_by_name() {
     let second = |ttl| vec![grant(1, 0, 7, ttl)];
     let with = |more: Vec<Operation>| {
@@ -137,6 +144,12 @@ fn each_rule_is_broken_by_name() {
             with(vec![kept(2, 4 * SECOND, 7, 5), kept(3, 8 * SECOND, 7, 0)]),
             vec![],
         ),
+        (
+            Rule::EndedEarly,
+            with(vec![kept(2, 6 * SECOND, 7, 5)]),
+            vec![end(7, 6 * SECOND + 5, None)],
+        ),
+        (Rule::EndedEarly, with(vec![grant(2, 4 * SECOND, 7, 5)]), vec![]),
         (Rule::RenewedDead, with(vec![kept(2, 7 * SECOND, 7, 5)]), vec![end(7, 6 * SECOND, None)]),
         (Rule::RenewedDead, with(vec![revoked(2, 100, 7, 1), kept(3, 200, 7, 5)]), vec![]),
         (Rule::Overdue, with(vec![left(2, 40 * SECOND, 7, 3)]), vec![well(0, 60 * SECOND)]),
