@@ -137,9 +137,8 @@ fn informative_refusal(operation: &Operation) -> Option<Refused> {
     let reason = Refused::of(&refusal.message)?;
     let says_something = match &operation.request {
         Request::Range(range) => {
-            !range.serializable
-                && range.revision.is_some()
-                && matches!(reason, Refused::FutureRevision | Refused::Compacted)
+            let is_too_early = reason == Refused::FutureRevision && range.revision.is_some();
+            !range.serializable && (is_too_early || reason == Refused::Compacted)
         }
         Request::Compact(_) => matches!(reason, Refused::FutureRevision | Refused::Compacted),
         Request::Put(put) => match reason {

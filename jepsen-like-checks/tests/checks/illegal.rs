@@ -5,7 +5,7 @@ use quorate_checks::history::{
     LeaseRevokeResponse, Operation, PutResponse, RangeResponse, Request, Response, Revision,
     TxnResponse, TxnResult,
 };
-use quorate_checks::linearizable::{Budget, Flaw, OrderFault, Rejection, Verdict, wgl};
+use quorate_checks::linearizable::{Budget, Flaw, OrderFault, Rejection, Verdict, guided, wgl};
 use quorate_checks::model::kv::Refused;
 
 use crate::build::{
@@ -568,11 +568,12 @@ fn a_mark_that_goes_back() {
 #[test]
 fn a_refusal_for_no_reason() {
     let compacted = "etcdserver: mvcc: required revision has been compacted";
-    let fault = order_fault(
-        vec![put(1, 0..10, "a", "x").made(2), get(2, 20..30, "a").at(2).refused_with(compacted)],
-        &[2],
-    );
-    assert!(matches!(fault, OrderFault::NoReason(_, Refused::Compacted)), "{fault}");
+    let read = || get(2, 20..30, "a");
+    for read in [read().at(2), read(), read().at(i64::MAX)] {
+        let history = vec![put(1, 0..10, "a", "x").made(2), read.refused_with(compacted)];
+        let fault = order_fault(history, &[2]);
+        assert!(matches!(fault, OrderFault::NoReason(_, Refused::Compacted)), "{fault}");
+    }
     let no_lease = "etcdserver: requested lease not found";
     let fault = order_fault(
         vec![
@@ -583,6 +584,13 @@ fn a_refusal_for_no_reason() {
         &[2],
     );
     assert!(matches!(fault, OrderFault::NoReason(_, Refused::LeaseNotFound)), "{fault}");
+}
+
+#[test]
+fn one_grant_is_not_revoked_many_times() {
+    let revokes = (2..9).map(|number| revoked(number, 20 * number, 1));
+    let history = history([granted(1, 0, 1)].into_iter().chain(revokes).collect());
+    assert!(matches!(guided::judge(&history, Budget::default()), Verdict::Illegal(_)));
 }
 
 fn granted(number: u64, at: u64, revision: i64) -> Operation {

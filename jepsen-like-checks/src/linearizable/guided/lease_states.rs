@@ -211,13 +211,36 @@ impl LeaseStates {
             });
         }
         let after = if changes.len() > MOST {
-            Some(PossibleStates { alive: Some(0), dead: Some(0) })
+            self.one_group_after_the_other(state, at, changes.to_vec())
         } else {
             self.ordered(state, at, changes)
         };
         let wrong = if begins { Mismatch::Alive(lease) } else { Mismatch::Dead(lease) };
         self.set(at, lease, after.ok_or(wrong)?);
         Ok(())
+    }
+
+    /// The same as `ordered` for many. Only those that overlap can change places; if these are many, too, anything may
+    /// follow from them.
+    fn one_group_after_the_other(
+        &self,
+        mut state: PossibleStates,
+        at: i64,
+        mut changes: Vec<(LeaseChange, Micros, Micros)>,
+    ) -> Option<PossibleStates> {
+        changes.sort_by_key(|(_, invoked, _)| *invoked);
+        let mut end = Micros(0);
+        let groups = changes.chunk_by(|(.., returned), (_, invoked, _)| {
+            end = end.max(*returned);
+            *invoked <= end
+        });
+        for group in groups {
+            state = match group.len() > MOST {
+                true => PossibleStates { alive: Some(0), dead: Some(0) },
+                false => self.ordered(state, at, group)?,
+            };
+        }
+        Some(state)
     }
 
     /// The possible states after some grants and revokes, in any order that agrees with their

@@ -198,7 +198,10 @@ fn was_compacted(
 ) -> bool {
     let least = match &operation.request {
         // A read is refused below the compact revision, a compaction at it, too.
-        Request::Range(range) => range.revision.map_or(0, |asked| asked.0) + 1,
+        Request::Range(range) => match range.revision {
+            Some(asked) => asked.0.saturating_add(1),
+            None => return false,
+        },
         Request::Compact(compact) if compact.revision.0 < 0 => return true,
         Request::Compact(compact) => compact.revision.0,
         Request::Put(_)
