@@ -135,6 +135,7 @@ fn check_name(
 ) -> Result<(), Box<Fault>> {
     let mut next: Option<&HeldLock> = None;
     for holders in locks.chunk_by(|one, other| one.created == other.created).rev() {
+        check_one_key(holders)?;
         for (lock, next) in holders.iter().filter_map(|lock| Some((*lock, next?))) {
             check_holder(lock, next, operations, counters)?;
             check_removed(lock, next, changes)?;
@@ -144,6 +145,17 @@ fn check_name(
         next = first;
     }
     Ok(())
+}
+
+/// K1: grants with the same number are of one contender, who has asked again.
+fn check_one_key(holders: &[&HeldLock]) -> Result<(), Box<Fault>> {
+    let Some([one, other]) = holders.array_windows().find(|[one, other]| one.key != other.key)
+    else {
+        return Ok(());
+    };
+    let what =
+        format!("a lock has one holder, but two keys got it with the number {}", one.created.0);
+    Err(fault(Rule::OneHolder, one, witness(one), witness(other), what))
 }
 
 fn check_holder(
@@ -220,9 +232,14 @@ type Shown<'h> = BTreeMap<(&'h [u8], Revision), Option<(Revision, &'h Operation)
 fn last_shown(history: &History) -> Shown<'_> {
     let mut shown: Shown<'_> =
         history.locks().iter().map(|lock| ((&lock.key[..], lock.created), None)).collect();
-    for operation in history.operations() {
-        let Some(Exchange::Range(asked, told)) = operation.exchange() else { continue };
-        let at = asked.revision.unwrap_or(told.revision);
+    let parts = history.operations().iter().flat_map(|it| it.parts().map(move |part| (it, part)));
+    for (operation, part) in parts {
+        let (Exchange::Range(asked, told), Some(response)) = (part, operation.response()) else {
+            continue;
+        };
+        // A transaction may remove the key after it has read it.
+        let before = response.made().map(|made| Revision(made.0.saturating_sub(1)));
+        let at = asked.revision.or(before).unwrap_or(response.revision());
         for pair in &told.kvs {
             if let Some(last) = shown.get_mut(&(&pair.key[..], pair.create_revision)) {
                 *last = last.filter(|(newest, _)| *newest >= at).or(Some((at, operation)));

@@ -120,6 +120,14 @@ fn a_read_shows_that_the_former_holder_of_a_lock_is_still_there() {
         [contender(1), contender(2), lock(1), lock(2), get(at, "j/1", revision, from_ref(&first))]
     };
     judged(&[(&read(15, 2), None), (&read(40, 3), Some("was there at revision 3"))]);
+    let mut in_a_transaction = read(40, 3);
+    in_a_transaction[4] = in_txn(in_a_transaction[4].take());
+    let mut twin = lock(2);
+    (twin["lock"]["created"], twin["lock"]["revision"]) = (json!(2), json!(2));
+    judged(&[
+        (&in_a_transaction, Some("was there at revision 3")),
+        (&[contender(1), contender(2), lock(1), twin], Some("two keys got it with the number 2")),
+    ]);
 }
 
 const SECOND: u64 = 1_000_000;
