@@ -130,6 +130,9 @@ impl<'h> MessageCheck<'h> {
         counters.resumed += usize::from(self.watch.request.start_revision.is_some());
         counters.messages += self.watch.messages.len();
         for (place, message) in self.watch.messages.iter().enumerate() {
+            if self.confirms_end(place, message) {
+                continue;
+            }
             self.check_bounds(place, message)?;
             self.join_parts(place, message, counters)?;
             if message.created {
@@ -151,6 +154,16 @@ impl<'h> MessageCheck<'h> {
         counters.events += self.checked.events.len();
         self.check_start(compactions)?;
         Ok(self.checked)
+    }
+
+    /// Whether it answers the cancel of a watch that a compaction has just ended, as etcd does (WA-17).
+    fn confirms_end(&self, place: usize, message: &WatchMessage) -> bool {
+        let before = self.ended.filter(|end| end + 1 == place).map(|end| &self.watch.messages[end]);
+        before.is_some_and(|before| before.compact_revision.is_some())
+            && matches!(self.watch.end, WatchEnd::Canceled { asked: Some(asked) } if asked <= message.at)
+            && message.canceled
+            && !message.created
+            && message.events.is_empty()
     }
 
     /// Checks that the message which says that the watch exists is the first, and the end the last.

@@ -340,6 +340,12 @@ fn a_compaction_ends_those_that_need_what_is_gone_and_no_others() {
         let fault = fault_of(operations(), vec![watch]).expect_err("a fault");
         assert_eq!(fault.guarantee, Guarantee::Compaction, "{fault}");
     }
+    // etcd answers the cancel of a watch that it has ended.
+    for (asked, is_legal) in [(Some(Micros(201)), true), (None, false)] {
+        let end = WatchEnd::Canceled { asked };
+        let watch = Watch { end, ..from(2).compacted(4).cancels(6).watch() };
+        assert_eq!(fault_of(operations(), vec![watch]).is_ok(), is_legal);
+    }
     // What was before may be gone, too.
     let gone = watching(1, "a", "\0").from(4).created_at(6).at(200).prev();
     assert!(fault_of(operations(), vec![gone.tells(6, &[a4(), a5()]).watch()]).is_ok());
