@@ -350,6 +350,17 @@ impl World {
             let what = format!("n{} gives {id} the watch id {} again", member + 1, told.watch_id);
             return self.fail(Violation { invariant: Invariant::WatchIds, what });
         }
+        // No record would have it. Only progress is told to a stream as a whole.
+        if statuses.is_empty() && (told.created || told.canceled || told.watch_id != -1) {
+            let invariant =
+                if told.created { Invariant::WatchCreated } else { Invariant::WatchCancel };
+            let what = format!(
+                "n{} tells {id} of watch {}, which it does not have",
+                member + 1,
+                told.watch_id
+            );
+            return self.fail(Violation { invariant, what });
+        }
         if more {
             self.schedule_after(pace, Event::ReadStream { client, stream });
         }
