@@ -9,6 +9,7 @@ use tonic::Code;
 
 use crate::common::cluster::{assert_equal, leader, put_somehow, start_all, started};
 use crate::common::{Server, http_get, try_http_get, wait};
+use crate::directories::copy_all;
 use crate::membership::{ctl, id_of};
 
 /// Three members whose logs do not begin with the first entry any more.
@@ -140,6 +141,11 @@ async fn a_member_that_went_on_alone_takes_no_key_space_from_those_that_it_has_c
     let mut members = with_short_logs().await;
     members.iter_mut().for_each(Server::kill);
     let mut last = members.remove(0).with("--force-new-cluster");
+    for _ in 0..2 {
+        last.run();
+        last.kill();
+        fs::remove_file(last.data.join("member/forced")).unwrap(); // It is forced once more.
+    }
     last.run();
     last.kill();
     let store = last.data.join("member/store");
@@ -174,6 +180,10 @@ async fn a_member_that_is_alone_and_has_lost_entries_can_go_on_without_them() {
     let mut last = started(&[]).remove(0).with("--force-new-cluster");
     last.kill();
     last.run();
+    last.stop("TERM");
+    let (store, before) = (last.data.join("member/store"), last.data.with_file_name("store"));
+    copy_all(&store, &before);
+    last.run();
     let client = last.client().await;
     for key in 0..200 {
         client.put(&format!("k{key:03}"), "value").await.unwrap();
@@ -181,7 +191,8 @@ async fn a_member_that_is_alone_and_has_lost_entries_can_go_on_without_them() {
     last.kill();
     let newest = files(&last.data.join("member/wal")).pop().unwrap();
     damage(&newest, end(&newest) / 2);
-    fs::remove_dir_all(last.data.join("member/store")).unwrap();
+    // As if the key space had not been written since.
+    fs::remove_dir_all(&store).and_then(|()| fs::rename(before, &store)).unwrap();
     fs::remove_file(last.data.join("member/forced")).unwrap();
     last.run();
     assert!(last.log().contains("going on without the lost entries"), "{}", last.log());

@@ -7,11 +7,10 @@
 //! so, and ends.
 //!
 //! It happens once, though the flag may stay where it is: a file beside the data notes it. Otherwise the
-//! next restart would cut off members that were added since. The file has the ids of those that were cut off, a line
-//! each: a member that has lost its key space knows them from nowhere else.
+//! next restart would cut off members that were added since. Each member that was cut off gets a file, too, which
+//! stays when that one is removed: a member that has lost its key space knows them from nowhere else.
 
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::request;
@@ -21,11 +20,13 @@ use quorate_core::wal::Recovered;
 
 use super::datadir::DataDir;
 use super::member_list::replayed;
-use crate::serve::disk::{Disk, sync_directory};
+use crate::serve::disk::{Disk, make_empty_file};
 use crate::serve::storage::Storage;
 
 /// The file that notes it.
 const DONE: &str = "forced";
+/// Before the id of a member that was cut off.
+const LOST: &str = "cut-off-";
 
 /// Whether it was carried out in this directory.
 pub fn is_done(data: &DataDir) -> bool {
@@ -34,8 +35,9 @@ pub fn is_done(data: &DataDir) -> bool {
 
 /// The members that it has cut off. Whoever lists one of them has the history from before.
 pub fn lost(data: &DataDir) -> Vec<NodeId> {
-    let ids = fs::read_to_string(data.member().join(DONE)).unwrap_or_default();
-    ids.lines().filter_map(|id| u64::from_str_radix(id, 16).ok().map(NodeId)).collect()
+    let id = |name: &str| u64::from_str_radix(name.strip_prefix(LOST)?, 16).ok().map(NodeId);
+    let files = fs::read_dir(data.member()).into_iter().flatten().flatten();
+    files.filter_map(|file| id(file.file_name().to_str()?)).collect()
 }
 
 /// All members, if this one is to be cut off from the others. `members` are those of the store.
@@ -70,7 +72,7 @@ pub fn due(
     } else {
         tracing::info!("--force-new-cluster: this member is alone already");
     }
-    note_done(data, &[]).map(|()| None)
+    note(data, DONE).map(|()| None)
 }
 
 /// Appends the entry that makes it the only member. The log must be read anew afterwards.
@@ -91,18 +93,13 @@ pub fn cut_off(
     let mut plan = Vec::new();
     recovered.go_on_alone(request::found(stays.collect()), &mut plan);
     plan.iter().try_for_each(|op| disk.execute(op)).map_err(|failed| failed.to_string())?;
-    note_done(data, &lost)
+    lost.iter().try_for_each(|member| note(data, &format!("{LOST}{}", NodeId(member.id))))?;
+    note(data, DONE)
 }
 
-fn note_done(data: &DataDir, lost: &[Member]) -> Result<(), String> {
-    let done = data.member().join(DONE);
-    let ids: String = lost.iter().map(|member| format!("{}\n", NodeId(member.id))).collect();
-    let written = File::create(&done).and_then(|mut file| {
-        file.write_all(ids.as_bytes())?;
-        file.sync_all()?;
-        sync_directory(data.member())
-    });
-    written.map_err(|error| format!("cannot write {}: {error}", done.display()))
+fn note(data: &DataDir, name: &str) -> Result<(), String> {
+    let file = data.member().join(name);
+    make_empty_file(&file).map_err(|error| format!("cannot write {}: {error}", file.display()))
 }
 
 /// Applies all of the log: nobody is left who could have another one.

@@ -5,7 +5,8 @@
 //!     cluster-<id>-<number>   empty: whose this is; also beside the log
 //!     identity                which directory this is, and which ones the other members have
 //!     lock                    held exclusively while the process lives
-//!     forced, no-quota        empty: see `alone.rs` and `quota.rs`
+//!     forced, cut-off-ID      empty: see `alone.rs`
+//!     no-quota                empty: see `quota.rs`
 //!     wal/                    the log: what the member promised; elsewhere with --wal-dir
 //!     store/                  fjall: the durable copy of the key space, behind the log
 //!     snap/                   received snapshots
