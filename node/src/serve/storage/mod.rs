@@ -145,7 +145,8 @@ impl Storage {
                 self.rows.tree.drop_range::<&[u8], _>(..).map_err(fjall::Error::from)?;
                 self.rows.clear()?;
                 self.cleared = journal::list(&self.path)?.pop();
-                Ok(())
+                // The room for the snapshot was reckoned with theirs.
+                self.tables().release_former()
             }
             RefillStep::Sync => self.sync(),
         }
