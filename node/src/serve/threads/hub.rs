@@ -32,6 +32,8 @@ use crate::serve::threads::consensus::{TICK, passed};
 
 /// Requests of clients that may wait for the hub.
 const INBOX: usize = 65_536;
+/// Bytes of the longest message that clients of gRPC take.
+const LONGEST: usize = i32::MAX as usize;
 /// Bytes that may wait in a stream before the hub holds back its events.
 const QUEUE: usize = 2 << 20;
 /// The same for all streams together.
@@ -238,8 +240,15 @@ impl HubThread {
             let stream = of_stream[0].0;
             // None: the client has gone in the meantime.
             let Some(queue) = self.queues.get(&stream) else { continue };
-            let bytes = queue.put(of_stream.iter().map(|(_, message)| message));
-            if bytes > 0 {
+            let sent = of_stream.iter().map(|(_, message)| message);
+            let too_long = sent.clone().position(|message| message.encoded_len() > LONGEST);
+            let bytes = queue.put(sent.take(too_long.unwrap_or(usize::MAX)));
+            if too_long.is_some() {
+                queue.end(Status::resource_exhausted(
+                    "the events of one revision take more than 2 GiB: watch with `fragment`",
+                ));
+                self.accept(HubTask::Input(WatchInput::Close(stream)));
+            } else if bytes > 0 {
                 self.inputs.push_back(WatchInput::Drained { stream, bytes });
             }
         }
