@@ -122,6 +122,16 @@ fn a_read_shows_that_the_former_holder_of_a_lock_is_still_there() {
     judged(&[(&read(15, 2), None), (&read(40, 3), Some("was there at revision 3"))]);
     let mut in_a_transaction = read(40, 3);
     in_a_transaction[4] = in_txn(in_a_transaction[4].take());
+    // The holder looks at its key and removes it, and the next one has the lock from that revision on.
+    let mut unlocks = in_txn(get(40, "j/1", 3, from_ref(&first)));
+    let (asked, told) = (json!({"key": "j/1"}), json!({"revision": 4, "deleted": 1}));
+    let add = |list: &mut Value, part| list.as_array_mut().expect("a list").push(part);
+    add(&mut unlocks["request"]["txn"]["success"], json!({"delete_range": asked}));
+    add(&mut unlocks["outcome"]["ok"]["txn"]["responses"], json!({"delete_range": told}));
+    unlocks["outcome"]["ok"]["txn"]["revision"] = json!(4);
+    let mut next = lock(2);
+    (next["lock"]["revision"], next["lock"]["returned"]) = (json!(4), json!(60));
+    judged(&[(&[contender(1), contender(2), lock(1), next, unlocks], None)]);
     let mut twin = lock(2);
     (twin["lock"]["created"], twin["lock"]["revision"]) = (json!(2), json!(2));
     judged(&[

@@ -591,6 +591,10 @@ fn one_grant_is_not_revoked_many_times() {
     let revokes = (2..9).map(|number| revoked(number, 20 * number, 1));
     let history = history([granted(1, 0, 1)].into_iter().chain(revokes).collect());
     assert!(matches!(guided::judge(&history, Budget::default()), Verdict::Illegal(_)));
+    let in_turns =
+        (1..9).map(|n| if n % 2 == 1 { granted(n, 20 * n, 1) } else { revoked(n, 20 * n, 1) });
+    let verdict = guided::judge(&crate::build::history(in_turns.collect()), Budget::default());
+    assert!(matches!(verdict, Verdict::Linearizable(_)), "{verdict}");
 }
 
 fn granted(number: u64, at: u64, revision: i64) -> Operation {
