@@ -64,6 +64,7 @@ fn check_branches(file: &[u8]) {
     };
     let mut page = 3 * 4096;
     while page < file.len() {
+        assert!(!is_branch(page) || count(page) >= 2, "etcd takes no branch with one child");
         for nth in (0..count(page)).filter(|_| is_branch(page)) {
             let child = word(page + 16 + 16 * nth + 8) * 4096;
             assert_eq!(key(page, nth), key(child, 0), "a branch leads to another page");
@@ -211,6 +212,18 @@ fn a_member_with_quotes_in_its_name_is_backed_up() {
     store.apply(&[Entry { index: Index(1), term: Term(1), command }]);
     let (file, name) = (at_once(&store), br#""name":"the \"first\"""#);
     assert!(file.windows(name.len()).any(|here| here == name));
+}
+
+/// Each value has a leaf, and 123 leaves fill a branch.
+#[test]
+fn the_last_leaf_is_not_alone_in_its_branch() {
+    let mut node = Node::new();
+    for keys in 1..=130 {
+        node.put(&format!("k{keys}"), &"x".repeat(5000));
+        let file = at_once(&node.store);
+        check_branches(&file);
+        assert_eq!(hash(&restore(file, None).unwrap()), hash(&node.store), "{keys} keys");
+    }
 }
 
 /// Some of these values end where their page does.

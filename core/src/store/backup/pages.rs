@@ -148,8 +148,11 @@ impl Tree {
     pub fn finish(mut self, pages: &mut Pages) -> u64 {
         let mut level = 0;
         while level + 1 < self.0.len() {
-            self.end_page(pages, level);
+            // Whether it fits or not: alone in a new branch, it would make etcd panic when it deletes there.
+            let node = take(&mut self.0[level]);
+            let child = Kind::Child(pages.add(level, &node));
             level += 1;
+            self.0[level].push(pages, &node.first, &[], child);
         }
         pages.add(level, &self.0[level])
     }
@@ -162,16 +165,7 @@ impl Tree {
         if !self.0[level].has_room(level, size) {
             self.end_page(pages, level);
         }
-        let node = &mut self.0[level];
-        if node.items.is_empty() {
-            node.first.extend_from_slice(key);
-        }
-        if !pages.are_counted() {
-            node.data.extend_from_slice(key);
-            node.data.extend_from_slice(value);
-        }
-        node.items.push(Item { key: short(key.len()), value: short(value.len()), kind });
-        node.size += size;
+        self.0[level].push(pages, key, value, kind);
     }
 
     /// Adds the page of this level to the file, and its first key to the level above.
@@ -189,6 +183,18 @@ impl Node {
     fn has_room(&self, level: usize, size: usize) -> bool {
         let least = if level == 0 { 1 } else { 2 };
         self.items.len() < least || HEAD + self.size + size <= PAGE
+    }
+
+    fn push(&mut self, pages: &Pages, key: &[u8], value: &[u8], kind: Kind) {
+        if self.items.is_empty() {
+            self.first.extend_from_slice(key);
+        }
+        if !pages.are_counted() {
+            self.data.extend_from_slice(key);
+            self.data.extend_from_slice(value);
+        }
+        self.items.push(Item { key: short(key.len()), value: short(value.len()), kind });
+        self.size += ELEMENT + key.len() + value.len();
     }
 
     fn clear(&mut self) {
