@@ -1,10 +1,10 @@
 //! Backups that are made in steps, while the store goes on changing; and the way back.
 
 use bytes::Bytes;
-use quorate_core::api::etcdserverpb::{AuthRoleAddRequest, Member};
-use quorate_core::api::wire::AuthCommand;
+use quorate_core::api::etcdserverpb::{AuthRoleAddRequest, LeaseGrantRequest, Member};
 use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::{AuthCommand, LeaseCheckpoint, LeaseRemaining};
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::request;
@@ -14,6 +14,7 @@ use quorate_core::store::{
 use quorate_core::types::{ClusterId, Index, Term};
 
 use crate::store::support::Node;
+use crate::store::users::add_user;
 
 /// The file, if nothing happens meanwhile.
 pub fn at_once(store: &Store) -> Vec<u8> {
@@ -212,6 +213,20 @@ fn a_member_with_quotes_in_its_name_is_backed_up() {
     store.apply(&[Entry { index: Index(1), term: Term(1), command }]);
     let (file, name) = (at_once(&store), br#""name":"the \"first\"""#);
     assert!(file.windows(name.len()).any(|here| here == name));
+}
+
+#[test]
+fn leases_and_users_are_written_as_an_etcd_with_its_defaults_writes_them() {
+    let mut node = Node::new();
+    node.answer(Action::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 100 })).unwrap();
+    let left = LeaseRemaining { id: 7, since: node.store.applied().index.0, remaining: Some(9) };
+    node.run(Action::LeaseCheckpoint(LeaseCheckpoint { leases: vec![left] }));
+    assert!(node.store.leases().all(|(_, span)| span.remaining.is_some()));
+    node.answer(add_user("ann")).unwrap();
+    let database = Database::open(Bytes::from(at_once(&node.store))).unwrap();
+    let first = |name| database.bucket(name).unwrap().unwrap().next_pair().unwrap().unwrap().value;
+    assert_eq!(first("lease")[..], [0x08, 7, 0x10, 100], "its id and its TTL");
+    assert!(first("authUsers").ends_with(&[0x22, 0]), "empty options");
 }
 
 /// Each value has a leaf, and 123 leaves fill a branch.

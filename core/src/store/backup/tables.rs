@@ -105,7 +105,8 @@ fn roles_and_users(store: &Store) -> (Pairs, Pairs) {
             Ok(RowKey::User(name)) => {
                 let user = wire::User::decode(value).expect("a store writes what it can read");
                 let wire::User { password, no_password, roles, .. } = user;
-                let options = no_password.then_some(UserAddOptions { no_password });
+                // Up to 3.5.7, etcd panics at a user without them.
+                let options = Some(UserAddOptions { no_password });
                 users.push((
                     copy(name),
                     encoded(&User { name: copy(name), password, roles, options }),
@@ -131,8 +132,8 @@ fn roles_and_users(store: &Store) -> (Pairs, Pairs) {
 
 fn leases(store: &Store) -> Pairs {
     let lease = |(id, span): (LeaseId, Span)| {
-        let remaining = span.remaining.map_or(0, |left| left.0);
-        let lease = Lease { id: id.0, ttl: span.ttl.0, remaining };
+        // An etcd without checkpoints would never forget one, and give that much at each renewal.
+        let lease = Lease { id: id.0, ttl: span.ttl.0, remaining: 0 };
         (number(id.0.cast_unsigned()), encoded(&lease))
     };
     store.leases().map(lease).collect()
