@@ -229,6 +229,19 @@ fn leases_and_users_are_written_as_an_etcd_with_its_defaults_writes_them() {
     assert!(first("authUsers").ends_with(&[0x22, 0]), "empty options");
 }
 
+#[test]
+fn a_value_that_no_snapshot_could_carry_is_refused() {
+    for (mib, fits) in [(32, true), (33, false)] {
+        let mut node = Node::new();
+        node.put("key", &"x".repeat(mib << 20));
+        let refused = restore(at_once(&node.store), None).err();
+        assert_eq!(
+            refused.map(|why| why.contains("revision 2 has 33 MiB")),
+            (!fits).then_some(true)
+        );
+    }
+}
+
 /// Each value has a leaf, and 123 leaves fill a branch.
 #[test]
 fn the_last_leaf_is_not_alone_in_its_branch() {

@@ -27,6 +27,7 @@ use crate::api::authpb::permission::Type;
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::api::wire;
 use crate::digest::Digest;
+use crate::request::LARGEST_REQUEST_BYTES;
 use crate::store::alarms::Alarm;
 use crate::store::cluster::Cluster;
 use crate::store::rows::{Position, Row, RowKey};
@@ -37,6 +38,9 @@ use crate::types::{Index, LeaseId, LogId, NodeId, Seconds, Term};
 const HIGHEST: i64 = 9_100_000_000_000_000_000;
 /// The highest to which a store is raised: so its own backups can be restored for as long.
 const HIGHEST_RAISED: i64 = 9_000_000_000_000_000_000;
+
+/// Bytes of a pair that still fit into a part of a snapshot. etcd has no bound.
+const LARGEST_RECORD: usize = LARGEST_REQUEST_BYTES + (512 << 10);
 
 /// The entry at which a restored store stands, and behind which its log begins.
 pub const RESTORED: LogId = LogId { index: Index(1), term: Term(1) };
@@ -61,6 +65,13 @@ impl Store {
         let mut loader = Loader::behind(position);
         let mut records = required(database, KEYS)?;
         while let Some(pair) = records.next_pair()? {
+            if pair.value.len() > LARGEST_RECORD {
+                let (at, size) = (main_of(&pair.key), pair.value.len() >> 20);
+                return Err(damage(format!(
+                    "a pair of revision {at} has {size} MiB, and members can send each other at most 32: delete \
+                     it, compact, and save again"
+                )));
+            }
             // A restored etcd whose revision was raised has an empty record at the new revision.
             if !pair.value.is_empty() {
                 loader.row(&record_key(&pair.key), &pair.value)?;
