@@ -16,11 +16,12 @@ use crate::ctl::Failure;
 use crate::ctl::snapshot::Draft;
 use crate::serve::config::texts;
 use crate::serve::config::url::Url;
+use crate::serve::disk::make_directory;
 use crate::serve::start::datadir::DataDir;
 use crate::serve::start::founders::Founders;
 use crate::serve::start::key_space::{defragment_stopped, read_without_log};
 use crate::serve::start::load::read_stopped;
-use crate::serve::start::restored::Target;
+use crate::serve::start::restored::{DRAFT, Target};
 
 /// Bytes of records that are written at once.
 const STEP: usize = 2 << 20;
@@ -124,9 +125,12 @@ fn steps_for_all(data: &Path, members: &BTreeMap<String, Vec<Url>>) -> String {
     text
 }
 
-/// The same keys at the beginning of a new cluster: by way of a backup beside the data directory.
+/// The same keys at the beginning of a new cluster: by way of a backup in the new data directory.
 fn begin_anew(store: &Store, members: Vec<Member>, data: &Path) -> Result<Store, Failure> {
-    let mut draft = Draft::create(&data.with_extension("backup"))?;
+    let unfinished = data.join(DRAFT);
+    let made = make_directory(&unfinished);
+    made.map_err(|error| failed(format!("cannot write {}: {error}", unfinished.display())))?;
+    let mut draft = Draft::create(&unfinished.join("backup"))?;
     write(store, &mut draft)?;
     let file = draft.reopen()?;
     let database = Database::open(BackupFile::new(file).map_err(failed)?).map_err(failed)?;
