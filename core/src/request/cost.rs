@@ -40,11 +40,13 @@ fn of_put(put: &PutRequest) -> u64 {
     PAIR + (put.key.len() + put.value.len()) as u64
 }
 
-/// The value is stored twice: in its key, and in the event.
+/// The value is stored twice: in its key, and in the event. Each directory above may be new.
 fn of_v2(change: &V2Change) -> u64 {
     match &change.change {
         Some(Change::Put(put) | Change::Append(put)) => {
-            PAIR + 2 * (change.path.len() + put.value.len()) as u64
+            let ends = change.path.match_indices('/').map(|(end, _)| end).filter(|end| *end > 0);
+            let directories: u64 = ends.map(|end| PAIR + end as u64).sum();
+            directories + PAIR + 2 * (change.path.len() + put.value.len()) as u64
         }
         Some(Change::Delete(_) | Change::Expire(_)) | None => 0,
     }

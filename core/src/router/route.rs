@@ -159,6 +159,7 @@ impl Route {
         match &self.stage {
             Stage::Propose(Action::Put(put)) => put.key.len() + put.value.len(),
             Stage::Propose(Action::Txn(txn)) => txn.encoded_len(),
+            Stage::Propose(action @ Action::V2Change(_)) => cost(action) as usize,
             Stage::Propose(_)
             | Stage::Proposed(_)
             | Stage::Refused

@@ -56,6 +56,17 @@ fn large_values_leave_a_short_history() {
 }
 
 #[test]
+fn the_quota_is_asked_for_all_directories_that_a_put_may_make() {
+    let (mut node, path) = (Node::new(), format!("/{}{}", "n".repeat(3000), "/a".repeat(90)));
+    let change = Some(Change::Put(put("")));
+    let action = Action::V2Change(V2Change { path: v2_path(&path), change });
+    let (before, cost) = (node.store.size_in_use(), request::cost(&action));
+    node.answer(action).unwrap();
+    let grown = node.store.size_in_use() - before;
+    assert!((cost / 2..=cost).contains(&grown), "{grown} bytes for {cost}");
+}
+
+#[test]
 fn each_change_does_what_etcd_does() {
     let mut node = Node::new();
     let is = |exists| V2Put { exists: Some(exists), ..put("v") };
