@@ -12,7 +12,7 @@ use tonic::Code;
 use crate::common::front::Front;
 use crate::common::raw::Connection;
 use crate::common::watch::{Stream, one};
-use crate::common::{Client, SOON, Server};
+use crate::common::{Client, SOON, Server, http_post_with, wait};
 
 /// A member, a proxy, and a client of that which watches `k`.
 async fn watched(flags: &[&str]) -> (Server, Front, Stream) {
@@ -61,6 +61,36 @@ async fn a_watch_request_that_cannot_be_read_or_passed_on_ends_its_own_stream() 
     large.create(one(&"k".repeat(512 << 10)));
     assert_eq!(large.next().await.unwrap_err().code(), Code::ResourceExhausted);
     hears(&proxy, &mut witness).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_so_many_streamed_ranges_are_under_way() {
+    let mut member = Server::cluster(3).remove(0); // It lets them wait.
+    member.start();
+    wait("its port", || member.try_get("/livez").ok());
+    let proxy = Front::start("grpc-proxy", &[&member.client_url], &[]);
+    let client = Client::connect(&proxy.url()).await.kv;
+    let range = RangeRequest { key: "r".into(), ..Default::default() };
+    let ask = |_| Box::pin(async { client.clone().range_stream(range.clone()).await });
+    let first =
+        tokio::time::timeout(SOON, futures_util::future::select_all((0..257).map(ask))).await;
+    assert_eq!(first.unwrap().0.unwrap_err().message(), "etcdserver: too many requests");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_no_call_of_grpc_does_not_reach_the_member() {
+    let mut member = Server::single().with("--enable-v2");
+    member.run();
+    let proxy = Front::start("grpc-proxy", &[&member.client_url], &["--namespace=app/"]);
+    let mut connection = Connection::open(&proxy.url()).await;
+    let mut call = connection.stream("/v2/keys/outside?value=x").await;
+    call.send(&RangeRequest::default());
+    call.finish();
+    assert!(call.next::<TxnResponse>().await.unwrap_err().message().contains("no call of gRPC"));
+    assert_eq!(member.get("/v2/keys/outside").0, 404);
+    let headers = format!("Content-Type: application/grpc\r\nX: {}", "x".repeat(100_000));
+    http_post_with(&proxy.url(), "/etcdserverpb.KV/Range", &headers, "\0\0\0\0\0");
+    assert!(!proxy.log().contains("calls go to another member"), "{}", proxy.log());
 }
 
 /// Together they are more than the room for large requests.

@@ -28,6 +28,7 @@ use std::time::Duration;
 use quorate_core::actors;
 use quorate_core::api::Unavailable;
 use quorate_core::proxy::{Cache, Namespace};
+use tokio::sync::Semaphore;
 use tokio::sync::watch as signal;
 use tonic::Status;
 
@@ -50,6 +51,9 @@ use crate::tls::server::Server;
 
 /// How long calls may take to end when the proxy stops.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// Streamed ranges and backups at a time. Each one that is not read takes 2 MiB of the 2 GiB that the connection to a member
+/// may hold.
+const DOWNLOADS: usize = 256;
 
 /// What all calls share.
 pub struct Proxy {
@@ -71,6 +75,8 @@ pub struct Proxy {
     limit: usize,
     /// The large requests that are under way.
     received: AllReceived,
+    /// Places for streamed ranges and backups.
+    downloads: Arc<Semaphore>,
 }
 
 impl Proxy {
@@ -134,6 +140,7 @@ async fn serve(config: Config) -> Result<(), String> {
         is_readonly: config.is_readonly,
         limit: config.http.message,
         received: AllReceived::default(),
+        downloads: Arc::new(Semaphore::new(DOWNLOADS)),
     });
     let connections = actors::Connections::of_clients(descriptors::shares().clients);
     let connections = Connections::new("clients", connections);

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::stream;
 use http::uri::PathAndQuery;
-use http::{Request, Response};
+use http::{Request, Response, Version};
 use hyper::body::Incoming;
 use prost::Message;
+use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::{RangeRequest, RangeStreamResponse};
 use quorate_core::api::v3electionpb::{LeaderRequest, LeaderResponse};
 use quorate_core::proxy::Keyed;
@@ -31,8 +32,11 @@ use crate::codec::Codec;
 use crate::listener::Handler;
 use crate::ports::{STREAMS, WAITING, correct_too_large, is_grpc};
 use crate::received::Source;
+use crate::service::status;
 use crate::stream::Remote;
 
+/// Where the paths of calls begin. A member has others, which know no namespace.
+const PACKAGES: [&str; 4] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb.", "/grpc.health."];
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 /// Calls that are answered with a stream.
@@ -150,6 +154,13 @@ impl Proxy {
         let Some(path) = request.uri().path_and_query().cloned() else {
             return Status::unimplemented("a call without a method").into_http();
         };
+        // Headers of HTTP/1 may be so long that the member would close the connection of all clients.
+        let is_call = request.version() == Version::HTTP_2
+            && path.query().is_none()
+            && PACKAGES.iter().any(|package| path.path().starts_with(package));
+        if !is_call {
+            return Status::unimplemented("no call of gRPC to etcd, over HTTP/2").into_http();
+        }
         if self.is_readonly && !is_reading(path.path()) {
             let why = "this proxy is for reading only (--proxy=readonly)";
             return Status::permission_denied(why).into_http();
@@ -211,12 +222,17 @@ impl ServerStreamingService<Bytes> for Many {
         Box::pin(async move {
             let (metadata, _, message) = request.into_parts();
             let message = inside(&proxy, message)?;
-            let opening = proxy.upstream.server_streaming(&path, &metadata, message);
             let endless = ENDLESS.contains(&path.path());
+            let place = (!endless).then(|| Arc::clone(&proxy.downloads).try_acquire_owned());
+            let place = place.transpose().map_err(|_| status(Unavailable::TooManyRequests))?;
+            let opening = proxy.upstream.server_streaming(&path, &metadata, message);
             let answers = if endless { proxy.until_stop(opening).await } else { opening.await }?;
             let stopping = endless.then(|| Arc::clone(&proxy));
             Ok(answers.map(|answers| {
-                let translated = Box::pin(answers.map(move |answer| outside(&proxy, answer?)));
+                let translated = Box::pin(answers.map(move |answer| {
+                    let _until_the_end = &place;
+                    outside(&proxy, answer?)
+                }));
                 match stopping {
                     Some(proxy) => ending_at_stop(translated, proxy),
                     None => translated,
