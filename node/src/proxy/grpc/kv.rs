@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http::uri::PathAndQuery;
 use prost::Message;
 use quorate_core::api::KeyRange;
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, PutRequest, PutResponse, RangeRequest,
@@ -23,6 +24,7 @@ use quorate_core::api::v3electionpb::{
 };
 use quorate_core::api::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use quorate_core::proxy::{Keyed, touched};
+use quorate_core::request::{TxnKind, txn_kind};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
@@ -174,7 +176,13 @@ impl Call<'_> {
     async fn txn(&self, mut message: Bytes) -> Result<Response<Bytes>, Status> {
         message =
             self.proxy.namespace.inside(decoded::<TxnRequest>(message)?).encode_to_vec().into();
-        let response = self.ask(message.clone()).await?;
+        let mut response = self.ask(message.clone()).await?;
+        if self.proxy.is_ordered
+            && self.is_old(response.get_ref())
+            && let Some(newest) = linearizable(decoded(message.clone())?)
+        {
+            response = self.ask(newest).await?;
+        }
         let request: TxnRequest = decoded(message)?;
         let answer: TxnResponse = decoded(response.get_ref().clone())?;
         let header = answer.header.unwrap_or_default();
@@ -222,6 +230,19 @@ impl Call<'_> {
     fn seen(&self, response: &Bytes) {
         self.proxy.cache().seen(header(response));
     }
+}
+
+/// The same transaction with reads that are not serializable; none unless all of them were.
+fn linearizable(mut txn: TxnRequest) -> Option<Bytes> {
+    if txn_kind(&txn) != TxnKind::SerializableRead {
+        return None;
+    }
+    for operation in txn.success.iter_mut().chain(&mut txn.failure) {
+        if let Some(Op::RequestRange(range)) = &mut operation.request {
+            range.serializable = false;
+        }
+    }
+    Some(txn.encode_to_vec().into())
 }
 
 /// The header of any answer: it is the first field of all of them, and the others are passed over.

@@ -120,8 +120,8 @@ impl Kind {
         match path {
             WATCH => Self::Watch,
             KEEP_ALIVE => Self::KeepAlive,
-            RANGE_STREAM => Self::Stream((inside::<RangeRequest>, page_outside)),
-            OBSERVE => Self::Stream((inside::<LeaderRequest>, outside::<LeaderResponse>)),
+            RANGE_STREAM => Self::Stream((range_inside, page_outside)),
+            OBSERVE => Self::Stream((inside::<LeaderRequest>, leader_outside)),
             path if STREAMING.contains(&path) => Self::Stream((same, same)),
             _ => Self::One,
         }
@@ -136,8 +136,17 @@ fn inside<M: Message + Default + Keyed>(proxy: &Proxy, message: Bytes) -> Result
     Ok(proxy.namespace.inside(decoded::<M>(message)?).encode_to_vec().into())
 }
 
-fn outside<M: Message + Default + Keyed>(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
-    Ok(proxy.namespace.outside(decoded::<M>(message)?).encode_to_vec().into())
+/// Its pages cannot be taken back if they turn out to be old.
+fn range_inside(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
+    let mut range: RangeRequest = decoded(message)?;
+    range.serializable &= !proxy.is_ordered;
+    Ok(proxy.namespace.inside(range).encode_to_vec().into())
+}
+
+fn leader_outside(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
+    let leader: LeaderResponse = decoded(message)?;
+    leader.header.into_iter().for_each(|header| proxy.cache().seen(header));
+    Ok(proxy.namespace.outside(leader).encode_to_vec().into())
 }
 
 /// A page of a range. Later reads are not to be answered with anything older.
