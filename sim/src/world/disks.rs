@@ -129,6 +129,7 @@ impl World {
         let host = &mut self.hosts[member];
         host.copy = (!alone).then(|| Box::new(host.data.clone()));
         host.copy_is_rotten = host.rotten;
+        host.copy_has_log = host.founded;
         host.copy_lacks_store = host.store_lost;
         self.schedule_after(MILLI, Event::Start { host: member });
     }
@@ -138,6 +139,11 @@ impl World {
     /// state.
     pub(super) fn bring_copy_back(&mut self, member: usize) {
         let Some(copy) = self.hosts[member].copy.take() else { return };
+        // A copy from before the first log was whole is as good as no directory.
+        if !self.hosts[member].copy_has_log {
+            self.wipe(member);
+            return self.schedule_after(MILLI, Event::Start { host: member });
+        }
         self.introduce_to_all(member);
         let others = (0..self.hosts.len())
             .filter(|other| *other != member && !self.hosts[*other].in_reserve);

@@ -75,6 +75,8 @@ pub struct Host {
     pub copy: Option<Box<DataDirectory>>,
     /// Whether a bit of that copy has turned over.
     pub copy_is_rotten: bool,
+    /// Whether its log was founded by then.
+    pub copy_has_log: bool,
     /// Whether that copy has no key space.
     pub copy_lacks_store: bool,
     /// Whether it has refused to start, or was refused. It stays down for good.
@@ -216,6 +218,7 @@ impl Host {
             data_lost: false,
             copy: None,
             copy_is_rotten: false,
+            copy_has_log: false,
             copy_lacks_store: false,
             retired: in_reserve,
             in_reserve,
