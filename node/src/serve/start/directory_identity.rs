@@ -91,13 +91,20 @@ impl DirectoryIdentity {
     /// Ends this process: the members in `by` know a newer state of this member.
     pub fn give_up(&self, by: &[NodeId], why: Refusal) -> ! {
         let (root, member) = (self.root.display(), self.identity.member);
-        if why == Refusal::Removed {
+        // A member that has joined may have promised something, so its files must stay.
+        let joined = self.has_joined();
+        if why == Refusal::Removed && joined {
             end_removed(&self.root, member);
         }
         let by = by.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
         let replace = &self.replace;
         let sentence = match why {
-            Refusal::Seen | Refusal::Replaced | Refusal::Removed => format!(
+            Refusal::Removed => format!(
+                "member {member}, for which this start took itself, was removed from its cluster; if it was \
+                 added again, start it with --initial-cluster-state existing and an empty --data-dir: should \
+                 it have had these, a member that is behind has told it the former id, so try again"
+            ),
+            Refusal::Seen | Refusal::Replaced => format!(
                 "{root} is not the data directory with which member {member} took part in its \
                  cluster ({by} remembers another one), and what it promised there would be \
                  forgotten: bring that data directory back, with its file member/identity, and start this \
@@ -111,8 +118,6 @@ impl DirectoryIdentity {
                  member: {replace}"
             ),
         };
-        // A member that has joined may have promised something, so its files must stay.
-        let joined = self.has_joined();
         let leave = || {
             if !joined {
                 self.founding.undo();
