@@ -140,7 +140,9 @@ impl DirectoryIdentity {
     }
 
     fn lock(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        // Whoever has it may be saving, and the thread that hears other members must not wait for a disk.
+        let wait = || self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+        self.memory.try_lock().unwrap_or_else(|_| tokio::task::block_in_place(wait))
     }
 }
 
