@@ -39,7 +39,9 @@ pub async fn join(
     acceptor: OnceJoined,
     voters: Option<watch::Receiver<BTreeSet<NodeId>>>,
 ) {
-    if !member.directory.has_joined() {
+    if member.directory.has_joined() {
+        drop(voters); // Or they would be asked for each second, for ever.
+    } else {
         ask_others(&member.directory, &peers, voters).await;
         member.directory.join();
     }
