@@ -29,6 +29,7 @@ pub use self::member::{Member, Renewal};
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_core::actors;
@@ -37,6 +38,7 @@ use quorate_core::types::NodeId;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use crate::connections::Connections;
 use crate::hosts::Hosts;
@@ -134,6 +136,8 @@ fn abort_on_panic() {
 }
 
 fn serve_on(runtimes: &Runtimes, config: &Config) -> Result<(), String> {
+    let runs = Arc::new(AtomicBool::new(false));
+    let signalled = runtimes.clients.spawn(end_start_at_signal(Arc::clone(&runs)));
     let ports = Ports::bind(config, runtimes)?;
     let security = Security::read(config)?;
     let data = DataDir::open(&config.data_dir, config.wal_dir.as_deref())?;
@@ -157,6 +161,7 @@ fn serve_on(runtimes: &Runtimes, config: &Config) -> Result<(), String> {
     });
     let (answers, wakeup) =
         AnswerQueue::new().map_err(|error| format!("cannot make a pipe: {error}"))?;
+    runs.store(true, Ordering::SeqCst);
     let (member, threads) = Threads::start(config, state, data.snap(), &peers, answers)?;
     let publish =
         publish(Arc::clone(&member), config.name.clone(), texts(&config.advertise_client));
@@ -169,7 +174,7 @@ fn serve_on(runtimes: &Runtimes, config: &Config) -> Result<(), String> {
         }
         join(joining, others, once_joined, voters).await;
     });
-    let signalled = runtimes.clients.block_on(async {
+    let served = runtimes.clients.block_on(async {
         tokio::spawn(deliver_answers(Arc::clone(&member), wakeup));
         tokio::spawn(publish);
         if let Some(retention) = config.space.retention {
@@ -182,11 +187,23 @@ fn serve_on(runtimes: &Runtimes, config: &Config) -> Result<(), String> {
         tokio::spawn(v2::end_keys(Arc::clone(&member)));
         tokio::spawn(wake_hub_for_leader(Arc::clone(&member)));
         tokio::spawn(systemd::watchdog());
-        ports.serve(&runtimes.members, (&member, &peers), acceptor, (config, security)).await
+        ports
+            .serve(&runtimes.members, (&member, &peers), acceptor, (config, security), signalled)
+            .await
     });
     threads.stop(&member);
     tracing::info!("stopped");
-    signalled
+    served
+}
+
+/// Waits for the signal to end. Until the member `runs`, that ends the process at once, which is safe at any moment. The first
+/// process of a container would not hear of a signal for which nobody waits.
+async fn end_start_at_signal(runs: Arc<AtomicBool>) -> Result<&'static str, String> {
+    let signal = wait_for_signal().await?;
+    if !runs.load(Ordering::SeqCst) {
+        observe::logging::end(format_args!("stopping after {signal}, before the start is over"));
+    }
+    Ok(signal)
 }
 
 /// The ports of clients and of members.
@@ -218,6 +235,7 @@ impl Ports {
         (member, peers): (&Arc<Member>, &Arc<Peers>),
         acceptor: OnceJoined,
         (config, security): (&Config, Security),
+        signalled: JoinHandle<Result<&'static str, String>>,
     ) -> Result<(), String> {
         let (stop, stopped) = watch::channel(false);
         // Connections between members never end by themselves, so there is no time to wait for
@@ -247,7 +265,7 @@ impl Ports {
         let clients = tokio::spawn(self.clients.serve(port, connections, settings, end));
         let mut ended = Ok(());
         tokio::select! {
-            signal = wait_for_signal() => tracing::info!("stopping after {}", signal?),
+            Ok(signal) = signalled => tracing::info!("stopping after {}", signal?),
             () = member.releases.too_early() => ended = start::load::check_release(&member.store()),
             () = member.removed() => {
                 let id = member.identity.member;

@@ -329,6 +329,8 @@ async fn a_member_that_looks_for_its_cluster_says_so() {
         let page = try_http_get(&added.client_url, "/health").ok()?;
         (page.0 == 503 && page.1.contains(reason)).then_some(())
     });
+    assert!(added.stop("TERM").success(), "{}", added.log());
+    added.start();
     members[0].run();
     added.wait_ready();
     members.push(added);
