@@ -12,6 +12,7 @@
 //!
 //! Not here: which URLs ask for TLS (`serve/config/`), who a certificate logs in.
 
+mod addresses;
 pub mod client;
 mod explain;
 pub mod files;

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use tokio::net::lookup_host;
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
@@ -110,33 +109,4 @@ pub fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
         return false;
     };
     verify_server_name(&parsed, &name).is_ok()
-}
-
-/// Checks that a certificate fits the address that its owner connects from. One without any name
-/// always does. Otherwise the address must be in it, or be that of a host in it.
-///
-/// **Departure**: etcd looks up which name an address has, and holds that against names with a
-/// wildcard. Here such a certificate fits every address.
-pub async fn check_address(
-    certificate: &CertificateDer<'_>,
-    address: IpAddr,
-) -> Result<(), String> {
-    let names = names_in(certificate);
-    let Names { hosts, addresses } = &names;
-    let wildcard = hosts.iter().any(|host| host.starts_with("*."));
-    let nameless = hosts.is_empty() && addresses.is_empty();
-    if nameless || wildcard || addresses.contains(&address.to_canonical()) {
-        return Ok(());
-    }
-    for host in hosts {
-        let found = lookup_host((host.as_str(), 0)).await;
-        let mut found = found.into_iter().flatten();
-        if found.any(|found| found.ip().to_canonical() == address.to_canonical()) {
-            return Ok(());
-        }
-    }
-    Err(format!(
-        "its certificate is for {names}, and it comes from {address} (to accept it anyway: \
-         --peer-skip-client-san-verification)"
-    ))
 }

@@ -8,6 +8,7 @@ use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::{self};
 
+use super::addresses::Addresses;
 use super::explain::of_certificate;
 use super::reload::Reloaded;
 use super::{Options, Pair, explain, files, names, trust};
@@ -19,14 +20,15 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 /// Begins TLS on accepted connections.
 pub struct Server {
     config: Reloaded<ServerConfig>,
-    checks_address: bool,
+    /// None if addresses are not checked.
+    addresses: Option<Addresses>,
 }
 
 impl Server {
     /// Reads the files that the options name.
     pub fn new(options: Options) -> Result<Self, String> {
-        let (files, checks_address) = (options.files(), options.checks_address);
-        Ok(Self { config: Reloaded::new(files, move || configure(&options))?, checks_address })
+        let (files, addresses) = (options.files(), options.checks_address.then(Addresses::default));
+        Ok(Self { config: Reloaded::new(files, move || configure(&options))?, addresses })
     }
 
     /// Begins TLS with whoever has connected. An error says why that failed.
@@ -34,11 +36,11 @@ impl Server {
         let acceptor = TlsAcceptor::from(self.config.get());
         let stream = acceptor.accept(stream).await.map_err(|error| explain(&error))?;
         let (socket, session) = stream.get_ref();
-        if self.checks_address
+        if let Some(addresses) = &self.addresses
             && let (Ok(from), Some([certificate, ..])) =
                 (socket.peer_addr(), session.peer_certificates())
         {
-            names::check_address(certificate, from.ip()).await?;
+            addresses.check(&names::names_in(certificate), from.ip()).await?;
         }
         Ok(Stream::Tls(Box::new(stream.into())))
     }

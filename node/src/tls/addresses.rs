@@ -1,0 +1,99 @@
+//! Whether a member's certificate fits the address that it connects from.
+//!
+//! One without any name always does. Otherwise the address must be in it, or be that of a host in it. A lookup may take
+//! longer than the other member waits for its answer. So it goes on when that one has gone, and what it has found counts
+//! for the next attempts.
+//!
+//! **Departure**: etcd looks up which name an address has, and holds that against names with a
+//! wildcard. Here such a certificate fits every address.
+//!
+//! Not here: whether the certificate can be trusted, which is checked before (`trust.rs`).
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::net::lookup_host;
+
+use super::names::Names;
+
+/// How long an address counts as that of a host.
+const REMEMBERED: Duration = Duration::from_secs(60);
+
+/// The addresses that hosts were found to have, and when.
+#[derive(Clone, Default)]
+pub struct Addresses(Arc<Mutex<BTreeMap<(String, IpAddr), Instant>>>);
+
+impl Addresses {
+    /// Refuses a certificate with these names from this address.
+    pub async fn check(&self, names: &Names, address: IpAddr) -> Result<(), String> {
+        if self.fits(names, address.to_canonical(), look_up).await {
+            return Ok(());
+        }
+        Err(format!(
+            "its certificate is for {names}, and it comes from {address} (to accept it anyway: \
+             --peer-skip-client-san-verification)"
+        ))
+    }
+
+    async fn fits<F>(&self, names: &Names, address: IpAddr, look_up: impl Fn(String) -> F) -> bool
+    where
+        F: Future<Output = Vec<IpAddr>> + Send + 'static,
+    {
+        let Names { hosts, addresses } = names;
+        let wildcard = hosts.iter().any(|host| host.starts_with("*."));
+        let nameless = hosts.is_empty() && addresses.is_empty();
+        let is_known = |host: &String| self.recent().contains_key(&(host.clone(), address));
+        if nameless || wildcard || addresses.contains(&address) || hosts.iter().any(is_known) {
+            return true;
+        }
+        let begin = |host: &String| {
+            let (known, host, found) = (self.clone(), host.clone(), look_up(host.clone()));
+            tokio::spawn(async move {
+                let has_it = found.await.contains(&address);
+                if has_it {
+                    known.recent().insert((host, address), Instant::now());
+                }
+                has_it
+            })
+        };
+        let lookups: FuturesUnordered<_> = hosts.iter().map(begin).collect();
+        lookups.any(|has_it| std::future::ready(has_it.unwrap_or(false))).await
+    }
+
+    fn recent(&self) -> MutexGuard<'_, BTreeMap<(String, IpAddr), Instant>> {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        known.retain(|_, found| found.elapsed() < REMEMBERED);
+        known
+    }
+}
+
+async fn look_up(host: String) -> Vec<IpAddr> {
+    let found = lookup_host((host, 0)).await.into_iter().flatten();
+    found.map(|found| found.ip().to_canonical()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_lookup_that_ends_after_its_connection_counts_for_the_next_one() {
+        let [own, other] = ["10.0.0.1", "10.0.0.2"].map(|it| it.parse::<IpAddr>().unwrap());
+        let names = Names { hosts: vec!["hangs".into(), "slow".into()], addresses: Vec::new() };
+        let look_up = |host: String| async move {
+            if host == "hangs" { std::future::pending().await } else { vec![own] }
+        };
+        let known = Addresses::default();
+        let at_once = |address| known.fits(&names, address, look_up).now_or_never();
+        assert_eq!(at_once(own), None, "its connection ends here");
+        tokio::task::yield_now().await;
+        assert_eq!([at_once(own), at_once(other)], [Some(true), None]);
+        assert!(!known.fits(&names, other, |_| async move { vec![own] }).await);
+    }
+}
