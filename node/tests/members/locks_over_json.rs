@@ -87,7 +87,12 @@ fn both_gateways_answer_alike() {
     assert_eq!(ours[1], (200, json!({ "header": { "revision": "2" }, "key": LOCK_KEY })));
     assert_eq!(ours[2], (504, json!([4, "context deadline exceeded"])));
     if let Some(etcd) = Etcd::start("both_gateways_answer_alike") {
-        assert_eq!(ours, transcript(&format!("http://{}", etcd.endpoint)));
+        let mut theirs = transcript(&format!("http://{}", etcd.endpoint));
+        // If its lock notices the deadline before its gateway does, etcd gives the same words another code.
+        if theirs[2] == (500, json!([2, "context deadline exceeded"])) {
+            theirs[2] = ours[2].clone();
+        }
+        assert_eq!(ours, theirs);
     }
 }
 
