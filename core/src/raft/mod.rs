@@ -106,6 +106,7 @@ use crate::wal::{Receipt, Write};
 
 /// What a node is in its term. Backers and peers exist only while they can matter.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a node has one")]
 enum Role {
     Follower,
     PreCandidate { backers: BTreeSet<NodeId> },

@@ -9,6 +9,11 @@
 //! committed before that is at or below the noted index. Every heartbeat repeats the round, so
 //! losing one costs time only.
 //!
+//! Rounds that follow each other closely go only to a quorum whose echoes have confirmed the one before: in a cluster of
+//! three, that halves the messages. A round that is still open at the next tick goes to the others, too. After a regular
+//! heartbeat all have the round, and the quorum is chosen anew. A peer outside of it that has missed a commit index hears of
+//! that with the next regular heartbeat only.
+//!
 //! A leader that is every quorum by itself confirms each round at once. So its clients' reads need
 //! none: what it has committed is all that anybody has ([`View::alone`](super::View)).
 //!
@@ -63,6 +68,10 @@ pub(super) struct Rounds {
     waiting: Vec<Reader>,
     /// Whether the current round was started and not sent yet.
     unsent: bool,
+    /// Peers whose echoes were enough for the last round; none if the next one is to go to all.
+    quickest: Vec<NodeId>,
+    /// Whether a tick has passed since the current round went to these.
+    is_late: bool,
 }
 
 impl Rounds {
@@ -74,6 +83,28 @@ impl Rounds {
     /// Whether heartbeats must leave at once, to start a round. True once per round.
     pub fn take_unsent(&mut self) -> bool {
         core::mem::take(&mut self.unsent)
+    }
+
+    /// Whether the heartbeats that leave now go to this peer.
+    pub fn asks(&self, peer: NodeId) -> bool {
+        self.asks_all() || self.quickest.contains(&peer) != self.is_late
+    }
+
+    /// Whether they go to all.
+    pub fn asks_all(&self) -> bool {
+        self.quickest.is_empty()
+    }
+
+    /// All peers get a heartbeat.
+    pub fn ask_all(&mut self) {
+        self.quickest.clear();
+    }
+
+    /// A tick has passed. Those who were asked may be slow or gone, or no quorum any more.
+    pub fn tick(&mut self) {
+        if !self.asking.is_empty() && !self.asks_all() && !self.is_late {
+            (self.is_late, self.unsent) = (true, true);
+        }
     }
 
     /// How many readers wait for a quorum.
@@ -155,12 +186,25 @@ impl Raft {
             rounds.asking.extend(rounds.waiting.drain(..).map(|reader| (reader, noted)));
         }
         let (own, peers) = (self.config.id, &leadership.peers);
+        let current = rounds.current;
         let echoes = |node: NodeId| {
-            node == own || peers.get(&node).is_some_and(|peer| peer.round >= rounds.current)
+            node == own || peers.get(&node).is_some_and(|peer| peer.round >= current)
         };
         let blind = planted!(self.config.planted, Bug::ReadWithoutQuorum);
-        let is_led = || self.log.configuration().is_quorum(echoes) || blind;
-        (!rounds.asking.is_empty() && is_led()).then(|| core::mem::take(&mut rounds.asking)) // D2
+        let voters = self.log.configuration();
+        if rounds.asking.is_empty() || !(voters.is_quorum(echoes) || blind) {
+            return None; // D2
+        }
+        let quickest = &mut rounds.quickest;
+        quickest.clear();
+        for peer in peers.keys().filter(|peer| voters.counts(**peer) && echoes(**peer)) {
+            if !voters.is_quorum(|node| node == own || quickest.contains(&node)) {
+                quickest.push(*peer);
+            }
+        }
+        // What was to go to the others because it was late need not any more.
+        rounds.unsent &= !core::mem::take(&mut rounds.is_late);
+        Some(core::mem::take(&mut rounds.asking))
     }
 
     /// Whoever asked may read once it has applied up to `index`.

@@ -58,6 +58,7 @@ impl Raft {
         let Role::Leader(leadership) = &mut self.role else { return };
         leadership.since_heartbeat.0 += ticks.0;
         leadership.since_quorum_check.0 += 1;
+        leadership.rounds.tick();
         let timeout = Ticks(self.config.election.0 / 2);
         let last = self.log.last().index;
         let busy = core::mem::replace(&mut leadership.last_at_tick, last) < last;
@@ -247,8 +248,12 @@ impl Raft {
         self.flush_handover();
         let Role::Leader(leadership) = &mut self.role else { return };
         let begins_round = leadership.rounds.take_unsent();
-        if begins_round || leadership.since_heartbeat >= self.config.heartbeat {
+        let is_due = leadership.since_heartbeat >= self.config.heartbeat;
+        if is_due || (begins_round && leadership.rounds.asks_all()) {
             leadership.since_heartbeat = Ticks(0);
+            leadership.rounds.ask_all();
+        }
+        if is_due || begins_round {
             self.send_heartbeats();
         }
     }
@@ -392,8 +397,9 @@ impl Raft {
         let round = leadership.rounds.current();
         let all = planted!(self.config.planted, Bug::HeartbeatCommitsAll);
         let known = |matched: Index| if all { committed } else { committed.min(matched) };
+        let asked = leadership.peers.iter().filter(|(to, _)| leadership.rounds.asks(**to));
         let beats: Vec<(NodeId, Index)> =
-            leadership.peers.iter().map(|(to, peer)| (*to, known(peer.matched))).collect();
+            asked.map(|(to, peer)| (*to, known(peer.matched))).collect();
         for (to, commit) in beats {
             let message = Message::Heartbeat { commit, round, settled };
             self.send_relying(Reliance::Nothing, to, message);
