@@ -16,11 +16,10 @@
 //! If there is a user, its login precedes everything else. A call whose token is refused has changed
 //! nothing, so any call is made again then, once.
 //!
-//! Not here: TLS (`connector.rs`), what a login is (`login.rs`), the requests (`kv.rs`, `lease.rs`
-//! and so on).
+//! Not here: TLS (`connector.rs`), what a login is (`login.rs`), what a status says (`status.rs`), the
+//! requests (`kv.rs`, `lease.rs` and so on).
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -35,6 +34,7 @@ use tonic::{Code, Request, Response, Status};
 use super::connector::{Connector, Place, Trouble};
 use super::login::{self, Login, Token};
 use super::settings::{Settings, log};
+use super::status::{error_text, is_of_learner, is_unanswered, is_unprocessed, refusal};
 use super::{Exit, Failure};
 use crate::serve::config::url::Url;
 use crate::tls;
@@ -60,9 +60,6 @@ const SHORTEST_KEEPALIVE: Duration = Duration::from_secs(10);
 
 /// The error when the time is over.
 const LATE: &str = "context deadline exceeded";
-
-/// The refusal of a member that knows no leader.
-const NO_LEADER: &str = "etcdserver: no leader";
 
 /// A client of a cluster.
 #[derive(Clone)]
@@ -450,72 +447,7 @@ pub fn require_leader<Message>(mut request: Request<Message>) -> Request<Message
     request
 }
 
-/// The innermost error: those around it say only that something went wrong.
-pub fn cause(error: &dyn Error) -> String {
-    let mut cause = error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause.to_string()
-}
-
 /// The revision of the store when it gave an answer with this header.
 pub fn revision(header: Option<ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
-}
-
-/// Whether a learner has refused what another member would do.
-pub fn is_of_learner(status: &Status) -> bool {
-    status.message() == Unavailable::Learner.status().1
-}
-
-/// Whether a member has refused because it knows no leader.
-pub fn is_leaderless(status: &Status) -> bool {
-    status.message() == NO_LEADER
-}
-
-/// Whether the status leaves open if the request was carried out.
-fn is_unanswered(status: &Status) -> bool {
-    // A status from the server has no source; one that tonic makes of a broken connection has.
-    status.code() == Code::Unavailable || status.source().is_some()
-}
-
-/// Whether a member says that it has not even looked at the request.
-pub fn is_unprocessed(status: &Status) -> bool {
-    let mut source = status.source();
-    while let Some(error) = source {
-        if let Some(error) = error.downcast_ref::<h2::Error>() {
-            return error.reason() == Some(h2::Reason::REFUSED_STREAM);
-        }
-        source = error.source();
-    }
-    false
-}
-
-/// The failure of a command whose request was answered with this status.
-pub fn refusal(status: &Status) -> Failure {
-    Failure::new(Exit::Error, error_text(status))
-}
-
-/// A status as etcdctl prints it: the errors of etcd without their code, all others with it.
-pub fn error_text(status: &Status) -> String {
-    if status.message().starts_with("etcdserver: ") {
-        return status.message().to_owned();
-    }
-    // Go spells one of the names differently.
-    let code = format!("{:?}", status.code()).replace("Cancelled", "Canceled");
-    format!("rpc error: code = {code} desc = {}", status.message())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_status_is_told_as_etcdctl_tells_it() {
-        let known = Status::not_found("etcdserver: requested lease not found");
-        assert_eq!(error_text(&known), "etcdserver: requested lease not found");
-        let other = Status::cancelled("enough");
-        assert_eq!(error_text(&other), "rpc error: code = Canceled desc = enough");
-    }
 }

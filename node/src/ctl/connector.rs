@@ -22,7 +22,7 @@ use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 
-use super::client::cause;
+use super::status::cause;
 use crate::stream::Stream;
 use crate::tls;
 use crate::tls::client::SharedClient;

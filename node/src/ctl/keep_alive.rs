@@ -26,6 +26,7 @@ use super::client::{self, Client, Connected};
 use super::flags::{Flag, Flags};
 use super::print::Printer;
 use super::settings::Settings;
+use super::status::refusal;
 use super::{Exit, Failure, lease};
 use crate::rpc::etcdserverpb::lease_client::LeaseClient;
 
@@ -57,7 +58,7 @@ async fn renew_once(
         .client
         .in_time(renewer.renew())
         .await
-        .and_then(|answer| answer.map_err(|status| client::refusal(&status)));
+        .and_then(|answer| answer.map_err(|status| refusal(&status)));
     let answer = answer.map_err(lease::unreachable_cluster)?;
     if answer.ttl <= 0 {
         return Err(Failure::new(Exit::Connection, "etcdserver: requested lease not found"));

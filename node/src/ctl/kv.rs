@@ -9,10 +9,11 @@ use quorate_core::api::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse,
 };
 
-use super::client::{Client, Repeat, error_text};
+use super::client::{Client, Repeat};
 use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::settings::{Format, Settings};
+use super::status::error_text;
 use super::{Exit, Failure, go};
 use crate::rpc::etcdserverpb::kv_client::KvClient;
 

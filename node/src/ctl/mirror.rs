@@ -31,6 +31,7 @@ use super::client::{self, Client, UserChannel};
 use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::settings::{Settings, log};
+use super::status::refusal;
 use super::user::texts;
 use super::watchers::Watchers;
 use super::{Exit, Failure, kv, watch};
@@ -242,7 +243,7 @@ impl Destination {
                 Some(channel) => channel,
                 None => {
                     let connected = self.client.connect(0).await;
-                    connected.map_err(|status| client::refusal(&status))?.channel
+                    connected.map_err(|status| refusal(&status))?.channel
                 }
             };
             match KvClient::new(channel.clone()).txn(request.clone()).await {
@@ -260,7 +261,7 @@ impl Destination {
                 {
                     tokio::time::sleep(client::PAUSE).await;
                 }
-                Err(status) => return Err(client::refusal(&status)),
+                Err(status) => return Err(refusal(&status)),
             }
         }
     }

@@ -3,7 +3,7 @@
 //!
 //! Reading order: [`flags`] (how arguments are read), [`settings`] (the global flags), [`command`]
 //! (the table of commands), [`mod@find`] (how one is found in it), [`client`] (calls and
-//! endpoints), [`connector`], [`login`] with [`password`]; the commands [`kv`], [`compaction`],
+//! endpoints) with [`status`], [`connector`], [`login`] with [`password`]; the commands [`kv`], [`compaction`],
 //! [`txn`] with [`mod@line`] (how typed lines are read), [`watch`] with [`watchers`] (how they
 //! survive a broken connection), [`lease`] with [`keep_alive`], [`endpoint`], [`member`], [`user`],
 //! [`role`], [`auth`], [`alarm`], [`downgrade`], [`snapshot`]; [`lock`] and [`elect`] with [`contender`] (who is
@@ -43,6 +43,7 @@ mod progress;
 mod role;
 pub mod settings;
 pub mod snapshot;
+pub mod status;
 mod txn;
 mod usage;
 mod user;

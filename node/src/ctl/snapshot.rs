@@ -20,10 +20,11 @@ use bytes::Bytes;
 use quorate_core::api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use tonic::Streaming;
 
-use super::client::{Client, UserChannel, error_text, refusal};
+use super::client::{Client, UserChannel};
 use super::flags::{Flag, Flags, Kind};
 use super::print::Printer;
 use super::settings::Settings;
+use super::status::{error_text, refusal};
 use super::user::texts;
 use super::{Exit, Failure, progress};
 use crate::rpc::etcdserverpb::maintenance_client::MaintenanceClient;

@@ -34,6 +34,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::client::{self, Client, Connected};
+use super::status::{error_text, is_leaderless};
 use crate::rpc::etcdserverpb::watch_client::WatchClient;
 
 /// The watch id of a message for all watchers of a stream.
@@ -169,7 +170,7 @@ impl Watchers {
                 self.stream = Some(Stream { requests, answers: answers.into_inner() });
             }
             // There is no leader at the moment: the next endpoint is tried.
-            Err(status) if client::is_leaderless(&status) => self.stream_ended(None).await,
+            Err(status) if is_leaderless(&status) => self.stream_ended(None).await,
             Err(status) => self.stream_ended(Some(status)).await,
         }
     }
@@ -198,13 +199,11 @@ impl Watchers {
     async fn stream_ended(&mut self, status: Option<Status>) {
         self.stream = None;
         self.place += 1;
-        match status.filter(|status| !(self.waits_for_leader && client::is_leaderless(status))) {
+        match status.filter(|status| !(self.waits_for_leader && is_leaderless(status))) {
             Some(status) if self.is_first_refusal(status.message()) => {}
-            Some(status)
-                if !self.client.is_transient(&status) || client::is_leaderless(&status) =>
-            {
+            Some(status) if !self.client.is_transient(&status) || is_leaderless(&status) => {
                 for number in 0..self.watchers.len() {
-                    self.refuse(number, client::error_text(&status));
+                    self.refuse(number, error_text(&status));
                 }
             }
             Some(_) | None => tokio::time::sleep(client::PAUSE).await,

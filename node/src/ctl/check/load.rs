@@ -19,7 +19,8 @@ use tokio::time::{Instant, interval, sleep_until, timeout};
 use super::ANSWER;
 use crate::bench::load::{Outcome, PROGRESS_INTERVAL, Tally};
 use crate::ctl::Failure;
-use crate::ctl::client::{Client, UserChannel, error_text};
+use crate::ctl::client::{Client, UserChannel};
+use crate::ctl::status::error_text;
 use crate::rpc::etcdserverpb::kv_client::KvClient;
 use crate::serve::wait_for_signal;
 

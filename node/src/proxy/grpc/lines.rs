@@ -25,7 +25,7 @@ use tonic::{Code, Status};
 
 use super::Proxy;
 use super::kv::decoded;
-use crate::ctl::client::is_of_learner;
+use crate::ctl::status::is_of_learner;
 use crate::service::{NO_LEADER, asks_for_leader};
 
 /// The headers that decide how a member treats a stream.

@@ -26,9 +26,10 @@ use tonic::{Code, ConnectError, Extensions, Request, Response, Status, Streaming
 
 use super::bytes::Whole;
 use crate::ctl::Failure;
-use crate::ctl::client::{endpoint, is_of_learner, is_unprocessed, place};
+use crate::ctl::client::{endpoint, place};
 use crate::ctl::connector::{Connector, Trouble as Reason, Watched};
 use crate::ctl::settings::Settings;
+use crate::ctl::status::{is_of_learner, is_unprocessed};
 use crate::proxy::{Clock, ticks};
 
 /// Headers that are about the connection of the client, and not about its call.

@@ -1,0 +1,78 @@
+//! What the status of a failed call says, and how it is told to the user.
+//!
+//! Not here: what is done about it (`client.rs`).
+
+use std::error::Error;
+
+use quorate_core::api::Unavailable;
+use tonic::{Code, Status};
+
+use super::{Exit, Failure};
+
+/// The refusal of a member that knows no leader.
+const NO_LEADER: &str = "etcdserver: no leader";
+
+/// The innermost error: those around it say only that something went wrong.
+pub fn cause(error: &dyn Error) -> String {
+    let mut cause = error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    cause.to_string()
+}
+
+/// Whether a learner has refused what another member would do.
+pub fn is_of_learner(status: &Status) -> bool {
+    status.message() == Unavailable::Learner.status().1
+}
+
+/// Whether a member has refused because it knows no leader.
+pub fn is_leaderless(status: &Status) -> bool {
+    status.message() == NO_LEADER
+}
+
+/// Whether the status leaves open if the request was carried out.
+pub fn is_unanswered(status: &Status) -> bool {
+    // A status from the server has no source; one that tonic makes of a broken connection has.
+    status.code() == Code::Unavailable || status.source().is_some()
+}
+
+/// Whether a member says that it has not even looked at the request.
+pub fn is_unprocessed(status: &Status) -> bool {
+    let mut source = status.source();
+    while let Some(error) = source {
+        if let Some(error) = error.downcast_ref::<h2::Error>() {
+            return error.reason() == Some(h2::Reason::REFUSED_STREAM);
+        }
+        source = error.source();
+    }
+    false
+}
+
+/// The failure of a command whose request was answered with this status.
+pub fn refusal(status: &Status) -> Failure {
+    Failure::new(Exit::Error, error_text(status))
+}
+
+/// A status as etcdctl prints it: the errors of etcd without their code, all others with it.
+pub fn error_text(status: &Status) -> String {
+    if status.message().starts_with("etcdserver: ") {
+        return status.message().to_owned();
+    }
+    // Go spells one of the names differently.
+    let code = format!("{:?}", status.code()).replace("Cancelled", "Canceled");
+    format!("rpc error: code = {code} desc = {}", status.message())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_status_is_told_as_etcdctl_tells_it() {
+        let known = Status::not_found("etcdserver: requested lease not found");
+        assert_eq!(error_text(&known), "etcdserver: requested lease not found");
+        let other = Status::cancelled("enough");
+        assert_eq!(error_text(&other), "rpc error: code = Canceled desc = enough");
+    }
+}
