@@ -267,10 +267,11 @@ impl LeaseCheck<'_> {
 
     /// K3: it is not renewed once it is dead, unless it was granted again.
     fn check_not_renewed(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
-        let deaths = Latest::of(&self.evidence.deaths);
+        let (deaths, grants) =
+            (Latest::of(&self.evidence.deaths), Begun::of(&self.evidence.grants));
         for renewal in self.evidence.acknowledged.iter().filter(|given| given.renewal) {
             let Some(death) = deaths.before(renewal) else { continue };
-            if self.granted_between(death, renewal) {
+            if grants.any_between(death, renewal) {
                 continue;
             }
             counters.renewals += 1;
@@ -280,10 +281,6 @@ impl LeaseCheck<'_> {
         counters.renewals +=
             self.evidence.acknowledged.iter().filter(|given| given.renewal).count();
         Ok(())
-    }
-
-    fn granted_between(&self, one: &Statement<'_>, other: &Statement<'_>) -> bool {
-        self.evidence.grants.iter().any(|grant| grant.may_be_between(one, other))
     }
 
     /// K4: nothing shows it alive after the moment at which it must be dead.
@@ -329,10 +326,11 @@ impl LeaseCheck<'_> {
 
     /// K5: no read that begins after its end shows a key attached to it, and no put attaches one.
     fn check_no_key_left(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
-        let deaths = Latest::of(&self.evidence.deaths);
+        let (deaths, grants) =
+            (Latest::of(&self.evidence.deaths), Begun::of(&self.evidence.grants));
         for read in &self.evidence.reads {
             let Some(death) = deaths.before(read) else { continue };
-            if self.granted_between(death, read) {
+            if grants.any_between(death, read) {
                 continue;
             }
             let what = "it was dead, and a key attached to it was there after that".to_owned();
