@@ -49,14 +49,14 @@ pub struct Unkept {
 
 /// Why a snapshot is refused.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Unusable {
+pub enum SnapshotRefusal {
     /// It is not what a member sends.
     Damaged(Damage),
     /// So many more bytes must be free.
     NoRoom(u64),
 }
 
-impl fmt::Display for Unusable {
+impl fmt::Display for SnapshotRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Damaged(damage) => damage.fmt(f),
@@ -132,13 +132,13 @@ impl Snapshotter {
         piece: &Piece,
         room: SnapshotRoom,
         out: &mut Vec<FileOp>,
-    ) -> (Unkept, Option<Unusable>) {
+    ) -> (Unkept, Option<SnapshotRefusal>) {
         let Piece { incoming, chunk, .. } = piece;
         let read = if let Some(bytes) = room.lacks(chunk) {
             self.incoming = None;
-            Err(Unusable::NoRoom(bytes))
+            Err(SnapshotRefusal::NoRoom(bytes))
         } else {
-            self.read(*incoming, chunk).map_err(Unusable::Damaged)
+            self.read(*incoming, chunk).map_err(SnapshotRefusal::Damaged)
         };
         let (kept, why) = match read {
             Ok(()) => {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use quorate_core::api::etcdserverpb::LeaseGrantRequest;
 use quorate_core::api::wire::command::Action;
 use quorate_core::snap::{Chunk, IncomingId, Opening, Piece, SnapshotFiles, SnapshotRoom};
-use quorate_core::snapshotter::{Snapshotter, Unusable};
+use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter};
 use quorate_core::store::{Loader, Reader, Refill, RefillStep, Store};
 use quorate_core::types::{ClusterId, Index, LogId, NodeId, Term};
 use quorate_core::wal::{FileOp, Identity, ReadDisk};
@@ -148,7 +148,11 @@ fn nothing_more_is_kept_of_a_snapshot_once_the_room_is_gone() {
     let keep = |(chunk, room)| {
         let (piece, mut ops) = (Piece { incoming: IncomingId(1), from: NodeId(2), chunk }, vec![]);
         let (_, why) = snapshotter.keep(&piece, room, &mut ops);
-        (matches!(why, Some(Unusable::NoRoom(_))), !ops.is_empty(), snapshotter.holds_store())
+        (
+            matches!(why, Some(SnapshotRefusal::NoRoom(_))),
+            !ops.is_empty(),
+            snapshotter.holds_store(),
+        )
     };
     let kept: Vec<_> =
         parts(&mut filled(30), 300, |_| {}).into_iter().zip(rooms).map(keep).collect();

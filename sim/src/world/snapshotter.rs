@@ -21,7 +21,7 @@ use quorate_core::snap::{
     self, Clearing, IncomingId, Kept, Opening, Order, OutgoingId, Piece, SnapshotFiles,
     SnapshotRoom,
 };
-use quorate_core::snapshotter::{Snapshotter, Unkept, Unusable};
+use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter, Unkept};
 use quorate_core::store::{Damage, Loader, Refill, RefillStep, Store, position_key, position_of};
 use quorate_core::types::LogId;
 use quorate_core::wal::{FileOp, Identity, ReadDisk};
@@ -229,8 +229,8 @@ impl World {
         Ok(())
     }
 
-    /// Half of the processes learn that their disk is full only when they write. Where parts are spoilt, the others also
-    /// lack room now and then.
+    /// Half of the processes see that their disk is full, and the others learn it only when they write. Where parts are
+    /// spoilt, the former also lack room now and then.
     fn room_for_snapshot(&self, member: usize) -> SnapshotRoom {
         let host = &self.hosts[member];
         let fate = || self.fate("room for snapshot").of(member as u64).of(host.boots);
@@ -267,7 +267,7 @@ impl World {
                     let (unkept, damage) = snapshots.snapshotter.keep(&piece, room, &mut ops);
                     snapshots.unkept = Some(unkept);
                     let mut whole = snapshots.follows(&piece);
-                    if matches!(damage, Some(Unusable::NoRoom(_))) {
+                    if matches!(damage, Some(SnapshotRefusal::NoRoom(_))) {
                         (snapshots.received, whole) = (None, false);
                         self.counters.count(Counter::SnapshotsWithoutRoom);
                     }

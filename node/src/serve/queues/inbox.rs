@@ -49,10 +49,16 @@ struct State<T> {
     immediate: Vec<T>,
     deferred: usize,
     batched: Vec<T>,
-    /// How many of the former were offered, and how many of the latter.
-    offered: (usize, usize),
+    offered: Offered,
     receiver: Receiver,
     closed: bool,
+}
+
+/// How many items in each of the two lists count towards the limit.
+#[derive(Debug, Default)]
+struct Offered {
+    immediate: usize,
+    batched: usize,
 }
 
 /// What the receiver does.
@@ -149,8 +155,14 @@ impl<T> Inbox<T> {
     pub fn new(limit: usize) -> Self {
         let (immediate, batched) = (Vec::new(), Vec::new());
         let receiver = Receiver::Awake;
-        let state =
-            State { immediate, deferred: 0, batched, offered: (0, 0), receiver, closed: false };
+        let state = State {
+            immediate,
+            deferred: 0,
+            batched,
+            offered: Offered::default(),
+            receiver,
+            closed: false,
+        };
         Self { state: Mutex::new(state), arrived: Condvar::new(), limit }
     }
 
@@ -165,12 +177,12 @@ impl<T> Inbox<T> {
     /// The same without a wakeup. Returns whether one is due: then the sender must call [`Inbox::overdue`].
     pub fn offer_quietly(&self, item: T, urgency: Urgency) -> Result<bool, Refused> {
         let mut state = self.lock();
-        if state.closed || state.offered.0 + state.offered.1 >= self.limit {
+        if state.closed || state.offered.immediate + state.offered.batched >= self.limit {
             return Err(Refused);
         }
         match urgency {
-            Urgency::Immediate | Urgency::Deferred => state.offered.0 += 1,
-            Urgency::Batched => state.offered.1 += 1,
+            Urgency::Immediate | Urgency::Deferred => state.offered.immediate += 1,
+            Urgency::Batched => state.offered.batched += 1,
         }
         state.add(item, urgency);
         Ok(matches!(state.receiver, Receiver::Asleep(wake_on, _) if state.wakes(wake_on)))
@@ -243,9 +255,9 @@ impl<T> Inbox<T> {
     fn empty(mut state: MutexGuard<'_, State<T>>, into: &mut Vec<T>, batched: bool) -> InboxState {
         assert!(into.is_empty(), "a batch was not worked off");
         std::mem::swap(into, &mut state.immediate);
-        (state.deferred, state.offered.0) = (0, 0);
+        (state.deferred, state.offered.immediate) = (0, 0);
         if batched || state.closed {
-            state.offered.1 = 0;
+            state.offered.batched = 0;
             into.append(&mut state.batched);
         }
         if state.closed && into.is_empty() { InboxState::Closed } else { InboxState::Open }

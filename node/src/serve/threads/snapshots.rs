@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_core::snap::{Order, OutgoingId, Piece};
-use quorate_core::snapshotter::{Snapshotter, Unusable};
+use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter};
 use quorate_core::store::Store;
 use quorate_core::types::{LogId, NodeId};
 use quorate_core::wal::FileOp;
@@ -194,7 +194,7 @@ impl SnapshotThread {
 
 /// Logs each snapshot that is whole or refused. That is never often: the sender of a refused one
 /// makes a pause before it tries again.
-fn log(Piece { from, chunk, .. }: &Piece, refusal: Option<&Unusable>) {
+fn log(Piece { from, chunk, .. }: &Piece, refusal: Option<&SnapshotRefusal>) {
     let (snapshot, bytes) = (chunk.snapshot, chunk.end());
     match refusal {
         Some(why) => tracing::error!(%from, "refused {chunk}: {why}"),
