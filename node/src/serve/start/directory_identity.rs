@@ -142,7 +142,8 @@ impl DirectoryIdentity {
     fn lock(&self) -> MutexGuard<'_, Memory> {
         // Whoever has it may be saving, and the thread that hears other members must not wait for a disk.
         let wait = || self.memory.lock().unwrap_or_else(PoisonError::into_inner);
-        self.memory.try_lock().unwrap_or_else(|_| tokio::task::block_in_place(wait))
+        // An error holds the lock if that is poisoned, so it is dropped first.
+        self.memory.try_lock().ok().unwrap_or_else(|| tokio::task::block_in_place(wait))
     }
 }
 
