@@ -11,13 +11,13 @@ use quorate_core::api::etcdserverpb::{
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
-use quorate_core::router::{Request as RouterRequest, Response as RouterResponse};
+use quorate_core::router::{Caller, Request as RouterRequest, Response as RouterResponse};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use crate::rpc::etcdserverpb::lease_server;
 use crate::serve::Member;
-use crate::service::{LeaderWatch, admit_stream, keep_alive, serve, unexpected};
+use crate::service::{LeaderWatch, admit_stream, caller, keep_alive, serve, unexpected};
 
 /// The service of leases.
 pub struct Lease(pub Arc<Member>);
@@ -48,9 +48,12 @@ impl lease_server::Lease for Lease {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<BoxStream<LeaseKeepAliveResponse>>, Status> {
-        let subject = admit_stream(request.metadata(), request.extensions(), &self.0).await?;
-        let shown = self.0.auth.credentials(request.metadata().as_ref(), request.extensions());
-        let token = if let Credentials::Token(token) = shown { Some(token) } else { None };
+        let caller = caller(&self.0, request.metadata(), request.extensions());
+        let token = match &caller {
+            Caller::Client { credentials: Credentials::Token(token), .. } => Some(*token),
+            Caller::Client { .. } | Caller::System | Caller::Health => None,
+        };
+        let subject = admit_stream(caller, &self.0).await?;
         let client = keep_alive::Client { subject, token };
         let leader = LeaderWatch::new(request.metadata(), &self.0);
         Ok(Response::new(keep_alive::answer(&self.0, request.into_inner(), client, leader)))

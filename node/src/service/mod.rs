@@ -60,12 +60,7 @@ fn carry_out(member: &Member, call: Call) -> impl Future<Output = Result<RouterR
 }
 
 /// Waits until a client may open a stream. Returns who it is.
-pub async fn admit_stream(
-    metadata: &MetadataMap,
-    extensions: &Extensions,
-    member: &Member,
-) -> Result<Subject, Status> {
-    let caller = caller(member, metadata, extensions);
+pub async fn admit_stream(caller: Caller, member: &Member) -> Result<Subject, Status> {
     let call = Call { caller, request: RouterRequest::Stream };
     match member.call(call).await.map_err(status)? {
         RouterResponse::Stream(client) => Ok(client),

@@ -30,7 +30,7 @@ use crate::serve::Member;
 use crate::serve::observe::metrics::calls::StreamKind;
 use crate::serve::queues::stream::{StreamQueue, WatchBody};
 use crate::serve::threads::hub::HubTask;
-use crate::service::{admit_stream, asks_for_leader};
+use crate::service::{admit_stream, asks_for_leader, caller};
 
 /// The one method of the service.
 pub const PATH: &str = "/etcdserverpb.Watch/Watch";
@@ -43,7 +43,7 @@ pub async fn answer(
 ) -> Response<Body> {
     let (parts, body) = request.into_parts();
     let metadata = MetadataMap::from_headers(parts.headers);
-    let subject = match admit_stream(&metadata, &parts.extensions, member).await {
+    let subject = match admit_stream(caller(member, &metadata, &parts.extensions), member).await {
         Ok(subject) => subject,
         Err(status) => return status.into_http(),
     };
