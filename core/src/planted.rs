@@ -87,6 +87,9 @@ bugs! {
     /// Cancelling an unknown id ends watcher 0: zero stands for "none" as well. etcd #14563.
     /// Caught by: reliable, cancel (watch).
     CancelUnknownEndsZero = "cancel-unknown-ends-zero",
+    /// Cancelling an unknown id is answered as if there had been such a watcher. A client that has
+    /// used the id again takes that for the end of the new one. Caught by: cancel (watch).
+    CancelUnknownIsAnswered = "cancel-unknown-is-answered",
     /// A watcher without a start revision begins one revision later than its header says, so a
     /// client that relies on the header misses one. etcd #11496. Caught by: reliable, resumable
     /// (watch).

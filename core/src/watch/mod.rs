@@ -372,8 +372,11 @@ impl Hub {
         if planted!(self.settings.planted, Bug::WatchIdGivenAgain) {
             stream.ids = Ids::default();
         }
-        let Some(watcher) = found else { return };
-        self.remove_watcher(watcher);
+        match found {
+            Some(watcher) => self.remove_watcher(watcher),
+            None if planted!(self.settings.planted, Bug::CancelUnknownIsAnswered) => {}
+            None => return,
+        }
         let newest = self.now.max(self.published);
         let response = WatchResponse { watch_id: name.0, canceled: true, ..self.response(newest) };
         self.send(id, Message::bare(response));
