@@ -58,6 +58,9 @@ bugs! {
     /// A leader takes itself for the only voter, and serves reads from its store without asking
     /// anybody. etcd #741 (Jepsen 2014). Caught by: linearizability.
     LeaderReadsAlone = "leader-reads-alone",
+    /// The only voter serves a linearizable read at once, though it has not applied all that is
+    /// committed. Thesis §6.4, step 4. Caught by: an answer holds; linearizability.
+    LoneReadBeforeApply = "lone-read-before-apply",
     /// The torn tail of the log is taken for a record after a power loss: what was never
     /// written whole counts as written. etcd #14127. Caught by: nothing acknowledged before it is
     /// durable; log matching; leader append-only; the member's own checks.

@@ -40,6 +40,8 @@ use crate::api::wire::auth_command::Change;
 use crate::api::wire::command::Action;
 use crate::api::wire::{self, AuthCommand};
 use crate::api::{Failure, Login, Method, Refusal, TokenId, short_header};
+use crate::planted;
+use crate::planted::Bug;
 use crate::raft::View;
 use crate::request::{
     self, Request as Question, TxnKind, check_range, check_streamed_range, check_txn,
@@ -299,7 +301,8 @@ impl Route {
             return true;
         }
         let View { alone, commit, .. } = view();
-        let is_recent = alone && store.applied().index >= commit;
+        let early = planted!(store.planted(), Bug::LoneReadBeforeApply);
+        let is_recent = alone && (store.applied().index >= commit || early);
         // It is what a confirmed read index tells.
         is_recent && self.answered(Answer::Readable).is_ok()
     }

@@ -39,6 +39,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         // It may also end as compacted, though it was to begin later.
         Bug::FutureWatchHearsEarly => &[WatchFilter, WatchResumable, WatchCompaction],
         Bug::LargeTransactionToldTwice => &[WatchUnique],
+        Bug::LoneReadBeforeApply => &[AnswersHold, Linearizability],
         Bug::CancelUnknownIsAnswered => &[WatchCancel],
         Bug::CancelUnknownEndsZero => &[WatchCancel, WatchReliable, WatchBookmarkable],
         Bug::WatchFromNowStartsLate => &[WatchReliable, WatchResumable],

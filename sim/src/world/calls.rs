@@ -176,6 +176,7 @@ impl World {
         let guarded = running.store.auth().is_enabled();
         let limits = running.limits;
         let state = MemberState { ready, led, outdated, learner, versions: Ok(()) };
+        let is_linearizable = matches!(&call.request, Request::Range(range) if !range.serializable);
         let route = match call.admission(state) {
             Admission::Enter if !ready && must_wait(&call) => {
                 let what = format!("{} serves a client before it is ready", Name(member));
@@ -199,6 +200,9 @@ impl World {
             return;
         }
         match route {
+            Ok(route) if is_linearizable && route.next() == Next::Look => {
+                self.look_at_store(member, origin, route, true);
+            }
             Ok(route) => self.advance(member, origin, route),
             Err(failure) => self.tell(member, origin, Err(failure)),
         }
@@ -206,31 +210,40 @@ impl World {
 
     /// Takes a call as far as it gets without waiting.
     pub(super) fn advance(&mut self, member: usize, origin: CallOrigin, mut route: Route) {
-        let Some(running) = self.hosts[member].running() else { return };
-        let limits = running.limits;
+        if self.hosts[member].running().is_none() {
+            return;
+        }
         match route.next() {
             Next::Ask => self.ask_consensus(member, origin, route),
-            Next::Look => {
-                let (view, tokens) = (running.view, &mut running.tokens);
-                let find = |token: &TokenId| tokens.find(token);
-                if let Err(refusal) = route.look(&running.store, find, || view, &limits) {
-                    return self.tell(member, origin, Err(refusal.into()));
-                }
-                match route.next() {
-                    Next::Look => {
-                        running.calls.push_back(PendingCall::Admitted(origin, route));
-                        self.counters.count(Counter::SteppedReads);
-                        self.wake_after(member, Actor::Router, self.pause_of_reads());
-                    }
-                    Next::Ask => self.ask_consensus(member, origin, route),
-                    Next::Verify => self.await_password(member, origin, route),
-                    Next::Send => self.send_page(member, origin, route),
-                    Next::Done => self.tell(member, origin, Ok(route.finish())),
-                }
-            }
+            Next::Look => self.look_at_store(member, origin, route, false),
             Next::Verify => self.await_password(member, origin, route),
             Next::Send => self.send_page(member, origin, route),
             Next::Done => self.tell(member, origin, Ok(route.finish())),
+        }
+    }
+
+    /// Reads one page. A call that `lacks_index` is a linearizable read that has just come.
+    fn look_at_store(
+        &mut self,
+        member: usize,
+        origin: CallOrigin,
+        mut route: Route,
+        lacks_index: bool,
+    ) {
+        let Some(running) = self.hosts[member].running() else { return };
+        let (view, tokens) = (running.view, &mut running.tokens);
+        let find = |token: &TokenId| tokens.find(token);
+        if let Err(refusal) = route.look(&running.store, find, || view, &running.limits) {
+            return self.tell(member, origin, Err(refusal.into()));
+        }
+        if lacks_index && route.next() != Next::Ask {
+            self.judge_read_at_once(member);
+        }
+        if route.next() == Next::Look {
+            self.counters.count(Counter::SteppedReads);
+            self.requeue(member, PendingCall::Admitted(origin, route));
+        } else {
+            self.advance(member, origin, route);
         }
     }
 

@@ -11,6 +11,7 @@
 //! Not here: what clients saw (`judge.rs`), which explains better what is wrong and is asked first.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use quorate_core::raft::{Envelope, Message};
 use quorate_core::types::RequestId;
@@ -58,7 +59,26 @@ impl World {
 
     /// A member is told that its store is recent enough.
     pub(super) fn judge_readable(&mut self, member: usize, id: RequestId) {
-        let Some((at, committed)) = self.read_indexes.asked.remove(&id) else { return };
+        if let Some(asked) = self.read_indexes.asked.remove(&id) {
+            self.judge_permission(member, &id, asked);
+        }
+    }
+
+    /// A member that seems to decide alone has begun a linearizable read without asking consensus.
+    pub(super) fn judge_read_at_once(&mut self, member: usize) {
+        self.judge_permission(
+            member,
+            &"a call that has just come",
+            (self.now, self.oracle.committed()),
+        );
+    }
+
+    fn judge_permission(
+        &mut self,
+        member: usize,
+        id: &dyn Display,
+        (at, committed): (Micros, u64),
+    ) {
         let Some(store) = self.hosts[member].store() else { return };
         let applied = store.applied().index.0;
         let name = Name(member);
