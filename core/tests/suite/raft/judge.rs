@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::quorum::Configuration;
-use quorate_core::raft::{Envelope, Message, Reader, RoleKind};
+use quorate_core::raft::{Config, Envelope, Message, Raft, Reader, RoleKind};
 use quorate_core::types::{Index, LogId, NodeId, Term};
 
 use super::node::Node;
@@ -159,6 +159,38 @@ pub fn check_electable(nodes: &[Node]) {
             shown(nodes)
         );
     }
+}
+
+/// A node that has lost entries would not vote for a candidate with the log that it has left (F1). Real elections seldom ask.
+pub fn check_refuses_own_log(node: &Node, from: NodeId) {
+    let mut raft = node.raft.clone();
+    let (to, term, last) = (raft.id(), raft.term().next(), raft.log().last());
+    if node.disk.promised.is_some_and(|promised| !last.is_as_recent_as(promised)) {
+        raft.receive(Envelope { from, to, term, message: Message::RequestVote { last } });
+        assert_ne!(raft.view().vote, Some(from), "{node} would vote for a log like its own");
+    }
+}
+
+/// Hands a message over. A node without its store takes each append that fits: a quorum may need it.
+pub fn receive_and_check(raft: &mut Raft, envelope: Envelope) {
+    let due = if let Message::Append { prev, entries, .. } = &envelope.message {
+        let fits = raft.lacks_store() && envelope.term >= raft.term() && raft.log().holds(*prev);
+        entries.last().filter(|_| fits).map(|entry| entry.id())
+    } else {
+        None
+    };
+    raft.receive(envelope);
+    assert!(due.is_none_or(|end| raft.log().holds(end)), "{due:?} is not taken without a store");
+}
+
+/// What a node keeps for peers that catch up is no more than it may, or than a snapshot of so many bytes (R2).
+pub fn check_retention(node: &Node, config: &Config, snapshot: u64) {
+    let (view, log) = (node.raft.view(), node.raft.log());
+    let tail = Index(node.applied.index.0.saturating_sub(config.kept_tail));
+    let dispensable = tail.min(node.stored).min(view.durable);
+    let behind = Index(view.base.index.0 + config.discard_batch);
+    let kept = if behind < dispensable { log.bytes_between(behind, dispensable) } else { 0 };
+    assert!(kept <= snapshot.max(config.retention as u64), "{node} keeps {kept} bytes for others");
 }
 
 /// All nodes in one line.

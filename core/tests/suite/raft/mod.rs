@@ -18,9 +18,12 @@ use quorate_core::api::wire::{Command, Voters};
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Bounds, Config, Envelope, Message, Output, Reader};
 use quorate_core::random::Random;
+use quorate_core::snap::{Chunk, OutgoingId};
 use quorate_core::types::{NodeId, Ticks};
 
-use self::judge::{Judge, check_electable, shown};
+use self::judge::{
+    Judge, check_electable, check_refuses_own_log, check_retention, receive_and_check, shown,
+};
 use self::node::{Disk, Node, Work};
 use crate::any_order::{PARTS, Part, Stalls, Wire, one_in};
 
@@ -138,6 +141,8 @@ impl Cluster {
     /// A node starts again. One at a time may have lost entries, or its store.
     fn crash(&mut self) {
         let at = self.random.below(self.nodes.len() as u64) as usize;
+        let replaced = self.nodes.iter().position(|node| node.disk.former_log().is_some());
+        let at = replaced.filter(|_| self.one_in(2)).unwrap_or(at);
         let mut disk = self.nodes[at].disk.clone();
         let all_are_whole = self.nodes.iter().all(|node| node.disk.is_whole());
         match self.random.below(4) {
@@ -146,6 +151,7 @@ impl Cluster {
             _ => {}
         }
         self.nodes[at] = self.start(at, disk);
+        check_refuses_own_log(&self.nodes[at], self.all[(at + 1) % self.all.len()]);
     }
 
     /// One input. Most are followed by a flush, so some come in a batch.
@@ -164,6 +170,7 @@ impl Cluster {
                 self.nodes[at].raft.propose(Bytes::from_static(b"c"));
             }
             96..98 => self.read(at),
+            98 if self.one_in(4) => self.send_needless_snapshot(at),
             98 => self.reconfigure(at),
             _ => {
                 let (raft, target) =
@@ -200,8 +207,21 @@ impl Cluster {
 
     fn receive(&mut self, envelope: Envelope) -> usize {
         let at = envelope.to.0 as usize - 1;
-        self.nodes[at].raft.receive(envelope);
+        receive_and_check(&mut self.nodes[at].raft, envelope);
         at
+    }
+
+    /// A leader may send its state to a node that does not need it (paper §7), after a refusal that came late.
+    fn send_needless_snapshot(&mut self, at: usize) {
+        let to = &self.nodes[at];
+        let others = self.nodes.iter().filter(|it| it.raft.leads() && it.raft.id() != to.raft.id());
+        for leader in others.filter(|it| it.applied.index.0 > 0 && to.disk.log.covers(it.applied)) {
+            let (snapshot, bytes) = (leader.applied, Bytes::from_static(b"s"));
+            let chunk = Chunk { snapshot, offset: 0, bytes, last: true, total: 1 };
+            let message = Message::Snapshot { outgoing: OutgoingId(0), chunk };
+            let (from, to, term) = (leader.raft.id(), to.raft.id(), leader.raft.term());
+            self.wire.queue.push_back(Envelope { from, to, term, message });
+        }
     }
 
     fn read(&mut self, at: usize) {
@@ -240,6 +260,7 @@ impl Cluster {
             }
         }
         judge.look(node);
+        check_retention(node, &self.config, self.parts);
         for output in out {
             match output {
                 Output::Persist(write) => {

@@ -34,6 +34,8 @@ pub struct Disk {
     pub promised: Option<LogId>,
     /// Whether the store was lost, and no other one has come yet.
     pub lacks_store: bool,
+    /// The log before the last write that has replaced entries.
+    replaced: Option<Model>,
 }
 
 /// What waits for the store.
@@ -53,7 +55,9 @@ pub struct Node {
     pub orders: VecDeque<Order>,
     /// The last entry that was handed to the store, and the last one that it has applied.
     pub handed: LogId,
-    applied: LogId,
+    pub applied: LogId,
+    /// How far this process has told Raft that the store is durable.
+    pub stored: Index,
     /// The snapshot that is to replace the store's durable copy.
     refill: Option<LogId>,
     /// The state that each outgoing snapshot holds; none if the store was replaced since it began.
@@ -69,6 +73,7 @@ impl Disk {
             snapshots: Vec::new(),
             promised: None,
             lacks_store: false,
+            replaced: None,
         }
     }
 
@@ -76,11 +81,22 @@ impl Disk {
     pub fn lose_entries(&mut self, count: u64) {
         let last = self.log.last();
         let end = Index(last.index.0.saturating_sub(count).max(1)).max(self.stored.index);
-        self.log.entries.retain(|entry| entry.index <= end);
+        match self.former_log() {
+            Some(former) => self.log.entries = former.entries.clone(),
+            None => self.log.entries.retain(|entry| entry.index <= end),
+        }
         if self.log.last() != last {
             self.promised = self.promised.or(Some(last));
             self.log.hard = HardState { term: self.log.hard.term.next(), vote: None };
         }
+    }
+
+    /// What is left of the log if the damage has hit the write that replaced entries: these are back then.
+    pub fn former_log(&self) -> Option<&Model> {
+        self.replaced.as_ref().filter(|former| {
+            let fits = former.base == self.log.base && former.covers(self.stored);
+            fits && !former.last().is_as_recent_as(self.log.last())
+        })
     }
 
     pub fn is_whole(&self) -> bool {
@@ -132,6 +148,7 @@ impl Node {
             orders: VecDeque::new(),
             handed: disk.stored,
             applied: disk.stored,
+            stored: Index(0),
             refill: None,
             captures: BTreeMap::new(),
             disk,
@@ -142,6 +159,9 @@ impl Node {
     pub fn sync(&mut self, most: usize) {
         let mut last = None;
         for write in self.writes.drain(..most.min(self.writes.len())) {
+            if write.entries.first().is_some_and(|it| it.index <= self.disk.log.last().index) {
+                self.disk.replaced = Some(self.disk.log.clone());
+            }
             self.disk.log.apply(&write);
             last = Some(write.number);
         }
@@ -172,6 +192,7 @@ impl Node {
             self.disk.stored = self.applied;
             self.raft.stored(self.applied.index);
         }
+        self.stored = self.disk.stored.index;
     }
 
     /// Carries out the next order, for snapshots of so many parts.
