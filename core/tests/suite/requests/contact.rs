@@ -1,4 +1,4 @@
-//! What a leader writes of the other members, held against what has reached it.
+//! What a leader writes of the other members, and the leases that it renews, held against what has reached it.
 //!
 //! Stores take its word for whom it hears, who is in step, and that all members are there when the version rises. No
 //! store can tell if that is wrong, and a client only in rare moments.
@@ -11,6 +11,7 @@ use prost::Message as _;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
+use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Entry, Envelope, Message};
 use quorate_core::types::{NodeId, Term, Ticks};
 
@@ -27,6 +28,9 @@ pub struct Contact {
     /// The answers to heartbeats since the last flush, and the last one of each member before it.
     fresh: Vec<(NodeId, Term)>,
     echoes: BTreeMap<(NodeId, Term), Ticks>,
+    /// When each round of heartbeats has first left, and that time for the last round that each member has echoed.
+    rounds: BTreeMap<(Term, u64), Ticks>,
+    confirmed: BTreeMap<(NodeId, Term), Ticks>,
 }
 
 impl Contact {
@@ -35,6 +39,30 @@ impl Contact {
         *known = (*known).max(*term);
         self.fresh
             .extend(matches!(message, Message::HeartbeatEcho { .. }).then_some((*from, *term)));
+        if let Message::HeartbeatEcho { round } = message
+            && let Some(sent) = self.rounds.get(&(*term, *round))
+        {
+            let known = self.confirmed.entry((*from, *term)).or_default();
+            *known = (*known).max(*sent);
+        }
+    }
+
+    pub fn sent(&mut self, envelope: &Envelope, now: Ticks) {
+        if let Message::Heartbeat { round, .. } = envelope.message {
+            self.rounds.entry((envelope.term, round)).or_insert(now);
+        }
+    }
+
+    /// A leader renews a lease: a quorum has echoed a round that began at `since` or later. An older one leaves time for
+    /// another leader to end the lease.
+    pub fn check_renewal(
+        &self,
+        (leader, term): (NodeId, Term),
+        voters: &Configuration,
+        since: Ticks,
+    ) {
+        let confirms = |it| it == leader || self.confirmed.get(&(it, term)) >= Some(&since);
+        assert!(voters.is_quorum(confirms), "K3: n{leader} renews, unconfirmed since {}", since.0);
     }
 
     /// A flush is over, before which it was that late.

@@ -7,7 +7,8 @@
 //! - No request is in the log twice (M1), and none of which its client was told that it was not proposed.
 //! - Each call of a process that lives is answered (M2), and without faults it succeeds.
 //! - A read sees what was committed when it was asked for (M3).
-//! - A lease lasts its TTL from each grant or renewal that was acknowledged (K3), and ends without them (K4).
+//! - A lease lasts its TTL from each grant or renewal that was acknowledged (K3), and ends without them (K4). That counts
+//!   from the call, and at a leader from its answer.
 //!
 //! Not here: what Raft promises (`raft/judge.rs`).
 
@@ -158,6 +159,14 @@ impl Judge {
         for (_, call) in self.calls.iter_mut().filter(|(id, _)| id.member == member) {
             call.is_hidden = matches!(call.request, Request::Propose(_));
         }
+    }
+
+    /// A leader answers a call that has come to it during its term. Returns whether that is a renewal, which counts from
+    /// this moment then.
+    pub fn decided_now(&mut self, id: RequestId) -> bool {
+        let Some(call) = self.calls.get_mut(&id) else { return false };
+        call.at = self.now;
+        matches!(call.request, Request::KeepAlive(_))
     }
 
     /// A member whose store has `applied` so far answers. The first answer counts.

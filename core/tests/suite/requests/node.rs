@@ -18,7 +18,7 @@ use quorate_core::raft::{self, Bounds, Entry, Envelope, RoleKind, Start, View};
 use quorate_core::request::{Answer, Request};
 use quorate_core::snap::{Chunk, Kept, Order, Piece};
 use quorate_core::store::Store;
-use quorate_core::types::{HardState, LogId, NodeId, RequestId, Ticks};
+use quorate_core::types::{HardState, LeaseLife, LogId, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::Write;
 
 use super::contact::Contact;
@@ -50,6 +50,9 @@ pub struct Node {
     last: RequestId,
     /// The time at which it has last run.
     seen: Ticks,
+    /// The term that it leads, and the count of its last request before that.
+    led: Option<(Term, u64)>,
+    election: Ticks,
     contact: Contact,
     store: Store,
     writes: VecDeque<Write>,
@@ -95,6 +98,8 @@ impl Node {
             has_ended,
             last,
             seen: judge.now,
+            led: None,
+            election: config.election,
             contact,
             store,
             writes,
@@ -135,17 +140,34 @@ impl Node {
         }
         let mut out = Vec::new();
         self.member.flush(&mut out);
-        let applied = self.store.applied().index;
+        let (applied, term) = (self.store.applied().index, self.member.view().term);
+        let since = self.led.filter(|(led, _)| *led == term).unwrap_or((term, self.last.n));
+        self.led = self.leads().map(|_| since);
         for output in out {
             match output {
                 Output::Raft(output) => self.pass_on(output, wire, judge),
                 Output::Readable(id) => judge.answered(id, &Answer::Readable, applied),
-                Output::Lease(id, life) => judge.answered(id, &Answer::Lease(life), applied),
+                Output::Lease(id, life) => {
+                    if self.led.is_some_and(|(_, before)| id.n > before) {
+                        self.check_decision(id, life, judge);
+                    }
+                    judge.answered(id, &Answer::Lease(life), applied);
+                }
                 Output::Reply(id, why) => judge.answered(id, &Answer::Failed(why), applied),
                 Output::Moved(id) => judge.moved(id, self.member.view().leader),
             }
         }
         self.contact.flushed(before);
+    }
+
+    /// A leader answers a question about a lease that has come during its term.
+    fn check_decision(&self, id: RequestId, life: Option<LeaseLife>, judge: &mut Judge) {
+        let voters = self.member.configuration();
+        let have_stayed = judge.counts.changes == 0 && !voters.is_joint();
+        if judge.decided_now(id) && life.is_some() && have_stayed {
+            let since = Ticks(judge.now.0.saturating_sub(self.election.0));
+            self.contact.check_renewal((id.member, self.member.view().term), voters, since);
+        }
     }
 
     fn pass_on(&mut self, output: raft::Output, wire: &mut Wire, judge: &mut Judge) {
@@ -158,7 +180,10 @@ impl Node {
                 }
                 self.writes.push_back(write);
             }
-            raft::Output::Send(envelope) => wire.queue.push_back(envelope),
+            raft::Output::Send(envelope) => {
+                self.contact.sent(&envelope, judge.now);
+                wire.queue.push_back(envelope);
+            }
             raft::Output::Apply(group) => {
                 group.entries.iter().for_each(|entry| judge.committed(entry));
                 self.work.extend(group.entries.into_iter().map(Work::Apply));
