@@ -77,6 +77,7 @@ impl Trial {
                 }
                 15 => self.compact(),
                 16 if self.draw.one_in(2) => self.hash_across_compaction(),
+                16 if self.draw.one_in(3) => self.txn_across_compaction(),
                 16 => self.read_across_compaction(),
                 17 if self.draw.one_in(3) => self.restart(),
                 18 => self.archive(),
@@ -150,23 +151,43 @@ impl Trial {
         self.seen.removed += usize::from(self.sweeping.store.size_in_use() < before);
     }
 
-    /// A long read goes on at its revision whatever is compacted and removed meanwhile.
+    /// A long read goes on at its revision whatever is compacted and removed meanwhile. Only if its store is replaced,
+    /// it may be refused instead.
     fn read_across_compaction(&mut self) {
         let request = self.draw.range(self.model.revision);
         let wanted = self.model.range(&request);
         let mut step = self.sweeping.store.range(&request, None, 1);
-        let mut steps = 0;
+        let (mut steps, mut is_replaced) = (0, false);
         while let Ok(Step::More(cursor)) = step {
             steps += 1;
-            self.disturb();
+            is_replaced = self.disturb_or_replace(is_replaced);
             step = self.sweeping.store.range(&request, Some(cursor), 1);
         }
         let answer = step.map(|step| match step {
             Step::Done(response) => response,
             Step::More(_) => unreachable!(),
         });
-        assert_eq!(answer, wanted, "in {steps} steps: {request:?}");
-        self.seen.reads_across_compaction += usize::from(steps > 1);
+        if !(is_replaced && answer == Err(Refusal::Compacted)) {
+            assert_eq!(answer, wanted, "in {steps} steps: {request:?}");
+            self.seen.reads_across_compaction += usize::from(steps > 1);
+        }
+    }
+
+    /// All ranges of a transaction show the revision at which it has begun.
+    fn txn_across_compaction(&mut self) {
+        let range = |_| Op::RequestRange(self.draw.range(self.model.revision));
+        let success = (0..3).map(range).map(|op| RequestOp { request: Some(op) }).collect();
+        let txn = TxnRequest { success, ..TxnRequest::default() };
+        let (wanted, mut cursor) = (self.model.clone().txn(&txn), None);
+        let answer = loop {
+            match self.sweeping.store.read_txn(&txn, cursor, 2) {
+                Ok(TxnStep::More(more)) => cursor = Some(more),
+                Ok(TxnStep::Done(found)) => break Ok(found.response()),
+                Err(refusal) => break Err(refusal),
+            }
+            self.disturb();
+        };
+        assert_eq!(answer, wanted, "{txn:?}");
     }
 
     /// The same for a hash: it tells of the moment at which it was begun.
@@ -174,12 +195,30 @@ impl Trial {
         let (current, compacted) = (self.model.revision, self.model.mark.unwrap_or(-1));
         let hash = self.model.hash_kv(current);
         let mut step = self.sweeping.store.hash_kv(0, None, 1);
+        let mut is_replaced = false;
         while let Ok(HashStep::More(cursor)) = step {
-            self.disturb();
+            is_replaced = self.disturb_or_replace(is_replaced);
             step = self.sweeping.store.hash_kv(0, Some(cursor), 1);
         }
-        let Ok(HashStep::Done(found)) = step else { panic!("it was begun in time") };
+        let Ok(HashStep::Done(found)) = step else {
+            return assert!(is_replaced, "it was begun in time");
+        };
         assert_eq!(found, KvHash { hash, revision: current, compacted, current });
+    }
+
+    /// Returns whether the store is another one than at the beginning of a read. Like that of a snapshot, it knows of no
+    /// reader, and may lack any part of the history.
+    fn disturb_or_replace(&mut self, is_replaced: bool) -> bool {
+        if !self.draw.one_in(6) {
+            self.disturb();
+            return is_replaced;
+        }
+        let put = self.draw.put();
+        self.act(&Action::Put(put));
+        self.compact();
+        self.restart();
+        while self.sweeping.sweep(7) == Left::More {}
+        true
     }
 
     fn disturb(&mut self) {
