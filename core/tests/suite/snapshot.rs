@@ -170,10 +170,14 @@ fn a_refill_leaves_a_table_without_a_position_until_it_is_whole() {
     steps.extend(refill.end().expect("a whole snapshot"));
     let mut table = std::collections::BTreeMap::from([(Bytes::from("a"), Bytes::from("old"))]);
     let last = steps.len() - 2;
+    let mut synced = table.clone();
     for (n, step) in steps.into_iter().enumerate() {
         match step {
-            RefillStep::Clear => table.clear(),
-            RefillStep::Sync => {}
+            RefillStep::Clear => {
+                assert!(synced.is_empty(), "a crash may bring the position back with some rows");
+                table.clear();
+            }
+            RefillStep::Sync => synced.clone_from(&table),
             RefillStep::Write(rows) => {
                 for row in rows {
                     match row.value {
@@ -188,6 +192,18 @@ fn a_refill_leaves_a_table_without_a_position_until_it_is_whole() {
     let mut loader = Loader::new();
     table.iter().for_each(|(key, value)| loader.row(key, value).expect("a good row"));
     assert_eq!(loader.finish().expect("a whole table").full_hash(), node.store.full_hash());
+}
+
+/// Changes of a directory may become durable in any order, and a start removes drafts without a sync.
+#[test]
+fn a_snapshot_gets_its_name_when_its_draft_is_durable_under_its_own() {
+    let (bytes, mut ops) = (Bytes::from_static(b"s"), Vec::new());
+    let chunk = Chunk { snapshot: id(7, 2), offset: 0, bytes, last: true, total: 1 };
+    SnapshotFiles::default().keep(&chunk, &mut ops);
+    let at = ops.iter().position(|op| matches!(op, FileOp::Rename { .. })).expect("a name");
+    let (before, after) = (&ops[..at], &ops[at + 1..]);
+    assert!(matches!(before, [.., FileOp::Sync { .. }, FileOp::SyncDir]), "{ops:?}");
+    assert!(matches!(after, [FileOp::SyncDir]), "{ops:?}");
 }
 
 /// File names only: nobody looks inside.

@@ -115,3 +115,12 @@ fn changes_of_the_wrong_member_are_refused() {
     let early = MemberChange { in_step: vec![], ..change(Change::Promote(LEARNER), false, &[]) };
     assert_eq!(told(&mut cluster(3, 3), early), Err(LearnerNotReady));
 }
+
+/// `--force-new-cluster`: the others must not be heard if they come back.
+#[test]
+fn whoever_goes_on_alone_has_removed_all_others() {
+    let mut node = cluster(3, 3);
+    node.answer(configuration(&[2])).unwrap();
+    let removed = [1, 2, 3, LEARNER].map(|id| node.store.has_removed(NodeId(id)));
+    assert_eq!(removed, [true, false, true, true]);
+}
