@@ -19,22 +19,22 @@
 //! - X5. A call that has given up waits for nobody.
 //! - X6. A call that has given up does not begin.
 //!
-//! Not here: what clients do with locks (`lock_clients.rs`).
+//! Not here: what clients do with locks (`lock_clients.rs`), the judges of X1 and X2 (`lock_calls/leavings.rs`).
+
+mod leavings;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_checks::history::{Operation, Outcome};
-use quorate_core::api::etcdserverpb::response_op::Response as Part;
-use quorate_core::api::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchResponse};
-use quorate_core::api::mvccpb::KeyValue;
+use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use quorate_core::api::v3electionpb::ResignRequest;
 use quorate_core::api::{Credentials, Failure, Subject};
 use quorate_core::lock::{Next, Place, Request as LockRequest, Response as LockResponse, Work};
 use quorate_core::router::{Call, Caller, Request, Response};
-use quorate_core::store::Step;
 use quorate_core::watch::{Ending, StreamId, WatchInput};
 
+use self::leavings::{excuses, removes};
 use super::calls::CallOrigin;
 use super::clients::Reply;
 use super::election_observers::ElectionObservers;
@@ -82,7 +82,7 @@ struct LockCall {
     is_given_up: bool,
     /// Whether he was told that he has the lock.
     is_granted: bool,
-    /// Whether its last call has failed: then it may leave something behind.
+    /// Whether its last call has failed for good: then it may leave something behind.
     has_failed: bool,
     /// The compact revision that ended its last watch.
     compacted: i64,
@@ -328,7 +328,7 @@ impl World {
         let Some(asked) = call.asked.take() else { return };
         let member = call.member;
         let reply = told.clone().map_or_else(Reply::Failed, Reply::of);
-        call.has_failed = told.is_err();
+        call.has_failed = told.as_ref().is_err_and(excuses);
         let endpoint = self.hosts[member].boot().map(|boot| (member, boot));
         let operation = record::outcome(&reply, now)
             .and_then(|outcome| asked.into_record(outcome, endpoint))
@@ -454,48 +454,6 @@ impl World {
         if let Some(client) = call.client {
             self.tell_asker(client, Told::Done);
         }
-        let Steps::Work(work) = &call.steps else { return };
-        // Whoever was told of a lock has it; and what failed may be left to the lease.
-        let Some(place) = work.place().filter(|_| !call.is_granted && !call.has_failed) else {
-            return;
-        };
-        if place.granted.is_some() && place.created < place.written {
-            return; // An earlier call has made the key, and its client may rely on it.
-        }
-        if self.has_pair(call.member, &place.key, |kv| kv.mod_revision == place.written) {
-            let what = format!("{place:?} is still there after its call has ended");
-            self.fail(Violation { invariant: Invariant::NothingLeft, what });
-        }
-    }
-
-    /// Whether a member that runs has this key, and `is_it` says that it is the one that is meant.
-    fn has_pair(&mut self, member: usize, key: &Bytes, is_it: impl Fn(&KeyValue) -> bool) -> bool {
-        let Some(running) = self.hosts[member].running() else { return false };
-        let range = RangeRequest { key: key.clone(), ..RangeRequest::default() };
-        let found = running.store.find(&range, None, running.limits.page.max(1));
-        let Ok(Step::Done(found)) = found else { return false };
-        found.response().kvs.iter().any(is_it)
-    }
-
-    /// X2: the key that was removed in revision `at` is not that of a client who relies on it. He may have put
-    /// it anew since then.
-    fn check_removed(&mut self, place: &Place, at: i64) {
-        let held = self.locks.clients.holder(&place.key);
-        if let Some(held) = held.filter(|held| held.token() <= at) {
-            let what =
-                format!("{held} held a lock, and a call that had given up has removed its key");
-            self.fail(Violation { invariant: Invariant::OneHolder, what });
-        }
-    }
-}
-
-/// Whether a reply says that a key was deleted.
-fn removes(reply: &Reply) -> bool {
-    match reply {
-        Reply::DeleteRange(deleted) => deleted.deleted > 0,
-        Reply::Txn(txn) => txn.responses.iter().any(|part| {
-            matches!(&part.response, Some(Part::ResponseDeleteRange(deleted)) if deleted.deleted > 0)
-        }),
-        _ => false,
+        self.check_nothing_left(&call);
     }
 }
