@@ -34,9 +34,11 @@ pub fn is_marked(certificate: &CertificateDer<'_>) -> bool {
 
 /// Whether a certificate may issue others for this purpose. Those of version 1 have no marks.
 pub fn may_issue(certificate: &CertificateDer<'_>, purpose: Purpose) -> bool {
-    parsed(certificate).is_ok_and(|it| {
-        (it.is_ca() || it.version() == X509Version::V1) && signs(&it) && is_for(&it, purpose)
-    })
+    parsed(certificate).is_ok_and(|it| is_authority(&it, purpose))
+}
+
+fn is_authority(it: &X509Certificate<'_>, purpose: Purpose) -> bool {
+    (it.is_ca() || it.version() == X509Version::V1) && signs(it) && is_for(it, purpose)
 }
 
 /// Whether its key is for signing certificates, if it says what that is for.
@@ -66,11 +68,12 @@ pub fn check(
         return Err(Error::InvalidCertificate(CertificateError::InvalidPurpose));
     }
     let usable = |authority| {
-        let parsed = parsed(authority).ok().filter(|it| signs(it) && is_for(it, purpose));
+        let parsed = parsed(authority).ok().filter(|it| is_authority(it, purpose));
         parsed.filter(|_| check_time(authority, now).is_ok())
     };
     let trusted: Vec<_> = trusted.iter().filter_map(usable).collect();
-    let between: Vec<_> = between.iter().filter_map(usable).collect();
+    // As in Go, only a trusted one may be of version 1: any client's own certificate could be one.
+    let between: Vec<_> = between.iter().filter_map(usable).filter(|it| it.is_ca()).collect();
     if leads_to(&leaf, &between, &trusted, 0, &mut { SIGNATURES }) {
         return Ok(());
     }
@@ -94,8 +97,8 @@ fn leads_to(
             })
 }
 
-/// Whether this authority may issue certificates, and has issued this one. One that is confined to
-/// some names may not: that is not checked here.
+/// Whether this authority has issued a certificate, so far below it. One that is confined to some
+/// names may not: that is not checked here.
 fn has_issued(
     authority: &X509Certificate<'_>,
     certificate: &X509Certificate<'_>,
@@ -103,11 +106,8 @@ fn has_issued(
     signatures: &mut usize,
 ) -> bool {
     let constraints = authority.basic_constraints().ok().flatten().map(|it| it.value);
-    let may_issue = constraints.is_some_and(|constraints| {
-        let most = constraints.path_len_constraint.map_or(DEPTH, |most| most as usize);
-        constraints.ca && below <= most
-    });
-    let fits = may_issue
+    let most = constraints.and_then(|it| it.path_len_constraint).map_or(DEPTH, |it| it as usize);
+    let fits = below <= most
         && matches!(authority.name_constraints(), Ok(None))
         && authority.subject().as_raw() == certificate.issuer().as_raw();
     if !fits || *signatures == 0 {
@@ -127,10 +127,13 @@ fn encoding() -> Error {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use rcgen::{
         BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa,
         KeyPair, KeyUsagePurpose,
     };
+    use tokio_rustls::rustls::pki_types::pem::PemObject;
 
     use super::*;
 
@@ -157,6 +160,44 @@ mod tests {
             let checked = check(leaf.der(), &between, &trusted, (purpose, UnixTime::now()));
             assert_eq!(checked.is_ok(), is_good, "{usage:?} {purpose:?}");
         }
+    }
+
+    /// From `openssl x509 -req`, each issued by the one before it: two of version 1, and one with `CA:TRUE`.
+    const CHAIN: [&str; 3] = [
+        "-----BEGIN CERTIFICATE-----\n\
+        MIHaMIGNAhRP7QAbtMr2FjYHOSP7O4IuVX5xjjAFBgMrZXAwDzENMAsGA1UEAwwE\n\
+        cm9vdDAgFw0yNjEyMzAwMDI4MzJaGA8yMTI2MTIwNjAwMjgzMlowDzENMAsGA1UE\n\
+        AwwEcm9vdDAqMAUGAytlcAMhAM9JhIDEccI2yMYeULKKHpeHReR/6cUgykm4HtzF\n\
+        qwaFMAUGAytlcANBAPeqiyWFCCvEdWx7YF4zmBmytMiLJPvMyMrvjT+pBCP3bfzf\n\
+        aDuBE8A6Lb6Gu/ai4E8OuLaPjZg9DjUmK+LjxQ0=\n\
+        -----END CERTIFICATE-----",
+        "-----BEGIN CERTIFICATE-----\n\
+        MIHcMIGPAhQbnyKl6ona2OSTwiREFexivOd80TAFBgMrZXAwDzENMAsGA1UEAwwE\n\
+        cm9vdDAgFw0yNjEyMzAwMDI4NTZaGA8yMTI2MTIwNjAwMjg1NlowETEPMA0GA1UE\n\
+        AwwGbWlkZGxlMCowBQYDK2VwAyEA+AKEGGXHBwPVO0NZ+fIg6BefGD4RCym1cs6T\n\
+        Pw2FHfAwBQYDK2VwA0EAlZAOFW6yfGfeIN7WIRMTKD9hn5yS2QFHGj0aCyZJw6uJ\n\
+        NSLfVZ9LRfLVlQfEeviP/sXmhFg34fBqhUIZxFmaDg==\n\
+        -----END CERTIFICATE-----",
+        "-----BEGIN CERTIFICATE-----\n\
+        MIIBSDCB+6ADAgECAhRgxL+xo5L6JC5zAZVVl07JWm0qkzAFBgMrZXAwETEPMA0G\n\
+        A1UEAwwGbWlkZGxlMCAXDTI2MTIzMDAwMjg1NloYDzIxMjYxMjA2MDAyODU2WjAP\n\
+        MQ0wCwYDVQQDDARsZWFmMCowBQYDK2VwAyEAiJsppjDKKgfpJye+c9YxyAdXcPtE\n\
+        pRtneTpdhjsXvCujZTBjMAwGA1UdEwQFMAMBAf8wHQYDVR0OBBYEFHhbuK4zPHtC\n\
+        pvoCHLoCs1vGfspuMDQGA1UdIwQtMCuhE6QRMA8xDTALBgNVBAMMBHJvb3SCFBuf\n\
+        IqXqidrY5JPCJEQV7GK853zRMAUGAytlcANBAKkh+hiASm85a5WVKBau3uuynRbF\n\
+        IBwoLZMlAqz10BR0hFWQmMLeXEGfNfqJ2DU8J0Abt7Kkap19VlgIfS78fAw=\n\
+        -----END CERTIFICATE-----",
+    ];
+
+    #[test]
+    fn an_authority_of_version_1_counts_only_if_it_is_trusted() {
+        let [root, middle, leaf] =
+            CHAIN.map(|it| CertificateDer::from_pem_slice(it.as_bytes()).unwrap());
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(2_000_000_000));
+        let (middle, shown) = ([middle], (Purpose::Client, now));
+        assert_eq!(check(&leaf, &[], &middle, shown), Ok(()));
+        let unknown = Error::InvalidCertificate(CertificateError::UnknownIssuer);
+        assert_eq!(check(&leaf, &middle, &[root], shown), Err(unknown));
     }
 
     /// Without a bound these are 500 million signatures, in a handshake that anybody can begin.
