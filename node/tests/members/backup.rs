@@ -22,8 +22,10 @@ pub fn shown(program: &[&str], endpoint: &str, line: &str) -> String {
 /// Keys with a history, in one revision and in many, large ones, deleted ones, leases, users.
 pub fn fill(endpoint: &str) {
     let ctl = |line: &str| shown(&["etcdctl"], endpoint, line);
+    // Our own client starts in a third of the time.
+    let own = [env!("CARGO_BIN_EXE_quorate"), "ctl"];
     for n in 0..300 {
-        ctl(&format!("put k{:03} {}", n % 200, "v".repeat(n * 7)));
+        shown(&own, endpoint, &format!("put k{:03} {}", n % 200, "v".repeat(n * 7)));
     }
     let granted = ctl("lease grant 5000");
     let lease = granted.split(' ').nth(1).unwrap();
