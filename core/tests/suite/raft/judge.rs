@@ -50,6 +50,11 @@ impl Judge {
         );
     }
 
+    /// Whether a node leads, and has given outputs since it does.
+    pub fn has_seen_lead(&self, raft: &Raft) -> bool {
+        raft.leads() && self.leaders.contains_key(&raft.term())
+    }
+
     /// How many entries are committed.
     pub fn committed(&self) -> usize {
         self.committed.len()

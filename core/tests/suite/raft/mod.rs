@@ -214,7 +214,8 @@ impl Cluster {
     /// A leader may send its state to a node that does not need it (paper §7), after a refusal that came late.
     fn send_needless_snapshot(&mut self, at: usize) {
         let to = &self.nodes[at];
-        let others = self.nodes.iter().filter(|it| it.raft.leads() && it.raft.id() != to.raft.id());
+        let others = self.nodes.iter().filter(|it| it.raft.id() != to.raft.id());
+        let others = others.filter(|it| self.judge.has_seen_lead(&it.raft));
         for leader in others.filter(|it| it.applied.index.0 > 0 && to.disk.log.covers(it.applied)) {
             let (snapshot, bytes) = (leader.applied, Bytes::from_static(b"s"));
             let chunk = Chunk { snapshot, offset: 0, bytes, last: true, total: 1 };
