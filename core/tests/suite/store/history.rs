@@ -154,7 +154,9 @@ impl Trial {
     /// A long read goes on at its revision whatever is compacted and removed meanwhile. Only if its store is replaced,
     /// it may be refused instead.
     fn read_across_compaction(&mut self) {
-        let request = self.draw.range(self.model.revision);
+        let is_long = |it: &RangeRequest| self.model.range(it).is_ok_and(|found| found.count > 1);
+        let mut drawn = (0..10).map(|_| self.draw.range(self.model.revision));
+        let request = drawn.find(is_long).unwrap_or_else(all);
         let wanted = self.model.range(&request);
         let mut step = self.sweeping.store.range(&request, None, 1);
         let (mut steps, mut is_replaced) = (0, false);
