@@ -118,13 +118,15 @@ impl State {
             Request::Put(put) => {
                 check_put(put)?;
                 self.admit(put)?;
-                let (after, response) = self.put(self.next(), put);
+                let mut after = self.clone();
+                let response = after.put(self.next(), put);
                 Ok((after, Response::Put(response)))
             }
             Request::Range(range) => Ok((self.clone(), Response::Range(self.now().range(range)?))),
             Request::DeleteRange(delete) => {
                 check_key(&delete.key)?;
-                let (after, response) = self.delete_range(self.next(), delete);
+                let mut after = self.clone();
+                let response = after.delete_range(self.next(), delete);
                 Ok((after, Response::DeleteRange(response)))
             }
             Request::Txn(txn) => {
@@ -232,7 +234,7 @@ impl State {
     }
 
     /// Applies a put at a revision: the next one, or that of the transaction that it is part of.
-    pub(super) fn put(&self, revision: Revision, request: &PutRequest) -> (Self, PutResponse) {
+    pub(super) fn put(&mut self, revision: Revision, request: &PutRequest) -> PutResponse {
         let before = self.pair(&request.key, self.revision);
         let kept = |keep| before.filter(|_| keep);
         let after = KeyValue {
@@ -245,23 +247,21 @@ impl State {
             lease: kept(request.ignore_lease).map_or(request.lease, |pair| pair.lease),
         };
         let prev_kv = before.filter(|_| request.prev_kv).cloned();
-        (self.with(revision, &request.key, Some(after)), PutResponse { revision, prev_kv })
+        self.change(revision, &request.key, Some(after));
+        PutResponse { revision, prev_kv }
     }
 
     /// Applies a delete. The revision is that for a put, if something is removed.
     pub(super) fn delete_range(
-        &self,
+        &mut self,
         revision: Revision,
         request: &DeleteRangeRequest,
-    ) -> (Self, DeleteRangeResponse) {
+    ) -> DeleteRangeResponse {
         let found = self.pairs(request.keys(), self.revision);
-        let mut after = self.clone();
-        for pair in &found {
-            after = after.with(revision, &pair.key, None);
-        }
         let prev_kvs = found.iter().filter(|_| request.prev_kv).map(|&pair| pair.clone()).collect();
-        let (revision, deleted) = (after.revision, int(found.len()));
-        (after, DeleteRangeResponse { revision, deleted, prev_kvs })
+        let keys: Vec<ByteString> = found.iter().map(|pair| pair.key.clone()).collect();
+        keys.iter().for_each(|key| self.change(revision, key, None));
+        DeleteRangeResponse { revision: self.revision, deleted: int(keys.len()), prev_kvs }
     }
 
     fn compact(&self, request: &CompactRequest) -> Result<(Self, CompactResponse), Refused> {
@@ -279,7 +279,7 @@ impl State {
             |compact_revision: Revision| digest::of(&[1, self.revision.0, compact_revision.0]);
         let replaced = self.compactions.get(&self.revision).copied().map_or(0, told);
         after.unordered_digest ^= replaced ^ told(compact_revision);
-        after.compactions = self.compactions.with(self.revision, compact_revision);
+        after.compactions.insert(self.revision, compact_revision);
         Ok((after, CompactResponse { revision: self.revision }))
     }
 
@@ -305,22 +305,27 @@ impl State {
         self.keys.get(key)?.at_or_below(&at)?.as_deref()
     }
 
-    /// The state with one more version of a key.
-    pub(super) fn with(
-        &self,
+    /// Adds a version of a key.
+    pub(super) fn change(
+        &mut self,
         revision: Revision,
         key: &ByteString,
         version: Option<KeyValue>,
-    ) -> Self {
+    ) {
         assert!(self.revision <= revision && revision.0 <= self.revision.0 + 1, "S1: {revision:?}");
-        let ordered_digest = digest::change(self.ordered_digest, revision, key, version.as_ref());
-        let versions = self.keys.get(key).cloned().unwrap_or_default();
-        let versions = versions.with(revision, version.map(Arc::new));
-        let mut changed: Vec<ByteString> =
-            if revision == self.revision { self.changed.to_vec() } else { Vec::new() };
-        changed.push(key.clone());
-        let (keys, changed) = (self.keys.with(key.clone(), versions), Arc::new(changed));
-        Self { revision, ordered_digest, keys, changed, ..self.clone() }
+        self.ordered_digest = digest::change(self.ordered_digest, revision, key, version.as_ref());
+        let version = version.map(Arc::new);
+        if let Some(versions) = self.keys.get_mut(key) {
+            versions.insert(revision, version);
+        } else {
+            let mut versions = Map::default();
+            versions.insert(revision, version);
+            self.keys.insert(key.clone(), versions);
+        }
+        if revision > self.revision {
+            (self.revision, self.changed) = (revision, Arc::default());
+        }
+        Arc::make_mut(&mut self.changed).push(key.clone());
     }
 
     /// What the current revision changed, in order, as a watch of all keys is told.

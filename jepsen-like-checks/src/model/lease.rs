@@ -76,7 +76,7 @@ impl State {
         let token = |ttl: i64| digest::of(&[2, lease.id(), ttl]);
         let mut after = self.clone();
         after.unordered_digest ^= self.ttl(lease).map_or(0, token) ^ ttl.map_or(0, token);
-        after.leases = self.leases.with(lease, ttl);
+        after.leases.insert(lease, ttl);
         after
     }
 
@@ -93,10 +93,9 @@ impl State {
     #[must_use]
     pub fn end_lease(&self, lease: Lease) -> Option<Self> {
         self.ttl(lease)?;
-        let revision = self.next();
-        let keys = self.attached(lease);
-        let ended = keys.iter().fold(self.clone(), |state, key| state.with(revision, key, None));
-        Some(ended.with_lease(lease, None))
+        let mut ended = self.with_lease(lease, None);
+        self.attached(lease).iter().for_each(|key| ended.change(self.next(), key, None));
+        Some(ended)
     }
 
     pub(super) fn keep_alive(&self, request: &LeaseKeepAliveRequest) -> LeaseKeepAliveResponse {

@@ -1,7 +1,7 @@
 //! An ordered map that is cheap to clone: the past and the present share all they have in common.
 //!
 //! A judge that searches keeps hundreds of states and steps back to old ones at will. Inserting
-//! copies the path from the root to the changed node and nothing else:
+//! copies what other maps share of the path from the root to the changed node, and nothing else:
 //!
 //! ```text
 //!       before   d        after    d'
@@ -30,7 +30,7 @@ pub(super) struct Map<K, V> {
 
 type Link<K, V> = Option<Arc<Node<K, V>>>;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Node<K, V> {
     height: u32,
     key: K,
@@ -52,9 +52,22 @@ impl<K, V> Default for Map<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> Map<K, V> {
-    /// The same map with `value` at `key`.
-    pub(super) fn with(&self, key: K, value: V) -> Self {
-        Self { root: Some(inserted(self.root.as_deref(), key, value)) }
+    pub(super) fn insert(&mut self, key: K, value: V) {
+        insert(&mut self.root, key, value);
+    }
+
+    /// The value at `key`, to be changed in this map alone.
+    pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        let mut link = &mut self.root;
+        while let Some(node) = link {
+            let node = Arc::make_mut(node);
+            link = match key.cmp(&node.key) {
+                Ordering::Less => &mut node.left,
+                Ordering::Equal => return Some(&mut node.value),
+                Ordering::Greater => &mut node.right,
+            };
+        }
+        None
     }
 
     pub(super) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
@@ -116,25 +129,23 @@ fn visit<'a, K, V>(
     }
 }
 
-fn inserted<K: Ord + Clone, V: Clone>(
-    node: Option<&Node<K, V>>,
-    key: K,
-    value: V,
-) -> Arc<Node<K, V>> {
-    let Some(node) = node else {
-        return Arc::new(Node { height: 1, key, value, left: None, right: None });
+fn insert<K: Ord + Clone, V: Clone>(link: &mut Link<K, V>, key: K, value: V) {
+    let Some(shared) = link else {
+        *link = Some(joined(key, value, None, None));
+        return;
     };
-    let Node { left, right, .. } = node;
+    let node = Arc::make_mut(shared);
     match key.cmp(&node.key) {
-        Ordering::Equal => joined(key, value, left.clone(), right.clone()),
-        Ordering::Less => {
-            let left = inserted(left.as_deref(), key, value);
-            balanced(node.key.clone(), node.value.clone(), Some(left), right.clone())
-        }
-        Ordering::Greater => {
-            let right = inserted(right.as_deref(), key, value);
-            balanced(node.key.clone(), node.value.clone(), left.clone(), Some(right))
-        }
+        Ordering::Equal => node.value = value,
+        Ordering::Less => insert(&mut node.left, key, value),
+        Ordering::Greater => insert(&mut node.right, key, value),
+    }
+    let (left, right) = (height(&node.left), height(&node.right));
+    if left.abs_diff(right) <= 1 {
+        node.height = 1 + left.max(right);
+    } else {
+        let (left, right) = (node.left.take(), node.right.take());
+        *shared = balanced(node.key.clone(), node.value.clone(), left, right);
     }
 }
 

@@ -22,9 +22,10 @@ impl State {
     pub(super) fn txn(&self, txn: &TxnRequest) -> Result<(Self, TxnResponse), Refused> {
         check(txn)?;
         self.admit_all(txn)?;
-        let (after, told) = self.run(&self.now(), self.next(), txn);
-        let NestedResponse { succeeded, responses } = told;
-        Ok((after.clone(), TxnResponse { revision: after.revision(), succeeded, responses }))
+        let mut after = self.clone();
+        let NestedResponse { succeeded, responses } = after.run(&self.now(), self.next(), txn);
+        let revision = after.revision();
+        Ok((after, TxnResponse { revision, succeeded, responses }))
     }
 
     /// Checks all that will be run, on the state before it.
@@ -42,33 +43,19 @@ impl State {
     }
 
     /// Runs what was checked. Compares look at the state before the whole transaction.
-    fn run(&self, before: &View<'_>, main: Revision, txn: &TxnRequest) -> (Self, NestedResponse) {
+    fn run(&mut self, before: &View<'_>, main: Revision, txn: &TxnRequest) -> NestedResponse {
         let succeeded = before.hold(&txn.compare);
-        let mut state = self.clone();
-        let mut responses = Vec::new();
-        for operation in txn.branch(succeeded) {
-            let (after, response) = match operation {
-                TxnOperation::Put(put) => {
-                    let (after, told) = state.put(main, put);
-                    (after, TxnResult::Put(told))
-                }
-                TxnOperation::Range(range) => {
-                    let told = state.now().range(range).expect("checked before anything was run");
-                    (state, TxnResult::Range(told))
-                }
-                TxnOperation::DeleteRange(delete) => {
-                    let (after, told) = state.delete_range(main, delete);
-                    (after, TxnResult::DeleteRange(told))
-                }
-                TxnOperation::Txn(nested) => {
-                    let (after, told) = state.run(before, main, nested);
-                    (after, TxnResult::Txn(told))
-                }
-            };
-            state = after;
-            responses.push(response);
-        }
-        (state, NestedResponse { succeeded, responses })
+        let responses = txn.branch(succeeded).iter().map(|operation| match operation {
+            TxnOperation::Put(put) => TxnResult::Put(self.put(main, put)),
+            TxnOperation::Range(range) => {
+                TxnResult::Range(self.now().range(range).expect("checked before anything was run"))
+            }
+            TxnOperation::DeleteRange(delete) => {
+                TxnResult::DeleteRange(self.delete_range(main, delete))
+            }
+            TxnOperation::Txn(nested) => TxnResult::Txn(self.run(before, main, nested)),
+        });
+        NestedResponse { succeeded, responses: responses.collect() }
     }
 }
 
