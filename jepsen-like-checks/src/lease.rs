@@ -187,7 +187,8 @@ pub fn check(history: &History, bounds: Bounds) -> Result<Counters, Box<Fault>> 
     let mut counters = Counters::default();
     for (lease, evidence) in evidence::of_leases(history) {
         counters.leases += 1;
-        let check = LeaseCheck { lease, evidence, bounds };
+        let check =
+            LeaseCheck { lease, evidence: &evidence, grants: Begun::of(&evidence.grants), bounds };
         check.check_not_early(&mut counters)?;
         check.check_not_renewed(&mut counters)?;
         check.check_not_overdue(history, &mut counters)?;
@@ -198,13 +199,14 @@ pub fn check(history: &History, bounds: Bounds) -> Result<Counters, Box<Fault>> 
 }
 
 /// One lease with all that the history says of it.
-struct LeaseCheck<'h> {
+struct LeaseCheck<'e, 'h> {
     lease: Lease,
-    evidence: Evidence<'h>,
+    evidence: &'e Evidence<'h>,
+    grants: Begun<'e, 'h>,
     bounds: Bounds,
 }
 
-impl LeaseCheck<'_> {
+impl LeaseCheck<'_, '_> {
     fn fault(
         &self,
         rule: Rule,
@@ -219,8 +221,7 @@ impl LeaseCheck<'_> {
     /// K3: nothing shows it dead before its time, unless it was revoked.
     fn check_not_early(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
         let acknowledged = Latest::of(&self.evidence.acknowledged);
-        let (grants, revokes) =
-            (Begun::of(&self.evidence.grants), Begun::of(&self.evidence.revokes));
+        let revokes = Begun::of(&self.evidence.revokes);
         let check_time = |given, death| self.check_time(given, death, &revokes);
         let renewals = Begun::of(self.evidence.acknowledged.iter().filter(|given| given.renewal));
         for death in self.evidence.deaths.iter().filter(|death| !death.revoke) {
@@ -230,7 +231,7 @@ impl LeaseCheck<'_> {
             // One that was under way came before the end, or has renewed what was dead.
             if let Some(renewal) = renewals.before_end_of(death).next()
                 && !renewal.ended_before(death)
-                && !grants.any_between(death, renewal)
+                && !self.grants.any_between(death, renewal)
             {
                 check_time(renewal, death)?;
             }
@@ -267,11 +268,10 @@ impl LeaseCheck<'_> {
 
     /// K3: it is not renewed once it is dead, unless it was granted again.
     fn check_not_renewed(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
-        let (deaths, grants) =
-            (Latest::of(&self.evidence.deaths), Begun::of(&self.evidence.grants));
+        let deaths = Latest::of(&self.evidence.deaths);
         for renewal in self.evidence.acknowledged.iter().filter(|given| given.renewal) {
             let Some(death) = deaths.before(renewal) else { continue };
-            if grants.any_between(death, renewal) {
+            if self.grants.any_between(death, renewal) {
                 continue;
             }
             counters.renewals += 1;
@@ -326,11 +326,10 @@ impl LeaseCheck<'_> {
 
     /// K5: no read that begins after its end shows a key attached to it, and no put attaches one.
     fn check_no_key_left(&self, counters: &mut Counters) -> Result<(), Box<Fault>> {
-        let (deaths, grants) =
-            (Latest::of(&self.evidence.deaths), Begun::of(&self.evidence.grants));
+        let deaths = Latest::of(&self.evidence.deaths);
         for read in &self.evidence.reads {
             let Some(death) = deaths.before(read) else { continue };
-            if grants.any_between(death, read) {
+            if self.grants.any_between(death, read) {
                 continue;
             }
             let what = "it was dead, and a key attached to it was there after that".to_owned();
