@@ -129,6 +129,11 @@ impl Member {
         }
     }
 
+    /// Whether it has said all that there is of its history.
+    pub fn is_at_rest(&self) -> bool {
+        self.out.is_empty() && self.watchers.values().all(|it| it.next > self.revision())
+    }
+
     pub fn say(&mut self) -> Option<WatchResponse> {
         self.out.pop_front()
     }

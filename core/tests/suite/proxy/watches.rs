@@ -227,15 +227,24 @@ impl World {
         assert_holds_no_more(&self.proxy, &new.proxy);
     }
 
+    fn come_to_rest(&mut self) {
+        for _ in 0..20_000 {
+            self.work();
+            let have_read = || self.clients.values().all(|client| client.unread.is_empty());
+            if self.asking.is_empty() && self.member.is_at_rest() && have_read() {
+                return;
+            }
+        }
+        panic!("proxy and member do not come to rest");
+    }
+
     /// Everybody hears everything. Then few watchers are left at the member.
     fn finish(&mut self) {
         if !self.is_connected {
             self.change_connection();
         }
         self.member.is_quiet = true;
-        for _ in 0..20_000 {
-            self.work();
-        }
+        self.come_to_rest();
         let wishes = self.clients.values().flat_map(|client| client.watches.values());
         let mut wishes: Vec<_> =
             wishes.map(|watch| (&watch.create.key, &watch.create.range_end)).collect();
