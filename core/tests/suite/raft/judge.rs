@@ -168,9 +168,9 @@ pub fn check_electable(nodes: &[Node]) {
 
 /// A node that has lost entries would not vote for a candidate with the log that it has left (F1). Real elections seldom ask.
 pub fn check_refuses_own_log(node: &Node, from: NodeId) {
-    let mut raft = node.raft.clone();
-    let (to, term, last) = (raft.id(), raft.term().next(), raft.log().last());
+    let (to, term, last) = (node.raft.id(), node.raft.term().next(), node.raft.log().last());
     if node.disk.promised.is_some_and(|promised| !last.is_as_recent_as(promised)) {
+        let mut raft = node.raft.clone();
         raft.receive(Envelope { from, to, term, message: Message::RequestVote { last } });
         assert_ne!(raft.view().vote, Some(from), "{node} would vote for a log like its own");
     }

@@ -146,6 +146,9 @@ impl Cluster {
         let mut disk = self.nodes[at].disk.clone();
         let all_are_whole = self.nodes.iter().all(|node| node.disk.is_whole());
         match self.random.below(4) {
+            0 if all_are_whole && disk.former_log().is_some() && !self.one_in(3) => {
+                disk.lose_replacement();
+            }
             0 if all_are_whole => disk.lose_entries(1 + self.random.below(6)),
             1 if all_are_whole => disk.lose_store(),
             _ => {}
@@ -170,7 +173,6 @@ impl Cluster {
                 self.nodes[at].raft.propose(Bytes::from_static(b"c"));
             }
             96..98 => self.read(at),
-            98 if self.one_in(4) => self.send_needless_snapshot(at),
             98 => self.reconfigure(at),
             _ => {
                 let (raft, target) =
@@ -183,8 +185,10 @@ impl Cluster {
         if !self.one_in(5) {
             self.flush(at);
         }
-        if self.one_in(20) {
-            check_electable(&self.nodes);
+        match self.random.below(400) {
+            0..20 => check_electable(&self.nodes),
+            20 => self.send_needless_snapshot(at),
+            _ => {}
         }
     }
 

@@ -81,10 +81,19 @@ impl Disk {
     pub fn lose_entries(&mut self, count: u64) {
         let last = self.log.last();
         let end = Index(last.index.0.saturating_sub(count).max(1)).max(self.stored.index);
-        match self.former_log() {
-            Some(former) => self.log.entries = former.entries.clone(),
-            None => self.log.entries.retain(|entry| entry.index <= end),
-        }
+        self.log.entries.retain(|entry| entry.index <= end);
+        self.mend(last);
+    }
+
+    /// The same for damage that brings the former log back.
+    pub fn lose_replacement(&mut self) {
+        let last = self.log.last();
+        self.log.entries = self.former_log().unwrap().entries.clone();
+        self.mend(last);
+    }
+
+    /// The log has ended with `last` before the damage.
+    fn mend(&mut self, last: LogId) {
         if self.log.last() != last {
             self.promised = self.promised.or(Some(last));
             self.log.hard = HardState { term: self.log.hard.term.next(), vote: None };
