@@ -151,13 +151,14 @@ impl Trial {
         self.seen.removed += usize::from(self.sweeping.store.size_in_use() < before);
     }
 
-    /// A long read goes on at its revision whatever is compacted and removed meanwhile. Only if its store is replaced,
-    /// it may be refused instead.
+    /// A long read goes on at its revision whatever is compacted and removed meanwhile. Only if its store is replaced
+    /// by one that has given up this revision, it may be refused instead.
     fn read_across_compaction(&mut self) {
         let is_long = |it: &RangeRequest| self.model.range(it).is_ok_and(|found| found.count > 1);
         let mut drawn = (0..10).map(|_| self.draw.range(self.model.revision));
         let request = drawn.find(is_long).unwrap_or_else(all);
         let wanted = self.model.range(&request);
+        let at = if request.revision > 0 { request.revision } else { self.model.revision };
         let mut step = self.sweeping.store.range(&request, None, 1);
         let (mut steps, mut is_replaced) = (0, false);
         while let Ok(Step::More(cursor)) = step {
@@ -169,7 +170,7 @@ impl Trial {
             Step::Done(response) => response,
             Step::More(_) => unreachable!(),
         });
-        if !(is_replaced && answer == Err(Refusal::Compacted)) {
+        if !(is_replaced && self.model.mark > Some(at) && answer == Err(Refusal::Compacted)) {
             assert_eq!(answer, wanted, "in {steps} steps: {request:?}");
             self.seen.reads_across_compaction += usize::from(steps > 1);
         }
@@ -203,7 +204,9 @@ impl Trial {
             step = self.sweeping.store.hash_kv(0, Some(cursor), 1);
         }
         let Ok(HashStep::Done(found)) = step else {
-            return assert!(is_replaced, "it was begun in time");
+            let lacks_history = is_replaced && self.model.mark > Some(compacted);
+            assert!(lacks_history, "it was begun in time: {step:?}");
+            return assert_eq!(step.err(), Some(Refusal::Compacted));
         };
         assert_eq!(found, KvHash { hash, revision: current, compacted, current });
     }
