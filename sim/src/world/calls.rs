@@ -10,7 +10,7 @@
 
 use quorate_core::api::{Failure, Refusal, TokenId, Unavailable};
 use quorate_core::member::Input;
-use quorate_core::request::{Answer, Request as Question};
+use quorate_core::request::{Answer, Request as Question, TxnKind, txn_kind};
 use quorate_core::router::{
     Admission, Call, Caller, MemberState, Next, Request, Response, Route, WaitLimits,
 };
@@ -176,7 +176,7 @@ impl World {
         let guarded = running.store.auth().is_enabled();
         let limits = running.limits;
         let state = MemberState { ready, led, outdated, learner, versions: Ok(()) };
-        let is_linearizable = matches!(&call.request, Request::Range(range) if !range.serializable);
+        let is_linearizable = is_linearizable_read(&call.request);
         let route = match call.admission(state) {
             Admission::Enter if !ready && must_wait(&call) => {
                 let what = format!("{} serves a client before it is ready", Name(member));
@@ -474,6 +474,13 @@ fn is_denial(answer: &Answer) -> bool {
 pub(super) fn denied(id: RequestId) -> Violation {
     let what = format!("{id} is in the log, and its client was told that no leader took it");
     Violation { invariant: Invariant::AnswersHold, what }
+}
+
+/// Whether a request reads keys or members, and must show all that was committed before it.
+fn is_linearizable_read(request: &Request) -> bool {
+    matches!(request, Request::Range(it) | Request::RangeStream(it) if !it.serializable)
+        || matches!(request, Request::Txn(txn) if txn_kind(txn) == TxnKind::LinearizableRead)
+        || matches!(request, Request::Members { linearizable: true })
 }
 
 /// Whether a member that is not ready must let a call wait (KV-22).
