@@ -26,6 +26,7 @@ mod auth;
 mod authority;
 mod bench;
 mod call;
+mod causes;
 mod codec;
 mod connections;
 mod ctl;

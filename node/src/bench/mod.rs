@@ -33,6 +33,7 @@ use std::process::ExitCode;
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use indicatif::{ProgressBar, ProgressState, ProgressStyle};
 
+use crate::causes::chain;
 use access::Access;
 use keepalive::KeepAliveLoad;
 use load::{CallLoad, Outcome, Progress};
@@ -475,12 +476,6 @@ fn progress(total: u64) -> Progress {
 }
 
 /// An error with all its causes: the text of the first is often too general.
-fn with_causes(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        text = format!("{text}: {inner}");
-        cause = inner.source();
-    }
-    text
+fn with_causes(error: &(dyn Error + 'static)) -> String {
+    chain(error).map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }

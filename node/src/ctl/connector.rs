@@ -22,7 +22,7 @@ use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 
-use super::status::cause;
+use crate::causes::innermost;
 use crate::stream::Stream;
 use crate::tls;
 use crate::tls::client::SharedClient;
@@ -138,7 +138,10 @@ impl Connector {
         patience: Option<Duration>,
     ) -> Result<Channel, String> {
         let heard = Arc::clone(&self.heard);
-        let channel = endpoint.connect_with_connector(self).await.map_err(|error| cause(&error))?;
+        let channel = endpoint
+            .connect_with_connector(self)
+            .await
+            .map_err(|error| innermost(&error).to_string())?;
         if let Some(patience) = patience {
             let heard = tokio::time::timeout(patience, heard.notified()).await;
             heard.map_err(|_| "it accepts a connection, and says nothing")?;

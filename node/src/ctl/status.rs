@@ -8,18 +8,10 @@ use quorate_core::api::Unavailable;
 use tonic::{Code, Status};
 
 use super::{Exit, Failure};
+use crate::causes::cause_of;
 
 /// The refusal of a member that knows no leader.
 const NO_LEADER: &str = "etcdserver: no leader";
-
-/// The innermost error: those around it say only that something went wrong.
-pub fn cause(error: &dyn Error) -> String {
-    let mut cause = error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause.to_string()
-}
 
 /// Whether a learner has refused what another member would do.
 pub fn is_of_learner(status: &Status) -> bool {
@@ -39,14 +31,7 @@ pub fn is_unanswered(status: &Status) -> bool {
 
 /// Whether a member says that it has not even looked at the request.
 pub fn is_unprocessed(status: &Status) -> bool {
-    let mut source = status.source();
-    while let Some(error) = source {
-        if let Some(error) = error.downcast_ref::<h2::Error>() {
-            return error.reason() == Some(h2::Reason::REFUSED_STREAM);
-        }
-        source = error.source();
-    }
-    false
+    cause_of::<h2::Error>(status).is_some_and(|it| it.reason() == Some(h2::Reason::REFUSED_STREAM))
 }
 
 /// The failure of a command whose request was answered with this status.

@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use super::directory_headers;
 use super::greeting::{self, Greeting, PATH};
 use super::release_headers;
+use crate::causes::innermost;
 use crate::serve::config::url::Url;
 use crate::serve::start::directory_identity::DirectoryIdentity;
 use crate::stream::Stream;
@@ -149,10 +150,7 @@ pub async fn refusal(response: Response<Incoming>) -> String {
 
 /// The innermost cause of an error: only that says what has happened to a connection.
 pub fn describe(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut innermost = error;
-    while let Some(source) = innermost.source() {
-        innermost = source;
-    }
+    let innermost = innermost(error);
     let cause = innermost.downcast_ref::<io::Error>().map(io::Error::kind);
     match cause {
         // TLS says at length that no farewell has come.

@@ -25,6 +25,7 @@ use tonic::transport::Channel;
 use tonic::{Code, ConnectError, Extensions, Request, Response, Status, Streaming, TimeoutExpired};
 
 use super::bytes::Whole;
+use crate::causes::cause_of;
 use crate::ctl::Failure;
 use crate::ctl::client::{endpoint, place};
 use crate::ctl::connector::{Connector, Trouble as Reason, Watched};
@@ -399,17 +400,6 @@ fn told(status: Status) -> Status {
 /// The answer when no member can be reached. Clients of etcd know these words: nothing was sent.
 pub fn unreachable() -> Status {
     Status::unavailable("there is no connection available: no member of the cluster can be reached")
-}
-
-fn cause_of<E: Error + 'static>(status: &Status) -> Option<&E> {
-    let mut source = status.source();
-    while let Some(error) = source {
-        if let Some(found) = error.downcast_ref::<E>() {
-            return Some(found);
-        }
-        source = error.source();
-    }
-    None
 }
 
 fn has_cause<E: Error + 'static>(status: &Status) -> bool {
