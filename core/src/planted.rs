@@ -693,6 +693,9 @@ bugs! {
     /// that is held again. Found in this project. Takes: a member without a quorum since its start. Caught by: nothing
     /// left of a cancelled wait.
     AbandonedCallBegins = "abandoned-call-begins",
+    /// A put that keeps its value counts for the quota without it. Semantics MA-2. Takes: such a put in a store that is nearly
+    /// full. Caught by: an answer holds.
+    KeptValueIsFree = "kept-value-is-free",
 }
 
 impl fmt::Display for Bug {

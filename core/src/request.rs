@@ -35,7 +35,7 @@ use crate::digest::Digest;
 use crate::store::v2_path;
 use crate::types::{LeaseId, LeaseLife, NodeId, RequestId, Seconds};
 
-pub use self::cost::cost;
+pub use self::cost::{cost, kept_bytes};
 pub use self::txn::{MAX_TXN_DEPTH, MAX_TXN_OPS, TxnKind, check_txn, txn_kind};
 
 /// etcd's default for `max-request-bytes`: 1.5 MiB.

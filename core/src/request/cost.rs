@@ -1,4 +1,7 @@
 //! How much room a command may take in the store, as etcd estimates it (MA-2).
+//!
+//! **Departure**: a put with `ignore_value` stores the present value once more, which etcd does not count. Only the store
+//! knows its size.
 
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
@@ -11,12 +14,12 @@ const PAIR: u64 = 256;
 /// What a lease takes.
 const LEASE: u64 = 64;
 
-/// Bytes that a command may add to the store; 0 if it adds nothing.
+/// Bytes that a command may add to the store, without [`kept_bytes`]; 0 if it adds nothing.
 #[must_use]
 pub fn cost(action: &Action) -> u64 {
     match action {
         Action::Put(put) => of_put(put),
-        Action::Txn(txn) => of_txn(txn),
+        Action::Txn(txn) => of_txn(txn, &of_put),
         Action::LeaseGrant(_) => LEASE,
         Action::V2Change(change) => of_v2(change),
         Action::DeleteRange(_)
@@ -33,6 +36,18 @@ pub fn cost(action: &Action) -> u64 {
         | Action::Voters(_)
         | Action::Downgrade(_)
         | Action::Running(_) => 0,
+    }
+}
+
+/// Bytes of the values that a command may store once more. `value_len` tells them for a key.
+pub fn kept_bytes(action: &Action, value_len: impl Fn(&[u8]) -> u64) -> u64 {
+    let kept = |put: &PutRequest| if put.ignore_value { value_len(&put.key) } else { 0 };
+    if let Action::Put(put) = action {
+        kept(put)
+    } else if let Action::Txn(txn) = action {
+        of_txn(txn, &kept)
+    } else {
+        0
     }
 }
 
@@ -53,15 +68,15 @@ fn of_v2(change: &V2Change) -> u64 {
 }
 
 /// Only one of the two lists is executed.
-fn of_txn(txn: &TxnRequest) -> u64 {
-    let sum = |list: &[RequestOp]| -> u64 { list.iter().map(of_operation).sum() };
+fn of_txn(txn: &TxnRequest, of_put: &impl Fn(&PutRequest) -> u64) -> u64 {
+    let sum = |list: &[RequestOp]| -> u64 { list.iter().map(|it| of_operation(it, of_put)).sum() };
     sum(&txn.success).max(sum(&txn.failure))
 }
 
-fn of_operation(operation: &RequestOp) -> u64 {
+fn of_operation(operation: &RequestOp, of_put: &impl Fn(&PutRequest) -> u64) -> u64 {
     match &operation.request {
         Some(Op::RequestPut(put)) => of_put(put),
-        Some(Op::RequestTxn(nested)) => of_txn(nested),
+        Some(Op::RequestTxn(nested)) => of_txn(nested, of_put),
         Some(Op::RequestRange(_) | Op::RequestDeleteRange(_)) | None => 0,
     }
 }

@@ -17,8 +17,9 @@
 //!              +--------------------------------------+
 //! ```
 //! While users are checked, a look at the store comes before `Propose` and `Move`, too: what a
-//! client may not do does not get into the log. Instead of a command for which there is no room, an
-//! alarm is proposed, and then the client is refused.
+//! client may not do does not get into the log. So it does for a put that keeps its value, to learn how
+//! large that is. Instead of a command for which there is no room, an alarm is proposed, and then the
+//! client is refused.
 //!
 //! Not here: what the store finds (`reading.rs`, `store/`), what consensus does with a request
 //! (`member.rs`).
@@ -46,7 +47,7 @@ use crate::raft::View;
 use crate::request::{
     self, Request as Question, TxnKind, check_range, check_streamed_range, check_txn,
 };
-use crate::request::{Answer, Origin, RequestLimits, cost, txn_kind};
+use crate::request::{Answer, Origin, RequestLimits, cost, kept_bytes, txn_kind};
 use crate::store::{Found, PasswordHash, Store, StreamCursor, Target, command_target};
 use crate::types::{LeaseId, LeaseLife, NodeId, RequestId};
 
@@ -74,6 +75,8 @@ pub struct Route {
     permitted: bool,
     /// Whether a read may find out by itself that the store is recent enough.
     glances: bool,
+    /// Bytes of the values that its command stores once more; none until the store has told.
+    kept: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -123,7 +126,8 @@ impl Route {
         let access = Access::new(call.caller);
         let permitted = own || !(guarded || access.has_token());
         let stage = Stage::of(call.request, limits.requests)?;
-        Ok(Self { stage, access, permitted, glances: false })
+        let keeps = matches!(&stage, Stage::Propose(action) if kept_bytes(action, |_| 1) > 0);
+        Ok(Self { stage, access, permitted, glances: false, kept: (!keeps).then_some(0) })
     }
 
     /// Tells whether the member seems to decide alone what is committed ([`View::alone`]). If so, a
@@ -140,6 +144,7 @@ impl Route {
         match self.stage {
             _ if self.access.is_doubted() => Next::Ask,
             Stage::Propose(_) | Stage::Move(_) if !self.permitted => Next::Look,
+            Stage::Propose(_) if self.kept.is_none() => Next::Look,
             Stage::Confirm(_) if self.glances => Next::Look,
             Stage::Propose(_)
             | Stage::Proposed(_)
@@ -158,9 +163,10 @@ impl Route {
     /// About how many bytes the call's command takes until it is answered.
     #[must_use]
     pub fn weight(&self) -> usize {
+        let kept = self.kept.unwrap_or(0) as usize;
         match &self.stage {
-            Stage::Propose(Action::Put(put)) => put.key.len() + put.value.len(),
-            Stage::Propose(Action::Txn(txn)) => txn.encoded_len(),
+            Stage::Propose(Action::Put(put)) => put.key.len() + put.value.len() + kept,
+            Stage::Propose(Action::Txn(txn)) => txn.encoded_len() + kept,
             Stage::Propose(action @ Action::V2Change(_)) => cost(action) as usize,
             Stage::Propose(_)
             | Stage::Proposed(_)
@@ -181,8 +187,9 @@ impl Route {
         if self.access.is_doubted() {
             return Ok(Question::Read);
         }
+        let fits = |action| room.fits(cost(action) + self.kept.unwrap_or(0));
         Ok(match &self.stage {
-            Stage::Propose(action) if !self.access.is_own() && !room.fits(cost(action)) => {
+            Stage::Propose(action) if !self.access.is_own() && !fits(action) => {
                 if room.is_told() {
                     return Err(Refusal::NoSpace);
                 }
@@ -261,7 +268,7 @@ impl Route {
         Ok(())
     }
 
-    /// Reads the store, one page at most, or only checks the caller. `find` looks a token up.
+    /// Reads the store, one page at most, or checks a command before it is proposed. `find` looks a token up.
     /// `view` is asked while the store does not change: what the store has applied is committed in any
     /// later view.
     #[inline(never)] // `make counts` finds it by its name.
@@ -272,26 +279,38 @@ impl Route {
         view: impl Fn() -> View,
         limits: &Limits,
     ) -> Result<(), Refusal> {
-        if !self.glance(store, &view) {
-            return Ok(());
-        }
-        let Some(target) = self.stage.target() else { panic!("{:?} reads nothing", self.stage) };
-        let goes_on = self.access.permits(store, find, target);
-        // A watcher is refused by itself, and its stream goes on (WA-4).
-        let goes_on = match &self.stage {
-            Stage::Read(Reading::Caller) => goes_on.unwrap_or(true),
-            _ => goes_on?,
-        };
+        let is_checked = self.permitted && matches!(self.stage, Stage::Propose(_));
+        let goes_on = is_checked || (self.glance(store, &view) && self.permits(store, find)?);
         if !goes_on {
             return Ok(());
         }
         self.permitted = true;
-        if let Stage::Read(reading) = &mut self.stage
+        if let Stage::Propose(action) = &self.stage {
+            let is_free = planted!(store.planted(), Bug::KeptValueIsFree);
+            self.kept =
+                Some(if is_free { 0 } else { kept_bytes(action, |key| store.value_len(key)) });
+        } else if let Stage::Read(reading) = &mut self.stage
             && let Some(stage) = reading.go_on(store, self.access.subject(), view, limits.page)?
         {
             self.stage = stage;
         }
         Ok(())
+    }
+
+    /// Checks the caller. Returns whether the call may go on; if not, it asks for a read index.
+    fn permits(
+        &mut self,
+        store: &Store,
+        find: impl FnOnce(&TokenId) -> Option<Login>,
+    ) -> Result<bool, Refusal> {
+        let Some(target) = self.stage.target() else { panic!("{:?} reads nothing", self.stage) };
+        let goes_on = self.access.permits(store, find, target);
+        // A watcher is refused by itself, and its stream goes on (WA-4).
+        if matches!(self.stage, Stage::Read(Reading::Caller)) {
+            goes_on.or(Ok(true))
+        } else {
+            goes_on
+        }
     }
 
     /// Returns whether the call may look at the store now. A read that finds it too old asks for a read

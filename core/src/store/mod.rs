@@ -280,6 +280,11 @@ impl Store {
         self.tally.bytes
     }
 
+    /// Bytes of a key's present value; 0 if there is none.
+    pub(crate) fn value_len(&self, key: &[u8]) -> u64 {
+        self.space.get(key).map_or(0, |pair| pair.view().value.len() as u64)
+    }
+
     /// The planted bug, if any.
     pub(crate) fn planted(&self) -> Option<Bug> {
         self.planted

@@ -479,3 +479,36 @@ fn a_member_without_room_raises_its_alarm_once_and_refuses() {
     let mut delete = route(Request::DeleteRange(Default::default())).unwrap();
     assert_ne!(delete.ask(id(5), before, &LIMITS).err(), Some(Refusal::NoSpace));
 }
+
+#[test]
+fn a_value_that_a_put_keeps_counts_for_the_quota_and_for_what_may_wait() {
+    let mut node = Node::new();
+    node.put("a", &"v".repeat(10_000));
+    let keeps = |key: &'static str| PutRequest {
+        key: key.into(),
+        ignore_value: true,
+        ..Default::default()
+    };
+    let otherwise = |request| TxnRequest {
+        failure: vec![RequestOp { request: Some(request) }],
+        ..Default::default()
+    };
+    let nested = otherwise(Op::RequestTxn(otherwise(Op::RequestPut(keeps("a")))));
+    let room = Room::new(Some(20_000), &node.store, NodeId(1)).among_old_members(true);
+    for (request, is_large) in [
+        (Request::Put(keeps("a")), true),
+        (Request::Txn(nested), true),
+        (Request::Put(keeps("b")), false),
+    ] {
+        let mut route = route(request).unwrap();
+        assert_eq!(route.next(), Next::Look);
+        route.look(&node.store, |_| None, || unreachable!("it needs no view"), &LIMITS).unwrap();
+        assert_eq!((route.next(), route.weight() > 10_000), (Next::Ask, is_large));
+        assert_eq!(route.ask(id(2), room, &LIMITS).err(), is_large.then_some(Refusal::NoSpace));
+    }
+    assert_eq!(
+        route(large(1)).unwrap().next(),
+        Next::Ask,
+        "other puts need not wait for the store"
+    );
+}

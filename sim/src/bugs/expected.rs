@@ -180,9 +180,10 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::LeadsWithoutDisk | Bug::LeadsWithoutStore => &[LeaderKeepsUp],
         Bug::UntoldLockStays | Bug::AbandonedCallBegins => &[NothingLeft],
         Bug::FormerLeaderAsked => &[Promptness, CallsSucceed],
-        Bug::RoomByLargestSize | Bug::LateChangeDenied | Bug::LearnerConfirmsItsRead => {
-            &[AnswersHold]
-        }
+        Bug::RoomByLargestSize
+        | Bug::KeptValueIsFree
+        | Bug::LateChangeDenied
+        | Bug::LearnerConfirmsItsRead => &[AnswersHold],
         Bug::LogInOutlivesPassword => &[Rights],
         Bug::ShortestLeaseRoundedDown => &[LeaseGrace],
         Bug::WaitEndsWithLeader | Bug::LatePartsCopied | Bug::OnePartPerRoundTrip => &[Liveness],

@@ -14,7 +14,7 @@ use prost::Message as _;
 use quorate_checks::history::{self, ClientId, OpNumber, Operation, Outcome};
 use quorate_core::actors::{AutoCompaction, CompactionInput, CompactionStep, Retention};
 use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
-use quorate_core::api::etcdserverpb::{AlarmRequest, CompactionRequest};
+use quorate_core::api::etcdserverpb::{AlarmRequest, CompactionRequest, PutRequest, RangeRequest};
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Failure, Refusal};
@@ -22,6 +22,7 @@ use quorate_core::planted::Bug;
 use quorate_core::raft::RoleKind;
 use quorate_core::request::Request as Question;
 use quorate_core::router::{Call, Caller, Request, Response, Room};
+use quorate_core::store::{Step, Store};
 use quorate_core::types::Ticks;
 
 use super::calls::CallOrigin;
@@ -119,7 +120,7 @@ impl World {
     }
 
     /// A client's call that weighs so much was handed to consensus, or refused. A member that has the room must
-    /// not say that it has none: what was compacted does not count any more (MA-2).
+    /// not say that it has none: what was compacted does not count any more. One that lacks it must not propose a put (MA-2).
     pub(super) fn judge_room(
         &mut self,
         member: usize,
@@ -130,15 +131,20 @@ impl World {
         if quota == 0 || weight == 0 || self.phase != Phase::Safety {
             return;
         }
-        let used = self.hosts[member].store().map_or(0, |store| store.size_in_use());
+        let Some(store) = self.hosts[member].store() else { return };
+        let (used, action) = (store.size_in_use(), proposed(asked));
         let has_room = used + PAIR + PAIRS * weight as u64 <= quota;
-        if has_room && is_without_room(asked) {
-            let what = format!(
-                "{} has no room for {weight} bytes, and uses {used} of {quota}",
-                Name(member)
-            );
-            self.fail(Violation { invariant: Invariant::AnswersHold, what });
-        }
+        let is_refused = matches!(asked, Err(Refusal::NoSpace))
+            || matches!(action, Some(Action::RaisedAlarm(_)));
+        let wrong = match action {
+            _ if has_room && is_refused => format!("has no room for {weight} bytes"),
+            Some(Action::Put(put)) if used + size_of_pair(&put, store) > quota => {
+                format!("proposes a pair of {} bytes", size_of_pair(&put, store))
+            }
+            Some(_) | None => return,
+        };
+        let what = format!("{} {wrong}, and uses {used} of {quota}", Name(member));
+        self.fail(Violation { invariant: Invariant::AnswersHold, what });
     }
 
     /// History that was old when the cluster became healthy is gone when that was long ago (KV-30). A
@@ -258,12 +264,18 @@ impl World {
     }
 }
 
-/// Whether a member has refused a call because it has no room, or raises the alarm that says so.
-fn is_without_room(asked: &Result<Question, Refusal>) -> bool {
-    let command = match asked {
-        Ok(Question::Propose(command)) => Command::decode(command.clone()).ok(),
-        Ok(_) => None,
-        Err(refusal) => return *refusal == Refusal::NoSpace,
+/// The command that was handed to consensus, if any.
+fn proposed(asked: &Result<Question, Refusal>) -> Option<Action> {
+    let Ok(Question::Propose(command)) = asked else { return None };
+    Command::decode(command.clone()).ok()?.action
+}
+
+/// What the pair counts as that a put would write now.
+fn size_of_pair(put: &PutRequest, store: &Store) -> u64 {
+    let get = RangeRequest { key: put.key.clone(), ..RangeRequest::default() };
+    let value = match put.ignore_value.then(|| store.range(&get, None, usize::MAX)) {
+        Some(Ok(Step::Done(found))) => found.kvs.first().map_or(0, |pair| pair.value.len()),
+        Some(Ok(Step::More(_)) | Err(_)) | None => put.value.len(),
     };
-    matches!(command.and_then(|it| it.action), Some(Action::RaisedAlarm(_)))
+    PAIR + (put.key.len() + value) as u64
 }
