@@ -25,6 +25,8 @@ mod discovery;
 mod footprint;
 #[path = "../../../core/tests/suite/keep_alive.rs"]
 mod keep_alive;
+#[path = "../../../core/tests/suite/lock/mod.rs"]
+mod lock;
 #[path = "../../../core/tests/suite/log_ins.rs"]
 mod log_ins;
 #[path = "../../../core/tests/suite/proxy/mod.rs"]
@@ -46,7 +48,7 @@ mod watch;
 pub type World = (&'static str, fn(u64));
 
 /// All of them.
-pub const ALL: [World; 19] = [
+pub const ALL: [World; 20] = [
     ("the log on a disk that forgets", |seed| {
         let _ = wal::crash::live(seed, seed.is_multiple_of(3));
     }),
@@ -85,5 +87,8 @@ pub const ALL: [World; 19] = [
     }),
     ("watchers whose rights change", |seed| {
         let _ = watch::rights::world(seed);
+    }),
+    ("locks in any order of steps", |seed| {
+        let _ = lock::world::run(seed);
     }),
 ];

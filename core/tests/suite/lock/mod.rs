@@ -7,9 +7,11 @@
 //! Each test is the whole conversation: a call that asks too often, in the wrong order or for the wrong key
 //! differs.
 //!
-//! Not here: members that fail and clients that are paused, which the simulator has (`sim/src/world/lock*`).
+//! Not here: calls in any order (`world.rs`); members that fail and clients that are paused, which the simulator
+//! has (`sim/src/world/lock*`).
 
 mod room;
+pub mod world;
 
 use quorate_core::api::etcdserverpb::LeaseRevokeRequest;
 use quorate_core::api::v3electionpb::{LeaderRequest, ProclaimRequest, ResignRequest};

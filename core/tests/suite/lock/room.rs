@@ -1,12 +1,12 @@
 //! One store that answers at once, and the calls for locks and elections that use it.
 //!
-//! Not here: what they must ask and be told (`mod.rs`).
+//! Not here: what they must ask and be told (`mod.rs`, `world.rs`).
 
 use std::collections::BTreeMap;
 
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{
-    LeaseGrantRequest, TxnRequest, WatchCreateRequest, WatchResponse,
+    LeaseGrantRequest, RangeRequest, TxnRequest, WatchCreateRequest, WatchResponse,
 };
 use quorate_core::api::mvccpb::Event;
 use quorate_core::api::mvccpb::event::EventType;
@@ -14,10 +14,10 @@ use quorate_core::api::v3electionpb::{CampaignRequest, LeaderKey};
 use quorate_core::api::v3lockpb::LockRequest;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Failure, Refusal, Response as Applied};
-use quorate_core::lock::{Next, Request, Response, Work};
+use quorate_core::lock::{Next, Place, Request, Response, Work};
 use quorate_core::router;
 
-use crate::store::support::{Node, outcome};
+use crate::store::support::{Node, outcome, span};
 
 /// A store, and the calls that are made of other calls.
 pub struct Room {
@@ -49,6 +49,7 @@ impl Room {
     }
 
     pub fn begin(&mut self, who: &'static str, request: Request) {
+        self.watches.remove(who);
         self.calls.insert(who, Work::new(request, None));
     }
 
@@ -104,6 +105,13 @@ impl Room {
                 call.watched(&message);
             }
             Next::Tell(told) => {
+                if let Some(place @ Place { granted: Some(at), .. }) = call.place() {
+                    assert_eq!(
+                        self.queue(&place.key, at).first(),
+                        Some(&place.created),
+                        "LO-2: {place:?}"
+                    );
+                }
                 let line = self.told(who, told);
                 self.lines.push(format!("{who} is told: {line}"));
                 call.told(true);
@@ -111,6 +119,16 @@ impl Room {
             Next::Done => return false,
         }
         true
+    }
+
+    /// The revisions that created the keys under the name of this one, in order, as of a revision (0: now).
+    pub fn queue(&self, key: &[u8], revision: i64) -> Vec<i64> {
+        let (name, _) = text(key).split_once('/').unwrap();
+        let all = RangeRequest { revision, ..span(&format!("{name}/"), &format!("{name}0")) };
+        let mut queue: Vec<_> =
+            self.node.range(&all).kvs.iter().map(|it| it.create_revision).collect();
+        queue.sort_unstable();
+        queue
     }
 
     /// The next change that one of these watches hears.
@@ -161,7 +179,7 @@ impl Room {
     }
 }
 
-fn text(bytes: &[u8]) -> &str {
+pub fn text(bytes: &[u8]) -> &str {
     core::str::from_utf8(bytes).unwrap()
 }
 

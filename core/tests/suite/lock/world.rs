@@ -1,0 +1,103 @@
+//! Calls for a lock and an election take their steps in any order, while leases end and keys are deleted.
+//!
+//! ```text
+//!   a call begins, takes one step or gives up;  a lease ends or is granted again;  a former leader speaks
+//!   now and then all go on as far as they can --> whoever still waits has a place, and somebody before it
+//! ```
+//! In a cluster a client gives up after seconds and calls again, which hides a call that has missed its turn.
+//!
+//! Not here: that only the first one is granted, which `room.rs` checks.
+
+use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
+use quorate_core::api::v3electionpb::{LeaderKey, ProclaimRequest, ResignRequest};
+use quorate_core::api::v3lockpb::UnlockRequest;
+use quorate_core::api::wire::command::Action;
+use quorate_core::lock::{Next, Request, Work};
+use quorate_core::random::Random;
+
+use super::room::{Room, text};
+
+const STEPS: usize = 150;
+const CLIENTS: [&str; 5] = ["a", "b", "c", "d", "e"];
+
+/// Runs one. Returns how many waiting calls were judged, and how often a former leader spoke of a key that another has now.
+pub fn run(seed: u64) -> [usize; 2] {
+    let (mut random, mut room, mut counts) = (Random::new(seed), Room::new(), [0; 2]);
+    for _ in 0..STEPS {
+        let who = CLIENTS[random.below(CLIENTS.len() as u64) as usize];
+        let lease = 10 + random.below(3).cast_signed();
+        match (random.below(24), room.calls.contains_key(who)) {
+            (0..5, false) => room.lock(who, lease),
+            (5..12, false) => room.campaign(who, lease),
+            (0..14, true) => step(&mut room, who),
+            (14, true) => room.calls.get_mut(who).unwrap().give_up(),
+            (15, _) => _ = room.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: lease })),
+            (16..18, _) => {
+                _ = room.apply(Action::LeaseGrant(LeaseGrantRequest { id: lease, ttl: 60 }));
+            }
+            (18, _) => {
+                let key = format!("l/{lease:x}").into();
+                at_once(&mut room, Request::Unlock(UnlockRequest { key }));
+            }
+            (19..22, _) if room.leaders.contains_key(who) => {
+                let leader = room.leaders[who].clone();
+                counts[1] += usize::from(speak(&mut room, leader, random.below(2) == 0));
+            }
+            (22, _) => counts[0] += check_waiters(&mut room),
+            _ => {}
+        }
+    }
+    [counts[0] + check_waiters(&mut room), counts[1]]
+}
+
+fn step(room: &mut Room, who: &'static str) {
+    let mut call = room.calls.remove(who).unwrap();
+    if room.go_on(who, &mut call) || call.next() != Next::Done {
+        room.calls.insert(who, call);
+    }
+}
+
+fn at_once(room: &mut Room, request: Request) {
+    let mut call = Work::new(request, None);
+    while room.go_on("somebody", &mut call) {}
+}
+
+/// Somebody who has been elected resigns or proclaims, which has an effect only while he leads (LO-10). Returns whether his
+/// key has been made anew since.
+fn speak(room: &mut Room, leader: LeaderKey, resigns: bool) -> bool {
+    let key = text(&leader.key).to_owned();
+    let before = room.node.get(&key);
+    let leads = before.as_ref().is_some_and(|it| it.create_revision == leader.rev);
+    let leader = Some(leader);
+    let request = match resigns {
+        true => Request::Resign(ResignRequest { leader }),
+        false => Request::Proclaim(ProclaimRequest { leader, value: "news".into() }),
+    };
+    at_once(room, request);
+    let after = room.node.get(&key);
+    if leads {
+        assert_eq!(after.map(|it| it.value), (!resigns).then(|| "news".into()), "LO-10: {key}");
+    } else {
+        assert_eq!(after, before, "LO-10: a former leader has changed {key}");
+    }
+    !leads && before.is_some()
+}
+
+/// All calls go on as far as they can. Returns how many still wait.
+fn check_waiters(room: &mut Room) -> usize {
+    room.run();
+    for (who, call) in &room.calls {
+        let place = call.place().unwrap();
+        let before = room.queue(&place.key, 0).iter().position(|it| *it == place.created);
+        assert!(before.is_some(), "LO-5: {who} waits without its key: {place:?}");
+        assert!(before > Some(0), "LO-2: {who} waits, and is the first: {place:?}");
+    }
+    room.calls.len()
+}
+
+#[test]
+fn nobody_misses_his_turn_in_any_order_of_steps() {
+    let sum = |sum: [usize; 2], own: [usize; 2]| [sum[0] + own[0], sum[1] + own[1]];
+    let [waiting, replaced] = (0..200).map(run).fold([0; 2], sum);
+    assert!(waiting > 500 && replaced > 50, "{waiting} have waited, {replaced} were replaced");
+}
