@@ -1,6 +1,7 @@
 //! Which connection carries messages, when a member dials, and what it tells.
 
 use quorate_core::link::{Beat, ConnectionId, Input, Link, MOST, News, Output, PAUSES, TWO_WAY};
+use quorate_core::random::Random;
 use quorate_core::types::Ticks;
 
 use ConnectionId::{Accepted, Dialled};
@@ -241,51 +242,50 @@ fn a_peer_that_does_not_dial_is_told_of_once() {
 }
 
 /// Whatever comes in whatever order, the machine's own checks hold (C1, C3).
+pub fn world(seed: u64) {
+    let mut random = Random::new(seed);
+    let mut rig = Rig::new();
+    let (mut accepted, mut attempt, mut most) = (0, 0, 0);
+    let mut open: Vec<ConnectionId> = Vec::new();
+    for _ in 0..400 {
+        let any = (!open.is_empty()).then(|| open[random.below(open.len() as u64) as usize]);
+        let input = match (random.below(9), any) {
+            (0, _) => {
+                accepted += 1;
+                open.push(Accepted(accepted));
+                Input::Accepted(accepted, 2 + random.below(2))
+            }
+            (1, _) if attempt > 0 => {
+                open.push(Dialled(attempt));
+                Input::Dialled(std::mem::take(&mut attempt), 2 + random.below(2))
+            }
+            (2, _) if attempt > 0 => Input::Failed(std::mem::take(&mut attempt), "refused".into()),
+            (3, _) if attempt > 0 => Input::Reached(attempt),
+            (4, Some(id)) => Input::Heard(id),
+            (5 | 6, Some(id)) => {
+                Input::Beat(id, Beat { name: 1, heard: vec![random.below(20), random.below(20)] })
+            }
+            (7, Some(id)) => {
+                open.retain(|each| *each != id);
+                Input::Broken(id, "closed".into())
+            }
+            _ => Input::Tick(Ticks(random.below(300))),
+        };
+        for output in rig.step(input) {
+            match output {
+                Output::Dial { attempt: next, .. } => attempt = next,
+                Output::Close(id) => open.retain(|each| *each != id),
+                Output::Route(_) | Output::Beat(..) | Output::Tell(_) => {}
+            }
+        }
+        most = most.max(open.len());
+    }
+    assert!((2..=MOST).contains(&most), "{most} were open");
+}
+
 #[test]
 fn any_order_of_events_is_borne() {
-    let mut random = quorate_core::random::Random::new(7);
-    for _ in 0..300 {
-        let mut rig = Rig::new();
-        let (mut accepted, mut attempt, mut most) = (0, 0, 0);
-        let mut open: Vec<ConnectionId> = Vec::new();
-        for _ in 0..400 {
-            let any = (!open.is_empty()).then(|| open[random.below(open.len() as u64) as usize]);
-            let input = match (random.below(9), any) {
-                (0, _) => {
-                    accepted += 1;
-                    open.push(Accepted(accepted));
-                    Input::Accepted(accepted, 2 + random.below(2))
-                }
-                (1, _) if attempt > 0 => {
-                    open.push(Dialled(attempt));
-                    Input::Dialled(std::mem::take(&mut attempt), 2 + random.below(2))
-                }
-                (2, _) if attempt > 0 => {
-                    Input::Failed(std::mem::take(&mut attempt), "refused".into())
-                }
-                (3, _) if attempt > 0 => Input::Reached(attempt),
-                (4, Some(id)) => Input::Heard(id),
-                (5 | 6, Some(id)) => Input::Beat(
-                    id,
-                    Beat { name: 1, heard: vec![random.below(20), random.below(20)] },
-                ),
-                (7, Some(id)) => {
-                    open.retain(|each| *each != id);
-                    Input::Broken(id, "closed".into())
-                }
-                _ => Input::Tick(Ticks(random.below(300))),
-            };
-            for output in rig.step(input) {
-                match output {
-                    Output::Dial { attempt: next, .. } => attempt = next,
-                    Output::Close(id) => open.retain(|each| *each != id),
-                    Output::Route(_) | Output::Beat(..) | Output::Tell(_) => {}
-                }
-            }
-            most = most.max(open.len());
-        }
-        assert!((2..=MOST).contains(&most), "{most} were open");
-    }
+    (0..300).for_each(world);
 }
 
 /// Its driver may sleep until then.

@@ -7,7 +7,7 @@
 //! startup, newcomer, log_ins, tokens, keep_alive, quorum, codec     one decision each
 //! backup, snapshot                                a key space on its way elsewhere
 //! lock              the calls that a lock or an election is made of
-//! link, router, callers, discovery                what a connection and a request meet
+//! link, receiving, router, callers, discovery     what a connection and a request meet
 //! member            a member that is driven by hand
 //! raft, requests    a few nodes, and members with clients, in any order of events; any_order is what goes wrong
 //! proxy             a proxy beside a client that talks to the member itself
@@ -41,6 +41,7 @@ mod planted_leases;
 mod proxy;
 mod quorum;
 mod raft;
+mod receiving;
 mod requests;
 mod router;
 mod script;

@@ -25,6 +25,8 @@ mod discovery;
 mod footprint;
 #[path = "../../../core/tests/suite/keep_alive.rs"]
 mod keep_alive;
+#[path = "../../../core/tests/suite/link.rs"]
+mod link;
 #[path = "../../../core/tests/suite/lock/mod.rs"]
 mod lock;
 #[path = "../../../core/tests/suite/log_ins.rs"]
@@ -33,6 +35,8 @@ mod log_ins;
 mod proxy;
 #[path = "../../../core/tests/suite/raft/mod.rs"]
 mod raft;
+#[path = "../../../core/tests/suite/receiving.rs"]
+mod receiving;
 #[path = "../../../core/tests/suite/requests/mod.rs"]
 mod requests;
 #[path = "../../../core/tests/suite/store/mod.rs"]
@@ -48,7 +52,7 @@ mod watch;
 pub type World = (&'static str, fn(u64));
 
 /// All of them.
-pub const ALL: [World; 20] = [
+pub const ALL: [World; 24] = [
     ("the log on a disk that forgets", |seed| {
         let _ = wal::crash::live(seed, seed.is_multiple_of(3));
     }),
@@ -91,4 +95,8 @@ pub const ALL: [World; 20] = [
     ("locks in any order of steps", |seed| {
         let _ = lock::world::run(seed);
     }),
+    ("the connections to a peer", link::world),
+    ("a proxy's endpoints", proxy::endpoints::world),
+    ("a proxy's namespace", proxy::namespace::world),
+    ("large requests", receiving::world),
 ];

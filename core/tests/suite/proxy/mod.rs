@@ -1,9 +1,9 @@
 //! The proxy's decisions beside the obvious naive answer: a client that talks to the member itself.
 
 pub mod cache;
-mod endpoints;
+pub mod endpoints;
 mod member;
-mod namespace;
+pub mod namespace;
 pub mod renewals;
 mod reopening;
 pub mod watches;
