@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Config, Envelope, Message, Raft, Reader, RoleKind};
-use quorate_core::types::{Index, LogId, NodeId, Term};
+use quorate_core::types::{Index, LogId, NodeId, Term, Ticks};
 
 use super::node::Node;
 use crate::wal::model::Model;
@@ -174,6 +174,18 @@ pub fn check_refuses_own_log(node: &Node, from: NodeId) {
         raft.receive(Envelope { from, to, term, message: Message::RequestVote { last } });
         assert_ne!(raft.view().vote, Some(from), "{node} would vote for a log like its own");
     }
+}
+
+/// A tick passes. A candidate whose term is still being written has asked nobody, and does not give up: else nobody could win
+/// while syncs take an election timeout.
+pub fn tick_and_check(node: &mut Node) {
+    let is_unsynced = node.written.hard.term > node.disk.log.hard.term;
+    let waits = is_unsynced && node.raft.view().role == RoleKind::Candidate;
+    node.raft.tick(Ticks(1));
+    assert!(
+        !waits || node.raft.view().role == RoleKind::Candidate,
+        "{node} gives up before it has asked"
+    );
 }
 
 /// Hands a message over. A node without its store takes each append that fits: a quorum may need it.

@@ -23,6 +23,7 @@ use quorate_core::types::{NodeId, Ticks};
 
 use self::judge::{
     Judge, check_electable, check_refuses_own_log, check_retention, receive_and_check, shown,
+    tick_and_check,
 };
 use self::node::{Disk, Node, Work};
 use crate::any_order::{PARTS, Part, Stalls, Wire, one_in};
@@ -61,6 +62,7 @@ pub fn world(seed: u64) -> [u64; 3] {
     let down = damaged.unwrap_or_else(|| cluster.any());
     cluster.come_to_rest(Some(down));
     cluster.come_to_rest(None);
+    cluster.lose_store_at_rest();
     [cluster.judge.committed() as u64, cluster.nodes[0].raft.term().0, cluster.installed as u64]
 }
 
@@ -196,7 +198,7 @@ impl Cluster {
         let node = &mut self.nodes[at];
         match part {
             _ if self.stalls.has(at, part) => {}
-            Part::Clock => node.raft.tick(Ticks(1)),
+            Part::Clock => tick_and_check(node),
             Part::Log => node.sync(most),
             Part::Store => node.apply(most),
             Part::Storage => node.store(),
@@ -303,6 +305,16 @@ impl Cluster {
             }
         }
         node.raft.take_confirmed().into_iter().for_each(|(reader, at)| judge.confirmed(reader, at));
+    }
+
+    /// A follower gets its store back although nobody writes, also if its log begins where that of the leader ends.
+    fn lose_store_at_rest(&mut self) {
+        let has_no_entries = |node: &Node| !node.raft.leads() && node.disk.log.entries.is_empty();
+        let Some(at) = self.nodes.iter().position(has_no_entries) else { return };
+        let mut disk = self.nodes[at].disk.clone();
+        disk.lose_store();
+        self.nodes[at] = self.start(at, disk);
+        self.come_to_rest(None);
     }
 
     /// Nothing goes wrong any more, but that one node may be down, and nothing new is asked for.
