@@ -176,21 +176,24 @@ impl Trial {
         }
     }
 
-    /// All ranges of a transaction show the revision at which it has begun.
+    /// All ranges of a transaction show the revision at which it has begun. Once its store is replaced, it may begin anew.
     fn txn_across_compaction(&mut self) {
-        let range = |_| Op::RequestRange(self.draw.range(self.model.revision));
-        let success = (0..3).map(range).map(|op| RequestOp { request: Some(op) }).collect();
-        let txn = TxnRequest { success, ..TxnRequest::default() };
-        let (wanted, mut cursor) = (self.model.clone().txn(&txn), None);
+        let ranges: Vec<_> = (0..3).map(|_| self.draw.range(self.model.revision)).collect();
+        let success =
+            ranges.into_iter().map(|it| RequestOp { request: Some(Op::RequestRange(it)) });
+        let txn = TxnRequest { success: success.collect(), ..TxnRequest::default() };
+        let (mut wanted, mut cursor) = (vec![self.model.clone().txn(&txn)], None);
+        let mut is_replaced = false;
         let answer = loop {
             match self.sweeping.store.read_txn(&txn, cursor, 2) {
                 Ok(TxnStep::More(more)) => cursor = Some(more),
                 Ok(TxnStep::Done(found)) => break Ok(found.response()),
                 Err(refusal) => break Err(refusal),
             }
-            self.disturb();
+            is_replaced = self.disturb_or_replace(is_replaced);
+            wanted.extend(is_replaced.then(|| self.model.clone().txn(&txn)));
         };
-        assert_eq!(answer, wanted, "{txn:?}");
+        assert!(wanted.contains(&answer), "{answer:?} is none of {wanted:?}: {txn:?}");
     }
 
     /// The same for a hash: it tells of the moment at which it was begun.
