@@ -476,11 +476,14 @@ pub(super) fn denied(id: RequestId) -> Violation {
     Violation { invariant: Invariant::AnswersHold, what }
 }
 
-/// Whether a request reads keys or members, and must show all that was committed before it.
+/// Whether a request reads, and must see all that was committed before it. A log-in does: a password may have changed.
 fn is_linearizable_read(request: &Request) -> bool {
+    use Request::{Alarms, AuthStatus, LogIn, Members, Role, Roles, User, Users};
     matches!(request, Request::Range(it) | Request::RangeStream(it) if !it.serializable)
         || matches!(request, Request::Txn(txn) if txn_kind(txn) == TxnKind::LinearizableRead)
-        || matches!(request, Request::Members { linearizable: true })
+        || matches!(request, Request::V2Get(get) if !get.serializable)
+        || matches!(request, Members { linearizable: true } | Alarms(_))
+        || matches!(request, LogIn { .. } | AuthStatus | Users | User(_) | Roles | Role(_))
 }
 
 /// Whether a member that is not ready must let a call wait (KV-22).
