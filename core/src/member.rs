@@ -288,6 +288,7 @@ impl Member {
         let (asked, to_answer, parked) = self.leases.open();
         let own = [
             ("requests", self.pending.len()),
+            ("bytes of requests", self.pending.bytes() as usize),
             ("deadlines of requests", self.deadlines.len()),
             ("proposals", self.unsent.len()),
             ("forwards that wait for a change of leader", self.held.len()),
