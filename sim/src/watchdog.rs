@@ -5,7 +5,8 @@
 //!   a thread looks each second:   |   |   |   |   30 times no step --> the failure is printed, exit code 1
 //! ```
 //! Such a run never comes to a verdict, and its thread cannot be ended alone. This is the only judge that goes by the
-//! machine's time. It counts its own looks, so a process that is suspended meanwhile is not accused.
+//! machine's time. A look counts only when the process has had a second of processor time for each run, so one that is
+//! suspended, or has a low priority on a busy machine, is not accused.
 //!
 //! Not here: runs that go on for ever with steps that end (`world/mod.rs`).
 
@@ -21,6 +22,7 @@ use quorate_core::planted::Bug;
 
 use crate::explore::{FOLDER, Finding};
 use crate::plan::Plan;
+use crate::processor::processor_time;
 use crate::verdict::{Invariant, Violation};
 
 /// In seconds. The longest steps are those of the judges, whose budgets end far sooner.
@@ -84,9 +86,11 @@ pub fn step() {
 }
 
 fn keep_watch() {
+    let mut looked = Duration::ZERO;
     loop {
         thread::sleep(Duration::from_secs(1));
-        if let Some(report) = look(&mut RUNS.lock().unwrap_or_else(PoisonError::into_inner)) {
+        let mut runs = RUNS.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(report) = look(&mut runs, &mut looked, processor_time()) {
             // Past the test harness, which would drop what it has captured.
             let _ = writeln!(io::stdout(), "{report}");
             process::exit(1);
@@ -94,9 +98,14 @@ fn keep_watch() {
     }
 }
 
-/// Looks at all runs once. Returns the report of one that stands still.
-fn look(runs: &mut Vec<Watched>) -> Option<String> {
+/// Looks at all runs, if they have `used` enough processor time since it last has `looked`, or nobody can tell. Returns the
+/// report of one that stands still.
+fn look(runs: &mut Vec<Watched>, looked: &mut Duration, used: Option<Duration>) -> Option<String> {
     runs.retain(|run| run.report.strong_count() > 0);
+    if used.is_some_and(|used| used < *looked + Duration::from_secs(runs.len() as u64)) {
+        return None;
+    }
+    *looked = used.unwrap_or_default();
     for run in runs.iter_mut() {
         let steps = run.steps.load(Ordering::Relaxed);
         run.still = if steps == run.seen { run.still + 1 } else { 0 };
@@ -104,7 +113,7 @@ fn look(runs: &mut Vec<Watched>) -> Option<String> {
     }
     let report =
         runs.iter().filter(|run| run.still >= PATIENCE).find_map(|run| run.report.upgrade())?;
-    let what = format!("a step has not ended after {PATIENCE} s of real time: an endless loop");
+    let what = format!("a step has not ended after {PATIENCE} s or more: an endless loop");
     Some(report(Violation { invariant: Invariant::Liveness, what }))
 }
 
@@ -124,7 +133,8 @@ mod tests {
     fn only_a_run_that_stands_still_for_long_and_has_not_ended_is_named() {
         let report: Arc<Report> = Arc::new(|violation| violation.what);
         let mut runs = vec![Watched::new(&report)];
-        let mut is_named = |looks| (0..looks).any(|_| look(&mut runs).is_some());
+        let mut is_named =
+            |looks| (0..looks).any(|_| look(&mut runs, &mut Duration::default(), None).is_some());
         assert!(!is_named(PATIENCE - 1));
         step();
         assert!(!is_named(PATIENCE));
@@ -134,5 +144,15 @@ mod tests {
         drop(report);
         assert!(!is_named(1));
         assert!(runs.is_empty());
+    }
+
+    #[test]
+    fn a_run_that_gets_a_hundredth_of_a_processor_has_a_hundred_times_as_long() {
+        let report: Arc<Report> = Arc::new(|violation| violation.what);
+        let (mut runs, mut looked) = (vec![Watched::new(&report)], Duration::ZERO);
+        let used = |second| Some(Duration::from_millis(10) * second);
+        let named =
+            (1..10_000).find(|second| look(&mut runs, &mut looked, used(*second)).is_some());
+        assert_eq!(named, Some(100 * PATIENCE));
     }
 }
