@@ -259,6 +259,11 @@ impl World {
             }
             let mut bytes = Vec::with_capacity(64);
             envelope.encode(&mut bytes);
+            assert_eq!(
+                Envelope::decode(&bytes).ok().as_ref(),
+                Some(&envelope),
+                "another message would arrive"
+            );
             let (line, to) = (format_args!("{} send {envelope}", Name(member)), envelope.to.0);
             let digest = fold(&bytes);
             self.trace.numbers(self.now, &[member as u64, to, digest], line);
