@@ -17,7 +17,7 @@ use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::store::{
     Backup, BackupStep, Database, HashStep, KvHash, Restoration, Store, Summary,
 };
-use quorate_core::types::LeaseId;
+use quorate_core::types::{LeaseId, Seconds};
 use quorate_core::watch::{Hub, StreamId, WatchInput};
 
 use super::liveness::Phase;
@@ -46,14 +46,14 @@ pub struct BackupUnderWay {
 struct Content {
     hash: KvHash,
     keys: usize,
-    leases: Vec<LeaseId>,
+    leases: Vec<(LeaseId, Seconds)>,
     alarms: usize,
 }
 
 impl Content {
     fn of(store: &Store) -> Option<Self> {
         let Ok(HashStep::Done(hash)) = store.hash_kv(0, None, usize::MAX) else { return None };
-        let leases = store.leases().map(|(id, _)| id).collect();
+        let leases = store.leases().map(|(id, span)| (id, span.ttl)).collect();
         Some(Self { hash, keys: store.keys(), leases, alarms: store.alarms(0).len() })
     }
 }
