@@ -21,7 +21,7 @@ use quorate_core::api::{Failure, Refusal};
 use quorate_core::planted::Bug;
 use quorate_core::raft::RoleKind;
 use quorate_core::request::Request as Question;
-use quorate_core::router::{Call, Caller, Request, Response, Room};
+use quorate_core::router::{Call, Caller, DiskRoom, Request, Response, Room};
 use quorate_core::store::{Step, Store};
 use quorate_core::types::Ticks;
 
@@ -42,6 +42,9 @@ const CLIENT: u64 = 1000;
 const KEPT: i64 = 20;
 /// Looks at the store that take twice the retention, and some more: core looks ten times in that time.
 const LOOKS: usize = 25;
+
+/// A full disk is a fault that ends a process here, so only the quota refuses writes.
+const LARGE_DISK: DiskRoom = DiskRoom { size: u64::MAX, free: u64::MAX, merging: 0 };
 
 /// A pair counts as at most so many bytes more than its key and its value.
 const PAIR: u64 = 256;
@@ -116,7 +119,7 @@ impl World {
         let quota = quota.filter(|_| self.phase == Phase::Safety);
         let store = self.hosts[member].store();
         let room = store.map_or(Room::ENDLESS, |store| Room::new(quota, store, id(member)));
-        room.among_old_members(outdated)
+        room.on_disk(LARGE_DISK, 0).among_old_members(outdated)
     }
 
     /// A client's call that weighs so much was handed to consensus, or refused. A member that has the room must
