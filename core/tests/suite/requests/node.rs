@@ -14,15 +14,16 @@ use std::fmt;
 use bytes::Bytes;
 use quorate_core::actors;
 use quorate_core::member::{Config, Input, Member, Output};
-use quorate_core::raft::{self, Bounds, Entry, Envelope, RoleKind, Start, View};
-use quorate_core::request::{Answer, Request};
+use quorate_core::raft::{self, Bounds, Entry, Envelope, Message, RoleKind, Start, View};
+use quorate_core::request::{self, Answer, Request, RequestLimits, requester_of};
 use quorate_core::snap::{Chunk, Kept, Order, Piece};
 use quorate_core::store::Store;
-use quorate_core::types::{HardState, LeaseLife, LogId, NodeId, RequestId, Term, Ticks};
+use quorate_core::types::{HardState, LeaseLife, LogId, NodeId, RequestId, Seconds, Term, Ticks};
 use quorate_core::wal::Write;
 
 use super::contact::Contact;
 use super::judge::Judge;
+use super::put;
 use crate::any_order::Wire;
 use crate::wal::model::{Model, receipt};
 
@@ -158,6 +159,15 @@ impl Node {
             }
         }
         self.contact.flushed(before);
+        self.check_kept();
+    }
+
+    /// What has timed out is forgotten at once, not when there is a leader again.
+    fn check_kept(&self) {
+        let is_of_request = |(what, _): &(&str, usize)| matches!(*what, "reads" | "proposals");
+        let kept: usize =
+            self.member.under_way().filter(is_of_request).map(|(_, count)| count).sum();
+        assert!(kept <= self.member.view().pending, "{self} keeps more than its requests");
     }
 
     /// A leader answers a question about a lease that has come during its term.
@@ -182,6 +192,7 @@ impl Node {
             }
             raft::Output::Send(envelope) => {
                 self.contact.sent(&envelope, judge.now);
+                wire.queue.extend(self.returned_to_former_process(&envelope));
                 wire.queue.push_back(envelope);
             }
             raft::Output::Apply(group) => {
@@ -191,6 +202,28 @@ impl Node {
             raft::Output::Install(snapshot) => self.work.push_back(Work::Install(snapshot)),
             raft::Output::Snapshot(order) => self.orders.push(order),
         }
+    }
+
+    /// A member forwards only commands of its present process. A former one may have forwarded another with the same count,
+    /// which comes back now.
+    fn returned_to_former_process(&self, envelope: &Envelope) -> Option<Envelope> {
+        let Envelope { from, to, term, message: Message::Forward { command } } = envelope else {
+            return None;
+        };
+        let id = requester_of(command).unwrap();
+        assert_eq!(id.boot, self.last.boot, "{id} is forwarded by another process");
+        let former = Some(RequestId { boot: id.boot + 1, ..id }).filter(|id| id.n % 4 == 0)?;
+        let Ok(Request::Propose(command)) =
+            request::command(former.into(), put(0), Seconds(1), RequestLimits::USUAL)
+        else {
+            panic!("a put is proposed")
+        };
+        Some(Envelope {
+            from: *to,
+            to: *from,
+            term: *term,
+            message: Message::Returned { term: *term, command },
+        })
     }
 
     /// The oldest writes become durable, with one receipt for all.
