@@ -178,13 +178,31 @@ pub fn check_refuses_own_log(node: &Node, from: NodeId) {
 
 /// A tick passes. A candidate whose term is still being written has asked nobody, and does not give up: else nobody could win
 /// while syncs take an election timeout.
-pub fn tick_and_check(node: &mut Node) {
+pub fn tick_and_check(node: &mut Node, election: Ticks) {
     let is_unsynced = node.written.hard.term > node.disk.log.hard.term;
     let waits = is_unsynced && node.raft.view().role == RoleKind::Candidate;
     node.raft.tick(Ticks(1));
     assert!(
         !waits || node.raft.view().role == RoleKind::Candidate,
         "{node} gives up before it has asked"
+    );
+    if node.raft.leads() {
+        check_stall(node, election);
+    }
+}
+
+/// A leader gives way only for an entry that it has waited for since two election timeouts: not because it is always busy.
+/// Its store may take 3 s longer.
+fn check_stall(node: &mut Node, election: Ticks) {
+    let view = node.raft.view();
+    node.ticks.retain(|(term, _)| *term == view.term);
+    node.ticks.push((view.term, view.commit));
+    let then = node.ticks.iter().nth_back(2 * election.0 as usize - 1);
+    let log_is_late = then.is_some_and(|(_, committed)| view.durable < *committed);
+    let store_may_be = node.ticks.len() as u64 > Ticks::from_millis(3000).0;
+    assert!(
+        !view.is_stalled || log_is_late || store_may_be,
+        "{node} gives way, and its log keeps up"
     );
 }
 

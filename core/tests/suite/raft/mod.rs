@@ -198,7 +198,7 @@ impl Cluster {
         let node = &mut self.nodes[at];
         match part {
             _ if self.stalls.has(at, part) => {}
-            Part::Clock => tick_and_check(node),
+            Part::Clock => tick_and_check(node, self.config.election),
             Part::Log => node.sync(most),
             Part::Store => node.apply(most),
             Part::Storage => node.store(),

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Bounds, Config, Raft, Start, View};
 use quorate_core::snap::{Chunk, Kept, Order, OutgoingId, Piece};
-use quorate_core::types::{HardState, Index, LogId, NodeId};
+use quorate_core::types::{HardState, Index, LogId, NodeId, Term};
 use quorate_core::wal::Write;
 
 use super::judge::Judge;
@@ -58,6 +58,8 @@ pub struct Node {
     pub applied: LogId,
     /// How far this process has told Raft that the store is durable.
     pub stored: Index,
+    /// For each tick at which it has led, its term and what was committed.
+    pub ticks: Vec<(Term, Index)>,
     /// The snapshot that is to replace the store's durable copy.
     refill: Option<LogId>,
     /// The state that each outgoing snapshot holds; none if the store was replaced since it began.
@@ -158,6 +160,7 @@ impl Node {
             handed: disk.stored,
             applied: disk.stored,
             stored: Index(0),
+            ticks: Vec::new(),
             refill: None,
             captures: BTreeMap::new(),
             disk,
