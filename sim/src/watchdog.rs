@@ -6,7 +6,7 @@
 //! ```
 //! Such a run never comes to a verdict, and its thread cannot be ended alone. This is the only judge that goes by the
 //! machine's time. A look counts only when the process has had a second of processor time for each run, so one that is
-//! suspended, or has a low priority on a busy machine, is not accused.
+//! suspended, or has a low priority on a busy machine, is not accused. Each minute one counts anyway, for a run that is blocked.
 //!
 //! Not here: runs that go on for ever with steps that end (`world/mod.rs`).
 
@@ -27,6 +27,9 @@ use crate::verdict::{Invariant, Violation};
 
 /// In seconds. The longest steps are those of the judges, whose budgets end far sooner.
 const PATIENCE: u32 = 30;
+
+/// After so many looks that did not count, the next one does.
+const SKIPPED: u32 = 59;
 
 static RUNS: Mutex<Vec<Watched>> = Mutex::new(Vec::new());
 
@@ -49,6 +52,13 @@ struct Watched {
     /// The steps at the last look, and how many looks in a row have found no more.
     seen: u64,
     still: u32,
+}
+
+/// The last look that has counted: the processor time then, and how many have not counted since.
+#[derive(Default)]
+struct Looked {
+    used: Duration,
+    skipped: u32,
 }
 
 /// Watches the run that this thread begins.
@@ -86,7 +96,7 @@ pub fn step() {
 }
 
 fn keep_watch() {
-    let mut looked = Duration::ZERO;
+    let mut looked = Looked::default();
     loop {
         thread::sleep(Duration::from_secs(1));
         let mut runs = RUNS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -100,12 +110,14 @@ fn keep_watch() {
 
 /// Looks at all runs, if they have `used` enough processor time since it last has `looked`, or nobody can tell. Returns the
 /// report of one that stands still.
-fn look(runs: &mut Vec<Watched>, looked: &mut Duration, used: Option<Duration>) -> Option<String> {
+fn look(runs: &mut Vec<Watched>, looked: &mut Looked, used: Option<Duration>) -> Option<String> {
     runs.retain(|run| run.report.strong_count() > 0);
-    if used.is_some_and(|used| used < *looked + Duration::from_secs(runs.len() as u64)) {
+    let due = looked.used + Duration::from_secs(runs.len() as u64);
+    if used.is_some_and(|used| used < due) && looked.skipped < SKIPPED {
+        looked.skipped += 1;
         return None;
     }
-    *looked = used.unwrap_or_default();
+    *looked = Looked { used: used.unwrap_or_default(), skipped: 0 };
     for run in runs.iter_mut() {
         let steps = run.steps.load(Ordering::Relaxed);
         run.still = if steps == run.seen { run.still + 1 } else { 0 };
@@ -134,7 +146,7 @@ mod tests {
         let report: Arc<Report> = Arc::new(|violation| violation.what);
         let mut runs = vec![Watched::new(&report)];
         let mut is_named =
-            |looks| (0..looks).any(|_| look(&mut runs, &mut Duration::default(), None).is_some());
+            |looks| (0..looks).any(|_| look(&mut runs, &mut Looked::default(), None).is_some());
         assert!(!is_named(PATIENCE - 1));
         step();
         assert!(!is_named(PATIENCE));
@@ -147,12 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_gets_a_hundredth_of_a_processor_has_a_hundred_times_as_long() {
+    fn a_run_that_gets_less_of_a_processor_has_longer_but_not_for_ever() {
         let report: Arc<Report> = Arc::new(|violation| violation.what);
-        let (mut runs, mut looked) = (vec![Watched::new(&report)], Duration::ZERO);
-        let used = |second| Some(Duration::from_millis(10) * second);
-        let named =
-            (1..10_000).find(|second| look(&mut runs, &mut looked, used(*second)).is_some());
-        assert_eq!(named, Some(100 * PATIENCE));
+        for (percent, times) in [(100, 1), (5, 20), (0, 60)] {
+            let (mut runs, mut looked) = (vec![Watched::new(&report)], Looked::default());
+            let used = |second| Some(Duration::from_millis(10 * percent) * second);
+            let named =
+                (1..10_000).find(|second| look(&mut runs, &mut looked, used(*second)).is_some());
+            assert_eq!(named, Some(times * PATIENCE));
+        }
     }
 }
