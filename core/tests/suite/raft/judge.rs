@@ -199,7 +199,7 @@ fn check_stall(node: &mut Node, election: Ticks) {
     node.ticks.push((view.term, view.commit));
     let then = node.ticks.iter().nth_back(2 * election.0 as usize - 1);
     let log_is_late = then.is_some_and(|(_, committed)| view.durable < *committed);
-    let store_may_be = node.ticks.len() as u64 > Ticks::from_millis(3000).0;
+    let store_may_be = node.ticks.len() as u64 >= 2 * election.0 + Ticks::from_millis(3000).0;
     assert!(
         !view.is_stalled || log_is_late || store_may_be,
         "{node} gives way, and its log keeps up"

@@ -176,14 +176,15 @@ impl Trial {
         }
     }
 
-    /// All ranges of a transaction show the revision at which it has begun. Once its store is replaced, it may begin anew.
+    /// All ranges of a transaction show the revision at which it has begun. Only if its store is replaced by one that has given up
+    /// this revision, or one that it names, it may begin anew or be refused.
     fn txn_across_compaction(&mut self) {
         let ranges: Vec<_> = (0..3).map(|_| self.draw.range(self.model.revision)).collect();
         let success =
             ranges.into_iter().map(|it| RequestOp { request: Some(Op::RequestRange(it)) });
         let txn = TxnRequest { success: success.collect(), ..TxnRequest::default() };
         let (mut wanted, mut cursor) = (vec![self.model.clone().txn(&txn)], None);
-        let mut is_replaced = false;
+        let (begun, mut is_replaced) = (self.model.revision, false);
         let answer = loop {
             match self.sweeping.store.read_txn(&txn, cursor, 2) {
                 Ok(TxnStep::More(more)) => cursor = Some(more),
@@ -191,7 +192,8 @@ impl Trial {
                 Err(refusal) => break Err(refusal),
             }
             is_replaced = self.disturb_or_replace(is_replaced);
-            wanted.extend(is_replaced.then(|| self.model.clone().txn(&txn)));
+            let anew = is_replaced.then(|| self.model.clone().txn(&txn));
+            wanted.extend(anew.filter(|anew| anew.is_err() || self.model.mark > Some(begun)));
         };
         assert!(wanted.contains(&answer), "{answer:?} is none of {wanted:?}: {txn:?}");
     }
