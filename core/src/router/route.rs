@@ -51,6 +51,9 @@ use crate::request::{Answer, Origin, RequestLimits, cost, kept_bytes, txn_kind};
 use crate::store::{Found, PasswordHash, Store, StreamCursor, Target, command_target};
 use crate::types::{LeaseId, LeaseLife, NodeId, RequestId};
 
+/// The most that kept values add to a call's weight. It is less than what may wait at a member, so any call can have its turn.
+const KEPT_WEIGHT: u64 = 256 << 20;
+
 /// What a call needs next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Next {
@@ -126,8 +129,8 @@ impl Route {
         let access = Access::new(call.caller);
         let permitted = own || !(guarded || access.has_token());
         let stage = Stage::of(call.request, limits.requests)?;
-        let keeps = matches!(&stage, Stage::Propose(action) if kept_bytes(action, |_| 1) > 0);
-        Ok(Self { stage, access, permitted, glances: false, kept: (!keeps).then_some(0) })
+        let kept = (!stage.keeps_values(limits.requests)).then_some(0);
+        Ok(Self { stage, access, permitted, glances: false, kept })
     }
 
     /// Tells whether the member seems to decide alone what is committed ([`View::alone`]). If so, a
@@ -160,10 +163,10 @@ impl Route {
         }
     }
 
-    /// About how many bytes the call's command takes until it is answered.
+    /// About how many bytes the call's command takes until it is answered, with the values that it keeps.
     #[must_use]
     pub fn weight(&self) -> usize {
-        let kept = self.kept.unwrap_or(0) as usize;
+        let kept = self.kept.unwrap_or(0).min(KEPT_WEIGHT) as usize;
         match &self.stage {
             Stage::Propose(Action::Put(put)) => put.key.len() + put.value.len() + kept,
             Stage::Propose(Action::Txn(txn)) => txn.encoded_len() + kept,
@@ -430,6 +433,14 @@ impl Stage {
             }
             Request::V2Wait(wait) => Self::Read(Reading::V2Event(wait)),
         })
+    }
+
+    /// Whether its command stores values once more. An invalid transaction does not: it must be told so, and raise no alarm.
+    fn keeps_values(&self, limits: RequestLimits) -> bool {
+        let Self::Propose(action) = self else { return false };
+        let is_invalid =
+            || matches!(action, Action::Txn(txn) if check_txn(txn, limits.txn_ops).is_err());
+        kept_bytes(action, |_| 1) > 0 && !is_invalid()
     }
 
     /// The call, and what it is about; none if this stage does not look at the store.

@@ -29,7 +29,7 @@ use crate::types::{NodeId, RequestId};
 pub struct WaitLimits {
     /// Calls.
     pub calls: usize,
-    /// Bytes of their commands.
+    /// Bytes of their commands, and of the values that these keep.
     pub bytes: usize,
 }
 

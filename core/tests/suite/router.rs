@@ -512,3 +512,28 @@ fn a_value_that_a_put_keeps_counts_for_the_quota_and_for_what_may_wait() {
         "other puts need not wait for the store"
     );
 }
+
+#[test]
+fn kept_values_neither_hide_that_a_transaction_is_invalid_nor_make_it_too_heavy_for_ever() {
+    let mut node = Node::new();
+    node.put("a", &"v".repeat(1 << 20));
+    let keeps = PutRequest { key: "a".into(), ignore_value: true, ..Default::default() };
+    let success = vec![RequestOp { request: Some(Op::RequestPut(keeps)) }; 2];
+    let mut twice = route(Request::Txn(TxnRequest { success, ..Default::default() })).unwrap();
+    let room = Room::new(Some(2 << 20), &node.store, NodeId(1));
+    assert_eq!(twice.next(), Next::Ask);
+    assert_eq!(twice.ask(id(2), room, &LIMITS), Err(Refusal::DuplicateKey));
+
+    let value = "v".repeat(1 << 20);
+    let success = (0..260).map(|key| {
+        node.put(&key.to_string(), &value);
+        let keeps =
+            PutRequest { key: key.to_string().into(), ignore_value: true, ..Default::default() };
+        RequestOp { request: Some(Op::RequestPut(keeps)) }
+    });
+    let txn = Request::Txn(TxnRequest { success: success.collect(), ..Default::default() });
+    let limits = Limits { requests: RequestLimits::LARGEST, ..LIMITS };
+    let mut heavy = Route::new(Call::of_client(txn), false, &limits).unwrap();
+    heavy.look(&node.store, |_| None, || unreachable!("it needs no view"), &limits).unwrap();
+    assert_eq!(heavy.weight() >> 20, 256);
+}
