@@ -1,8 +1,8 @@
 //! The links between members, which can lose, repeat, delay and reorder messages, and can be cut.
 //!
 //! ```text
-//!   envelope --encode--> cut? lost? how late? twice? --> in flight --> decode --> inbox
-//!                         ^ decided by link, kind, term, index and copy (`fate.rs`)
+//!   envelope --encode, decode--> cut? lost? how late? twice? --> in flight --> inbox
+//!                                 ^ decided by link, kind, term, index and copy (`fate.rs`)
 //! ```
 //! What happens to a message does not depend on when it is sent, but on what it says: its link, its
 //! kind, its term, the index or round that it is about, and how many messages there were that are
@@ -67,11 +67,11 @@ struct Disturbance {
 }
 
 /// A message that is to be sent.
-pub struct Outgoing<'a> {
+pub struct Outgoing {
     /// What it says.
-    pub envelope: &'a Envelope,
-    /// The same, encoded.
-    pub bytes: Vec<u8>,
+    pub envelope: Envelope,
+    /// The length of its [`encoded`] form.
+    pub size: usize,
     /// The end of the connection that it is sent from, in plans with connections.
     pub over: Option<End>,
 }
@@ -82,8 +82,18 @@ struct InFlight {
     /// The end of the connection that it was sent from, in plans with connections.
     over: Option<End>,
     /// None if a cut has dropped it.
-    bytes: Option<Vec<u8>>,
+    envelope: Option<Envelope>,
     sent: Micros,
+}
+
+/// The bytes that a real link would carry. They decode to the same message (N2).
+#[must_use]
+pub fn encoded(envelope: &Envelope) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(64);
+    envelope.encode(&mut bytes);
+    let decoded = Envelope::decode(&bytes).ok();
+    assert_eq!(decoded.as_ref(), Some(envelope), "another message would arrive");
+    bytes
 }
 
 /// The links of one cluster. Members are counted from 0 here.
@@ -134,12 +144,12 @@ impl Network {
     pub fn send(
         &mut self,
         now: Micros,
-        Outgoing { envelope, bytes, over }: Outgoing<'_>,
+        Outgoing { envelope, size, over }: Outgoing,
         counters: &mut Counters,
         schedule: &mut impl FnMut(Micros, MessageId),
     ) {
         let (from, to) = (envelope.from.0 as usize - 1, envelope.to.0 as usize - 1);
-        let fate = self.next_fate(envelope);
+        let fate = self.next_fate(&envelope);
         counters.count(Counter::Sent);
         if self.cuts[self.link(from, to)] > 0 {
             return counters.count(Counter::CutOff);
@@ -152,14 +162,14 @@ impl Network {
             return counters.count(Counter::Lost);
         }
         let link = self.link(from, to);
-        let left = self.departure(now, link, bytes.len());
+        let left = self.departure(now, link, size);
         let at = self.arrival(left, fate, link, disturbance, counters);
-        let copy = disturbance.repeated_after.map(|later| (later, bytes.clone()));
-        let message = |bytes| InFlight { from, to, over, bytes: Some(bytes), sent: now };
-        schedule(at, self.put_in_flight(message(bytes)));
-        if let Some((later, bytes)) = copy {
+        let copy = disturbance.repeated_after.map(|later| (later, envelope.clone()));
+        let message = |envelope| InFlight { from, to, over, envelope: Some(envelope), sent: now };
+        schedule(at, self.put_in_flight(message(envelope)));
+        if let Some((later, envelope)) = copy {
             counters.count(Counter::Duplicated);
-            schedule(at + later, self.put_in_flight(message(bytes)));
+            schedule(at + later, self.put_in_flight(message(envelope)));
         }
     }
 
@@ -168,10 +178,7 @@ impl Network {
     pub fn arrive(&mut self, id: MessageId) -> Option<(Envelope, Option<End>, Micros)> {
         let message = self.in_flight[id.0 as usize].take().expect("a message arrives once");
         self.free.push(id.0);
-        let envelope = Envelope::decode(&message.bytes?);
-        let envelope =
-            envelope.unwrap_or_else(|error| panic!("N2: an envelope does not decode: {error:?}"));
-        Some((envelope, message.over.map(End::other), message.sent))
+        Some((message.envelope?, message.over.map(End::other), message.sent))
     }
 
     /// Whether the link from one member to another one is cut.
@@ -198,7 +205,7 @@ impl Network {
     pub fn drop_in_flight(&mut self, links: &[(usize, usize)]) -> u64 {
         let mut taken = 0;
         for message in self.in_flight.iter_mut().flatten() {
-            if links.contains(&(message.from, message.to)) && message.bytes.take().is_some() {
+            if links.contains(&(message.from, message.to)) && message.envelope.take().is_some() {
                 taken += 1;
             }
         }

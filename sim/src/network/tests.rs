@@ -10,10 +10,8 @@ fn settings() -> Settings {
     Settings { seed: 11, members: 3, latency: 1_000, jitter: 500, ..Settings::default() }
 }
 
-fn outgoing(envelope: &Envelope) -> Outgoing<'_> {
-    let mut bytes = Vec::new();
-    envelope.encode(&mut bytes);
-    Outgoing { envelope, bytes, over: None }
+fn outgoing(envelope: &Envelope) -> Outgoing {
+    Outgoing { envelope: envelope.clone(), size: encoded(envelope).len(), over: None }
 }
 
 fn accepted(to: u64, matched: u64) -> Envelope {

@@ -24,7 +24,7 @@ use super::read_quorum::arrival;
 use super::{Event, Name, World, told_commit};
 use crate::counters::Counter;
 use crate::fate::fold;
-use crate::network::{MessageId, Outgoing};
+use crate::network::{MessageId, Outgoing, encoded};
 use crate::oracle::Turn;
 use crate::plan::{Actor, Moment};
 use crate::verdict::{Invariant, Violation};
@@ -234,7 +234,7 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn send(&mut self, member: usize, envelope: &Envelope, bytes: Vec<u8>) {
+    pub(super) fn send(&mut self, member: usize, envelope: Envelope, size: usize) {
         let over = match self.route(member, envelope.to.0 as usize - 1) {
             Route::Any => None,
             Route::Over(end) => Some(end),
@@ -242,7 +242,7 @@ impl World {
         };
         let scheduled = &mut self.scheduled;
         let mut schedule = |time, message| scheduled.push((time, Event::Deliver(message)));
-        let message = Outgoing { envelope, bytes, over };
+        let message = Outgoing { envelope, size, over };
         self.network.send(self.now, message, &mut self.counters, &mut schedule);
     }
 
@@ -257,13 +257,7 @@ impl World {
             if !self.is_alive(member, boot) {
                 break;
             }
-            let mut bytes = Vec::with_capacity(64);
-            envelope.encode(&mut bytes);
-            assert_eq!(
-                Envelope::decode(&bytes).ok().as_ref(),
-                Some(&envelope),
-                "another message would arrive"
-            );
+            let bytes = encoded(&envelope);
             let (line, to) = (format_args!("{} send {envelope}", Name(member)), envelope.to.0);
             let digest = fold(&bytes);
             self.trace.numbers(self.now, &[member as u64, to, digest], line);
@@ -275,8 +269,9 @@ impl World {
             if matches!(envelope.message, Message::TimeoutNow) {
                 self.ask_next_leader(envelope.to);
             }
-            self.send(member, &envelope, bytes);
-            if let Some(moment) = moment_of(&envelope.message) {
+            let moment = moment_of(&envelope.message);
+            self.send(member, envelope, bytes.len());
+            if let Some(moment) = moment {
                 self.moment(member, moment);
             }
         }

@@ -21,6 +21,7 @@ use super::{Name, World};
 use crate::clock::Micros;
 use crate::counters::Counter;
 use crate::fast_map::FastMap;
+use crate::network::encoded;
 use crate::verdict::{Invariant, Violation};
 
 /// What is known of read indexes in a run.
@@ -112,9 +113,8 @@ impl World {
         let is_old = answer(&late.message).is_some_and(|(meant_for, _)| meant_for != asker);
         if is_old && self.is_alive(sender, boot) {
             self.counters.count(Counter::LateAnswers);
-            let mut bytes = Vec::new();
-            late.encode(&mut bytes);
-            self.send(sender, &late, bytes);
+            let size = encoded(&late).len();
+            self.send(sender, late, size);
         }
     }
 }
