@@ -32,7 +32,7 @@ use prost::Message as _;
 
 use super::access::Access;
 use super::reading::Reading;
-use super::{Call, Caller, Limits, Request, Response, Room};
+use super::{Call, Caller, Limits, Request, Response, Room, WaitLimits};
 use crate::api::etcdserverpb::{
     AlarmMember, AlarmType, LeaseKeepAliveResponse, LeaseTimeToLiveRequest, RangeRequest,
     ResponseHeader,
@@ -52,7 +52,7 @@ use crate::store::{Found, PasswordHash, Store, StreamCursor, Target, command_tar
 use crate::types::{LeaseId, LeaseLife, NodeId, RequestId};
 
 /// The most that kept values add to a call's weight. It is less than what may wait at a member, so any call can have its turn.
-const KEPT_WEIGHT: u64 = 256 << 20;
+const KEPT_WEIGHT: u64 = WaitLimits::REAL.bytes as u64 / 2;
 
 /// What a call needs next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

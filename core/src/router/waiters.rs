@@ -33,6 +33,11 @@ pub struct WaitLimits {
     pub bytes: usize,
 }
 
+impl WaitLimits {
+    /// Those of a real member.
+    pub const REAL: Self = Self { calls: 65_536, bytes: 512 << 20 };
+}
+
 /// The waiting calls of a member, from one start to its end.
 #[derive(Debug)]
 pub struct Waiters<T> {

@@ -17,8 +17,6 @@ use tokio::sync::{oneshot, watch};
 
 use crate::serve::queues::answers::{AnswerQueue, Wakeup};
 
-/// How much may wait at a time.
-const ROOM: WaitLimits = WaitLimits { calls: 65_536, bytes: 512 << 20 };
 /// With so few waiting requests, answers take the way through the queue (`answers.rs`).
 const FEW: usize = 4;
 
@@ -56,7 +54,7 @@ pub struct PendingRequest<'a> {
 impl Waiters {
     /// An empty table for one start of a member; `boot` is its number.
     pub fn new(member: NodeId, boot: u64, answers: AnswerQueue) -> Self {
-        let table = Mutex::new(Table::new(member, boot, ROOM));
+        let table = Mutex::new(Table::new(member, boot, WaitLimits::REAL));
         Self {
             table,
             process: (member, boot),
