@@ -25,6 +25,7 @@
 //! (`world/liveness.rs`).
 
 mod availability;
+mod catch_up;
 mod connections;
 mod damaged_logs;
 mod damaged_twice;
@@ -176,6 +177,7 @@ pub(super) fn draw(seed: u64, density: Density) -> Plan {
     draw.slow_last_part();
     draw.availability();
     draw.led_streams();
+    draw.widen_window();
     let plan = Plan { settings: draw.settings, faults: draw.faults, ops, ..Plan::default() };
     plan.with_drawn_lock_clients()
 }
@@ -247,21 +249,6 @@ impl Draw {
         };
         if !figure_eight && Fate::new(seed, "default times").happens(DEFAULT_TIMES) {
             (self.settings.heartbeat, self.settings.election) = (100 * MILLI, SECOND);
-        }
-    }
-
-    /// Logs that are discarded early. Either a follower must catch up after all faults, while
-    /// others write; or the log keeps too little for followers that catch up.
-    fn catch_up(&mut self) {
-        if self.profile != Profile::Behind {
-            return;
-        }
-        self.settings.window = self.pick(&[200, 500, 0]);
-        if self.chance(50) {
-            self.settings.catch_up = 1;
-            self.settings.part = self.settings.part.max(300);
-        } else {
-            self.settings.retention = self.pick(&[1, 300, 0]);
         }
     }
 

@@ -25,7 +25,7 @@ const NEAR: u64 = 32;
 /// and must do so for this long, because right after a snapshot it always does.
 const STEADY: Micros = SECOND;
 /// The time between an answer and the next put of the same client.
-pub(super) const WRITE_PAUSE: Micros = 20 * MILLI;
+pub(crate) const WRITE_PAUSE: Micros = 20 * MILLI;
 /// How much longer this phase may take than others: a large snapshot is sent in small parts.
 pub(super) const CATCH_UP: Micros = 30 * SECOND;
 

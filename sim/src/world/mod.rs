@@ -115,6 +115,7 @@ use crate::trace::{Reader, Trace};
 use crate::verdict::{Invariant, Violation, panic_message};
 use crate::watchdog;
 
+pub(crate) use catch_up::WRITE_PAUSE;
 pub use clients::Reply;
 pub use event::{Event, Location, ProcessChange};
 
