@@ -264,6 +264,11 @@ impl World {
         let weight = route.weight();
         let asked = route.ask(id, room, &running.limits);
         self.judge_room(member, weight, &asked);
+        if let (CallOrigin::Client(client, number), Ok(Question::Propose(command))) =
+            (origin, &asked)
+        {
+            self.judge_caller(client, number, command);
+        }
         let Some(running) = self.hosts[member].running() else { return };
         let question = match asked {
             Ok(question) => question,

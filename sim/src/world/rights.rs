@@ -19,6 +19,7 @@ mod users;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use prost::Message as _;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchResponse,
@@ -127,6 +128,21 @@ impl World {
             self.counters.count(Counter::RightsChanged);
         }
         Ok(())
+    }
+
+    /// A client's command is proposed. Whom it names is the client, with the log-in that it has shown: by that each
+    /// member decides, and so does the judge of entries.
+    pub(super) fn judge_caller(&mut self, client: usize, number: u32, command: &Bytes) {
+        if self.plan.settings.users == 0 {
+            return;
+        }
+        let Some((_, _, credentials)) = self.clients.call(client, number) else { return };
+        let caller = Command::decode(command.clone()).ok().and_then(|command| command.caller);
+        let (named, shown) = (Subject::of_command(caller.as_ref()), self.login_of(&credentials));
+        if named != Subject::Anonymous && named.login() != shown.as_ref() {
+            let what = format!("the command of call {number} is of {named:?}, not of {shown:?}");
+            self.fail(Violation { invariant: Invariant::Rights, what });
+        }
     }
 
     /// What a member asks for itself was answered: it may do everything.

@@ -46,6 +46,8 @@ pub struct Snapshots {
     unkept: Option<Unkept>,
     /// The incoming snapshot, and how many bytes of it have arrived, as long as none is missing.
     received: Option<(IncomingId, u64)>,
+    /// Whether there was no room for a part of that snapshot.
+    has_lacked_room: bool,
     /// The snapshot that the applier is to install.
     pub install: Option<LogId>,
     /// The snapshot that is in the store already, and the steps that are left to replace the
@@ -83,6 +85,7 @@ impl Snapshots {
             ops: VecDeque::new(),
             unkept: None,
             received: None,
+            has_lacked_room: false,
             install: None,
             refill: None,
         }
@@ -103,7 +106,8 @@ impl Snapshots {
         let Piece { incoming, chunk, .. } = piece;
         let place = Some((*incoming, chunk.offset));
         let follows = chunk.offset == 0 || self.received == place;
-        self.received = follows.then_some((*incoming, chunk.end()));
+        self.received = Some((*incoming, chunk.end()));
+        self.has_lacked_room &= chunk.offset > 0;
         follows
     }
 
@@ -244,7 +248,6 @@ impl World {
     }
 
     fn next_order(&mut self, member: usize) -> Result<(), Violation> {
-        let room = self.room_for_snapshot(member);
         let Some(running) = self.hosts[member].running() else { return Ok(()) };
         let snapshots = &mut running.snapshots;
         let mut ops = Vec::new();
@@ -263,24 +266,7 @@ impl World {
                     self.wake(member, Actor::Consensus);
                 }
                 Some(Order::Release { outgoing, .. }) => snapshots.snapshotter.release(outgoing),
-                Some(Order::Keep(piece)) => {
-                    let (unkept, damage) = snapshots.snapshotter.keep(&piece, room, &mut ops);
-                    snapshots.unkept = Some(unkept);
-                    let mut whole = snapshots.follows(&piece);
-                    if matches!(damage, Some(SnapshotRefusal::NoRoom(_))) {
-                        (snapshots.received, whole) = (None, false);
-                        self.counters.count(Counter::SnapshotsWithoutRoom);
-                    }
-                    self.note_snapshot_part(member, piece.chunk.offset);
-                    if let Some(damage) = damage {
-                        let line = format!("{} refuses {}: {damage}", Name(member), piece.chunk);
-                        self.trace.event(self.now, format_args!("{line}"));
-                        // The network does not damage messages, so what was sent was wrong.
-                        if whole && self.plan.settings.spoiled == 0 {
-                            return Violation::of(Invariant::ReplicaEquality, line);
-                        }
-                    }
-                }
+                Some(Order::Keep(piece)) => self.keep_part(member, &piece, &mut ops)?,
                 Some(Order::Forget(snapshot)) => {
                     snapshots.snapshotter.forget(snapshot, &mut ops);
                     if snapshots.holds_store() {
@@ -294,6 +280,33 @@ impl World {
         running.snapshots.ops.extend(ops);
         self.go_on_with_snapshots(member);
         Ok(())
+    }
+
+    fn keep_part(
+        &mut self,
+        member: usize,
+        piece: &Piece,
+        ops: &mut Vec<FileOp>,
+    ) -> Result<(), Violation> {
+        let room = self.room_for_snapshot(member);
+        let Some(running) = self.hosts[member].running() else { return Ok(()) };
+        let snapshots = &mut running.snapshots;
+        if !snapshots.follows(piece) {
+            let what = format!("{} keeps {} behind a gap", Name(member), piece.chunk);
+            return Violation::of(Invariant::ReplicaEquality, what);
+        }
+        let (unkept, damage) = snapshots.snapshotter.keep(piece, room, ops);
+        snapshots.unkept = Some(unkept);
+        let lacks_room = matches!(damage, Some(SnapshotRefusal::NoRoom(_)));
+        snapshots.has_lacked_room |= lacks_room;
+        let is_sound = !snapshots.has_lacked_room && self.plan.settings.spoiled == 0;
+        self.counters.add(Counter::SnapshotsWithoutRoom, u64::from(lacks_room));
+        self.note_snapshot_part(member, piece.chunk.offset);
+        let Some(damage) = damage else { return Ok(()) };
+        let line = format!("{} refuses {}: {damage}", Name(member), piece.chunk);
+        self.trace.event(self.now, format_args!("{line}"));
+        // The network does not damage messages, so what was sent was wrong.
+        if is_sound { Violation::of(Invariant::ReplicaEquality, line) } else { Ok(()) }
     }
 
     /// Whether a member spoils a part that it sends.
