@@ -74,12 +74,12 @@ fn check_branches(file: &[u8]) {
     }
 }
 
-/// A backup is made in steps while the store changes, and shows the moment at which it was begun.
+/// A backup is made in steps while the store changes, and restores the moment at which it was begun.
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let mut node = Node::new();
     (0..random.below(300)).for_each(|_| change(&mut node, &mut random));
-    let expected = at_once(&node.store);
+    let (expected, keys) = (at_once(&node.store), hash(&node.store));
     assert_eq!(expected.len() % 4096, 0);
     let mut backup = node.store.back_up();
     let budget = 1 + random.below(9000) as usize;
@@ -89,8 +89,7 @@ pub fn world(seed: u64) {
     });
     assert!(file == expected, "seed {seed}: {} and {} bytes", file.len(), expected.len());
     check_branches(&file);
-    // Nothing keeps history from being removed any more.
-    drop(backup);
+    assert_eq!(restore(file, None).map(|store| hash(&store)), Ok(keys), "seed {seed}");
 }
 
 #[test]

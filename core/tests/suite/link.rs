@@ -1,5 +1,7 @@
 //! Which connection carries messages, when a member dials, and what it tells.
 
+use std::mem::discriminant;
+
 use quorate_core::link::{Beat, ConnectionId, Input, Link, MOST, News, Output, PAUSES, TWO_WAY};
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
@@ -241,15 +243,16 @@ fn a_peer_that_does_not_dial_is_told_of_once() {
     assert_eq!(news(&out), [&News::OneWay]);
 }
 
-/// Whatever comes in whatever order, the machine's own checks hold (C1, C3).
+/// Whatever comes in whatever order, the machine's own checks hold (C1, C3), it dials only addresses that there are, and
+/// closes what works only for something newer (C2).
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let mut rig = Rig::new();
-    let (mut accepted, mut attempt, mut most) = (0, 0, 0);
-    let mut open: Vec<ConnectionId> = Vec::new();
+    let (mut accepted, mut attempt, mut most, mut addresses) = (0, 0, 0, 2);
+    let (mut open, mut heard): (Vec<ConnectionId>, Vec<ConnectionId>) = Default::default();
     for _ in 0..400 {
         let any = (!open.is_empty()).then(|| open[random.below(open.len() as u64) as usize]);
-        let input = match (random.below(9), any) {
+        let input = match (random.below(10), any) {
             (0, _) => {
                 accepted += 1;
                 open.push(Accepted(accepted));
@@ -269,11 +272,21 @@ pub fn world(seed: u64) {
                 open.retain(|each| *each != id);
                 Input::Broken(id, "closed".into())
             }
+            (8, _) => {
+                addresses = random.below(4) as usize;
+                Input::Addresses(addresses)
+            }
             _ => Input::Tick(Ticks(random.below(300))),
         };
-        for output in rig.step(input) {
+        let out = rig.step(input.clone());
+        heard.retain(|id| open.contains(id));
+        check_closed(&input, &closed(&out), &mut heard);
+        for output in out {
             match output {
-                Output::Dial { attempt: next, .. } => attempt = next,
+                Output::Dial { attempt: next, address } => {
+                    assert!(address < addresses, "it dials address {address} of {addresses}");
+                    attempt = next;
+                }
                 Output::Close(id) => open.retain(|each| *each != id),
                 Output::Route(_) | Output::Beat(..) | Output::Tell(_) => {}
             }
@@ -281,6 +294,21 @@ pub fn world(seed: u64) {
         most = most.max(open.len());
     }
     assert!((2..=MOST).contains(&most), "{most} were open");
+}
+
+/// `heard` are the open connections on which something has arrived.
+fn check_closed(input: &Input, closed: &[ConnectionId], heard: &mut Vec<ConnectionId>) {
+    match *input {
+        Input::Heard(id) | Input::Beat(id, _) => heard.push(id),
+        Input::Dialled(attempt, _) if !closed.contains(&Dialled(attempt)) => {
+            heard.push(Dialled(attempt));
+        }
+        _ => {}
+    }
+    for id in closed.iter().filter(|id| heard.contains(id)) {
+        let replaces = |other| discriminant(other) == discriminant(id) && other > id;
+        assert!(heard.iter().any(replaces), "C2: {id} is closed among {heard:?}");
+    }
 }
 
 #[test]

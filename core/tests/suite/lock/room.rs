@@ -8,8 +8,8 @@ use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{
     LeaseGrantRequest, RangeRequest, TxnRequest, WatchCreateRequest, WatchResponse,
 };
-use quorate_core::api::mvccpb::Event;
 use quorate_core::api::mvccpb::event::EventType;
+use quorate_core::api::mvccpb::{Event, KeyValue};
 use quorate_core::api::v3electionpb::{CampaignRequest, LeaderKey};
 use quorate_core::api::v3lockpb::LockRequest;
 use quorate_core::api::wire::command::Action;
@@ -28,6 +28,8 @@ pub struct Room {
     /// The watches of each call, and how many of the changes they have been through.
     pub watches: BTreeMap<&'static str, (Vec<WatchCreateRequest>, usize)>,
     pub leaders: BTreeMap<&'static str, LeaderKey>,
+    /// The leader that anybody was told of last.
+    pub observed: Option<KeyValue>,
     pub lines: Vec<String>,
 }
 
@@ -40,6 +42,7 @@ impl Room {
             changes: Vec::new(),
             watches: BTreeMap::new(),
             leaders: BTreeMap::new(),
+            observed: None,
             lines: Vec::new(),
         };
         for id in 10..13 {
@@ -81,14 +84,20 @@ impl Room {
         while before != Some(self.lines.len()) {
             before = Some(self.lines.len());
             for who in self.calls.keys().copied().collect::<Vec<_>>() {
-                let mut call = self.calls.remove(who).unwrap();
-                while self.go_on(who, &mut call) {}
-                if call.next() != Next::Done {
-                    self.calls.insert(who, call);
-                }
+                while self.step(who) {}
             }
         }
         std::mem::take(&mut self.lines).join("\n")
+    }
+
+    /// Returns whether the call has taken a step. One that is done goes.
+    pub fn step(&mut self, who: &'static str) -> bool {
+        let mut call = self.calls.remove(who).unwrap();
+        let goes_on = self.go_on(who, &mut call);
+        if goes_on || call.next() != Next::Done {
+            self.calls.insert(who, call);
+        }
+        goes_on
     }
 
     pub fn go_on(&mut self, who: &'static str, call: &mut Work) -> bool {
@@ -170,7 +179,7 @@ impl Room {
                 line
             }
             Ok(Response::Leader(news)) => {
-                let kv = news.kv.unwrap();
+                let kv = self.observed.insert(news.kv.unwrap());
                 format!("{} leads and says {}", text(&kv.key), text(&kv.value))
             }
             Ok(Response::Unlock(_) | Response::Proclaim(_) | Response::Resign(_)) => "done".into(),

@@ -3,33 +3,50 @@
 //! ```text
 //!   a call begins, takes one step or gives up;  a lease ends or is granted again;  a former leader speaks
 //!   now and then all go on as far as they can --> whoever still waits has a place, and somebody before it
+//!                                             --> an observer knows the leader, and what he says
 //! ```
 //! In a cluster a client gives up after seconds and calls again, which hides a call that has missed its turn.
 //!
 //! Not here: that only the first one is granted, which `room.rs` checks.
 
+use std::collections::BTreeMap;
+
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
-use quorate_core::api::v3electionpb::{LeaderKey, ProclaimRequest, ResignRequest};
+use quorate_core::api::v3electionpb::{
+    CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
+};
 use quorate_core::api::v3lockpb::UnlockRequest;
 use quorate_core::api::wire::command::Action;
-use quorate_core::lock::{Next, Request, Work};
+use quorate_core::lock::{Request, Work};
 use quorate_core::random::Random;
 
 use super::room::{Room, text};
+use crate::store::support::span;
 
 const STEPS: usize = 150;
 const CLIENTS: [&str; 5] = ["a", "b", "c", "d", "e"];
+const OBSERVER: &str = "o";
 
 /// Runs one. Returns how many waiting calls were judged, and how often a former leader spoke of a key that another has now.
 pub fn run(seed: u64) -> [usize; 2] {
     let (mut random, mut room, mut counts) = (Random::new(seed), Room::new(), [0; 2]);
+    let mut values = BTreeMap::new();
+    room.begin(OBSERVER, Request::Observe(LeaderRequest { name: "e".into() }));
     for _ in 0..STEPS {
         let who = CLIENTS[random.below(CLIENTS.len() as u64) as usize];
         let lease = 10 + random.below(3).cast_signed();
         match (random.below(24), room.calls.contains_key(who)) {
-            (0..5, false) => room.lock(who, lease),
-            (5..12, false) => room.campaign(who, lease),
-            (0..14, true) => step(&mut room, who),
+            (0..5, false) => {
+                values.remove(who);
+                room.lock(who, lease);
+            }
+            (roll @ 5..12, false) => {
+                let value = if roll < 7 { "" } else { who };
+                values.insert(who, value);
+                let (name, value) = ("e".into(), value.into());
+                room.begin(who, Request::Campaign(CampaignRequest { name, lease, value }));
+            }
+            (0..14, true) => step(&mut room, who, values.get(who).copied()),
             (14, true) => room.calls.get_mut(who).unwrap().give_up(),
             (15, _) => _ = room.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: lease })),
             (16..18, _) => {
@@ -44,16 +61,20 @@ pub fn run(seed: u64) -> [usize; 2] {
                 counts[1] += usize::from(speak(&mut room, leader, random.below(2) == 0));
             }
             (22, _) => counts[0] += check_waiters(&mut room),
-            _ => {}
+            _ => _ = room.step(OBSERVER),
         }
     }
     [counts[0] + check_waiters(&mut room), counts[1]]
 }
 
-fn step(room: &mut Room, who: &'static str) {
-    let mut call = room.calls.remove(who).unwrap();
-    if room.go_on(who, &mut call) || call.next() != Next::Done {
-        room.calls.insert(who, call);
+/// A candidate's key has its value as soon as it has a place, whatever the key had before (LO-9).
+fn step(room: &mut Room, who: &'static str, value: Option<&str>) {
+    let place = |room: &Room| room.calls.get(who).and_then(Work::place);
+    let had_place = place(room).is_some();
+    room.step(who);
+    if let (false, Some(place), Some(value)) = (had_place, place(room), value) {
+        let found = room.node.get(text(&place.key)).map(|it| it.value);
+        assert_eq!(found, Some(value.to_owned().into()), "LO-9: {place:?}");
     }
 }
 
@@ -86,13 +107,16 @@ fn speak(room: &mut Room, leader: LeaderKey, resigns: bool) -> bool {
 /// All calls go on as far as they can. Returns how many still wait.
 fn check_waiters(room: &mut Room) -> usize {
     room.run();
-    for (who, call) in &room.calls {
+    let candidates = room.node.range(&span("e/", "e0")).kvs;
+    let leader = candidates.into_iter().min_by_key(|it| it.create_revision);
+    assert!(leader.is_none() || leader == room.observed, "LO-12: {leader:?} is not told");
+    for (who, call) in room.calls.iter().filter(|(who, _)| **who != OBSERVER) {
         let place = call.place().unwrap();
         let before = room.queue(&place.key, 0).iter().position(|it| *it == place.created);
         assert!(before.is_some(), "LO-5: {who} waits without its key: {place:?}");
         assert!(before > Some(0), "LO-2: {who} waits, and is the first: {place:?}");
     }
-    room.calls.len()
+    room.calls.len() - 1
 }
 
 #[test]

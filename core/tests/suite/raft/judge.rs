@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use quorate_core::quorum::Configuration;
-use quorate_core::raft::{Config, Envelope, Message, Raft, Reader, RoleKind};
+use quorate_core::raft::{Config, Envelope, Message, Output, Raft, Reader, RoleKind};
+use quorate_core::snap::Order;
 use quorate_core::types::{Index, LogId, NodeId, Term, Ticks};
 
 use super::node::Node;
@@ -182,6 +183,9 @@ pub fn tick_and_check(node: &mut Node, election: Ticks) {
     let is_unsynced = node.written.hard.term > node.disk.log.hard.term;
     let waits = is_unsynced && node.raft.view().role == RoleKind::Candidate;
     node.raft.tick(Ticks(1));
+    if node.writes.is_empty() {
+        node.unanswered.values_mut().for_each(|ticks| *ticks += 1);
+    }
     assert!(
         !waits || node.raft.view().role == RoleKind::Candidate,
         "{node} gives up before it has asked"
@@ -207,7 +211,11 @@ fn check_stall(node: &mut Node, election: Ticks) {
 }
 
 /// Hands a message over. A node without its store takes each append that fits: a quorum may need it.
-pub fn receive_and_check(raft: &mut Raft, envelope: Envelope) {
+pub fn receive_and_check(node: &mut Node, envelope: Envelope) {
+    if let Message::SnapshotKept { .. } = envelope.message {
+        node.unanswered.remove(&envelope.from);
+    }
+    let raft = &mut node.raft;
     let due = if let Message::Append { prev, entries, .. } = &envelope.message {
         let fits = raft.lacks_store() && envelope.term >= raft.term() && raft.log().holds(*prev);
         entries.last().filter(|_| fits).map(|entry| entry.id())
@@ -216,6 +224,21 @@ pub fn receive_and_check(raft: &mut Raft, envelope: Envelope) {
     };
     raft.receive(envelope);
     assert!(due.is_none_or(|end| raft.log().holds(end)), "{due:?} is not taken without a store");
+}
+
+/// A node gives these outputs. A part without an answer leaves again within two election timeouts, or its snapshot is
+/// given up: else each lost one costs a whole snapshot.
+pub fn check_repetitions(node: &mut Node, outputs: &[Output], election: Ticks) {
+    for output in outputs {
+        if let Output::Send(Envelope { to, message: Message::Snapshot { .. }, .. }) = output {
+            node.unanswered.insert(*to, 0);
+        } else if let Output::Snapshot(Order::Release { to, .. }) = output {
+            node.unanswered.remove(to);
+        }
+    }
+    let is_late = |(_, ticks): &(&NodeId, &u64)| node.writes.is_empty() && **ticks > 2 * election.0;
+    let late = node.unanswered.iter().find(is_late).filter(|_| node.raft.leads());
+    assert_eq!(late, None, "{node} does not send a part again");
 }
 
 /// What a node keeps for peers that catch up is no more than it may, or than a snapshot of so many bytes (R2).

@@ -11,6 +11,8 @@
 mod judge;
 mod node;
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::api::wire::command::Action;
@@ -22,8 +24,8 @@ use quorate_core::snap::{Chunk, OutgoingId};
 use quorate_core::types::{NodeId, Ticks};
 
 use self::judge::{
-    Judge, check_electable, check_refuses_own_log, check_retention, receive_and_check, shown,
-    tick_and_check,
+    Judge, check_electable, check_refuses_own_log, check_repetitions, check_retention,
+    receive_and_check, shown, tick_and_check,
 };
 use self::node::{Disk, Node, Work};
 use crate::any_order::{PARTS, Part, Stalls, Wire, one_in};
@@ -138,6 +140,9 @@ impl Cluster {
         if self.one_in(3) {
             self.crash();
         }
+        // It runs a release that cannot give its state, or does so no more.
+        let (other, may) = (self.all[one], !self.one_in(3));
+        self.nodes.iter_mut().for_each(|node| node.raft.may_ask(other, may));
     }
 
     /// A node starts again. One at a time may have lost entries, or its store.
@@ -172,7 +177,7 @@ impl Cluster {
             85..92 => self.turn(at, Part::Snapshots, most),
             92..96 => {
                 at = self.any();
-                self.nodes[at].raft.propose(Bytes::from_static(b"c"));
+                self.propose(at);
             }
             96..98 => self.read(at),
             98 => self.reconfigure(at),
@@ -213,7 +218,7 @@ impl Cluster {
 
     fn receive(&mut self, envelope: Envelope) -> usize {
         let at = envelope.to.0 as usize - 1;
-        receive_and_check(&mut self.nodes[at].raft, envelope);
+        receive_and_check(&mut self.nodes[at], envelope);
         at
     }
 
@@ -229,6 +234,15 @@ impl Cluster {
             let (from, to, term) = (leader.raft.id(), to.raft.id(), leader.raft.term());
             self.wire.queue.push_back(Envelope { from, to, term, message });
         }
+    }
+
+    /// Now and then a burst, with a command that is larger than any bound of a batch.
+    fn propose(&mut self, at: usize) {
+        static HUGE: LazyLock<Bytes> = LazyLock::new(|| vec![0; 16 << 20].into());
+        if self.one_in(50) {
+            self.nodes[at].raft.propose(HUGE.clone());
+        }
+        self.nodes[at].raft.propose(Bytes::from_static(b"c"));
     }
 
     fn read(&mut self, at: usize) {
@@ -268,6 +282,7 @@ impl Cluster {
         }
         judge.look(node);
         check_retention(node, &self.config, self.parts);
+        check_repetitions(node, &out, self.config.election);
         for output in out {
             match output {
                 Output::Persist(write) => {
@@ -320,6 +335,9 @@ impl Cluster {
     /// Nothing goes wrong any more, but that one node may be down, and nothing new is asked for.
     fn come_to_rest(&mut self, down: Option<usize>) {
         self.stalls = Stalls::default();
+        for node in &mut self.nodes {
+            self.all.iter().for_each(|other| node.raft.may_ask(*other, true));
+        }
         let up: Vec<usize> = (0..self.nodes.len()).filter(|at| Some(*at) != down).collect();
         let down = down.map(|at| self.all[at]);
         for _ in 0..PATIENCE {

@@ -60,6 +60,8 @@ pub struct Node {
     pub stored: Index,
     /// For each tick at which it has led, its term and what was committed.
     pub ticks: Vec<(Term, Index)>,
+    /// For each peer that has not answered a part of a snapshot, the ticks since that has left.
+    pub unanswered: BTreeMap<NodeId, u64>,
     /// The snapshot that is to replace the store's durable copy.
     refill: Option<LogId>,
     /// The state that each outgoing snapshot holds; none if the store was replaced since it began.
@@ -161,6 +163,7 @@ impl Node {
             applied: disk.stored,
             stored: Index(0),
             ticks: Vec::new(),
+            unanswered: BTreeMap::new(),
             refill: None,
             captures: BTreeMap::new(),
             disk,

@@ -24,6 +24,8 @@ use quorate_core::types::{
     Index, LeaseId, LeaseLife, LogId, NodeId, RequestId, Seconds, Term, Ticks,
 };
 
+use super::LEASES;
+
 /// How often some things have happened.
 #[derive(Default)]
 pub struct Counts {
@@ -49,6 +51,8 @@ pub struct Judge {
     calls: BTreeMap<RequestId, Call>,
     /// The requests that are in the log, or must never get there.
     decided: BTreeSet<RequestId>,
+    /// Those in the log that the store has not answered yet.
+    unanswered: BTreeSet<RequestId>,
     leases: Vec<Lease>,
     /// How far the log on each machine's disk has ever come.
     longest: BTreeMap<NodeId, Index>,
@@ -82,10 +86,20 @@ impl Judge {
     pub fn new(members: usize) -> Self {
         let members = (1..=members as u64).map(|id| Member { id, ..Member::default() });
         let founding = Entry { index: Index(1), term: Term(1), command: found(members.collect()) };
-        let (counts, log, calls, decided, leases, longest) = Default::default();
+        let (counts, log, calls, decided, unanswered, leases, longest) = Default::default();
         let (now, store) = (Ticks(0), Store::new());
-        let mut judge =
-            Self { now, is_calm: false, counts, log, store, calls, decided, leases, longest };
+        let mut judge = Self {
+            now,
+            is_calm: false,
+            counts,
+            log,
+            store,
+            calls,
+            decided,
+            unanswered,
+            leases,
+            longest,
+        };
         judge.committed(&founding);
         judge
     }
@@ -121,17 +135,22 @@ impl Judge {
         }
         if let Some(id) = requester_of(&entry.command) {
             assert!(self.decided.insert(id), "{id} is applied twice, or was said not to be");
+            self.unanswered.insert(id);
         }
         self.log.push(entry.clone());
         let voters = Configuration::in_command(&entry.command);
         self.counts.changes += u64::from(voters.is_some_and(|voters| voters.is_joint()));
-        for fact in self.store.apply(std::slice::from_ref(entry)).facts {
+        let effects = self.store.apply(std::slice::from_ref(entry));
+        effects.answers.iter().for_each(|(id, _)| _ = self.unanswered.remove(id));
+        for fact in effects.facts {
             self.learn(&fact, entry.index);
         }
     }
 
     fn learn(&mut self, fact: &Fact, at: Index) {
         if let Fact::LeaseGranted(id, span) = *fact {
+            let is_new = !self.leases.iter().any(|lease| lease.id == id);
+            assert!(is_new || id.0.unsigned_abs() <= LEASES, "LE-1: {id} is chosen twice");
             let (ttl, promised) = (span.ttl, Ticks(0));
             self.leases.push(Lease { id, ttl, since: at, until: None, promised, expired: None });
         } else if let Fact::LeaseRevoked(id) | Fact::LeaseExpired(id) = *fact {
@@ -238,11 +257,14 @@ impl Judge {
         self.store.members().iter().any(|member| member.id == id.0)
     }
 
-    /// A call that a member has not answered, or a lease that has not ended.
+    /// A call that a member or the store has not answered, or a lease that has not ended.
     pub fn open(&self) -> Option<String> {
         let calls = self.calls.iter().filter(|(id, _)| self.is_member(id.member));
         let call = calls.map(|(id, call)| format!("{id} waits since {}", call.at.0));
-        call.chain(self.store.leases().map(|(id, _)| format!("lease {id} lives"))).next()
+        let applied = self.unanswered.iter().map(|id| format!("{id} is applied without an answer"));
+        call.chain(applied)
+            .chain(self.store.leases().map(|(id, _)| format!("lease {id} lives")))
+            .next()
     }
 }
 

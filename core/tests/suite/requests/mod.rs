@@ -23,7 +23,7 @@ use quorate_core::member::Config;
 use quorate_core::raft::{Bounds, Envelope};
 use quorate_core::random::Random;
 use quorate_core::request::{self, Request, RequestLimits};
-use quorate_core::types::{LeaseId, NodeId, Seconds, Ticks};
+use quorate_core::types::{LeaseId, NodeId, RequestId, Seconds, Ticks};
 use quorate_core::version::{ClusterVersion, Release};
 
 use self::judge::{Counts, Judge};
@@ -35,7 +35,7 @@ use crate::wal::model::IDENTITY;
 const PHASES: u64 = 16;
 /// Steps of a phase, at most.
 const STEPS: u64 = 500;
-/// Leases have so many ids, which are granted again and again.
+/// Clients choose among so many ids of leases, which are granted again and again.
 const LEASES: u64 = 3;
 /// Leaps of time in which a cluster must come to rest, and the length of one.
 const PATIENCE: (u64, Ticks) = (400, Ticks(20));
@@ -105,7 +105,13 @@ pub fn world(seed: u64) -> Counts {
     cluster.come_to_rest();
     cluster.call_through_losses();
     cluster.come_to_rest();
+    cluster.remove_deaf_follower();
+    cluster.come_to_rest();
     cluster.judge.counts
+}
+
+fn command(id: RequestId, action: Action) -> Request {
+    request::command(id.into(), action, Seconds(1), RequestLimits::USUAL).unwrap()
 }
 
 fn put(bytes: usize) -> Action {
@@ -259,15 +265,17 @@ impl Cluster {
     fn call(&mut self, at: usize, kind: Kind) {
         let lease = LeaseId(1 + self.random.below(LEASES).cast_signed());
         let (id, ttl) = (self.nodes[at].next_id(), 1 + self.random.below(3).cast_signed());
-        let propose =
-            |action| request::command(id.into(), action, Seconds(1), RequestLimits::USUAL).unwrap();
+        let propose = |action| command(id, action);
         let request = match kind {
             Kind::Upgrade => return self.upgrade(at),
             Kind::ChangeMembers => propose(Action::MemberChange(self.any_change())),
             Kind::Put => propose(put(0)),
             Kind::LargePut => propose(put(70_000)),
             Kind::Read => Request::Read,
-            Kind::Grant => propose(Action::LeaseGrant(LeaseGrantRequest { id: lease.0, ttl })),
+            Kind::Grant => {
+                let id = if one_in(&mut self.random, 6) { 0 } else { lease.0 };
+                propose(Action::LeaseGrant(LeaseGrantRequest { id, ttl }))
+            }
             Kind::Revoke => propose(Action::LeaseRevoke(LeaseRevokeRequest { id: lease.0 })),
             Kind::Renew => Request::KeepAlive(lease),
             Kind::TimeToLive => Request::TimeToLive(lease),

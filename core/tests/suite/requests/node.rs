@@ -15,10 +15,10 @@ use bytes::Bytes;
 use quorate_core::actors;
 use quorate_core::member::{Config, Input, Member, Output};
 use quorate_core::raft::{self, Bounds, Entry, Envelope, Message, RoleKind, Start, View};
-use quorate_core::request::{self, Answer, Request, RequestLimits, requester_of};
+use quorate_core::request::{Answer, Request, requester_of};
 use quorate_core::snap::{Chunk, Kept, Order, Piece};
 use quorate_core::store::Store;
-use quorate_core::types::{HardState, LeaseLife, LogId, NodeId, RequestId, Seconds, Term, Ticks};
+use quorate_core::types::{HardState, LeaseLife, LogId, NodeId, RequestId, Term, Ticks};
 use quorate_core::wal::Write;
 
 use super::contact::Contact;
@@ -128,6 +128,11 @@ impl Node {
         self.member.handle(Input::Receive(envelope));
     }
 
+    /// Whether its own store tells that it was removed.
+    pub fn knows_its_removal(&self) -> bool {
+        self.store.has_removed(self.last.member)
+    }
+
     /// Its id, if it believes that it leads.
     pub fn leads(&self) -> Option<NodeId> {
         (self.member.view().role == RoleKind::Leader).then_some(self.last.member)
@@ -213,9 +218,7 @@ impl Node {
         let id = requester_of(command).unwrap();
         assert_eq!(id.boot, self.last.boot, "{id} is forwarded by another process");
         let former = Some(RequestId { boot: id.boot + 1, ..id }).filter(|id| id.n % 4 == 0)?;
-        let Ok(Request::Propose(command)) =
-            request::command(former.into(), put(0), Seconds(1), RequestLimits::USUAL)
-        else {
+        let Request::Propose(command) = super::command(former, put(0)) else {
             panic!("a put is proposed")
         };
         Some(Envelope {

@@ -8,13 +8,14 @@
 
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::api::wire::MemberChange;
+use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::member_change::Change;
 use quorate_core::member::Input;
 use quorate_core::quorum::Configuration;
 use quorate_core::request::Request;
 use quorate_core::types::NodeId;
 
-use super::{Cluster, id_of};
+use super::{Cluster, command, id_of};
 use crate::any_order::one_in;
 
 impl Cluster {
@@ -54,6 +55,25 @@ impl Cluster {
         let leader = &mut self.nodes[leader];
         let id = leader.next_id();
         leader.ask(id, request, &mut self.judge);
+    }
+
+    /// A follower hears nothing until it is removed. The log still tells it so: its clients may wait for that answer.
+    pub(super) fn remove_deaf_follower(&mut self) {
+        let (leader, voters) = (self.leader(), self.judge.store().configuration().all().count());
+        let follower = self.listed().into_iter().find(|at| *at != leader);
+        let Some(follower) = follower.filter(|_| voters >= 3) else { return };
+        let change = Some(Change::Remove(id_of(follower).0));
+        let action = Action::MemberChange(MemberChange { change, ..MemberChange::default() });
+        let id = self.nodes[leader].next_id();
+        self.nodes[leader].ask(id, command(id, action), &mut self.judge);
+        while self.move_all() {
+            self.wire.queue.retain(|envelope| envelope.to != id_of(follower));
+        }
+        for _ in 0..2 * self.config.election.0 {
+            self.judge.now.0 += 1;
+            while self.move_all() {}
+        }
+        assert!(self.nodes[follower].knows_its_removal(), "{} is not told", self.nodes[follower]);
     }
 
     /// The members that were removed end.

@@ -130,13 +130,17 @@ pub fn world(seed: u64) -> Option<&'static str> {
     let mut disk = past.disk.clone();
     let (oldest, newest) = (disk.names().remove(0), disk.names().pop().unwrap());
     let damaged = damage(&mut disk, &mut random);
+    let has_draft = random.below(2) == 0;
+    if has_draft {
+        add_draft(&mut disk, &newest, past.layout);
+    }
     if let Ok(Found::Log(log)) = recover(&disk, past.layout) {
-        // Nothing reads those bytes. Or the newest file is gone, or the newest batch is, as if it had been torn.
+        // Nothing reads those bytes. Or the newest file is gone without a trace, or the newest batch is, as if it had been torn.
         let states = past.states.iter().rev().map(|state| *state == Model::of(&log));
-        let is_newest = damaged == newest;
+        let (is_newest, is_gone) = (damaged == newest, !disk.names().contains(&newest));
         let missing = states.take_while(|is| !is).count();
         assert!(
-            missing == 0 || is_newest && (missing == 1 || !disk.names().contains(&newest)),
+            missing == 0 || is_newest && if is_gone { !has_draft } else { missing == 1 },
             "seed {seed}: damage of {damaged} goes unnoticed, and {missing} writes are gone"
         );
         return None;
@@ -172,6 +176,13 @@ pub fn world(seed: u64) -> Option<&'static str> {
     damage_for_a_while(&past, disk.clone(), stored, &mut random);
     go_on(&past, &mut disk, log, seed);
     Some(outcome)
+}
+
+/// The segment behind the newest one was made ahead.
+fn add_draft(disk: &mut Disk, newest: &str, layout: Layout) {
+    let next = u64::from_str_radix(newest.trim_end_matches(".wal"), 16).unwrap() + 1;
+    let (name, size) = (format!("{next:016x}.tmp"), layout.segment_size);
+    disk.run_all(&[FileOp::Create { name, size, filled: true }, FileOp::SyncDir]);
 }
 
 fn is_damaged(disk: &Disk, layout: Layout) -> bool {
