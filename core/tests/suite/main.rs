@@ -4,10 +4,11 @@
 //! traces            every file under traces/ happens again, byte for byte; script/ is their language
 //! fuzz              foreign bytes, whatever they are
 //!
-//! startup, newcomer, log_ins, tokens, keep_alive, quorum, codec     one decision each
+//! startup, newcomer, founding                     whether a data directory may take part
+//! log_ins, tokens, keep_alive, auto_compaction, quorum, codec       one decision each
 //! backup, snapshot                                a key space on its way elsewhere
 //! lock              the calls that a lock or an election is made of
-//! link, receiving, router, callers, discovery     what a connection and a request meet
+//! link, receiving, router, waiters, callers, discovery              what a connection and a request meet
 //! member            a member that is driven by hand
 //! raft, requests    a few nodes, and members with clients, in any order of events; any_order is what goes wrong
 //! proxy             a proxy beside a client that talks to the member itself
@@ -24,11 +25,13 @@
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
 mod any_order;
+mod auto_compaction;
 mod backup;
 mod callers;
 mod codec;
 mod discovery;
 mod footprint;
+mod founding;
 mod fuzz;
 mod keep_alive;
 mod link;
@@ -50,6 +53,7 @@ mod startup;
 mod store;
 mod tokens;
 mod traces;
+mod waiters;
 mod wal;
 mod watch;
 

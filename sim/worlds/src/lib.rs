@@ -17,12 +17,16 @@
 
 #[path = "../../../core/tests/suite/any_order.rs"]
 mod any_order;
+#[path = "../../../core/tests/suite/auto_compaction.rs"]
+mod auto_compaction;
 #[path = "../../../core/tests/suite/backup.rs"]
 mod backup;
 #[path = "../../../core/tests/suite/discovery.rs"]
 mod discovery;
 #[path = "../../../core/tests/suite/footprint.rs"]
 mod footprint;
+#[path = "../../../core/tests/suite/founding.rs"]
+mod founding;
 #[path = "../../../core/tests/suite/keep_alive.rs"]
 mod keep_alive;
 #[path = "../../../core/tests/suite/link.rs"]
@@ -43,6 +47,8 @@ mod requests;
 mod store;
 #[path = "../../../core/tests/suite/tokens.rs"]
 mod tokens;
+#[path = "../../../core/tests/suite/waiters.rs"]
+mod waiters;
 #[path = "../../../core/tests/suite/wal/mod.rs"]
 mod wal;
 #[path = "../../../core/tests/suite/watch/mod.rs"]
@@ -52,7 +58,7 @@ mod watch;
 pub type World = (&'static str, fn(u64));
 
 /// All of them.
-pub const ALL: [World; 24] = [
+pub const ALL: [World; 28] = [
     ("the log on a disk that forgets", |seed| {
         let _ = wal::crash::live(seed, seed.is_multiple_of(3));
     }),
@@ -99,4 +105,14 @@ pub const ALL: [World; 24] = [
     ("a proxy's endpoints", proxy::endpoints::world),
     ("a proxy's namespace", proxy::namespace::world),
     ("large requests", receiving::world),
+    ("calls that wait", waiters::world),
+    ("automatic compaction", |seed| {
+        let _ = auto_compaction::world(seed);
+    }),
+    ("founders that come late", |seed| {
+        let _ = (4 * seed..4 * seed + 4).map(founding::world).count();
+    }),
+    ("a hub that sleeps", |seed| {
+        let _ = watch::rest::world(seed);
+    }),
 ];
