@@ -26,6 +26,7 @@ if ! [ -d "$(rustc --print sysroot)/lib/rustlib/$TARGET" ]; then
   exit 1
 fi
 if [ -z "${PGO:-}" ]; then
+  source .cargo/whole.sh
   # With a target, build scripts and macros keep flags of their own, and are not static.
   RUSTFLAGS="--cfg madsim -C target-feature=+crt-static" \
     cargo build --release --locked --target "$TARGET" -p quorate-node --bin quorate
