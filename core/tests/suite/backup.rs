@@ -175,6 +175,19 @@ fn what_is_restored_is_what_was_backed_up() {
     }
 }
 
+/// It gives up nothing, but HashKV tells of it, and a second one is refused (KV-27).
+#[test]
+fn a_compaction_at_0_is_restored() {
+    let mut node = Node::new();
+    node.put("key", "value");
+    let restored = |node: &Node| hash(&loaded(&restore(at_once(&node.store), None).unwrap()));
+    assert_eq!(restored(&node).compacted, -1);
+    node.compact(0).unwrap();
+    assert_eq!(restored(&node).compacted, 0);
+    node.sweep(100);
+    assert_eq!(restored(&node), hash(&node.store));
+}
+
 /// Where etcd has raised a revision, it has left a record without a key.
 #[test]
 fn an_empty_record_is_no_key() {

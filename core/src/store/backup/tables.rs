@@ -152,16 +152,16 @@ fn member(member: &Member) -> (Bytes, Bytes) {
 /// How far the log is applied, and history compacted. A compaction that is not finished goes on when
 /// the file is opened.
 fn meta(store: &Store) -> Pairs {
-    let (applied, compacted) = (store.applied(), store.compact_revision());
+    let (applied, compacted) = (store.applied(), store.space.removal().compacted());
     let mut meta = vec![
         (name("consistent_index"), number(applied.index.0)),
         (name("term"), number(applied.term.0)),
     ];
     let revision = |main| Bytes::copy_from_slice(&super::record_key(main, 0)[..KEY]);
-    if compacted > 0 {
+    if let Some(compacted) = compacted {
         meta.push((name("scheduledCompactRev"), revision(compacted)));
     }
-    if let Some(removed) = store.removed().filter(|removed| *removed > 0) {
+    if let Some(removed) = store.removed() {
         meta.push((name("finishedCompactRev"), revision(removed)));
     }
     meta
