@@ -175,7 +175,7 @@ fn what_is_restored_is_what_was_backed_up() {
     }
 }
 
-/// It gives up nothing, but HashKV tells of it, and a second one is refused (KV-27).
+/// It gives up nothing, but HashKV tells of it (KV-27). An etcd knows of it by the finished one.
 #[test]
 fn a_compaction_at_0_is_restored() {
     let mut node = Node::new();
@@ -186,6 +186,8 @@ fn a_compaction_at_0_is_restored() {
     assert_eq!(restored(&node).compacted, 0);
     node.sweep(100);
     assert_eq!(restored(&node), hash(&node.store));
+    let (file, name) = (at_once(&node.store), b"finishedCompactRev");
+    assert!(file.windows(name.len()).any(|here| here == name));
 }
 
 /// Where etcd has raised a revision, it has left a record without a key.

@@ -113,7 +113,8 @@ fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Posi
     let newest = required(database, KEYS)?.last()?.map_or(1, |pair| main_of(&pair.key));
     let meta = pairs(database, "meta")?;
     let scheduled = meta.iter().find(|pair| pair.key == "scheduledCompactRev");
-    let compacted = scheduled.map(|pair| main_of(&pair.value)).filter(|revision| *revision >= 0);
+    let scheduled = scheduled.and_then(|pair| pair.value.first_chunk().copied());
+    let compacted = scheduled.map(i64::from_be_bytes).filter(|revision| *revision >= 0);
     // If everything was deleted and compacted, no record is left of the newest revision.
     let revision = newest.max(compacted.unwrap_or(1));
     let raised = bump.map(|bump| revision.saturating_add(bump));
