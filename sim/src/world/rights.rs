@@ -137,9 +137,18 @@ impl World {
             return;
         }
         let Some((_, _, credentials)) = self.clients.call(client, number) else { return };
-        let caller = Command::decode(command.clone()).ok().and_then(|command| command.caller);
+        let Ok(Command { caller, action, .. }) = Command::decode(command.clone()) else { return };
         let (named, shown) = (Subject::of_command(caller.as_ref()), self.login_of(&credentials));
-        if named != Subject::Anonymous && named.login() != shown.as_ref() {
+        let is_right = match named {
+            Subject::System => false,
+            // An alarm may be proposed in its place, and a token is not looked at while nobody is checked.
+            Subject::Anonymous => {
+                matches!(action, Some(Action::RaisedAlarm(_)))
+                    || !matches!(credentials, Credentials::Certificate(_))
+            }
+            _ => named.login() == shown.as_ref(),
+        };
+        if !is_right {
             let what = format!("the command of call {number} is of {named:?}, not of {shown:?}");
             self.fail(Violation { invariant: Invariant::Rights, what });
         }

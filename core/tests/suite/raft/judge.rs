@@ -183,9 +183,7 @@ pub fn tick_and_check(node: &mut Node, election: Ticks) {
     let is_unsynced = node.written.hard.term > node.disk.log.hard.term;
     let waits = is_unsynced && node.raft.view().role == RoleKind::Candidate;
     node.raft.tick(Ticks(1));
-    if node.writes.is_empty() {
-        node.unanswered.values_mut().for_each(|ticks| *ticks += 1);
-    }
+    node.unanswered.values_mut().for_each(|ticks| *ticks += 1);
     assert!(
         !waits || node.raft.view().role == RoleKind::Candidate,
         "{node} gives up before it has asked"
@@ -236,7 +234,7 @@ pub fn check_repetitions(node: &mut Node, outputs: &[Output], election: Ticks) {
             node.unanswered.remove(to);
         }
     }
-    let is_late = |(_, ticks): &(&NodeId, &u64)| node.writes.is_empty() && **ticks > 2 * election.0;
+    let is_late = |(_, ticks): &(&NodeId, &u64)| **ticks > 2 * election.0;
     let late = node.unanswered.iter().find(is_late).filter(|_| node.raft.leads());
     assert_eq!(late, None, "{node} does not send a part again");
 }
