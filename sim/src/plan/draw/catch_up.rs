@@ -59,7 +59,7 @@ mod tests {
     #[test]
     fn the_least_window_suffices_on_the_slowest_links_and_a_third_of_it_does_not() {
         let plan = Plan { faults: Vec::new(), ..Plan::draw(BUSY) };
-        let drawn = plan.settings;
+        let drawn = plan.settings.clone();
         assert_eq!((drawn.in_flight, drawn.window), (1, least_window(&drawn)));
         for members in [3, 5] {
             let (latency, jitter, disk_sync) = (3 * MILLI, 6 * MILLI, 4 * MILLI);
