@@ -9,12 +9,16 @@
 //!
 //! ```text
 //!            many page faults, or huge pages
-//!   at once ---------------------------------> after a second
+//!   at once ---------------------------------> after four seconds
 //!           <---------------------------------
 //!                  neither, for ten seconds
 //! ```
-//! The allocator only sees that the second is over while it is busy. So a thread reminds it: otherwise a member
+//! The allocator only sees that this time is over while it is busy. So a thread reminds it: otherwise a member
 //! that rests would keep all that its start or its last burst has taken.
+//!
+//! **Pages of threads that sleep.** A full page belongs to no thread, until the one that filled it frees something
+//! in it and takes it back. What others free there afterwards stays until that thread allocates again. So a thread
+//! takes back few pages.
 //!
 //! Not here: which allocator it is (`main.rs`).
 
@@ -23,7 +27,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{env, thread};
 
-use libmimalloc_sys::{mi_collect, mi_option_purge_delay, mi_option_set, mi_thread_init};
+use libmimalloc_sys::{
+    mi_collect, mi_option_page_max_reclaim, mi_option_purge_delay, mi_option_set, mi_option_t,
+    mi_thread_init,
+};
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 
 use crate::serve::observe::metrics::process::page_faults;
@@ -32,8 +39,10 @@ use crate::serve::threads::spawn;
 /// A store of so many bytes is large.
 const LARGE: u64 = 512 << 20;
 
-/// How long the allocator keeps freed memory by default, in milliseconds.
+/// The allocator's default delay, in milliseconds. It keeps freed memory four times as long.
 const SECOND: c_long = 1000;
+/// A thread that has more pages for blocks of one size takes none back.
+const OWN_PAGES: c_long = 1;
 /// How often page faults are counted.
 const LOOK: Duration = Duration::from_millis(250);
 /// So many between two looks take a twentieth of a processor.
@@ -76,6 +85,7 @@ pub fn choose_pages(store: u64) {
 
 /// Starts the thread that has freed memory returned. It ends with the process.
 pub fn return_freed_memory() -> Result<(), String> {
+    set_option(mi_option_page_max_reclaim, OWN_PAGES);
     spawn("allocator", run).map(drop)
 }
 
@@ -95,12 +105,12 @@ fn run() {
     }
 }
 
-/// From now on freed memory is kept for a second, or not at all. What is due by that is returned.
+/// From now on freed memory is kept for a while, or not at all. What is due by that is returned.
 fn keep_freed_memory(keeps: bool) {
-    set_delay(SECOND); // Without a delay, the allocator does not look at what it has kept.
+    set_option(mi_option_purge_delay, SECOND); // Without a delay, the allocator does not look at what it has kept.
     collect(!keeps);
     if !keeps {
-        set_delay(0);
+        set_option(mi_option_purge_delay, 0);
     }
 }
 
@@ -110,10 +120,10 @@ fn collect(all: bool) {
     unsafe { mi_collect(all) };
 }
 
-fn set_delay(milliseconds: c_long) {
-    // SAFETY: options have no lock. In the version that `Cargo.toml` pins, this one is an aligned word that only
-    // one thread writes, and none of its readers depends on what it has read before.
-    unsafe { mi_option_set(mi_option_purge_delay, milliseconds) };
+fn set_option(option: mi_option_t, value: c_long) {
+    // SAFETY: options have no lock. In the version that `Cargo.toml` pins, each is an aligned word, and none of its
+    // readers depends on what it has read before. Only one thread writes each of them.
+    unsafe { mi_option_set(option, value) };
 }
 
 /// The page faults of the process.
