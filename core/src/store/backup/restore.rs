@@ -66,7 +66,7 @@ impl Store {
         let mut records = required(database, KEYS)?;
         while let Some(pair) = records.next_pair()? {
             if pair.value.len() > LARGEST_RECORD {
-                let (at, size) = (main_of(&pair.key), pair.value.len() >> 20);
+                let (at, size) = (main_of(&pair.key).unwrap_or(0), pair.value.len() >> 20);
                 return Err(damage(format!(
                     "a pair of revision {at} has {size} MiB, and members can send each other at most 32: delete \
                      it, compact, and save again"
@@ -110,11 +110,11 @@ fn pairs<F: ReadAt>(database: &Database<F>, name: &str) -> Result<Vec<Pair>, Dam
 }
 
 fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Position, Damage> {
-    let newest = required(database, KEYS)?.last()?.map_or(1, |pair| main_of(&pair.key));
+    let newest = required(database, KEYS)?.last()?.and_then(|pair| main_of(&pair.key)).unwrap_or(1);
     let meta = pairs(database, "meta")?;
     let scheduled = meta.iter().find(|pair| pair.key == "scheduledCompactRev");
-    let scheduled = scheduled.and_then(|pair| pair.value.first_chunk().copied());
-    let compacted = scheduled.map(i64::from_be_bytes).filter(|revision| *revision >= 0);
+    let compacted =
+        scheduled.and_then(|pair| main_of(&pair.value)).filter(|revision| *revision >= 0);
     // If everything was deleted and compacted, no record is left of the newest revision.
     let revision = newest.max(compacted.unwrap_or(1));
     let raised = bump.map(|bump| revision.saturating_add(bump));
@@ -135,9 +135,9 @@ fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Posi
     })
 }
 
-/// The main revision that a key of a record begins with.
-fn main_of(key: &[u8]) -> i64 {
-    key.first_chunk().map_or(0, |main| i64::from_be_bytes(*main))
+/// The main revision that a key of a record, or the mark of a compaction, begins with.
+fn main_of(revision: &[u8]) -> Option<i64> {
+    revision.first_chunk().copied().map(i64::from_be_bytes)
 }
 
 /// The key of a row from that of a record, which differs in two letters.
