@@ -79,8 +79,8 @@ pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let mut node = Node::new();
     (0..random.below(300)).for_each(|_| change(&mut node, &mut random));
-    let (expected, keys) = (at_once(&node.store), hash(&node.store));
-    assert_eq!(expected.len() % 4096, 0);
+    let expected = at_once(&node.store);
+    check_restored(expected.clone(), &node.store, seed);
     let mut backup = node.store.back_up();
     let budget = 1 + random.below(9000) as usize;
     let file = whole(&mut backup, budget, |backup, budget| {
@@ -88,12 +88,29 @@ pub fn world(seed: u64) {
         backup.step(&node.store, budget)
     });
     assert!(file == expected, "seed {seed}: {} and {} bytes", file.len(), expected.len());
+}
+
+/// What is restored is what was backed up, also with a raised revision, and after the next start.
+fn check_restored(mut file: Vec<u8>, store: &Store, seed: u64) {
+    assert_eq!(file.len() % 4096, 0);
     check_branches(&file);
-    assert_eq!(restore(file, None).map(|store| hash(&store)), Ok(keys), "seed {seed}");
+    age_a_root(&mut file, (seed % 2) as usize);
+    let summary = Summary::read(&Database::open(Bytes::from(file.clone())).unwrap()).unwrap();
+    assert_eq!((summary.keys, summary.size), (store.keys(), file.len() as u64));
+    let restored = restore(file.clone(), None).unwrap();
+    assert_eq!(hash(&restored), hash(store), "seed {seed}");
+    assert_eq!(loaded(&restored).full_hash(), restored.full_hash(), "seed {seed}");
+    let raised = restore(file, Some(1000)).unwrap();
+    let (revision, compacted) = (raised.revision(), raised.compact_revision());
+    assert_eq!((revision, compacted), (store.revision() + 1000, revision));
+    assert_ne!(raised.state_hash(), restored.state_hash(), "they seem to be of one backup");
+    assert_eq!(loaded(&raised).keys(), store.keys());
+    let again = restore(at_once(&raised), None).map(|again| hash(&again));
+    assert_eq!(again, Ok(hash(&raised)), "seed {seed}: no record has the raised revision");
 }
 
 #[test]
-fn a_backup_shows_one_moment_whatever_happens_while_it_is_made() {
+fn a_backup_restores_one_moment_whatever_happens_while_it_is_made() {
     (0..60).for_each(world);
 }
 
@@ -151,27 +168,6 @@ fn no_revision_is_raised_so_far_that_changes_would_overflow_it() {
     assert_eq!(raised(highest - 1), Ok(highest));
     for bump in [highest, i64::MAX - 1, i64::MAX] {
         assert!(raised(bump).unwrap_err().contains("no room for further changes"));
-    }
-}
-
-#[test]
-fn what_is_restored_is_what_was_backed_up() {
-    for seed in 0..60 {
-        let mut random = Random::new(seed);
-        let mut node = Node::new();
-        (0..random.below(300)).for_each(|_| change(&mut node, &mut random));
-        let mut file = at_once(&node.store);
-        age_a_root(&mut file, random.below(2) as usize);
-        let summary = Summary::read(&Database::open(Bytes::from(file.clone())).unwrap()).unwrap();
-        assert_eq!((summary.keys, summary.size), (node.store.keys(), file.len() as u64));
-        let restored = restore(file.clone(), None).unwrap();
-        assert_eq!(hash(&restored), hash(&node.store), "seed {seed}");
-        assert_eq!(loaded(&restored).full_hash(), restored.full_hash(), "seed {seed}");
-        let raised = restore(file, Some(1000)).unwrap();
-        let (revision, compacted) = (raised.revision(), raised.compact_revision());
-        assert_eq!((revision, compacted), (node.store.revision() + 1000, revision));
-        assert_ne!(raised.state_hash(), restored.state_hash(), "they seem to be of one backup");
-        assert_eq!(loaded(&raised).keys(), node.store.keys());
     }
 }
 
