@@ -270,8 +270,8 @@ fn an_election_is_observed() {
     room.begin("o", Request::Observe(LeaderRequest { name: "e".into() }));
     room.begin("x", Request::Leader(LeaderRequest { name: "e".into() }));
     says(&mut room, &["o: read the first", "x: read the first", "x is told: election: no leader"]);
-    room.campaign("a", 10);
-    room.campaign("b", 11);
+    room.campaign("a", 10, "a");
+    room.campaign("b", 11, "b");
     says(
         &mut room,
         &[

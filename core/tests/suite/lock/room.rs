@@ -60,8 +60,8 @@ impl Room {
         self.begin(who, Request::Lock(LockRequest { name: "l".into(), lease }));
     }
 
-    pub fn campaign(&mut self, who: &'static str, lease: i64) {
-        let (name, value) = ("e".into(), who.into());
+    pub fn campaign(&mut self, who: &'static str, lease: i64, value: &'static str) {
+        let (name, value) = ("e".into(), value.into());
         self.begin(who, Request::Campaign(CampaignRequest { name, lease, value }));
     }
 

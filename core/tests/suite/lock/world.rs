@@ -12,9 +12,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
-use quorate_core::api::v3electionpb::{
-    CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
-};
+use quorate_core::api::v3electionpb::{LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest};
 use quorate_core::api::v3lockpb::UnlockRequest;
 use quorate_core::api::wire::command::Action;
 use quorate_core::lock::{Request, Work};
@@ -43,8 +41,7 @@ pub fn run(seed: u64) -> [usize; 2] {
             (roll @ 5..12, false) => {
                 let value = if roll < 7 { "" } else { who };
                 values.insert(who, value);
-                let (name, value) = ("e".into(), value.into());
-                room.begin(who, Request::Campaign(CampaignRequest { name, lease, value }));
+                room.campaign(who, lease, value);
             }
             (0..14, true) => step(&mut room, who, values.get(who).copied()),
             (14, true) => room.calls.get_mut(who).unwrap().give_up(),
