@@ -210,8 +210,8 @@ fn check_stall(node: &mut Node, election: Ticks) {
 
 /// Hands a message over. A node without its store takes each append that fits: a quorum may need it.
 pub fn receive_and_check(node: &mut Node, envelope: Envelope) {
-    if let Message::SnapshotKept { .. } = envelope.message {
-        node.unanswered.remove(&envelope.from);
+    if let Message::SnapshotKept { outgoing, .. } = envelope.message {
+        node.unanswered.remove(&(envelope.from, outgoing));
     }
     let raft = &mut node.raft;
     let due = if let Message::Append { prev, entries, .. } = &envelope.message {
@@ -228,13 +228,15 @@ pub fn receive_and_check(node: &mut Node, envelope: Envelope) {
 /// given up: else each lost one costs a whole snapshot.
 pub fn check_repetitions(node: &mut Node, outputs: &[Output], election: Ticks) {
     for output in outputs {
-        if let Output::Send(Envelope { to, message: Message::Snapshot { .. }, .. }) = output {
-            node.unanswered.insert(*to, 0);
-        } else if let Output::Snapshot(Order::Release { to, .. }) = output {
-            node.unanswered.remove(to);
+        if let Output::Send(Envelope { to, message: Message::Snapshot { outgoing, .. }, .. }) =
+            output
+        {
+            node.unanswered.insert((*to, *outgoing), 0);
+        } else if let Output::Snapshot(Order::Release { to, outgoing, .. }) = output {
+            node.unanswered.remove(&(*to, *outgoing));
         }
     }
-    let is_late = |(_, ticks): &(&NodeId, &u64)| **ticks > 2 * election.0;
+    let is_late = |(_, ticks): &(_, &u64)| **ticks > 2 * election.0;
     let late = node.unanswered.iter().find(is_late).filter(|_| node.raft.leads());
     assert_eq!(late, None, "{node} does not send a part again");
 }

@@ -61,7 +61,7 @@ pub struct Node {
     /// For each tick at which it has led, its term and what was committed.
     pub ticks: Vec<(Term, Index)>,
     /// For each peer that has not answered a part of a snapshot, the ticks since that has left.
-    pub unanswered: BTreeMap<NodeId, u64>,
+    pub unanswered: BTreeMap<(NodeId, OutgoingId), u64>,
     /// The snapshot that is to replace the store's durable copy.
     refill: Option<LogId>,
     /// The state that each outgoing snapshot holds; none if the store was replaced since it began.
