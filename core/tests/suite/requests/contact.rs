@@ -31,6 +31,8 @@ pub struct Contact {
     /// When each round of heartbeats has first left, and that time for the last round that each member has echoed.
     rounds: BTreeMap<(Term, u64), Ticks>,
     confirmed: BTreeMap<(NodeId, Term), Ticks>,
+    /// When it has last made the checkpoint of a lease void, by its term and the index of the grant.
+    voided: BTreeMap<(Term, u64), Ticks>,
 }
 
 impl Contact {
@@ -68,6 +70,20 @@ impl Contact {
     /// A flush is over, before which it was that late.
     pub fn flushed(&mut self, before: Ticks) {
         self.echoes.extend(self.fresh.drain(..).map(|echo| (echo, before)));
+    }
+
+    /// A leader writes an entry of its term. No checkpoint follows within `interval` of the entry that makes the last one
+    /// void: the renewal that waits for that would have to begin again.
+    pub fn check_checkpoints(&mut self, entry: &Entry, now: Ticks, interval: Ticks) {
+        let action = Command::decode(entry.command.clone()).unwrap().action;
+        let Some(Action::LeaseCheckpoint(checkpoint)) = action else { return };
+        for lease in checkpoint.leases {
+            if lease.remaining.is_none() {
+                self.voided.insert((entry.term, lease.since), now);
+            } else if let Some(voided) = self.voided.get(&(entry.term, lease.since)) {
+                assert!(now.0 >= voided.0 + interval.0, "C4: {entry} overtakes a renewal");
+            }
+        }
     }
 
     /// A leader with this list of members writes an entry of its term.

@@ -8,14 +8,17 @@
 //! - Each call of a process that lives is answered (M2), and without faults it succeeds.
 //! - A read sees what was committed when it was asked for (M3).
 //! - A lease lasts its TTL from each grant or renewal that was acknowledged (K3), and ends without them (K4). That counts
-//!   from the call, and at a leader from its answer.
+//!   from the call, and at a leader from its answer. What a client is told is left of it counts from the call.
 //!
 //! Not here: what Raft promises (`raft/judge.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use prost::Message as _;
 use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::Member;
+use quorate_core::api::wire::Command;
+use quorate_core::api::wire::command::Action;
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::Entry;
 use quorate_core::request::{Answer, Request, found, requester_of};
@@ -137,6 +140,10 @@ impl Judge {
             assert!(self.decided.insert(id), "{id} is applied twice, or was said not to be");
             self.unanswered.insert(id);
         }
+        if let Some(id) = chosen_lease(entry) {
+            let mut earlier = self.log.iter().filter_map(chosen_lease);
+            assert!(earlier.all(|other| other != id), "LE-1: {id} is chosen twice");
+        }
         self.log.push(entry.clone());
         let voters = Configuration::in_command(&entry.command);
         self.counts.changes += u64::from(voters.is_some_and(|voters| voters.is_joint()));
@@ -149,8 +156,6 @@ impl Judge {
 
     fn learn(&mut self, fact: &Fact, at: Index) {
         if let Fact::LeaseGranted(id, span) = *fact {
-            let is_new = !self.leases.iter().any(|lease| lease.id == id);
-            assert!(is_new || id.0.unsigned_abs() <= LEASES, "LE-1: {id} is chosen twice");
             let (ttl, promised) = (span.ttl, Ticks(0));
             self.leases.push(Lease { id, ttl, since: at, until: None, promised, expired: None });
         } else if let Fact::LeaseRevoked(id) | Fact::LeaseExpired(id) = *fact {
@@ -183,9 +188,9 @@ impl Judge {
     /// A leader answers a call that has come to it during its term. Returns whether that is a renewal, which counts from
     /// this moment then.
     pub fn decided_now(&mut self, id: RequestId) -> bool {
-        let Some(call) = self.calls.get_mut(&id) else { return false };
-        call.at = self.now;
-        matches!(call.request, Request::KeepAlive(_))
+        let call = self.calls.get_mut(&id);
+        let renewal = call.filter(|call| matches!(call.request, Request::KeepAlive(_)));
+        renewal.map(|call| call.at = self.now).is_some()
     }
 
     /// A member whose store has `applied` so far answers. The first answer counts.
@@ -195,7 +200,7 @@ impl Judge {
             (Request::Propose(_), Answer::Applied(_)) => {
                 self.counts.written += 1;
                 let granted = self.leases.iter_mut().rfind(|lease| lease.since == applied);
-                granted.into_iter().for_each(|lease| lease.promise(call.at));
+                granted.into_iter().for_each(|lease| lease.promise(call.at, lease.ttl));
             }
             (Request::Read | Request::CatchUp, Answer::Readable) => {
                 assert!(
@@ -247,9 +252,9 @@ impl Judge {
         };
         lives.retain(|it| it.ttl == life.granted);
         assert!(!lives.is_empty(), "{id} is told of {life}, and there was no such lease {lease}");
-        if renews && let [only] = &mut lives[..] {
-            self.counts.renewed += 1;
-            only.promise(call.at);
+        if let [only] = &mut lives[..] {
+            self.counts.renewed += u64::from(renews);
+            only.promise(call.at, if renews { only.ttl } else { life.left });
         }
     }
 
@@ -269,9 +274,9 @@ impl Judge {
 }
 
 impl Lease {
-    /// A client that has asked at this time is told that it has its whole TTL.
-    fn promise(&mut self, asked: Ticks) {
-        let span = Ticks::from_millis(1000 * self.ttl.0.unsigned_abs());
+    /// A client that has asked at this time is told that so much is left (LE-11).
+    fn promise(&mut self, asked: Ticks, left: Seconds) {
+        let span = Ticks::from_millis(1000 * left.0.unsigned_abs());
         self.promised = self.promised.max(Ticks(asked.0 + span.0));
         self.check();
     }
@@ -281,4 +286,13 @@ impl Lease {
         let is_kept = expired.is_none_or(|expired| expired >= *promised);
         assert!(is_kept, "K3: lease {id} has expired at {expired:?}, before {promised:?}");
     }
+}
+
+/// The id in a grant, if a member has chosen it and not the client.
+fn chosen_lease(entry: &Entry) -> Option<i64> {
+    let Some(Action::LeaseGrant(grant)) = Command::decode(&entry.command[..]).unwrap().action
+    else {
+        return None;
+    };
+    (grant.id.unsigned_abs() > LEASES).then_some(grant.id)
 }

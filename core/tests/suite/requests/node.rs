@@ -54,6 +54,7 @@ pub struct Node {
     /// The term that it leads, and the count of its last request before that.
     led: Option<(Term, u64)>,
     election: Ticks,
+    lease_checkpoint: Ticks,
     contact: Contact,
     store: Store,
     writes: VecDeque<Write>,
@@ -101,6 +102,7 @@ impl Node {
             seen: judge.now,
             led: None,
             election: config.election,
+            lease_checkpoint: config.lease_checkpoint,
             contact,
             store,
             writes,
@@ -191,6 +193,7 @@ impl Node {
                 if let Some(leader) = self.leads() {
                     for entry in write.entries.iter().filter(|it| it.term == write.hard.term) {
                         self.contact.check(entry, (leader, self.store.members()), judge);
+                        self.contact.check_checkpoints(entry, judge.now, self.lease_checkpoint);
                     }
                 }
                 self.writes.push_back(write);
