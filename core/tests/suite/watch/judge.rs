@@ -5,7 +5,7 @@
 //! *bookmarkable*, *resumable* (from any revision), *is-create*, *prev-kv*; and *fragment*,
 //! *cancel*, *compaction*. A failure names the one that is broken.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_core::api::KeyRange;
 use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
@@ -25,6 +25,8 @@ pub struct Judge {
     pub watchers: BTreeMap<i64, Watcher>,
     /// Watchers that were cancelled, and why.
     pub gone: Vec<(i64, WatchResponse)>,
+    /// The ids that the server must not choose: it has chosen them, or ended their watchers (WA-3).
+    spent: BTreeSet<i64>,
     pub counts: Counts,
 }
 
@@ -89,10 +91,15 @@ impl Judge {
         }
         let header = response.header.unwrap().revision;
         assert_eq!(header, now, "created: not at the revision of that moment");
+        let id = response.watch_id;
+        match request.watch_id {
+            0 => assert!(self.spent.insert(id), "created: the id {id} is chosen again"),
+            requested => assert_eq!(id, requested, "created: not with the requested id"),
+        }
         let start = if request.start_revision == 0 { header + 1 } else { request.start_revision };
         let watcher = Watcher { request, start, last: (0, 0), read: 0, bookmark: 0, cut: false };
-        let before = self.watchers.insert(response.watch_id, watcher);
-        assert!(before.is_none(), "created: two watchers have the id {}", response.watch_id);
+        let before = self.watchers.insert(id, watcher);
+        assert!(before.is_none(), "created: two watchers have the id {id}");
     }
 
     fn canceled(&mut self, response: WatchResponse, ledger: &Ledger) {
@@ -101,6 +108,7 @@ impl Judge {
         let mark = response.compact_revision;
         if mark > 0 {
             self.counts.compacted += 1;
+            self.spent.insert(response.watch_id);
             assert!(mark <= ledger.mark, "compaction: {mark} is not compacted");
             let next = watcher.expected(ledger).nth(watcher.read);
             let next = next.map_or(ledger.current() + 1, |(_, change)| change.at.main);
