@@ -21,6 +21,8 @@ mod any_order;
 mod auto_compaction;
 #[path = "../../../core/tests/suite/backup.rs"]
 mod backup;
+#[path = "../../../core/tests/suite/comparison.rs"]
+mod comparison;
 #[path = "../../../core/tests/suite/discovery.rs"]
 mod discovery;
 #[path = "../../../core/tests/suite/footprint.rs"]
@@ -58,7 +60,7 @@ mod watch;
 pub type World = (&'static str, fn(u64));
 
 /// All of them.
-pub const ALL: [World; 28] = [
+pub const ALL: [World; 29] = [
     ("the log on a disk that forgets", |seed| {
         let _ = wal::crash::live(seed, seed.is_multiple_of(3));
     }),
@@ -114,5 +116,8 @@ pub const ALL: [World; 28] = [
     }),
     ("a hub that sleeps", |seed| {
         let _ = watch::rest::world(seed);
+    }),
+    ("members whose keys differ", |seed| {
+        let _ = comparison::world(seed);
     }),
 ];
