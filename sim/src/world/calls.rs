@@ -170,6 +170,8 @@ impl World {
 
     fn admit(&mut self, member: usize, origin: CallOrigin, call: Call) {
         let (outdated, learner) = (self.has_former(), self.is_learner(member));
+        // A server looks at this apart from the store, and the cluster may grow in between.
+        let seems_alone = self.fate("seems alone").of(self.now).below(8) == 0;
         let Some(running) = self.hosts[member].running() else { return };
         let view = running.view;
         let (ready, led) = (running.waiters.is_ready(), view.leader.is_some());
@@ -184,7 +186,9 @@ impl World {
             }
             Admission::Enter => {
                 let route = Route::new(call, guarded, &limits);
-                route.map(|route| route.at_lone_member(view.alone)).map_err(Failure::from)
+                route
+                    .map(|route| route.at_lone_member(view.alone || seems_alone))
+                    .map_err(Failure::from)
             }
             Admission::Refuse(why) => Err(why.into()),
             Admission::Wait => {
