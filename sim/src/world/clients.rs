@@ -133,9 +133,17 @@ impl Clients {
 
     /// The member and the content of a call that is on its way.
     pub fn call(&self, client: usize, number: u32) -> Option<(usize, ApiRequest, Credentials)> {
-        let client = &self.list[client];
-        let pending = client.pending.as_ref().filter(|pending| pending.asked.number == number)?;
-        Some((client.member, pending.call.clone(), pending.credentials.clone()))
+        let pending = self.on_its_way(client, number)?;
+        Some((self.list[client].member, pending.call.clone(), pending.credentials.clone()))
+    }
+
+    /// What a client has shown with such a call.
+    pub fn credentials(&self, client: usize, number: u32) -> Option<&Credentials> {
+        self.on_its_way(client, number).map(|pending| &pending.credentials)
+    }
+
+    fn on_its_way(&self, client: usize, number: u32) -> Option<&Pending> {
+        self.list[client].pending.as_ref().filter(|pending| pending.asked.number == number)
     }
 
     /// A process of the member has accepted a call.

@@ -263,7 +263,7 @@ impl World {
             self.trace.numbers(self.now, &[member as u64, to, digest], line);
             self.oracle.on_send(member, &envelope)?;
             self.check_message(member, &envelope, digest)?;
-            self.repeat_late_answers(member, &envelope);
+            self.repeat_late_answers(member, &envelope, bytes.len());
             self.note_kept_part(member, &envelope);
             self.note_asker(member, &envelope);
             if matches!(envelope.message, Message::TimeoutNow) {

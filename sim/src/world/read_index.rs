@@ -21,7 +21,6 @@ use super::{Name, World};
 use crate::clock::Micros;
 use crate::counters::Counter;
 use crate::fast_map::FastMap;
-use crate::network::encoded;
 use crate::verdict::{Invariant, Violation};
 
 /// What is known of read indexes in a run.
@@ -29,8 +28,9 @@ use crate::verdict::{Invariant, Violation};
 pub struct ReadIndexes {
     /// When each question came, and how many entries were committed then.
     asked: FastMap<RequestId, (Micros, u64)>,
-    /// The answers of the leader, by member and question, each with the run of the process that has answered.
-    answers: BTreeMap<(usize, Topic), (u64, Envelope)>,
+    /// The answers of the leader, by member and question, each with the run of the process that has answered
+    /// and its size.
+    answers: BTreeMap<(usize, Topic), (u64, Envelope, usize)>,
     /// The first permission that was wrong.
     wrong: Option<Violation>,
 }
@@ -98,22 +98,23 @@ impl World {
 
     /// In plans with late answers: keeps an answer, and sends those again that the asker's former process got
     /// to the same question.
-    pub(super) fn repeat_late_answers(&mut self, member: usize, envelope: &Envelope) {
+    pub(super) fn repeat_late_answers(&mut self, member: usize, envelope: &Envelope, size: usize) {
         if self.plan.settings.late_answers == 0 || self.phase != Phase::Safety {
             return;
         }
         if let Some((_, topic)) = answer(&envelope.message) {
             let boot = self.hosts[member].boots;
             let to = envelope.to.0 as usize - 1;
-            self.read_indexes.answers.insert((to, topic), (boot, envelope.clone()));
+            self.read_indexes.answers.insert((to, topic), (boot, envelope.clone(), size));
         }
         let Some((asker, topic)) = question(&envelope.message) else { return };
-        let Some((boot, late)) = self.read_indexes.answers.remove(&(member, topic)) else { return };
+        let Some((boot, late, size)) = self.read_indexes.answers.remove(&(member, topic)) else {
+            return;
+        };
         let sender = late.from.0 as usize - 1;
         let is_old = answer(&late.message).is_some_and(|(meant_for, _)| meant_for != asker);
         if is_old && self.is_alive(sender, boot) {
             self.counters.count(Counter::LateAnswers);
-            let size = encoded(&late).len();
             self.send(sender, late, size);
         }
     }

@@ -136,9 +136,10 @@ impl World {
         if self.plan.settings.users == 0 {
             return;
         }
-        let Some((_, _, credentials)) = self.clients.call(client, number) else { return };
-        let Ok(Command { caller, action, .. }) = Command::decode(command.clone()) else { return };
-        let (named, shown) = (Subject::of_command(caller.as_ref()), self.login_of(&credentials));
+        let Some(credentials) = self.clients.credentials(client, number) else { return };
+        let Command { caller, action, .. } =
+            Command::decode(command.clone()).expect("the router proposes commands");
+        let (named, shown) = (Subject::of_command(caller.as_ref()), self.login_of(credentials));
         let is_right = match named {
             Subject::System => false,
             // An alarm may be proposed in its place, and a token is not looked at while nobody is checked.

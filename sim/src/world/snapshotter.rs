@@ -44,7 +44,7 @@ pub struct Snapshots {
     pub ops: VecDeque<FileOp>,
     /// The part that is being stored: when the operations are done, consensus is told.
     unkept: Option<Unkept>,
-    /// The incoming snapshot, and how many bytes of it have arrived, as long as none is missing.
+    /// The incoming snapshot, and where its last part has ended.
     received: Option<(IncomingId, u64)>,
     /// Whether there was no room for a part of that snapshot.
     has_lacked_room: bool,
@@ -107,7 +107,6 @@ impl Snapshots {
         let place = Some((*incoming, chunk.offset));
         let follows = chunk.offset == 0 || self.received == place;
         self.received = Some((*incoming, chunk.end()));
-        self.has_lacked_room &= chunk.offset > 0;
         follows
     }
 
@@ -298,7 +297,8 @@ impl World {
         let (unkept, damage) = snapshots.snapshotter.keep(piece, room, ops);
         snapshots.unkept = Some(unkept);
         let lacks_room = matches!(damage, Some(SnapshotRefusal::NoRoom(_)));
-        snapshots.has_lacked_room |= lacks_room;
+        let is_first = piece.chunk.offset == 0;
+        snapshots.has_lacked_room = lacks_room || (snapshots.has_lacked_room && !is_first);
         let is_sound = !snapshots.has_lacked_room && self.plan.settings.spoiled == 0;
         self.counters.add(Counter::SnapshotsWithoutRoom, u64::from(lacks_room));
         self.note_snapshot_part(member, piece.chunk.offset);
