@@ -4,7 +4,7 @@
 //! ```text
 //!                 this member           the other one
 //!   dialled 4         |=====================>|     each side sends over whichever is open:
-//!   accepted 7        |<=====================|     that of the lower id, if it works
+//!   accepted 7        |<=====================|     its own first, as long as that works
 //!                     |                      |
 //!                     |--beat "you are 4; I hear you on 7" -->|      each second, on all of them
 //! ```
@@ -13,8 +13,8 @@
 //! working in the other. So each side sends beats on every connection, which name those on which it
 //! has received something (*heard* the other side).
 //!
-//! While all is well both use the same connection, so that TCP acknowledges a message with its answer, and not with a
-//! packet of its own.
+//! Its own connection comes first because only that is tied to the peer's URL and certificate: anybody can greet in the
+//! peer's name, a running copy of it, too. The price is that TCP acknowledges messages with packets of their own.
 //!
 //! A member of the first release (protocol 2) sends only on connections that it has dialled,
 //! receives only on those that it has accepted, and sends no beats.
@@ -43,7 +43,7 @@ use self::connection::Connection;
 use self::dial::Dialler;
 use crate::planted;
 use crate::planted::Bug;
-use crate::types::{NodeId, Ticks};
+use crate::types::Ticks;
 
 pub use self::dial::{ANSWER, PAUSES};
 
@@ -164,8 +164,6 @@ pub struct Link {
     dialler: Dialler,
     open: Vec<Connection>,
     route: Option<ConnectionId>,
-    /// Whether both sides prefer the connection that this member dials.
-    prefers_dialled: bool,
     next_beat: Ticks,
     /// Whether it was reported that messages go over the peer's connection only.
     detour: bool,
@@ -175,15 +173,14 @@ pub struct Link {
 }
 
 impl Link {
-    /// No connection from `own` to `peer`, which has so many addresses. The first attempt is due at once.
+    /// No connection to a peer that has so many addresses, and the first attempt due at once.
     #[must_use]
-    pub fn new(own: NodeId, peer: NodeId, addresses: usize, planted: Option<Bug>) -> Self {
+    pub fn new(addresses: usize, planted: Option<Bug>) -> Self {
         Self {
             now: Ticks(0),
             dialler: Dialler::new(addresses, planted),
             open: Vec::new(),
             route: None,
-            prefers_dialled: own < peer,
             next_beat: BEAT,
             detour: false,
             undialled: Some(Ticks(0)),
@@ -333,7 +330,7 @@ impl Link {
         let connection = self.open.remove(at);
         let is_good = connection.is_good(self.now);
         // If two connections end together, one report is enough.
-        let matters = connection.is_dialled() && !self.is_replaced(&connection) || self.detour;
+        let matters = connection.is_dialled() && self.route == Some(id) || self.detour;
         if connection.is_dialled() && !self.is_reached() && !self.dialler.is_busy() {
             if !is_good {
                 return self.fail(why, out);
@@ -368,13 +365,11 @@ impl Link {
         out.extend(over.into_iter().map(Output::Close));
     }
 
-    /// Prefers connections that work, then those that the member with the lower id has dialled, then the newest.
+    /// Prefers connections that work, then those that this member has dialled, then the newest.
     fn choose_route(&mut self, out: &mut Vec<Output>) {
         let own_only = planted!(self.planted, Bug::OnlyDialledConnections);
         let usable = |each: &&Connection| each.listens() && (each.is_dialled() || !own_only);
-        let merit = |each: &&Connection| {
-            (each.is_heard(self.now), each.is_dialled() == self.prefers_dialled, each.id)
-        };
+        let merit = |each: &&Connection| (each.is_heard(self.now), each.id);
         let best = self.open.iter().filter(usable).max_by_key(merit).map(|each| each.id);
         if best != self.route {
             self.route = best;

@@ -4,7 +4,7 @@ use std::mem::discriminant;
 
 use quorate_core::link::{Beat, ConnectionId, Input, Link, MOST, News, Output, PAUSES, TWO_WAY};
 use quorate_core::random::Random;
-use quorate_core::types::{NodeId, Ticks};
+use quorate_core::types::Ticks;
 
 use ConnectionId::{Accepted, Dialled};
 
@@ -15,12 +15,7 @@ struct Rig(Link);
 
 impl Rig {
     fn new() -> Self {
-        Self::of(1)
-    }
-
-    /// That of a member with this id to member 2.
-    fn of(own: u64) -> Self {
-        Self(Link::new(NodeId(own), NodeId(2), 2, None))
+        Self(Link::new(2, None))
     }
 
     fn step(&mut self, input: Input) -> Vec<Output> {
@@ -115,19 +110,15 @@ fn a_member_of_the_first_release_is_spoken_to_only_where_it_was_dialled() {
 }
 
 #[test]
-fn both_sides_use_the_connection_of_the_lower_id_and_the_other_one_if_that_ends() {
-    for (own, shared, spare) in [(1, Dialled(1), Accepted(1)), (3, Accepted(1), Dialled(1))] {
-        let mut rig = Rig::of(own);
-        let mut out = vec![Output::Route(Some(rig.dial(TWO_WAY)))];
-        rig.step(Input::Accepted(1, TWO_WAY));
-        out.extend(rig.step(Input::Heard(Accepted(1))));
-        (0..20).for_each(|_| out.extend(rig.beat(shared, &[shared, spare])));
-        assert_eq!((route(&out), news(&out)), (Some(shared), vec![]), "member {own}");
-        let mut out = rig.step(Input::Broken(shared, "closed".into()));
-        assert_eq!(route(&out), Some(spare), "member {own}");
-        out.extend(rig.step(Input::Broken(spare, "closed".into())));
-        assert_eq!(news(&out), [&News::Lost("closed".into())], "member {own}");
+fn whoever_speaks_in_the_peers_name_gets_no_messages_while_its_url_is_reached() {
+    let mut rig = Rig::new();
+    let dialled = rig.dial(TWO_WAY);
+    let mut out = rig.step(Input::Accepted(1, TWO_WAY));
+    for _ in 0..10 {
+        out.extend(rig.beat(Accepted(1), &[Accepted(1)]));
+        out.extend(rig.beat(dialled, &[dialled]));
     }
+    assert!(!out.iter().any(|it| matches!(it, Output::Route(_))), "{out:?}");
 }
 
 #[test]
@@ -268,7 +259,7 @@ fn a_peer_that_does_not_dial_is_told_of_once() {
 /// closes what works only for something newer (C2).
 pub fn world(seed: u64) {
     let mut random = Random::new(seed);
-    let mut rig = Rig::of(1 + seed % 2 * 2);
+    let mut rig = Rig::new();
     let (mut accepted, mut attempt, mut most, mut addresses) = (0, 0, 0, 2);
     let (mut open, mut heard): (Vec<ConnectionId>, Vec<ConnectionId>) = Default::default();
     for _ in 0..400 {

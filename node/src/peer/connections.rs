@@ -71,7 +71,7 @@ impl PeerConnections {
     /// Keeps connections to a member from here on. Must be called inside the runtime.
     pub fn begin(link: Arc<Link>, member: Arc<Member>) -> Arc<Self> {
         let state = State {
-            machine: link::Link::new(member.identity.member, link.peer, link.urls().len(), None),
+            machine: link::Link::new(link.urls().len(), None),
             open: BTreeMap::new(),
             accepted: 0,
             clock: Instant::now(),

@@ -16,7 +16,7 @@ use quorate_core::link::{ConnectionId, Input, Link, News, Output, TWO_WAY};
 use quorate_core::member;
 use quorate_core::types::Ticks;
 
-use super::{Event, Name, World, id};
+use super::{Event, Name, World};
 use crate::clock::{MILLI, Micros, SECOND};
 use crate::counters::Counter;
 use crate::network::connections::{End, EndOwner, Signal};
@@ -64,9 +64,8 @@ impl World {
         if self.plan.settings.connections == 0 {
             return BTreeMap::new();
         }
-        let addresses = 1 + self.plan.settings.dead_addresses as usize;
-        let peer_link = |peer| PeerLink {
-            link: Link::new(id(member), id(peer), addresses, self.planted),
+        let peer_link = || PeerLink {
+            link: Link::new(1 + self.plan.settings.dead_addresses as usize, self.planted),
             open: BTreeMap::new(),
             accepted: 0,
             dialled: None,
@@ -75,7 +74,7 @@ impl World {
         };
         (0..self.hosts.len())
             .filter(|peer| *peer != member)
-            .map(|peer| (peer, peer_link(peer)))
+            .map(|peer| (peer, peer_link()))
             .collect()
     }
 
