@@ -4,7 +4,6 @@
 //! with Linux, from 49152 elsewhere), so that no client of another test takes one before the server
 //! that it was given to has started.
 
-use std::net::TcpListener;
 use std::process;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -22,6 +21,13 @@ pub fn free_port() -> u16 {
         process::id().wrapping_mul(257).wrapping_add(tried) % u32::from(count)
     };
     let ports = (0..count).map(|_| first + u16::try_from(place()).expect("below the count"));
-    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
-    ports.into_iter().find(is_free).expect("no port of all these is free")
+    ports.into_iter().find(|port| is_free(*port)).expect("no port of all these is free")
+}
+
+/// The socket that finds it out does not listen. A process that another test is just starting holds it for a moment, and
+/// would seem to be the server there, or keep that from starting.
+fn is_free(port: u16) -> bool {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(([127, 0, 0, 1], port).into()).is_ok()
 }
