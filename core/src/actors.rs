@@ -55,7 +55,9 @@ pub use self::auto_compaction::{
 };
 pub use self::backlog::{BACKLOG_BYTES, Backlog, Load};
 pub use self::brief::are_brief;
-pub use self::comparison::{Comparison, ComparisonInput, ComparisonOutput, Comparisons, Sight};
+pub use self::comparison::{
+    Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
+};
 pub use self::connections::{Connections, Entered, Full, Shares, TooFew};
 pub use self::download::Download;
 pub use self::gathering::{Gathering, Urgency, Wait};

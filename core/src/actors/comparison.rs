@@ -15,6 +15,7 @@
 //! Invariants:
 //! - V1. Only hashes of equal revisions and equal compact revisions are compared: others may differ
 //!   between members that hold the same (`mvcc/hash.rs`, F1).
+//! - V2. An answer counts only in the comparison that has asked for it.
 //!
 //! Not here: the hash itself.
 
@@ -49,7 +50,18 @@ pub enum ComparisonInput {
     /// Time has passed.
     Tick(Ticks, Sight),
     /// A member has told its hash; none: it was not reached, or cannot tell it.
-    Told(NodeId, Option<KvHash>),
+    Told(HashQuestion, Option<KvHash>),
+}
+
+/// A question for the hash of a member's keys. It comes back with its answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct HashQuestion {
+    /// Who is asked. It may be the own member.
+    pub member: NodeId,
+    /// Up to which revision.
+    pub revision: i64,
+    /// The number of the comparison. Without writes, all of them are about the same revision.
+    round: u64,
 }
 
 /// What the member looks like at that time.
@@ -66,8 +78,8 @@ pub struct Sight {
 /// What is to be done.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ComparisonOutput {
-    /// Ask this member, which may be the own one, for its hash up to a revision.
-    Ask(NodeId, i64),
+    /// Ask a member for its hash.
+    Ask(HashQuestion),
     /// The data of this member differs from that of the others.
     Differs(NodeId),
     /// Nothing follows until the next comparison: so many members told comparable hashes.
@@ -84,6 +96,8 @@ pub struct Comparison {
     /// The compact revision of the last comparison.
     compacted: i64,
     round: Option<Round>,
+    /// How many have begun.
+    rounds: u64,
     patience: Ticks,
     planted: Option<Bug>,
 }
@@ -102,8 +116,8 @@ impl Comparison {
     /// Among these members, of which the own one is one.
     #[must_use]
     pub fn new(members: Vec<NodeId>, when: Comparisons) -> Self {
-        let since = (Ticks(0), Ticks(0));
-        Self { members, when, since, compacted: 0, round: None, patience: PATIENCE, planted: None }
+        let (since, patience) = ((Ticks(0), Ticks(0)), PATIENCE);
+        Self { members, when, since, compacted: 0, round: None, rounds: 0, patience, planted: None }
     }
 
     /// The same, with another time after which a member counts as not reached.
@@ -143,9 +157,11 @@ impl Comparison {
                     self.begin(sight.revision, LAG);
                 }
             }
-            ComparisonInput::Told(member, hash) => {
-                let Some(round) = &mut self.round else { return };
-                round.told.insert(member, hash);
+            ComparisonInput::Told(question, hash) => {
+                let any = planted!(self.planted, Bug::OtherRoundsCompared);
+                let is_present = question.round == self.rounds || any; // V2
+                let Some(round) = self.round.as_mut().filter(|_| is_present) else { return };
+                round.told.insert(question.member, hash);
             }
         }
         let is_over = |round: &mut Round| {
@@ -164,7 +180,8 @@ impl Comparison {
             Some(lag) if lag > ticks => round.lag = Some(Ticks(lag.0 - ticks.0)),
             Some(_) => {
                 round.lag = None;
-                let ask = |member: &NodeId| ComparisonOutput::Ask(*member, round.revision);
+                let (revision, round) = (round.revision, self.rounds);
+                let ask = |&member| ComparisonOutput::Ask(HashQuestion { member, revision, round });
                 out.extend(self.members.iter().map(ask));
             }
             None => round.patience = Ticks(round.patience.0.saturating_sub(ticks.0)),
@@ -185,6 +202,7 @@ impl Comparison {
 
     fn begin(&mut self, revision: i64, lag: Ticks) {
         let told = BTreeMap::new();
+        self.rounds += 1;
         self.round = Some(Round { revision, lag: Some(lag), patience: self.patience, told });
     }
 
@@ -224,13 +242,13 @@ mod tests {
         let mut out = Vec::new();
         let sight = Sight { leads: false, revision: 12, compacted: 0 };
         comparison.step(ComparisonInput::Tick(Ticks(1), sight), &mut out);
-        assert!(
-            out.drain(..).eq(MEMBERS[..told.len()].iter().map(|m| ComparisonOutput::Ask(*m, 9)))
-        );
+        let question = |member| HashQuestion { member, revision: 9, round: 1 };
+        let asked = MEMBERS[..told.len()].iter().map(|it| ComparisonOutput::Ask(question(*it)));
+        assert!(out.drain(..).eq(asked));
         for (member, said) in MEMBERS.iter().zip(told) {
             let hash =
                 said.map(|(hash, compacted)| KvHash { hash, revision: 9, compacted, current: 9 });
-            comparison.step(ComparisonInput::Told(*member, hash), &mut out);
+            comparison.step(ComparisonInput::Told(question(*member), hash), &mut out);
         }
         assert_eq!(out.pop().map(|last| matches!(last, ComparisonOutput::Compared(_))), Some(true));
         out
@@ -267,9 +285,9 @@ mod tests {
             let sight = Sight { leads: now > 500, revision: now, compacted };
             comparison.step(ComparisonInput::Tick(Ticks(100), sight), &mut out);
             for output in core::mem::take(&mut out) {
-                if let ComparisonOutput::Ask(member, revision) = output {
-                    begun.push(revision);
-                    comparison.step(ComparisonInput::Told(member, None), &mut out);
+                if let ComparisonOutput::Ask(question) = output {
+                    begun.push(question.revision);
+                    comparison.step(ComparisonInput::Told(question, None), &mut out);
                 }
             }
             out.clear();

@@ -1,12 +1,15 @@
 //! Members compare their keys while some of them hold wrong ones, or answer late, or not at all.
 //!
-//! In a simulated cluster data never rots, so there nobody may be named. Here the judge knows who is wrong.
+//! In a simulated cluster data never rots, so there nobody may be named. Here hashes do differ, and the judge
+//! works out from the answers who must be named.
 //!
 //! Not here: the hash itself (`store/`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::actors::{Comparison, ComparisonInput, ComparisonOutput, Comparisons, Sight};
+use quorate_core::actors::{
+    Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
+};
 use quorate_core::random::Random;
 use quorate_core::store::KvHash;
 use quorate_core::types::{NodeId, Ticks};
@@ -15,19 +18,20 @@ use crate::any_order::one_in;
 
 const INTERVAL: Ticks = Ticks(300);
 const PATIENCE: Ticks = Ticks(100);
-/// What a member waits before it asks.
-const LAG: Ticks = Ticks(100);
+/// A member may be a second behind and is still compared (MA-3), so the leader asks that much later.
+const LAG: Ticks = Ticks::from_millis(1000);
 /// The most time that passes at once.
 const LEAP: u64 = 40;
 
 struct Leader {
     comparison: Comparison,
     members: usize,
-    /// The revision of the comparison under way, and who has told a hash of it.
-    asked: Option<i64>,
+    /// The open questions of the comparison under way, for how long they are, and the hashes that it was told.
+    open: Vec<HashQuestion>,
+    waited: Option<u64>,
     told: BTreeMap<NodeId, KvHash>,
     /// The questions under way, also of earlier comparisons.
-    questions: Vec<(NodeId, i64)>,
+    questions: Vec<HashQuestion>,
     /// The time since a comparison has ended.
     quiet: u64,
     named: usize,
@@ -40,18 +44,27 @@ pub fn world(seed: u64) -> usize {
     let flaws = (0..=random.below(5)).map(|_| random.below(8).saturating_sub(5) as u32);
     let flaws: Vec<u32> = flaws.collect();
     let mut leader = Leader::new(flaws.len());
-    for revision in 1..300 {
-        if leader.questions.is_empty() || one_in(&mut random, 3) {
+    let slowness = 1 + random.below(30);
+    // Comparisons of a cluster that is hardly written to are about the same revision.
+    let steps_per_write = if one_in(&mut random, 3) { 200 } else { 1 };
+    for revision in (0..300).map(|step| 1 + step / steps_per_write) {
+        let place = random.below(leader.questions.len().max(1) as u64) as usize;
+        // The first member is slow, so that its answers often come in the next comparison.
+        let odds = |question: &HashQuestion| if question.member.0 == 0 { slowness } else { 1 };
+        let is_answered =
+            leader.questions.get(place).is_some_and(|it| one_in(&mut random, odds(it)));
+        if !is_answered || one_in(&mut random, 3) {
             let (time, sight) = (random.below(LEAP), Sight { leads: true, revision, compacted: 0 });
             leader.quiet += time;
+            leader.waited = leader.waited.map(|waited| waited + time);
             leader.step(ComparisonInput::Tick(Ticks(time), sight));
         } else {
-            let question = random.below(leader.questions.len() as u64) as usize;
-            let (member, revision) = leader.questions.swap_remove(question);
+            let question = leader.questions.swap_remove(place);
+            let HashQuestion { member, revision, .. } = question;
             let compacted = i64::from(one_in(&mut random, 6));
             let hash = (100 * revision + 10 * compacted) as u32 + flaws[member.0 as usize];
             let hash = KvHash { hash, revision, compacted, current: revision };
-            leader.hear(member, Some(hash).filter(|_| !one_in(&mut random, 8)));
+            leader.hear(question, Some(hash).filter(|_| !one_in(&mut random, 8)));
         }
         let longest = INTERVAL.0 + LAG.0 + PATIENCE.0 + 3 * LEAP;
         assert!(leader.quiet <= longest, "seed {seed}: members are not compared any more");
@@ -64,15 +77,17 @@ impl Leader {
         let when = Comparisons { regular: Some(INTERVAL), compactions: None };
         let comparison = Comparison::new((0..members as u64).map(NodeId).collect(), when);
         let (comparison, told) = (comparison.with_patience(PATIENCE), BTreeMap::new());
-        Self { comparison, members, asked: None, told, questions: Vec::new(), quiet: 0, named: 0 }
+        let (open, questions) = (Vec::new(), Vec::new());
+        Self { comparison, members, open, waited: None, told, questions, quiet: 0, named: 0 }
     }
 
-    /// The last answer of a member counts, and only if it is to the present question.
-    fn hear(&mut self, member: NodeId, hash: Option<KvHash>) {
-        self.told.remove(&member);
-        let present = hash.filter(|hash| Some(hash.revision) == self.asked);
-        self.told.extend(present.map(|hash| (member, hash)));
-        self.step(ComparisonInput::Told(member, hash));
+    /// An answer counts only if it is to a question of the present comparison (comparison V2).
+    fn hear(&mut self, question: HashQuestion, hash: Option<KvHash>) {
+        if let Some(place) = self.open.iter().position(|open| *open == question) {
+            self.open.swap_remove(place);
+            self.told.extend(hash.map(|hash| (question.member, hash)));
+        }
+        self.step(ComparisonInput::Told(question, hash));
     }
 
     fn step(&mut self, input: ComparisonInput) {
@@ -80,15 +95,20 @@ impl Leader {
         self.comparison.step(input, &mut out);
         for output in out {
             match output {
-                ComparisonOutput::Ask(member, revision) => {
-                    self.asked = Some(revision);
-                    self.questions.push((member, revision));
+                ComparisonOutput::Ask(question) => {
+                    assert!(!self.questions.contains(&question), "{question:?} is not new");
+                    self.waited = Some(0);
+                    self.open.push(question);
+                    self.questions.push(question);
                 }
                 ComparisonOutput::Differs(member) => _ = named.insert(member),
                 ComparisonOutput::Compared(_) => {
+                    let is_over = |waited| waited >= PATIENCE.0 || self.open.is_empty();
+                    assert!(self.waited.is_some_and(is_over), "it ends without {:?}", self.open);
                     assert_eq!(named, self.suspects(), "of {}: {:?}", self.members, self.told);
                     self.named += named.len();
-                    (self.asked, self.quiet) = (None, 0);
+                    (self.waited, self.quiet) = (None, 0);
+                    self.open.clear();
                     self.told.clear();
                 }
             }

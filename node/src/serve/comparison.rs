@@ -6,7 +6,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_core::actors::{Comparison, ComparisonInput, ComparisonOutput, Comparisons, Sight};
+use quorate_core::actors::{
+    Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
+};
 use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_core::api::etcdserverpb::{AlarmRequest, AlarmType};
 use quorate_core::raft::RoleKind;
@@ -63,8 +65,8 @@ struct Running {
     clock: Interval,
     /// Up to when time was handed in.
     last: Instant,
-    /// The questions of the present comparison. They end with it: the next one must not take their answers for its own.
-    asking: JoinSet<(NodeId, Option<KvHash>)>,
+    /// The questions of the present comparison. They end with it, since a hash is much work.
+    asking: JoinSet<(HashQuestion, Option<KvHash>)>,
 }
 
 impl Running {
@@ -84,12 +86,14 @@ impl Running {
                     }
                     ComparisonInput::Tick(passed(&mut self.last), sight(&self.member))
                 }
-                Some(Ok((peer, hash))) = self.asking.join_next() => ComparisonInput::Told(peer, hash),
+                Some(Ok((question, hash))) = self.asking.join_next() => {
+                    ComparisonInput::Told(question, hash)
+                }
             };
             self.machine.step(input, &mut out);
             for output in out.drain(..) {
                 match output {
-                    ComparisonOutput::Ask(who, revision) => self.ask(who, revision),
+                    ComparisonOutput::Ask(question) => self.ask(question),
                     ComparisonOutput::Differs(member) => {
                         tracing::error!(%member, "its keys differ from those of other members");
                         wrong.push(member);
@@ -104,7 +108,8 @@ impl Running {
         }
     }
 
-    fn ask(&mut self, who: NodeId, revision: i64) {
+    fn ask(&mut self, question: HashQuestion) {
+        let HashQuestion { member: who, revision, .. } = question;
         let (member, peers) = (Arc::clone(&self.member), Arc::clone(&self.peers));
         self.asking.spawn(async move {
             let hash = if who == member.identity.member {
@@ -115,7 +120,7 @@ impl Running {
             let hash = hash.inspect_err(|why| {
                 tracing::info!(peer = %who, revision, "no hash to compare: {why}");
             });
-            (who, hash.ok())
+            (question, hash.ok())
         });
     }
 }

@@ -8,10 +8,12 @@
 //!
 //! Not here: when members are compared, and who is wrong (core's `Comparison`).
 
-use quorate_core::actors::{Comparison, ComparisonInput, ComparisonOutput, Comparisons, Sight};
+use quorate_core::actors::{
+    Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
+};
 use quorate_core::planted::Bug;
 use quorate_core::store::{HashStep, KvHash};
-use quorate_core::types::{NodeId, Ticks};
+use quorate_core::types::Ticks;
 
 use super::{Event, Name, World, id};
 use crate::clock::{Micros, SECOND, TICK};
@@ -23,17 +25,17 @@ const SHORT: Ticks = Ticks::from_millis(300);
 /// So many of a million questions and answers take up to so long.
 const LATE: (u32, Micros) = (50_000, SECOND);
 
-/// A question for the hash of a member's keys.
+/// A question for the hash of a member's keys, on its way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct HashQuestion {
+pub struct SentQuestion {
     /// The member that asks.
     pub(super) from: usize,
     /// Which start of its process.
     pub(super) boot: u64,
     /// The member that is asked.
     pub(super) to: usize,
-    /// Up to which revision.
-    pub(super) revision: i64,
+    /// What it is asked.
+    pub(super) asked: HashQuestion,
 }
 
 /// The comparisons of a process that starts; none if the plan has none.
@@ -64,7 +66,7 @@ impl World {
         comparison.step(input, &mut out);
         for output in out {
             match output {
-                ComparisonOutput::Ask(to, revision) => self.ask_for_hash(member, to, revision),
+                ComparisonOutput::Ask(asked) => self.ask_for_hash(member, asked),
                 ComparisonOutput::Compared(2..) => self.counters.count(Counter::Comparisons),
                 ComparisonOutput::Compared(_) => {}
                 ComparisonOutput::Differs(wrong) => {
@@ -75,16 +77,16 @@ impl World {
         }
     }
 
-    fn ask_for_hash(&mut self, from: usize, to: NodeId, revision: i64) {
+    fn ask_for_hash(&mut self, from: usize, asked: HashQuestion) {
         let Some(boot) = self.hosts[from].boot() else { return };
-        let question = HashQuestion { from, boot, to: to.0 as usize - 1, revision };
+        let question = SentQuestion { from, boot, to: asked.member.0 as usize - 1, asked };
         let takes = self.hash_question_takes(question, "hash question");
         self.schedule_after(takes, Event::HashQuestion(question));
     }
 
     /// A question arrives at its member.
-    pub(super) fn on_hash_question(&mut self, question: HashQuestion) {
-        let HashQuestion { from, to, revision, .. } = question;
+    pub(super) fn on_hash_question(&mut self, question: SentQuestion) {
+        let SentQuestion { from, to, asked: HashQuestion { revision, .. }, .. } = question;
         let store = self.hosts[to].store().filter(|_| from == to || self.network.is_open(from, to));
         let hash = store.and_then(|store| match store.hash_kv(revision, None, usize::MAX) {
             Ok(HashStep::Done(hash)) => Some(hash),
@@ -95,16 +97,16 @@ impl World {
     }
 
     /// The answer to a question arrives.
-    pub(super) fn on_hash_answer(&mut self, question: HashQuestion, hash: Option<KvHash>) {
-        let HashQuestion { from, boot, to, .. } = question;
+    pub(super) fn on_hash_answer(&mut self, question: SentQuestion, hash: Option<KvHash>) {
+        let SentQuestion { from, boot, to, asked } = question;
         if self.is_alive(from, boot) {
             let hash = hash.filter(|_| from == to || self.network.is_open(from, to));
-            self.step_comparison(from, ComparisonInput::Told(id(to), hash));
+            self.step_comparison(from, ComparisonInput::Told(asked, hash));
         }
     }
 
-    fn hash_question_takes(&self, question: HashQuestion, kind: &str) -> Micros {
-        let HashQuestion { from, to, revision, .. } = question;
+    fn hash_question_takes(&self, question: SentQuestion, kind: &str) -> Micros {
+        let SentQuestion { from, to, asked: HashQuestion { revision, .. }, .. } = question;
         let fate = self.fate(kind).of(from as u64).of(to as u64).of(revision.cast_unsigned());
         let settings = &self.plan.settings;
         let late = if fate.named("late").happens(LATE.0) { fate.below(LATE.1) } else { 0 };

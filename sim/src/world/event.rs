@@ -3,7 +3,7 @@
 use quorate_core::actors::Attempt;
 use quorate_core::store::KvHash;
 
-use super::comparisons::HashQuestion;
+use super::comparisons::SentQuestion;
 use super::startup::{JoinAnswer, JoinQuestion};
 use crate::network::MessageId;
 use crate::network::connections::End;
@@ -58,9 +58,9 @@ pub enum Event {
     /// The answer to it arrives, or it turns out that there is none.
     JoinAnswer(JoinQuestion, JoinAnswer),
     /// A question for the hash of a member's keys arrives.
-    HashQuestion(HashQuestion),
+    HashQuestion(SentQuestion),
     /// The answer to it arrives, or it turns out that there is none.
-    HashAnswer(HashQuestion, Option<Box<KvHash>>),
+    HashAnswer(SentQuestion, Option<Box<KvHash>>),
     /// A client sends its next request.
     Ask {
         /// The client.
