@@ -50,7 +50,7 @@ use crate::planted;
 use crate::planted::Bug;
 use crate::quorum::Configuration;
 use crate::raft::{self, Bounds, Envelope, Message, Raft, Reader, Start, View};
-use crate::request::Request;
+use crate::request::{Request, publishes};
 use crate::types::{ClusterId, LogId, NodeId, RequestId, Seconds, Term, Ticks};
 
 use admission::Admission;
@@ -350,8 +350,7 @@ impl Member {
 
     fn on_request(&mut self, id: RequestId, request: Request) {
         assert_eq!(id.boot, self.boot, "{id} is of another run of this member");
-        let proposes = matches!(request, Request::Propose(_));
-        if proposes && self.is_overloaded() {
+        if matches!(&request, Request::Propose(command) if self.refuses(command)) {
             self.replies.push(Output::Reply(id, Unavailable::TooManyRequests));
             return;
         }
@@ -412,6 +411,13 @@ impl Member {
         let applied = self.raft.applied_index();
         let is_under_way = written.index > applied && self.raft.log().holds(written);
         !is_under_way && self.raft.own_entry().is_some_and(|own| applied >= own)
+    }
+
+    /// KV-35. A member still publishes its name: it is not ready before, and its store may lag for as long as others write.
+    /// There is one such command at a time.
+    fn refuses(&self, command: &[u8]) -> bool {
+        let all = planted!(self.planted, Bug::PublicationRefused);
+        self.is_overloaded() && (all || !publishes(command))
     }
 
     fn is_overloaded(&self) -> bool {

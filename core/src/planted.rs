@@ -375,6 +375,9 @@ bugs! {
     /// get its former URLs. Semantics BO-10. Takes: a leader that fails meanwhile. Caught by: all
     /// members know where each one is (liveness).
     PublishedOnce = "published-once",
+    /// A member whose store lags refuses its own name and URLs like any write, so it is not ready while others write.
+    /// Semantics KV-35. Takes: a start behind a long log. Caught by: liveness.
+    PublicationRefused = "publication-refused",
     /// Changes of users and roles are not written to the durable copy: after a restart a member
     /// decides by older rights than the others. etcd #11651. Takes: a change of rights, store,
     /// restart, and a write with that user. Caught by: replica equality; rights.

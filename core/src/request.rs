@@ -384,20 +384,22 @@ fn check_member(change: &MemberChange) -> Result<(), Refusal> {
 /// Whether an encoded command changes the members, as a client asked.
 #[must_use]
 pub fn changes_members(command: &[u8]) -> bool {
-    // Its tag follows the requester, and the caller if there is one.
-    const TAG: [u8; 2] = [0xca, 0x01];
+    action_of(command).is_some_and(|action| action.starts_with(&[0xca, 0x01])) // Field 25.
+}
+
+/// Whether a member makes its name and URLs known with an encoded command.
+#[must_use]
+pub fn publishes(command: &[u8]) -> bool {
+    action_of(command).is_some_and(|action| action.starts_with(&[0xaa, 0x01])) // Field 21.
+}
+
+/// A request's action from its tag on. It follows the requester, and the caller if there is one.
+fn action_of(command: &[u8]) -> Option<&[u8]> {
     const CALLER: u8 = 0x22;
-    let Some((_, mut rest)) = split_requester(command) else { return false };
-    if let [CALLER, behind @ ..] = rest {
-        rest = behind;
-        let length = prost::encoding::decode_varint(&mut rest).ok();
-        let Some(behind) = length.and_then(|length| rest.get(usize::try_from(length).ok()?..))
-        else {
-            return false;
-        };
-        rest = behind;
-    }
-    rest.starts_with(&TAG)
+    let (_, rest) = split_requester(command)?;
+    let Some(mut rest) = rest.strip_prefix(&[CALLER]) else { return Some(rest) };
+    let length = prost::encoding::decode_varint(&mut rest).ok()?;
+    rest.get(usize::try_from(length).ok()?..)
 }
 
 /// The request that a command belongs to; none for the founding entry.

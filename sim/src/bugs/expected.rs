@@ -93,6 +93,7 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
             &[Liveness]
         }
         Bug::PublishedOnce | Bug::StopWaitsForSuccessor | Bug::SilentConnectionsStay => &[Liveness],
+        Bug::PublicationRefused => &[Liveness],
         Bug::AlarmNotStored => &[ReplicaEquality],
         Bug::RetentionNotWaitedFor => &[Retention],
         Bug::OtherCompactionsCompared | Bug::OtherRoundsCompared => &[SameKeys],

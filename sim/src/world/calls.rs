@@ -326,6 +326,9 @@ impl World {
                     continue;
                 }
             };
+            if origin == CallOrigin::Publish {
+                self.judge_publication(member, &answer);
+            }
             if let Err(failure) = route.answered(answer) {
                 self.trace.event(self.now, format_args!("{} answers {id} {failure}", Name(member)));
                 self.tell(member, origin, Err(failure));

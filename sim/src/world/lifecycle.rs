@@ -14,6 +14,7 @@ use quorate_core::actors::{
 };
 use quorate_core::api::{Failure, Unavailable};
 use quorate_core::planted::Bug;
+use quorate_core::request::Answer;
 use quorate_core::router::{Call, Caller, Request, Response};
 use quorate_core::types::Ticks;
 use quorate_core::watch::WatchInput;
@@ -99,6 +100,14 @@ impl World {
             Err(Failure::Refused(_)) => Err(Unavailable::Unhealthy),
         };
         self.step_resign(member, ResignInput::Answered(answer));
+    }
+
+    /// Consensus answers a member's publication. A store that lags is no reason to refuse it (KV-35).
+    pub(super) fn judge_publication(&mut self, member: usize, answer: &Answer) {
+        if *answer == Answer::Failed(Unavailable::TooManyRequests) {
+            let what = format!("{} is too busy to publish its own name", Name(member));
+            self.fail(Violation { invariant: Invariant::Liveness, what });
+        }
     }
 
     fn step_publish(&mut self, member: usize, input: PublishInput) {

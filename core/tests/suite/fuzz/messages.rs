@@ -13,7 +13,7 @@ use quorate_core::api::wire::{self, Command};
 use quorate_core::member::{Input, Output};
 use quorate_core::raft::{self, Envelope, Message, RoleKind};
 use quorate_core::random::Random;
-use quorate_core::request::{changes_members, requester_of};
+use quorate_core::request::{changes_members, publishes, requester_of};
 use quorate_core::types::{NodeId, Ticks};
 use quorate_reached::fuzz::Fuzz;
 
@@ -144,7 +144,7 @@ fn commands() -> Vec<Vec<u8>> {
 fn fuzz_commands() {
     // The log, the store and the answers hold what a command holds, and each its own copy.
     Fuzz::new("commands").seeds(commands()).tried(8000).memory(2000).run(|input| {
-        let _ = (requester_of(input), changes_members(input));
+        let _ = (requester_of(input), changes_members(input), publishes(input));
         let Alone { mut member, mut store, .. } = leader();
         let (mut rest, mut n) = (input, 0);
         while !rest.is_empty()
