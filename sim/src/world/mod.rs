@@ -81,6 +81,7 @@ mod read_quorum;
 mod reference;
 mod refusals;
 mod reloads;
+mod replies;
 mod rest;
 mod rights;
 mod schedule;
