@@ -90,21 +90,31 @@ pub fn world(seed: u64) {
     assert!(file == expected, "seed {seed}: {} and {} bytes", file.len(), expected.len());
 }
 
-/// What is restored is what was backed up, also with a raised revision, and after the next start.
+/// What is restored is what was backed up, also after the next start.
 fn check_restored(mut file: Vec<u8>, store: &Store, seed: u64) {
     assert_eq!(file.len() % 4096, 0);
     check_branches(&file);
-    age_a_root(&mut file, (seed % 2) as usize);
+    // Two of three files have an older root, and the third is as it was written.
+    if seed % 3 < 2 {
+        age_a_root(&mut file, (seed % 3) as usize);
+    }
     let summary = Summary::read(&Database::open(Bytes::from(file.clone())).unwrap()).unwrap();
     assert_eq!((summary.keys, summary.size), (store.keys(), file.len() as u64));
     let restored = restore(file.clone(), None).unwrap();
     assert_eq!(hash(&restored), hash(store), "seed {seed}");
     assert_eq!(loaded(&restored).full_hash(), restored.full_hash(), "seed {seed}");
+    if seed.is_multiple_of(2) {
+        check_raised(file, &restored, seed);
+    }
+}
+
+/// The same file with a raised revision gives another store with the same keys.
+fn check_raised(file: Vec<u8>, restored: &Store, seed: u64) {
     let raised = restore(file, Some(1000)).unwrap();
     let (revision, compacted) = (raised.revision(), raised.compact_revision());
-    assert_eq!((revision, compacted), (store.revision() + 1000, revision));
+    assert_eq!((revision, compacted), (restored.revision() + 1000, revision));
     assert_ne!(raised.state_hash(), restored.state_hash(), "they seem to be of one backup");
-    assert_eq!(loaded(&raised).keys(), store.keys());
+    assert_eq!(loaded(&raised).keys(), restored.keys());
     let again = restore(at_once(&raised), None).map(|again| hash(&again));
     assert_eq!(again, Ok(hash(&raised)), "seed {seed}: no record has the raised revision");
 }

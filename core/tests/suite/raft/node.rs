@@ -60,7 +60,7 @@ pub struct Node {
     pub stored: Index,
     /// For each tick at which it has led, its term and what was committed.
     pub ticks: Vec<(Term, Index)>,
-    /// For each peer that has not answered a part of a snapshot, the ticks since that has left.
+    /// For each outgoing snapshot of which its peer has not answered a part, the ticks since that has left.
     pub unanswered: BTreeMap<(NodeId, OutgoingId), u64>,
     /// The snapshot that is to replace the store's durable copy.
     refill: Option<LogId>,

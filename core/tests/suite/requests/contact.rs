@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use prost::Message as _;
 use quorate_core::api::etcdserverpb::Member;
-use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::{Command, LeaseCheckpoint};
 use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Entry, Envelope, Message};
 use quorate_core::types::{NodeId, Term, Ticks};
@@ -72,28 +72,22 @@ impl Contact {
         self.echoes.extend(self.fresh.drain(..).map(|echo| (echo, before)));
     }
 
-    /// A leader writes an entry of its term. No checkpoint follows within `interval` of the entry that makes the last one
-    /// void: the renewal that waits for that would have to begin again.
-    pub fn check_checkpoints(&mut self, entry: &Entry, now: Ticks, interval: Ticks) {
-        let action = Command::decode(entry.command.clone()).unwrap().action;
-        let Some(Action::LeaseCheckpoint(checkpoint)) = action else { return };
-        for lease in checkpoint.leases {
-            if lease.remaining.is_none() {
-                self.voided.insert((entry.term, lease.since), now);
-            } else if let Some(voided) = self.voided.get(&(entry.term, lease.since)) {
-                assert!(now.0 >= voided.0 + interval.0, "C4: {entry} overtakes a renewal");
-            }
-        }
-    }
-
-    /// A leader with this list of members writes an entry of its term.
-    pub fn check(&self, entry: &Entry, (leader, members): (NodeId, &[Member]), judge: &Judge) {
+    /// A leader with this list of members writes an entry of its term. `interval` is that of its checkpoints.
+    pub fn check(
+        &mut self,
+        entry: &Entry,
+        (leader, members): (NodeId, &[Member]),
+        interval: Ticks,
+        judge: &Judge,
+    ) {
         let others = members.iter().map(|it| NodeId(it.id)).filter(|other| *other != leader);
         let action = Command::decode(entry.command.clone()).unwrap().action;
         if let Some(Action::Running(_)) = action {
             for other in others {
                 assert!(self.terms.get(&other) >= Some(&entry.term), "{entry} without {other}");
             }
+        } else if let Some(Action::LeaseCheckpoint(checkpoint)) = action {
+            self.check_checkpoint(entry, checkpoint, (judge.now, interval));
         } else if let Some(Action::MemberChange(change)) = action {
             for other in others {
                 let echo = self.echoes.get(&(other, entry.term));
@@ -104,6 +98,23 @@ impl Contact {
             for other in change.in_step.into_iter().map(NodeId) {
                 let held = judge.longest_log(other).0;
                 assert!(held >= last - last / 10, "{entry}: {other} is in step with {held}");
+            }
+        }
+    }
+
+    /// No checkpoint follows within `interval` of the entry that makes the last one void: the renewal that waits for that
+    /// would have to begin again.
+    fn check_checkpoint(
+        &mut self,
+        entry: &Entry,
+        checkpoint: LeaseCheckpoint,
+        (now, interval): (Ticks, Ticks),
+    ) {
+        for lease in checkpoint.leases {
+            if lease.remaining.is_none() {
+                self.voided.insert((entry.term, lease.since), now);
+            } else if let Some(voided) = self.voided.get(&(entry.term, lease.since)) {
+                assert!(now.0 >= voided.0 + interval.0, "C4: {entry} overtakes a renewal");
             }
         }
     }

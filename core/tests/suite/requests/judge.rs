@@ -57,6 +57,8 @@ pub struct Judge {
     /// Those in the log that the store has not answered yet.
     unanswered: BTreeSet<RequestId>,
     leases: Vec<Lease>,
+    /// The ids that members have chosen for leases.
+    chosen: BTreeSet<i64>,
     /// How far the log on each machine's disk has ever come.
     longest: BTreeMap<NodeId, Index>,
 }
@@ -89,7 +91,7 @@ impl Judge {
     pub fn new(members: usize) -> Self {
         let members = (1..=members as u64).map(|id| Member { id, ..Member::default() });
         let founding = Entry { index: Index(1), term: Term(1), command: found(members.collect()) };
-        let (counts, log, calls, decided, unanswered, leases, longest) = Default::default();
+        let (counts, log, calls, decided, unanswered, leases, chosen, longest) = Default::default();
         let (now, store) = (Ticks(0), Store::new());
         let mut judge = Self {
             now,
@@ -101,6 +103,7 @@ impl Judge {
             decided,
             unanswered,
             leases,
+            chosen,
             longest,
         };
         judge.committed(&founding);
@@ -141,8 +144,7 @@ impl Judge {
             self.unanswered.insert(id);
         }
         if let Some(id) = chosen_lease(entry) {
-            let mut earlier = self.log.iter().filter_map(chosen_lease);
-            assert!(earlier.all(|other| other != id), "LE-1: {id} is chosen twice");
+            assert!(self.chosen.insert(id), "LE-1: {id} is chosen twice");
         }
         self.log.push(entry.clone());
         let voters = Configuration::in_command(&entry.command);
@@ -188,9 +190,12 @@ impl Judge {
     /// A leader answers a call that has come to it during its term. Returns whether that is a renewal, which counts from
     /// this moment then.
     pub fn decided_now(&mut self, id: RequestId) -> bool {
-        let call = self.calls.get_mut(&id);
-        let renewal = call.filter(|call| matches!(call.request, Request::KeepAlive(_)));
-        renewal.map(|call| call.at = self.now).is_some()
+        let Some(call) = self.calls.get_mut(&id) else { return false };
+        let is_renewal = matches!(call.request, Request::KeepAlive(_));
+        if is_renewal {
+            call.at = self.now;
+        }
+        is_renewal
     }
 
     /// A member whose store has `applied` so far answers. The first answer counts.

@@ -192,8 +192,8 @@ impl Node {
             raft::Output::Persist(write) => {
                 if let Some(leader) = self.leads() {
                     for entry in write.entries.iter().filter(|it| it.term == write.hard.term) {
-                        self.contact.check(entry, (leader, self.store.members()), judge);
-                        self.contact.check_checkpoints(entry, judge.now, self.lease_checkpoint);
+                        let writer = (leader, self.store.members());
+                        self.contact.check(entry, writer, self.lease_checkpoint, judge);
                     }
                 }
                 self.writes.push_back(write);
