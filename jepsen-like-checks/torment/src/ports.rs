@@ -3,9 +3,10 @@
 //! They lie below those that the system gives to the near ends of connections (from 32768 on), so that
 //! no client takes the port of a member that is down for a moment.
 
-use std::net::TcpListener;
 use std::process;
 use std::sync::atomic::{AtomicU16, Ordering};
+
+use tokio::net::TcpSocket;
 
 /// Where free ones are looked for.
 const FIRST: u16 = 20_000;
@@ -37,6 +38,12 @@ pub fn row(first: Option<u16>, count: u16) -> Result<u16, String> {
     free.ok_or_else(|| format!("no {count} ports in a row are free from {FIRST} to {LAST}"))
 }
 
+/// The socket that finds it out does not listen. A process that is just being started holds it for a moment, and would
+/// seem to be the member there, or keep that from starting.
 fn is_free(port: u16) -> bool {
-    TcpListener::bind(("127.0.0.1", port)).is_ok()
+    let bind = |socket: TcpSocket| {
+        socket.set_reuseaddr(true)?;
+        socket.bind(([127, 0, 0, 1], port).into())
+    };
+    TcpSocket::new_v4().and_then(bind).is_ok()
 }
