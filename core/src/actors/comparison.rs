@@ -15,7 +15,7 @@
 //! Invariants:
 //! - V1. Only hashes of equal revisions and equal compact revisions are compared: others may differ
 //!   between members that hold the same (`mvcc/hash.rs`, F1).
-//! - V2. An answer counts only in the comparison that has asked for it.
+//! - V2. An answer counts only in the comparison that has asked for it, so all are of one revision.
 //!
 //! Not here: the hash itself.
 
@@ -210,8 +210,7 @@ impl Comparison {
         // By compact revision, and then by hash (V1).
         let mut all: BTreeMap<i64, BTreeMap<u32, Vec<NodeId>>> = BTreeMap::new();
         for (member, hash) in round.told {
-            let any = planted!(self.planted, Bug::OtherRoundsCompared);
-            if let Some(hash) = hash.filter(|hash| hash.revision == round.revision || any) {
+            if let Some(hash) = hash {
                 let mixed = planted!(self.planted, Bug::OtherCompactionsCompared);
                 let alike = all.entry(if mixed { 0 } else { hash.compacted }).or_default();
                 alike.entry(hash.hash).or_default().push(member);

@@ -34,6 +34,9 @@ struct Leader {
     questions: Vec<HashQuestion>,
     /// The time since a comparison has ended.
     quiet: u64,
+    /// The time, and when the leader has first had each revision.
+    now: u64,
+    applied: BTreeMap<i64, u64>,
     named: usize,
 }
 
@@ -56,6 +59,8 @@ pub fn world(seed: u64) -> usize {
         if !is_answered || one_in(&mut random, 3) {
             let (time, sight) = (random.below(LEAP), Sight { leads: true, revision, compacted: 0 });
             leader.quiet += time;
+            leader.now += time;
+            leader.applied.entry(revision).or_insert(leader.now);
             leader.waited = leader.waited.map(|waited| waited + time);
             leader.step(ComparisonInput::Tick(Ticks(time), sight));
         } else {
@@ -77,8 +82,8 @@ impl Leader {
         let when = Comparisons { regular: Some(INTERVAL), compactions: None };
         let comparison = Comparison::new((0..members as u64).map(NodeId).collect(), when);
         let (comparison, told) = (comparison.with_patience(PATIENCE), BTreeMap::new());
-        let (open, questions) = (Vec::new(), Vec::new());
-        Self { comparison, members, open, waited: None, told, questions, quiet: 0, named: 0 }
+        let (open, waited, questions, quiet, now, applied, named) = Default::default();
+        Self { comparison, members, open, waited, told, questions, quiet, now, applied, named }
     }
 
     /// An answer counts only if it is to a question of the present comparison (comparison V2).
@@ -97,6 +102,8 @@ impl Leader {
             match output {
                 ComparisonOutput::Ask(question) => {
                     assert!(!self.questions.contains(&question), "{question:?} is not new");
+                    let age = self.now - self.applied[&question.revision];
+                    assert!(age >= LAG.0, "{question:?} comes after {age} ticks");
                     self.waited = Some(0);
                     self.open.push(question);
                     self.questions.push(question);
