@@ -101,7 +101,7 @@ fn check_restored(mut file: Vec<u8>, store: &Store, seed: u64) {
     let summary = Summary::read(&Database::open(Bytes::from(file.clone())).unwrap()).unwrap();
     assert_eq!((summary.keys, summary.size), (store.keys(), file.len() as u64));
     let restored = restore(file.clone(), None).unwrap();
-    assert_eq!(hash(&restored), hash(store), "seed {seed}");
+    assert_eq!((hash(&restored), restored.keys()), (hash(store), store.keys()), "seed {seed}");
     assert_eq!(loaded(&restored).full_hash(), restored.full_hash(), "seed {seed}");
     if seed.is_multiple_of(2) {
         check_raised(file, &restored, seed);
