@@ -5,7 +5,7 @@
 //! fuzz              foreign bytes, whatever they are
 //!
 //! startup, newcomer, founding                     whether a data directory may take part
-//! log_ins, tokens, keep_alive, auto_compaction, comparison, quorum, codec       one decision each
+//! log_ins, tokens, keep_alive, auto_compaction, comparison, retries, quorum, codec       one decision each
 //! backup, snapshot                                a key space on its way elsewhere
 //! lock              the calls that a lock or an election is made of
 //! link, receiving, router, waiters, callers, discovery              what a connection and a request meet
@@ -47,6 +47,7 @@ mod quorum;
 mod raft;
 mod receiving;
 mod requests;
+mod retries;
 mod router;
 mod script;
 mod snapshot;

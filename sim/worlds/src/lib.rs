@@ -45,6 +45,8 @@ mod raft;
 mod receiving;
 #[path = "../../../core/tests/suite/requests/mod.rs"]
 mod requests;
+#[path = "../../../core/tests/suite/retries.rs"]
+mod retries;
 #[path = "../../../core/tests/suite/store/mod.rs"]
 mod store;
 #[path = "../../../core/tests/suite/tokens.rs"]
@@ -60,7 +62,7 @@ mod watch;
 pub type World = (&'static str, fn(u64));
 
 /// All of them.
-pub const ALL: [World; 29] = [
+pub const ALL: [World; 30] = [
     ("the log on a disk that forgets", |seed| {
         let _ = wal::crash::live(seed, seed.is_multiple_of(3));
     }),
@@ -120,4 +122,5 @@ pub const ALL: [World; 29] = [
     ("members whose keys differ", |seed| {
         let _ = comparison::world(seed);
     }),
+    ("machines that try again", retries::world),
 ];
