@@ -103,9 +103,7 @@ fn check_restored(mut file: Vec<u8>, store: &Store, seed: u64) {
     let restored = restore(file.clone(), None).unwrap();
     assert_eq!((hash(&restored), restored.keys()), (hash(store), store.keys()), "seed {seed}");
     assert_eq!(loaded(&restored).full_hash(), restored.full_hash(), "seed {seed}");
-    if seed.is_multiple_of(2) {
-        check_raised(file, &restored, seed);
-    }
+    check_raised(file, &restored, seed);
 }
 
 /// The same file with a raised revision gives another store with the same keys.
