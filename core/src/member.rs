@@ -370,42 +370,6 @@ impl Member {
         self.send_unsent();
     }
 
-    /// Only a leader can hand over. A member that does not lead has resigned already.
-    fn on_move(&mut self, n: u64, goal: Goal) {
-        let target = match goal {
-            Goal::To(_) if !self.raft.leads() => Err(Unavailable::NotLeader),
-            Goal::To(target) if !self.raft.is_voter(target) => Err(Unavailable::BadTransferee),
-            Goal::To(target) => Ok(target),
-            Goal::Away if !self.raft.leads() => Ok(self.raft.id()),
-            Goal::Away if self.raft.is_alone() => Ok(self.raft.id()),
-            Goal::Away => {
-                let target = self.raft.transfer_target(|node| self.raft.is_voter(node));
-                target.ok_or(Unavailable::Unhealthy)
-            }
-        };
-        match target {
-            Ok(target) if target == self.raft.id() => {
-                self.pending.remove(n);
-                self.replies.push(Output::Moved(self.id(n)));
-            }
-            Ok(target) => {
-                self.raft.hand_over(target);
-                self.moves.wait(n, goal);
-            }
-            Err(why) => {
-                self.pending.remove(n);
-                self.replies.push(Output::Reply(self.id(n), why));
-            }
-        }
-    }
-
-    fn answer_moves(&mut self) {
-        for n in self.moves.fulfilled(self.raft.id(), self.raft.leader()) {
-            self.pending.remove(n);
-            self.replies.push(Output::Moved(self.id(n)));
-        }
-    }
-
     /// Whether this leader has applied all of earlier terms, and an entry that it has written, unless that was replaced.
     fn has_applied_all_until(&self, written: LogId) -> bool {
         let applied = self.raft.applied_index();

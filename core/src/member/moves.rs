@@ -6,6 +6,8 @@
 
 use alloc::vec::Vec;
 
+use super::{Member, Output};
+use crate::api::Unavailable;
 use crate::types::NodeId;
 
 /// Which member is to lead.
@@ -23,14 +25,53 @@ pub struct Moves {
     waiting: Vec<(u64, Goal)>,
 }
 
+impl Member {
+    /// Only a leader can hand over. A member that does not lead has resigned already.
+    pub(super) fn on_move(&mut self, n: u64, goal: Goal) {
+        let target = match goal {
+            Goal::To(_) if !self.raft.leads() => Err(Unavailable::NotLeader),
+            Goal::To(target) if !self.raft.is_voter(target) => Err(Unavailable::BadTransferee),
+            Goal::To(target) => Ok(target),
+            Goal::Away if !self.raft.leads() => Ok(self.raft.id()),
+            Goal::Away if self.raft.is_alone() => Ok(self.raft.id()),
+            Goal::Away => {
+                let target = self.raft.transfer_target(|node| self.raft.is_voter(node));
+                target.ok_or(Unavailable::Unhealthy)
+            }
+        };
+        match target {
+            Ok(target) if target == self.raft.id() => {
+                self.pending.remove(n);
+                self.replies.push(Output::Moved(self.id(n)));
+            }
+            Ok(target) => {
+                self.raft.hand_over(target);
+                self.moves.wait(n, goal);
+            }
+            Err(why) => {
+                self.pending.remove(n);
+                self.replies.push(Output::Reply(self.id(n), why));
+            }
+        }
+    }
+
+    /// Answers the requests whose goal is reached.
+    pub(super) fn answer_moves(&mut self) {
+        for n in self.moves.fulfilled(self.raft.id(), self.raft.leader()) {
+            self.pending.remove(n);
+            self.replies.push(Output::Moved(self.id(n)));
+        }
+    }
+}
+
 impl Moves {
     /// A request waits.
-    pub fn wait(&mut self, n: u64, goal: Goal) {
+    fn wait(&mut self, n: u64, goal: Goal) {
         self.waiting.push((n, goal));
     }
 
     /// Removes and returns the requests whose goal is reached.
-    pub fn fulfilled(&mut self, own: NodeId, leader: Option<NodeId>) -> Vec<u64> {
+    fn fulfilled(&mut self, own: NodeId, leader: Option<NodeId>) -> Vec<u64> {
         let Some(leader) = leader else { return Vec::new() };
         let is_met = |goal: Goal| match goal {
             Goal::To(target) => leader == target,
