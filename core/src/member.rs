@@ -378,7 +378,7 @@ impl Member {
     }
 
     /// KV-35. A member still publishes its name: it is not ready before, and its store may lag for as long as others write.
-    /// There is one such command at a time.
+    /// There is one such command at a time. That cannot be known of a peer's, so forwards have no such exception.
     fn refuses(&self, command: &[u8]) -> bool {
         let all = planted!(self.planted, Bug::PublicationRefused);
         self.is_overloaded() && (all || !publishes(command))
