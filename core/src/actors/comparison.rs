@@ -168,7 +168,7 @@ impl Comparison {
             round.patience == Ticks(0) || round.told.len() == self.members.len()
         };
         if let Some(round) = self.round.take_if(is_over) {
-            self.conclude(round, out);
+            self.conclude(round.told, out);
         }
     }
 
@@ -206,10 +206,10 @@ impl Comparison {
         self.round = Some(Round { revision, lag: Some(lag), patience: self.patience, told });
     }
 
-    fn conclude(&self, round: Round, out: &mut Vec<ComparisonOutput>) {
+    fn conclude(&self, told: BTreeMap<NodeId, Option<KvHash>>, out: &mut Vec<ComparisonOutput>) {
         // By compact revision, and then by hash (V1).
         let mut all: BTreeMap<i64, BTreeMap<u32, Vec<NodeId>>> = BTreeMap::new();
-        for (member, hash) in round.told {
+        for (member, hash) in told {
             if let Some(hash) = hash {
                 let mixed = planted!(self.planted, Bug::OtherCompactionsCompared);
                 let alike = all.entry(if mixed { 0 } else { hash.compacted }).or_default();

@@ -26,14 +26,14 @@ const LEAP: u64 = 40;
 struct Leader {
     comparison: Comparison,
     members: usize,
-    /// The open questions of the comparison under way, for how long they are, and the hashes that it was told.
+    /// The open questions of the comparison under way, when they were asked, and the hashes that it was told.
     open: Vec<HashQuestion>,
-    waited: Option<u64>,
+    asked: Option<u64>,
     told: BTreeMap<NodeId, KvHash>,
     /// The questions under way, also of earlier comparisons.
     questions: Vec<HashQuestion>,
-    /// The time since a comparison has ended.
-    quiet: u64,
+    /// When the last comparison has ended.
+    ended: u64,
     /// The time, and when the leader has first had each revision.
     now: u64,
     applied: BTreeMap<i64, u64>,
@@ -58,10 +58,8 @@ pub fn world(seed: u64) -> usize {
             leader.questions.get(place).is_some_and(|it| one_in(&mut random, odds(it)));
         if !is_answered || one_in(&mut random, 3) {
             let (time, sight) = (random.below(LEAP), Sight { leads: true, revision, compacted: 0 });
-            leader.quiet += time;
             leader.now += time;
             leader.applied.entry(revision).or_insert(leader.now);
-            leader.waited = leader.waited.map(|waited| waited + time);
             leader.step(ComparisonInput::Tick(Ticks(time), sight));
         } else {
             let question = leader.questions.swap_remove(place);
@@ -72,7 +70,8 @@ pub fn world(seed: u64) -> usize {
             leader.hear(question, Some(hash).filter(|_| !one_in(&mut random, 8)));
         }
         let longest = INTERVAL.0 + LAG.0 + PATIENCE.0 + 3 * LEAP;
-        assert!(leader.quiet <= longest, "seed {seed}: members are not compared any more");
+        let quiet = leader.now - leader.ended;
+        assert!(quiet <= longest, "seed {seed}: members are not compared any more");
     }
     leader.named
 }
@@ -82,8 +81,8 @@ impl Leader {
         let when = Comparisons { regular: Some(INTERVAL), compactions: None };
         let comparison = Comparison::new((0..members as u64).map(NodeId).collect(), when);
         let (comparison, told) = (comparison.with_patience(PATIENCE), BTreeMap::new());
-        let (open, waited, questions, quiet, now, applied, named) = Default::default();
-        Self { comparison, members, open, waited, told, questions, quiet, now, applied, named }
+        let (open, asked, questions, ended, now, applied, named) = Default::default();
+        Self { comparison, members, open, asked, told, questions, ended, now, applied, named }
     }
 
     /// An answer counts only if it is to a question of the present comparison (comparison V2).
@@ -104,17 +103,17 @@ impl Leader {
                     assert!(!self.questions.contains(&question), "{question:?} is not new");
                     let age = self.now - self.applied[&question.revision];
                     assert!(age >= LAG.0, "{question:?} comes after {age} ticks");
-                    self.waited = Some(0);
+                    self.asked = Some(self.now);
                     self.open.push(question);
                     self.questions.push(question);
                 }
                 ComparisonOutput::Differs(member) => _ = named.insert(member),
                 ComparisonOutput::Compared(_) => {
-                    let is_over = |waited| waited >= PATIENCE.0 || self.open.is_empty();
-                    assert!(self.waited.is_some_and(is_over), "it ends without {:?}", self.open);
+                    let is_over = |asked| self.now - asked >= PATIENCE.0 || self.open.is_empty();
+                    assert!(self.asked.is_some_and(is_over), "it ends without {:?}", self.open);
                     assert_eq!(named, self.suspects(), "of {}: {:?}", self.members, self.told);
                     self.named += named.len();
-                    (self.waited, self.quiet) = (None, 0);
+                    (self.asked, self.ended) = (None, self.now);
                     self.open.clear();
                     self.told.clear();
                 }

@@ -92,8 +92,8 @@ pub const fn expected(bug: Bug) -> &'static [Invariant] {
         Bug::NewestConnectionWins | Bug::OnlyDialledConnections | Bug::PausesNeverReset => {
             &[Liveness]
         }
-        Bug::PublishedOnce | Bug::StopWaitsForSuccessor | Bug::SilentConnectionsStay => &[Liveness],
-        Bug::PublicationRefused => &[Liveness],
+        Bug::PublishedOnce | Bug::PublicationRefused => &[Liveness],
+        Bug::StopWaitsForSuccessor | Bug::SilentConnectionsStay => &[Liveness],
         Bug::AlarmNotStored => &[ReplicaEquality],
         Bug::RetentionNotWaitedFor => &[Retention],
         Bug::OtherCompactionsCompared | Bug::OtherRoundsCompared => &[SameKeys],

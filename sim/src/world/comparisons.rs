@@ -32,10 +32,15 @@ pub struct SentQuestion {
     pub(super) from: usize,
     /// Which start of its process.
     pub(super) boot: u64,
-    /// The member that is asked.
-    pub(super) to: usize,
-    /// What it is asked.
+    /// Who is asked, and what.
     pub(super) asked: HashQuestion,
+}
+
+impl SentQuestion {
+    /// The member that is asked.
+    pub(super) fn to(self) -> usize {
+        self.asked.member.0 as usize - 1
+    }
 }
 
 /// The comparisons of a process that starts; none if the plan has none.
@@ -79,14 +84,14 @@ impl World {
 
     fn ask_for_hash(&mut self, from: usize, asked: HashQuestion) {
         let Some(boot) = self.hosts[from].boot() else { return };
-        let question = SentQuestion { from, boot, to: asked.member.0 as usize - 1, asked };
+        let question = SentQuestion { from, boot, asked };
         let takes = self.hash_question_takes(question, "hash question");
         self.schedule_after(takes, Event::HashQuestion(question));
     }
 
     /// A question arrives at its member.
     pub(super) fn on_hash_question(&mut self, question: SentQuestion) {
-        let SentQuestion { from, to, asked: HashQuestion { revision, .. }, .. } = question;
+        let (from, to, revision) = (question.from, question.to(), question.asked.revision);
         let store = self.hosts[to].store().filter(|_| from == to || self.network.is_open(from, to));
         let hash = store.and_then(|store| match store.hash_kv(revision, None, usize::MAX) {
             Ok(HashStep::Done(hash)) => Some(hash),
@@ -98,7 +103,7 @@ impl World {
 
     /// The answer to a question arrives.
     pub(super) fn on_hash_answer(&mut self, question: SentQuestion, hash: Option<KvHash>) {
-        let SentQuestion { from, boot, to, asked } = question;
+        let (SentQuestion { from, boot, asked }, to) = (question, question.to());
         if self.is_alive(from, boot) {
             let hash = hash.filter(|_| from == to || self.network.is_open(from, to));
             self.step_comparison(from, ComparisonInput::Told(asked, hash));
@@ -106,7 +111,7 @@ impl World {
     }
 
     fn hash_question_takes(&self, question: SentQuestion, kind: &str) -> Micros {
-        let SentQuestion { from, to, asked: HashQuestion { revision, .. }, .. } = question;
+        let (from, to, revision) = (question.from, question.to(), question.asked.revision);
         let fate = self.fate(kind).of(from as u64).of(to as u64).of(revision.cast_unsigned());
         let settings = &self.plan.settings;
         let late = if fate.named("late").happens(LATE.0) { fate.below(LATE.1) } else { 0 };
