@@ -30,6 +30,7 @@ pub mod explore;
 mod fast_map;
 pub mod fate;
 pub mod history;
+mod ids;
 pub mod in_order;
 pub mod judge;
 pub mod log_model;

@@ -28,6 +28,7 @@ use crate::clock::{MILLI, Micros, SECOND};
 use crate::counters::{Counter, Counters};
 use crate::fast_map::FastMap;
 use crate::fate::Fate;
+use crate::ids::index_of;
 use crate::plan::{FaultKind, Settings};
 
 use connections::{Connections, End};
@@ -148,7 +149,7 @@ impl Network {
         counters: &mut Counters,
         schedule: &mut impl FnMut(Micros, MessageId),
     ) {
-        let (from, to) = (envelope.from.0 as usize - 1, envelope.to.0 as usize - 1);
+        let (from, to) = (index_of(envelope.from), index_of(envelope.to));
         let fate = self.next_fate(&envelope);
         counters.count(Counter::Sent);
         if self.cuts[self.link(from, to)] > 0 {

@@ -30,6 +30,7 @@ use quorate_core::types::{HardState, Index, LogId, NodeId, RequestId, Term, Tick
 use quorate_core::wal::Write;
 
 use crate::fast_map::FastMap;
+use crate::ids::index_of;
 use crate::log_model::{EntryDigest, LogModel, LogWrite};
 use crate::verdict::{Invariant, Violation};
 use commit::Committed;
@@ -43,11 +44,6 @@ use voters::Voters;
 pub(crate) use voters::overlap;
 
 type Check = Result<(), Violation>;
-
-/// The place of a member: ids count from 1.
-fn index_of(node: NodeId) -> usize {
-    node.0 as usize - 1
-}
 
 /// The models of all members, and what they have in common.
 #[derive(Debug)]

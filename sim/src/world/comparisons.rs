@@ -18,6 +18,7 @@ use quorate_core::types::Ticks;
 use super::{Event, Name, World, id};
 use crate::clock::{Micros, SECOND, TICK};
 use crate::counters::Counter;
+use crate::ids::index_of;
 use crate::verdict::{Invariant, Violation};
 
 /// After this, a member that was asked counts as not reached: so short that some answers come in the next round.
@@ -39,7 +40,7 @@ pub struct SentQuestion {
 impl SentQuestion {
     /// The member that is asked.
     pub(super) fn to(self) -> usize {
-        self.asked.member.0 as usize - 1
+        index_of(self.asked.member)
     }
 }
 

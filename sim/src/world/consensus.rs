@@ -24,6 +24,7 @@ use super::read_quorum::arrival;
 use super::{Event, Name, World, told_commit};
 use crate::counters::Counter;
 use crate::fate::fold;
+use crate::ids::index_of;
 use crate::network::{MessageId, Outgoing, encoded};
 use crate::oracle::Turn;
 use crate::plan::{Actor, Moment};
@@ -37,8 +38,8 @@ impl World {
             return;
         }
         self.check_question(&envelope);
-        let member = envelope.to.0 as usize - 1;
-        if !self.is_heard(envelope.from.0 as usize - 1, member) {
+        let member = index_of(envelope.to);
+        if !self.is_heard(index_of(envelope.from), member) {
             return;
         }
         let limit = self.plan.settings.inbox as usize;
@@ -235,7 +236,7 @@ impl World {
     }
 
     pub(super) fn send(&mut self, member: usize, envelope: Envelope, size: usize) {
-        let over = match self.route(member, envelope.to.0 as usize - 1) {
+        let over = match self.route(member, index_of(envelope.to)) {
             Route::Any => None,
             Route::Over(end) => Some(end),
             Route::None => return,

@@ -19,6 +19,7 @@ use quorate_core::types::{NodeId, RequestId};
 use super::refusals::NO_LEASE;
 use super::{Name, World, id};
 use crate::clock::{Micros, SECOND};
+use crate::ids::index_of;
 use crate::verdict::{Invariant, Violation};
 
 /// Whoever has led for so long must have answered what is as old.
@@ -74,7 +75,7 @@ impl World {
     /// Somebody asks for a lease at a member that the leader asks to lead: so the question comes to a leader
     /// that follows already.
     pub(super) fn ask_next_leader(&mut self, to: NodeId) {
-        let member = to.0 as usize - 1;
+        let member = index_of(to);
         if self.lease_questions.oldest(to, self.hosts[member].boots).is_some() {
             return;
         }

@@ -11,6 +11,7 @@
 //! Not here: what such a fault does (`disks.rs`, `lost_stores.rs`).
 
 use super::{Name, World, id};
+use crate::ids::index_of;
 
 impl World {
     /// Whether the cluster can go on if this member loses its data, too.
@@ -43,9 +44,9 @@ impl World {
         let lost = all.filter(|host| is_lost(*host) && !self.is_gone(*host)).count();
         let is_sound =
             |host: usize| !is_lost(host) && !is_leaving(host) && !self.hosts[host].dismissed;
-        self.oracle.voter_sets().all(|voters| {
-            voters.iter().filter(|voter| is_sound(voter.0 as usize - 1)).count() > lost
-        })
+        self.oracle
+            .voter_sets()
+            .all(|voters| voters.iter().filter(|voter| is_sound(index_of(**voter))).count() > lost)
     }
 
     /// Whether the cluster has removed a member: it will never count again.

@@ -17,6 +17,7 @@ use quorate_core::version::Release;
 
 use super::{Name, World, id};
 use crate::counters::Counter;
+use crate::ids::index_of;
 use crate::verdict::{Invariant, Violation};
 
 impl World {
@@ -68,7 +69,7 @@ impl World {
 
     /// The former release ends a connection on which something comes that it does not know.
     pub(super) fn check_question(&mut self, envelope: &Envelope) {
-        let to = envelope.to.0 as usize - 1;
+        let to = index_of(envelope.to);
         let is_new = matches!(envelope.message, Message::AskState { .. } | Message::State { .. });
         if is_new && self.is_former(to) {
             let what = format!("{} does not know {envelope}", Name(to));

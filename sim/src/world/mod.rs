@@ -104,11 +104,12 @@ use quorate_core::api::{Login, TokenId};
 use quorate_core::planted::Bug;
 use quorate_core::raft::{Entry, RoleKind};
 use quorate_core::request::found;
-use quorate_core::types::{ClusterId, HardState, Index, NodeId, Term};
+use quorate_core::types::{ClusterId, HardState, Index, Term};
 
 use crate::clock::{Micros, SECOND};
 use crate::counters::Counters;
 use crate::fate::Fate;
+use crate::ids::id;
 use crate::network::Network;
 use crate::oracle::Oracle;
 use crate::plan::{Actor, Plan};
@@ -428,11 +429,6 @@ impl std::fmt::Display for Name {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "n{}", self.0 + 1)
     }
-}
-
-/// The id of a member: ids count from 1.
-fn id(member: usize) -> NodeId {
-    NodeId(member as u64 + 1)
 }
 
 /// The first entry of every log.

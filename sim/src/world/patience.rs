@@ -17,6 +17,7 @@ use quorate_core::raft::{Envelope, Message};
 use quorate_core::types::{NodeId, Term};
 
 use super::{Name, World};
+use crate::ids::index_of;
 use crate::oracle::Turn;
 use crate::verdict::{Invariant, Violation};
 
@@ -70,7 +71,7 @@ impl World {
     ) -> Result<(), Violation> {
         self.check_silence(member, turn, spoke.is_some(), ticked)?;
         // Who was removed is not listened to any more.
-        let spoke = spoke.filter(|(_, by)| !self.hosts[by.0 as usize - 1].dismissed);
+        let spoke = spoke.filter(|(_, by)| !self.hosts[index_of(*by)].dismissed);
         let least = self.election_timeout().0;
         let patience = &mut self.patience[member];
         if let Some((term, _)) = spoke {

@@ -21,6 +21,7 @@ use super::{Name, World};
 use crate::clock::Micros;
 use crate::counters::Counter;
 use crate::fast_map::FastMap;
+use crate::ids::index_of;
 use crate::verdict::{Invariant, Violation};
 
 /// What is known of read indexes in a run.
@@ -104,14 +105,14 @@ impl World {
         }
         if let Some((_, topic)) = answer(&envelope.message) {
             let boot = self.hosts[member].boots;
-            let to = envelope.to.0 as usize - 1;
+            let to = index_of(envelope.to);
             self.read_indexes.answers.insert((to, topic), (boot, envelope.clone(), size));
         }
         let Some((asker, topic)) = question(&envelope.message) else { return };
         let Some((boot, late, size)) = self.read_indexes.answers.remove(&(member, topic)) else {
             return;
         };
-        let sender = late.from.0 as usize - 1;
+        let sender = index_of(late.from);
         let is_old = answer(&late.message).is_some_and(|(meant_for, _)| meant_for != asker);
         if is_old && self.is_alive(sender, boot) {
             self.counters.count(Counter::LateAnswers);

@@ -20,6 +20,7 @@ use quorate_core::wal::Write;
 
 use super::{World, id};
 use crate::clock::Micros;
+use crate::ids::index_of;
 use crate::oracle::Turn;
 
 /// Who has heard whom.
@@ -38,7 +39,7 @@ pub type Arrival = (usize, Term, Micros);
 /// What a message that was sent then says of who hears whom, if it is one of a leader.
 pub fn arrival(envelope: &Envelope, sent: Micros) -> Option<Arrival> {
     let leads = matches!(envelope.message, Message::Append { .. } | Message::Heartbeat { .. });
-    leads.then(|| (envelope.from.0 as usize - 1, envelope.term, sent))
+    leads.then(|| (index_of(envelope.from), envelope.term, sent))
 }
 
 impl World {
@@ -55,7 +56,7 @@ impl World {
     /// A member sends this. If it is a question to the leader, it follows that one.
     pub(super) fn note_asker(&mut self, member: usize, envelope: &Envelope) {
         if matches!(envelope.message, Message::AskReadIndex { .. }) {
-            self.heard.newest.insert((envelope.to.0 as usize - 1, member), self.now);
+            self.heard.newest.insert((index_of(envelope.to), member), self.now);
         }
     }
 
@@ -74,7 +75,7 @@ impl World {
     pub(super) fn is_confirmed(&self, since: Micros) -> bool {
         let confirms = |(leader, counts): (usize, &Configuration)| {
             let heard = |to| self.heard.newest.get(&(leader, to)).is_some_and(|at| *at >= since);
-            counts.is_quorum(|node| node == id(leader) || heard(node.0 as usize - 1))
+            counts.is_quorum(|node| node == id(leader) || heard(index_of(node)))
         };
         let present = (0..self.hosts.len()).map(|it| (it, self.oracle.configuration_of(it)));
         let former = self.heard.former.iter().filter(|(.., until)| *until >= since);

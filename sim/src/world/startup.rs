@@ -27,6 +27,7 @@ use super::liveness::Phase;
 use super::{Event, Name, World, id};
 use crate::clock::{Micros, SECOND, TICK};
 use crate::counters::Counter;
+use crate::ids::index_of;
 use crate::verdict::{Invariant, Violation};
 
 /// How often a member that has not joined is told the time.
@@ -188,7 +189,7 @@ impl World {
                 Some(JoinReply::Refused(_)) => refuse += 1,
                 // One that has gone may have answered before it had joined itself.
                 Some(JoinReply::Remembered { joined: false, .. } | JoinReply::CannotTell)
-                | None => match self.hosts[other.0 as usize - 1].retired {
+                | None => match self.hosts[index_of(other)].retired {
                     true => lost += 1,
                     false => return false,
                 },
@@ -207,7 +208,7 @@ impl World {
         for output in out {
             match output {
                 Output::Ask(to) => {
-                    let to = to.0 as usize - 1;
+                    let to = index_of(to);
                     let question = JoinQuestion { from: member, boot, to };
                     self.schedule_after(
                         self.question_takes(question, "question"),
@@ -231,8 +232,7 @@ impl World {
             return Ok(());
         };
         let tried = std::mem::take(&mut process.tried);
-        let others: Vec<usize> =
-            asking.1.answers().map(|(other, _)| other.0 as usize - 1).collect();
+        let others: Vec<usize> = asking.1.answers().map(|(other, _)| index_of(other)).collect();
         let remembered = directory.and_then(|directory| self.remembered.get(&directory));
         // A founder that comes after another one has promised something may have lost what it had itself.
         let is_late = |answer| matches!(answer, Some(JoinReply::Remembered { founder: false, .. }));
@@ -388,7 +388,7 @@ impl World {
         let status = Status { planted: self.planted, ..status };
         let met = self.change_roster(member, |roster| roster.meet(said, status))?;
         if met.is_ok() {
-            self.introduced.insert((member, said.member.0 as usize - 1), said.start);
+            self.introduced.insert((member, index_of(said.member)), said.start);
         }
         Some(met)
     }

@@ -30,6 +30,7 @@ use super::{Name, World};
 use crate::clock::{MILLI, Micros, TICK};
 use crate::fast_map::FastMap;
 use crate::fate::fold;
+use crate::ids::index_of;
 use crate::oracle::Turn;
 use crate::verdict::{Invariant, Violation};
 
@@ -181,7 +182,7 @@ impl World {
         let is_part =
             matches!(envelope.message, Message::Snapshot { .. } | Message::SnapshotKept { .. });
         peace.sent += u64::from(!is_part || !peace.parts.insert(digest));
-        let to = &self.hosts[envelope.to.0 as usize - 1];
+        let to = &self.hosts[index_of(envelope.to)];
         // It still gets the log for two election timeouts, so that it learns of its removal.
         let farewell = 3 * self.plan.settings.election;
         if to.removed && to.turned_away.is_none_or(|since| since + farewell < self.now) {
@@ -275,7 +276,7 @@ impl World {
         let applied = turn.after.applied.0 as usize;
         for order in orders {
             let Order::Capture { to, offset, .. } = *order else { continue };
-            let (now, receiver) = (self.now, &self.hosts[to.0 as usize - 1]);
+            let (now, receiver) = (self.now, &self.hosts[index_of(to)]);
             if offset == 0 && self.is_at_peace() && receiver.process.is_none() {
                 let what = format!("{} begins a snapshot for {to}, which is down", Name(member));
                 return Violation::of(Invariant::Thrift, what);

@@ -30,6 +30,7 @@ use super::liveness::Phase;
 use super::{Event, Name, World, id};
 use crate::clock::{MILLI, Micros, SECOND};
 use crate::counters::Counter;
+use crate::ids::index_of;
 use crate::oracle::Turn;
 use crate::verdict::{Invariant, Violation};
 
@@ -246,7 +247,7 @@ impl World {
     pub(super) fn version_is_settled(&self) -> bool {
         let store = self.leader().and_then(|leader| self.hosts[leader].store());
         let Some(store) = store.filter(|_| self.has_versions()) else { return true };
-        let listed = || store.members().iter().map(|member| NodeId(member.id).0 as usize - 1);
+        let listed = || store.members().iter().map(|member| index_of(NodeId(member.id)));
         let runs = listed().filter_map(|member| self.versions.runs.get(&member));
         let earliest = runs.map(|(release, _)| *release).min();
         let ClusterVersion { release, target } = store.version();
