@@ -61,6 +61,13 @@ pub fn coverage(args: &CoverageArgs) -> Answer {
     if !is_counting() {
         return Err(CliError("this build counts nothing: use make coverage".to_owned()));
     }
+    let lines = |reached: &Reached| {
+        lines(reached).map_err(|why| CliError(format!("no debug information: {why}")))
+    };
+    if lines(&Reached::default())?.is_empty() {
+        let why = "this build has no line tables: use make coverage, and do not strip the program";
+        return Err(CliError(why.to_owned()));
+    }
     let mut explained = Explained::read().map_err(CliError)?;
     let reached = Mutex::new(Reached::default());
     let bar = progress(args.seeds.end.saturating_sub(args.seeds.start), "seeds");
@@ -75,8 +82,7 @@ pub fn coverage(args: &CoverageArgs) -> Answer {
     unlike.iter().for_each(|seed| say!("seed {seed} runs otherwise if somebody reads it"));
     let mut reached = reached.into_inner().unwrap_or_else(PoisonError::into_inner);
     reached.take_up();
-    let files = lines(&reached).map_err(|why| CliError(format!("no debug information: {why}")))?;
-    show(&files, &mut explained);
+    show(&lines(&reached)?, &mut explained);
     Ok(tally.failures.is_empty() && unlike.is_empty())
 }
 
