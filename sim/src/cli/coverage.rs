@@ -10,27 +10,26 @@
 //! `source.rs` says. What no seed can reach counts as not reached, and is not printed if the list in
 //! `explained.rs` has a reason for it.
 //!
-//! Not here: the counters (`quorate-reached`).
+//! Not here: the counters (`quorate-reached`), and who runs the seeds (`workers.rs`).
 
 mod explained;
 mod source;
+mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
 use std::{fmt, fs};
 
 use addr2line::Context;
 use addr2line::gimli::{Dwarf, EndianSlice, NativeEndian, SectionId};
 use clap::Args;
 use object::{File, Object as _, ObjectSection as _};
-use quorate_reached::{Reached, is_counting, places};
-use quorate_sim::sweep::Sweep;
-use quorate_sim::{Engine, Plan};
+use quorate_reached::{is_counting, places};
 
-use crate::{Answer, CliError, progress, seeds};
+use crate::{Answer, CliError, seeds};
 
 use explained::Explained;
+use workers::Worker;
 
 /// What is looked at.
 const ROOT: &str = "core/src/";
@@ -42,15 +41,14 @@ const ELSEWHERE: [(&str, &str); 2] = [
     ("core/src/proxy/", "core/tests/suite/proxy/"),
 ];
 
-/// One in so many seeds is run once more as `make sim` does it, with somebody who reads each line.
-const READ: usize = 100;
-
 /// What to run.
 #[derive(Args)]
 pub struct CoverageArgs {
     /// The seeds, as 1..1000 (the end is not included).
     #[arg(long, value_parser = seeds, default_value = "1..10001")]
     seeds: Range<u64>,
+    #[command(flatten)]
+    worker: Option<Worker>,
 }
 
 /// Of each line that has code, whether each part of it was reached, by column.
@@ -61,40 +59,25 @@ pub fn coverage(args: &CoverageArgs) -> Answer {
     if !is_counting() {
         return Err(CliError("this build counts nothing: use make coverage".to_owned()));
     }
-    let lines = |reached: &Reached| {
+    if let Some(worker) = args.worker {
+        return Ok(worker.work(&args.seeds));
+    }
+    let lines = |reached: &BTreeSet<usize>| {
         lines(reached).map_err(|why| CliError(format!("no debug information: {why}")))
     };
-    if lines(&Reached::default())?.is_empty() {
+    if lines(&BTreeSet::new())?.is_empty() {
         let why = "this build has no line tables: use make coverage, and do not strip the program";
         return Err(CliError(why.to_owned()));
     }
     let mut explained = Explained::read().map_err(CliError)?;
-    let reached = Mutex::new(Reached::default());
-    let bar = progress(args.seeds.end.saturating_sub(args.seeds.start), "seeds");
-    let tally = Sweep::new(args.seeds.clone(), Engine::Raw).run(|| {
-        reached.lock().unwrap_or_else(PoisonError::into_inner).take_up();
-        bar.inc(1);
-    });
-    let unlike: Vec<u64> =
-        args.seeds.clone().step_by(READ).filter(|seed| !reads_the_same(*seed)).collect();
-    bar.finish_and_clear();
-    tally.failures.iter().for_each(|failure| say!("{failure}"));
-    unlike.iter().for_each(|seed| say!("seed {seed} runs otherwise if somebody reads it"));
-    let mut reached = reached.into_inner().unwrap_or_else(PoisonError::into_inner);
-    reached.take_up();
-    show(&lines(&reached)?, &mut explained);
-    Ok(tally.failures.is_empty() && unlike.is_empty())
-}
-
-/// Whether a run is the same if somebody reads what happens, and whether that can be read.
-fn reads_the_same(seed: u64) -> bool {
-    let reader = |line: &str| assert!(!line.contains('\n'), "{line:?} is more than a line");
-    let run = |reader| quorate_sim::run(Plan::draw(seed), Engine::Raw, None, reader).hash;
-    run(Some(Box::new(reader))) == run(None)
+    let outcome = workers::run(&args.seeds)
+        .map_err(|why| CliError(format!("a process that runs seeds has failed: {why}")))?;
+    show(&lines(&outcome.reached)?, &mut explained);
+    Ok(outcome.passed)
 }
 
 /// The lines of each file of the core.
-fn lines(reached: &Reached) -> Result<BTreeMap<String, Lines>, Box<dyn std::error::Error>> {
+fn lines(reached: &BTreeSet<usize>) -> Result<BTreeMap<String, Lines>, Box<dyn std::error::Error>> {
     let bytes = fs::read(std::env::current_exe()?)?;
     let program = File::parse(&*bytes)?;
     let section = |id: SectionId| -> Result<_, object::Error> {
@@ -105,7 +88,7 @@ fn lines(reached: &Reached) -> Result<BTreeMap<String, Lines>, Box<dyn std::erro
     let program = Context::from_dwarf(Dwarf::load(section)?)?;
     let places = places().into_iter().enumerate().filter(|(_, place)| *place > 0);
     let mut stretches: Vec<(u64, bool)> =
-        places.map(|(counter, place)| (place as u64, reached.has(counter))).collect();
+        places.map(|(counter, place)| (place as u64, reached.contains(&counter))).collect();
     stretches.sort_unstable();
     let mut files: BTreeMap<String, Lines> = BTreeMap::new();
     for pair in stretches.windows(2) {
