@@ -1,6 +1,7 @@
 //! Backups that are made in steps, while the store goes on changing; and the way back.
 
 use bytes::Bytes;
+use quorate_core::api::authpb::permission::Type;
 use quorate_core::api::etcdserverpb::{AuthRoleAddRequest, LeaseGrantRequest, Member};
 use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::wire::command::Action;
@@ -14,7 +15,7 @@ use quorate_core::store::{
 use quorate_core::types::{ClusterId, Index, Term};
 
 use crate::store::support::Node;
-use crate::store::users::add_user;
+use crate::store::users::{add_role, add_user, allow};
 
 /// The file, if nothing happens meanwhile.
 pub fn at_once(store: &Store) -> Vec<u8> {
@@ -205,6 +206,26 @@ fn an_empty_record_is_no_key() {
     file[place - 4..place].fill(0); // the length of the value
     let summary = Summary::read(&Database::open(Bytes::from(file)).unwrap()).unwrap();
     assert_eq!((summary.keys, summary.revision), (0, 2));
+}
+
+/// etcd may hold a range twice in a role (AU-4).
+#[test]
+fn a_role_with_a_range_twice_permits_what_either_does() {
+    use Type::{Read, Readwrite, Write};
+    for (one, other, both) in
+        [(Read, Write, Readwrite), (Readwrite, Read, Readwrite), (Read, Read, Read)]
+    {
+        let mut node = Node::new();
+        node.answer(add_role("dev")).unwrap();
+        node.answer(allow("dev", one.into(), "key-1", "")).unwrap();
+        node.answer(allow("dev", other.into(), "key-2", "")).unwrap();
+        let mut file = at_once(&node.store);
+        let place = file.windows(5).position(|here| here == b"key-2").unwrap();
+        file[place + 4] = b'1';
+        let permissions = restore(file, None).unwrap().role("dev").unwrap().perm;
+        let kinds: Vec<i32> = permissions.iter().map(|it| it.perm_type).collect();
+        assert_eq!(kinds, [i32::from(both)], "{one:?} and {other:?}");
+    }
 }
 
 /// Since version 3.6, etcd says so itself.

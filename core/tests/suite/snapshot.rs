@@ -4,7 +4,10 @@
 use bytes::Bytes;
 use quorate_core::api::etcdserverpb::LeaseGrantRequest;
 use quorate_core::api::wire::command::Action;
-use quorate_core::snap::{Chunk, IncomingId, Opening, Piece, SnapshotFiles, SnapshotRoom};
+use quorate_core::member::Input;
+use quorate_core::snap::{
+    Chunk, IncomingId, Opening, OutgoingId, Piece, SnapshotFiles, SnapshotRoom,
+};
 use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter};
 use quorate_core::store::{Loader, Reader, Refill, RefillStep, Store};
 use quorate_core::types::{ClusterId, Index, LogId, NodeId, Term};
@@ -107,6 +110,21 @@ fn a_snapshot_that_was_changed_is_refused() {
 }
 
 /// Its bytes say that this was all, and its sender says that more follows.
+#[test]
+fn no_part_is_captured_of_a_store_that_has_replaced_the_first_one() {
+    let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
+    let mut snapshotter = Snapshotter::new(identity, 300, SnapshotFiles::default(), None);
+    let (first, second, outgoing) = (filled(300).store, filled(300).store, OutgoingId(1));
+    let Some(Input::Captured { chunk, .. }) = snapshotter.capture(&first, outgoing, 0) else {
+        panic!("there is no first part");
+    };
+    let offset = chunk.bytes.len() as u64;
+    assert!(snapshotter.capture(&second, outgoing, offset).is_none());
+    // If the capture was released meanwhile, a new one is not taken for it.
+    snapshotter.release(outgoing);
+    assert!(snapshotter.capture(&second, outgoing, offset).is_none());
+}
+
 #[test]
 fn a_snapshot_that_goes_on_behind_its_end_is_refused() {
     let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
