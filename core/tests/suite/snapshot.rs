@@ -109,7 +109,6 @@ fn a_snapshot_that_was_changed_is_refused() {
     assert!(foreign.part(&good[0]).is_err(), "a snapshot of another cluster");
 }
 
-/// Its bytes say that this was all, and its sender says that more follows.
 #[test]
 fn no_part_is_captured_of_a_store_that_has_replaced_the_first_one() {
     let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
@@ -125,6 +124,7 @@ fn no_part_is_captured_of_a_store_that_has_replaced_the_first_one() {
     assert!(snapshotter.capture(&second, outgoing, offset).is_none());
 }
 
+/// Its bytes say that this was all, and its sender says that more follows.
 #[test]
 fn a_snapshot_that_goes_on_behind_its_end_is_refused() {
     let identity = Identity { cluster: CLUSTER, member: NodeId(1) };
