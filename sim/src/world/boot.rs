@@ -279,6 +279,7 @@ impl World {
             log_ins: PendingLogIns::new(),
             open_pages: BTreeMap::new(),
             calls: VecDeque::new(),
+            member_changes: 0,
             limits,
         })
     }

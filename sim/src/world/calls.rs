@@ -41,6 +41,8 @@ pub enum CallOrigin {
     Stream(usize, Stream),
     /// Somebody who looks at members but is no client of the plan.
     Observer,
+    /// An operator who changes the members.
+    MemberChange,
     /// Somebody who reads with every field, next to the client's call of this number.
     FieldRead(u32),
     /// Somebody who asks for what cannot be, next to the client's call of this number.
@@ -74,6 +76,7 @@ impl CallOrigin {
             Self::Client(..)
             | Self::Stream(..)
             | Self::Observer
+            | Self::MemberChange
             | Self::FieldRead(_)
             | Self::Nonsense(_)
             | Self::Roles(_)

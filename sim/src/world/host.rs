@@ -193,6 +193,8 @@ pub struct Running {
     pub log_ins: PendingLogIns,
     pub open_pages: OpenPages,
     pub calls: VecDeque<PendingCall>,
+    /// How many changes of the members it was asked for, and has not answered.
+    pub member_changes: usize,
     pub limits: Limits,
 }
 
@@ -273,6 +275,12 @@ impl Host {
             Some(Stage::Running(running)) => running.waiters.len(),
             Some(Stage::Founding | Stage::Repairing(_) | Stage::Asking(_)) | None => 0,
         }
+    }
+
+    /// Whether an operator waits here for a change of the members.
+    pub fn changes_members(&self) -> bool {
+        let stage = self.process.as_ref().map(|process| &process.stage);
+        matches!(stage, Some(Stage::Running(running)) if running.member_changes > 0)
     }
 
     /// Notes when an actor runs next. None if it is to run already, or if there is no process.

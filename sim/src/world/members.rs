@@ -10,16 +10,18 @@
 
 use std::collections::BTreeSet;
 
+use quorate_core::api::Failure;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::member_change::Change;
 use quorate_core::api::wire::{Command, MemberChange};
-use quorate_core::router::Request;
+use quorate_core::router::{Request, Response};
 use quorate_core::startup::Refusal;
 use quorate_core::store::{Effects, Store};
 use quorate_core::types::NodeId;
 
-use super::host::DataDirectory;
+use super::calls::CallOrigin;
+use super::host::{DataDirectory, Host};
 use super::{Event, Name, World, id};
 use crate::clock::{Micros, SECOND};
 use crate::counters::Counter;
@@ -68,7 +70,19 @@ impl World {
         let Some(asked) = self.leader().or_else(|| (0..self.hosts.len()).find(runs)) else {
             return;
         };
-        self.ask_as_operator(asked, Request::ChangeMembers(change));
+        let call = self.call_of_operator(Request::ChangeMembers(change));
+        self.put_call(asked, CallOrigin::MemberChange, call);
+        if let Some(running) = self.hosts[asked].running() {
+            running.member_changes += 1;
+        }
+    }
+
+    /// A member answers such an operator.
+    pub(super) fn change_answered(&mut self, member: usize, told: Result<Response, Failure>) {
+        if let Some(running) = self.hosts[member].running() {
+            running.member_changes -= 1;
+        }
+        self.observe(member, told);
     }
 
     /// Somebody starts a removed member again, with the data that it has.
@@ -158,8 +172,12 @@ impl World {
         host.turned_away.get_or_insert(self.now);
     }
 
-    /// Whether every member that should count does, and nobody is about to leave.
+    /// Whether every member that should count does, and nobody is about to leave. A change without an answer may still
+    /// reach the leader seconds after the faults, and make it hand over.
     pub(super) fn members_are_settled(&self) -> bool {
+        if self.hosts.iter().any(Host::changes_members) {
+            return false;
+        }
         let Some(store) = self.leader().and_then(|leader| self.hosts[leader].store()) else {
             return false;
         };

@@ -53,9 +53,14 @@ impl World {
 
     /// An operator, who may do everything, asks a member for this.
     pub(super) fn ask_as_operator(&mut self, member: usize, request: Request) {
+        let call = self.call_of_operator(request);
+        self.put_call(member, CallOrigin::Observer, call);
+    }
+
+    /// A call with all rights.
+    pub(super) fn call_of_operator(&self, request: Request) -> Call {
         let credentials = self.credentials_of_root();
-        let caller = Caller::Client { needs_leader: false, credentials };
-        self.put_call(member, CallOrigin::Observer, Call { caller, request });
+        Call { caller: Caller::Client { needs_leader: false, credentials }, request }
     }
 
     /// Clients of a plan leave learners alone. Somebody reads at one that has just started.

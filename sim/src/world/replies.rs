@@ -59,6 +59,7 @@ impl World {
             }
             CallOrigin::Lock(call, _) => self.lock_answered(call, told),
             CallOrigin::Observer => self.observe(member, told),
+            CallOrigin::MemberChange => self.change_answered(member, told),
             CallOrigin::FieldRead(number) => self.judge_field_read(member, number, told),
             CallOrigin::Nonsense(number) => self.judge_nonsense(member, number, &told),
             CallOrigin::Roles(number) => self.judge_roles(member, number, &told),
@@ -131,6 +132,7 @@ impl World {
             }
             CallOrigin::Stream(client, stream) => self.refuse_stream((client, stream)),
             CallOrigin::Observer
+            | CallOrigin::MemberChange
             | CallOrigin::FieldRead(_)
             | CallOrigin::Nonsense(_)
             | CallOrigin::Roles(_)
