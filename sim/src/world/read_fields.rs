@@ -24,7 +24,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::{Failure, Refusal};
-use quorate_core::router::{Call, Caller, Request, Response};
+use quorate_core::router::{Request, Response};
 use quorate_core::store::{InParts, Step};
 
 use super::calls::CallOrigin;
@@ -65,9 +65,8 @@ impl World {
         } else {
             Request::Range(range)
         };
-        let credentials = self.credentials_of_root();
-        let caller = Caller::Client { needs_leader: false, credentials };
-        self.put_call(member, CallOrigin::FieldRead(number), Call { caller, request });
+        let call = self.call_of_operator(request);
+        self.put_call(member, CallOrigin::FieldRead(number), call);
     }
 
     /// Such a read was answered, right after its member has looked at its store.

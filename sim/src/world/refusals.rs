@@ -19,7 +19,7 @@ mod users;
 pub(super) use keys::NO_LEASE;
 
 use quorate_core::api::{Failure, Refusal};
-use quorate_core::router::{Call, Caller, Request, Response};
+use quorate_core::router::{Request, Response};
 
 use super::calls::CallOrigin;
 use super::{Name, World};
@@ -39,9 +39,8 @@ impl World {
             return;
         }
         let (request, _) = self.nonsense(number);
-        let credentials = self.credentials_of_root();
-        let caller = Caller::Client { needs_leader: false, credentials };
-        self.put_call(member, CallOrigin::Nonsense(number), Call { caller, request });
+        let call = self.call_of_operator(request);
+        self.put_call(member, CallOrigin::Nonsense(number), call);
     }
 
     /// The request next to the call of this number.

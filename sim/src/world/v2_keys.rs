@@ -87,9 +87,8 @@ impl World {
         };
         // What is judged depends on what was asked, and not on how the model goes on.
         let since = if let Request::V2Wait(wait) = &request { wait.since } else { 0 };
-        let credentials = self.credentials_of_root();
-        let caller = Caller::Client { needs_leader: false, credentials };
-        self.put_call(member, CallOrigin::V2(number, since), Call { caller, request });
+        let call = self.call_of_operator(request);
+        self.put_call(member, CallOrigin::V2(number, since), call);
     }
 
     /// Which events members keep for those who wait.
