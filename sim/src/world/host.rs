@@ -238,24 +238,25 @@ impl Host {
         self.process.as_mut()?.running()
     }
 
-    pub fn peer_links(&self) -> Option<&BTreeMap<usize, PeerLink>> {
+    /// Like [`Self::running`], to look at.
+    pub fn as_running(&self) -> Option<&Running> {
         match &self.process.as_ref()?.stage {
-            Stage::Running(running) => Some(&running.peer_links),
+            Stage::Running(running) => Some(running),
             Stage::Founding | Stage::Repairing(_) | Stage::Asking(_) => None,
         }
+    }
+
+    pub fn peer_links(&self) -> Option<&BTreeMap<usize, PeerLink>> {
+        Some(&self.as_running()?.peer_links)
     }
 
     /// When its hub last had watchers that were behind.
     pub fn hub_behind_at(&self) -> Option<Micros> {
-        let Stage::Running(running) = &self.process.as_ref()?.stage else { return None };
-        running.hub.behind_at
+        self.as_running()?.hub.behind_at
     }
 
     pub fn view(&self) -> Option<View> {
-        match &self.process.as_ref()?.stage {
-            Stage::Running(running) => Some(running.view),
-            Stage::Founding | Stage::Repairing(_) | Stage::Asking(_) => None,
-        }
+        Some(self.as_running()?.view)
     }
 
     pub fn leads(&self) -> bool {
@@ -263,24 +264,17 @@ impl Host {
     }
 
     pub fn store(&self) -> Option<&Store> {
-        match &self.process.as_ref()?.stage {
-            Stage::Running(running) => Some(&running.store),
-            Stage::Founding | Stage::Repairing(_) | Stage::Asking(_) => None,
-        }
+        Some(&self.as_running()?.store)
     }
 
     /// How many calls have no answer yet.
     pub fn waiting(&self) -> usize {
-        match self.process.as_ref().map(|process| &process.stage) {
-            Some(Stage::Running(running)) => running.waiters.len(),
-            Some(Stage::Founding | Stage::Repairing(_) | Stage::Asking(_)) | None => 0,
-        }
+        self.as_running().map_or(0, |running| running.waiters.len())
     }
 
     /// Whether an operator waits here for a change of the members.
     pub fn changes_members(&self) -> bool {
-        let stage = self.process.as_ref().map(|process| &process.stage);
-        matches!(stage, Some(Stage::Running(running)) if running.member_changes > 0)
+        self.as_running().is_some_and(|running| running.member_changes > 0)
     }
 
     /// Notes when an actor runs next. None if it is to run already, or if there is no process.

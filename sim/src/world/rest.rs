@@ -31,7 +31,7 @@ impl World {
     }
 
     fn left_over_at(&self, host: &Host) -> Option<(&'static str, u64)> {
-        let Stage::Running(running) = &host.process.as_ref()?.stage else { return None };
+        let running = host.as_running()?;
         if let Some((what, count)) = running.consensus.under_way().next() {
             return Some((what, count as u64));
         }
