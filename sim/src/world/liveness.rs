@@ -3,7 +3,7 @@
 //! ```text
 //!   Safety        the time of the faults
 //!   Leader        all members know one leader
-//!   Pending       the plan's clients and operators are answered, and all members are listed with their URLs
+//!   Pending       clients' calls and changes of the members are answered, and all members are listed with their URLs
 //!   Probing       each member has served a put and a read
 //!   Disturbed     a follower is disturbed, and the others do not notice (only in some runs)
 //!   CatchingUp    a follower that was cut off catches up while others write (only in some runs)
