@@ -11,12 +11,14 @@ pub fn decoded(bytes: &[u8]) -> String {
     }
 }
 
-fn of_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
+/// Decodes UTF-16 in the byte order of `unit`.
+pub fn of_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
     String::from_utf16_lossy(&units)
 }
 
-fn of_bytes(bytes: &[u8]) -> String {
+/// Decodes UTF-8, or else Latin-1.
+pub fn of_bytes(bytes: &[u8]) -> String {
     match str::from_utf8(bytes) {
         Ok(text) => text.to_owned(),
         Err(_) => bytes.iter().map(|byte| char::from(*byte)).collect(),

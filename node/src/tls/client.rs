@@ -7,6 +7,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::sign::SingleCertAndKey;
 
 use super::reload::Reloaded;
 use super::{Options, explain, files, trust};
@@ -45,9 +46,10 @@ fn configure(options: &Options, protocol: &[u8]) -> Result<ClientConfig, String>
         .with_custom_certificate_verifier(trust::of_servers(options)?);
     let mut config = match options.outgoing.as_ref().or(options.own.as_ref()) {
         None => builder.with_no_client_auth(),
-        Some(pair) => builder
-            .with_client_auth_cert(files::certificates(&pair.certificate)?, files::key(&pair.key)?)
-            .map_err(|error| super::server::mismatch(pair, &error))?,
+        Some(pair) => {
+            let identity = files::identity(pair)?;
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
+        }
     };
     // A resumed session shows no certificate, and would outlive it.
     config.resumption = Resumption::disabled();

@@ -1,11 +1,14 @@
 //! Says in words why a TLS connection did not come about.
 
 use std::io;
+use std::sync::Arc;
 
-use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
+use tokio_rustls::rustls::{AlertDescription, CertificateError, Error, OtherError};
 
-/// How the library calls a certificate without extensions.
-const OLD: &str = "UnsupportedCertVersion";
+/// Rejects a certificate for a reason that rustls has no variant for.
+pub fn rejection(reason: impl Into<String>) -> CertificateError {
+    CertificateError::Other(OtherError(Arc::new(io::Error::other(reason.into()))))
+}
 
 /// The reason for a failed handshake.
 pub fn explain(error: &io::Error) -> String {
@@ -38,24 +41,21 @@ fn of_tls(error: &Error) -> String {
 }
 
 /// The reason why a certificate is refused.
-pub fn of_certificate(why: &CertificateError) -> String {
+fn of_certificate(why: &CertificateError) -> String {
     match why {
         CertificateError::UnknownIssuer => {
             "its certificate is not from a trusted authority".to_owned()
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "its certificate has expired".to_owned()
+            "its certificate has expired, or a CA in its chain has".to_owned()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "its certificate is not valid yet: are both clocks right?".to_owned()
+            "its certificate or a CA in its chain is not valid yet: are both clocks right?".to_owned()
         }
         CertificateError::Revoked => "its certificate was revoked".to_owned(),
-        CertificateError::NotValidForName => {
-            "its certificate is not for the name under which it was reached".to_owned()
-        }
         CertificateError::NotValidForNameContext { expected, presented } => format!(
             "its certificate is for {}, not for {}",
-            if presented.is_empty() { "no name".to_owned() } else { presented.join(", ") },
+            presented.join(", "),
             expected.to_str()
         ),
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
@@ -63,11 +63,7 @@ pub fn of_certificate(why: &CertificateError) -> String {
              connects, and serverAuth for who is connected to"
                 .to_owned()
         }
-        CertificateError::Other(other) if other.0.to_string() == OLD => {
-            "its certificate is of version 1: issue it again with extensions (openssl x509 -req \
-             -extfile)"
-                .to_owned()
-        }
+        CertificateError::BadEncoding => "its certificate chain is malformed".to_owned(),
         CertificateError::Other(other) => format!("its certificate is refused: {}", other.0),
         other => format!("its certificate is refused: {other}"),
     }
@@ -80,7 +76,9 @@ fn of_alert(alert: AlertDescription) -> String {
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
             "does not accept our certificate"
         }
-        AlertDescription::CertificateExpired => "says that our certificate has expired",
+        AlertDescription::CertificateExpired => {
+            "says that our certificate has expired, or a CA in its chain has"
+        }
         AlertDescription::CertificateRevoked => "says that our certificate was revoked",
         AlertDescription::CertificateRequired | AlertDescription::NoCertificate => {
             "asks for a certificate, and none was shown"

@@ -5,14 +5,17 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use tokio_rustls::rustls::RootCertStore;
+use tokio_rustls::rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
 };
+use tokio_rustls::rustls::sign::CertifiedKey;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
 use super::names::{Issue, issuer};
+use super::signatures::KEY_TYPES;
+use super::{Pair, der};
 use crate::text_file::decoded;
 
 /// The first byte of what is in DER, and of no text.
@@ -23,7 +26,12 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
     let bytes = read(path)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     match found {
-        Ok(list) if !list.is_empty() => Ok(list),
+        Ok(list) if !list.is_empty() => match list.iter().position(|it| der::parse(it).is_err()) {
+            Some(index) => {
+                Err(format!("certificate {} in {} is not valid X.509", index + 1, path.display()))
+            }
+            None => Ok(list),
+        },
         Ok(_) if X509Certificate::from_der(&bytes).is_ok() => Err(format!(
             "{} is in DER, not in PEM: openssl x509 -inform der -in {0} -out NEW.pem",
             path.display()
@@ -136,19 +144,20 @@ pub fn authorities(path: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, 
     certificates(path)
 }
 
-/// Makes a store of authorities. One that cannot be read is refused, unless they are the system's.
-pub fn store(
-    authorities: &[CertificateDer<'static>],
-    path: Option<&Path>,
-) -> Result<RootCertStore, String> {
-    let mut store = RootCertStore::empty();
-    for authority in authorities {
-        let added = store.add(authority.clone());
-        if let (Err(error), Some(path)) = (added, path) {
-            return Err(format!("a certificate in {} cannot be used: {error}", path.display()));
-        }
+/// Reads a certificate chain and its private key, and checks that they match.
+pub fn identity(pair: &Pair) -> Result<CertifiedKey, String> {
+    let (certificate_path, key_path) = (pair.certificate.display(), pair.key.display());
+    let chain = certificates(&pair.certificate)?;
+    let key = any_supported_type(&key(&pair.key)?)
+        .map_err(|_| format!("the key in {key_path} cannot be used: it must be {KEY_TYPES}"))?;
+    let matches = der::parse(&chain[0])
+        .is_ok_and(|leaf| key.public_key().as_deref() == Some(leaf.public_key().raw));
+    if !matches {
+        return Err(format!(
+            "the key in {key_path} does not belong to the certificate in {certificate_path}"
+        ));
     }
-    Ok(store)
+    Ok(CertifiedKey::new(chain, key))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {

@@ -5,22 +5,24 @@
 //!                |                  ClientConfig --> connections that are made       client.rs
 //!                |                       ^
 //!                |                       +-- made anew when a file has changed       reload.rs
-//!                +--> trust.rs: issuers, revocation, allowed names (names.rs)
+//!                +--> trust.rs: the chain (chain.rs), revocation, allowed names (names.rs)
 //! ```
-//! The meaning of each option is that of etcd. A certificate that stands in the list of trusted ones
-//! is accepted even if it is marked as an authority: so are the self-signed ones of many guides.
+//! Each option has the same meaning as in etcd.
 //!
 //! Not here: which URLs ask for TLS (`serve/config/`), who a certificate logs in.
 
 mod addresses;
+mod aws_lc;
+mod chain;
 pub mod client;
+mod der;
 mod explain;
 pub mod files;
 pub mod generated;
-mod marked;
 pub mod names;
 mod reload;
 pub mod server;
+pub mod signatures;
 mod trust;
 
 pub use self::explain::{explain, refusal};

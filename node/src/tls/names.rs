@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use tokio_rustls::rustls::client::verify_server_name;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::server::ParsedCertificate;
-use tokio_rustls::rustls::{CertificateError, Error};
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Name};
+
+use crate::text_file::{of_bytes, of_utf16};
 
 /// The names that a certificate is valid for.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -55,16 +55,20 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
 /// The common name of a certificate's subject. Of several, the last one counts, as in etcd.
 pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    let name = parsed.subject().iter_common_name().last()?.as_str().ok()?.to_owned();
-    Some(name)
+    let name = parsed.subject().iter_common_name().last()?;
+    match name.attr_value().tag() {
+        Tag::BmpString => Some(of_utf16(name.as_slice(), u16::from_be_bytes)),
+        Tag::TeletexString => Some(of_bytes(name.as_slice())),
+        _ => name.as_str().ok().map(str::to_owned),
+    }
 }
 
 /// Why a certificate is not valid now, if it is not.
 pub fn not_valid(certificate: &CertificateDer<'_>) -> Option<String> {
-    check_time(certificate, UnixTime::now()).err()?;
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let validity = parsed.validity();
-    Some(format!("is valid from {} to {}", validity.not_before, validity.not_after))
+    (!validity.is_valid())
+        .then(|| format!("is valid from {} to {}", validity.not_before, validity.not_after))
 }
 
 /// What revocation lists know a certificate by: its issuer's name and its serial number.
@@ -86,27 +90,22 @@ pub fn issue(certificate: &CertificateDer<'_>) -> Option<Issue> {
     Some((issuer(parsed.issuer()), parsed.raw_serial().to_vec()))
 }
 
-/// Checks the validity of a certificate whose issuer need not be checked.
-pub fn check_time(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
-    let (_, parsed) = X509Certificate::from_der(certificate)
-        .map_err(|_| Error::InvalidCertificate(CertificateError::BadEncoding))?;
-    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    let validity = parsed.validity();
-    if now < validity.not_before.timestamp() {
-        return Err(Error::InvalidCertificate(CertificateError::NotValidYet));
+/// Whether a certificate is valid for a host. As in Go, the common name is ignored.
+pub fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let Names { hosts, addresses } = names_in(certificate);
+    match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(address) => addresses.iter().any(|it| it.to_canonical() == address.to_canonical()),
+        Err(_) => hosts.iter().any(|pattern| matches_host(pattern, host)),
     }
-    if now > validity.not_after.timestamp() {
-        return Err(Error::InvalidCertificate(CertificateError::Expired));
-    }
-    Ok(())
 }
 
-/// Whether a certificate is valid for a host.
-pub fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
-    let (Ok(parsed), Ok(name)) =
-        (ParsedCertificate::try_from(certificate), ServerName::try_from(host))
-    else {
-        return false;
-    };
-    verify_server_name(&parsed, &name).is_ok()
+/// A wildcard matches exactly the first label. Unlike browsers, Go allows `*.etcd`.
+fn matches_host(pattern: &str, host: &str) -> bool {
+    let host = host.strip_suffix('.').unwrap_or(host);
+    match (pattern.strip_prefix("*."), host.split_once('.')) {
+        (Some(domain), Some((label, rest))) => {
+            !label.is_empty() && domain.eq_ignore_ascii_case(rest)
+        }
+        _ => !host.is_empty() && pattern.eq_ignore_ascii_case(host),
+    }
 }

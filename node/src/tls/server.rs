@@ -6,12 +6,11 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::server::NoServerSessionStorage;
-use tokio_rustls::rustls::{self};
+use tokio_rustls::rustls::sign::SingleCertAndKey;
 
 use super::addresses::Addresses;
-use super::explain::of_certificate;
 use super::reload::Reloaded;
-use super::{Options, Pair, explain, files, names, trust};
+use super::{Options, explain, files, names, trust};
 use crate::stream::Stream;
 
 /// The protocols of the ports: gRPC comes in the first one.
@@ -52,17 +51,15 @@ fn configure(options: &Options) -> Result<ServerConfig, String> {
         .with_protocol_versions(&options.versions.list())
         .map_err(|error| error.to_string())?;
     let builder = if options.asks_clients {
-        builder.with_client_cert_verifier(trust::ClientTrust::new(options)?)
+        builder.with_client_cert_verifier(trust::Trust::new(options)?)
     } else {
         builder.with_no_client_auth()
     };
-    let certificates = files::certificates(&pair.certificate)?;
-    if let Some(when) = names::not_valid(&certificates[0]) {
+    let identity = files::identity(pair)?;
+    if let Some(when) = names::not_valid(&identity.cert[0]) {
         tracing::warn!("the certificate in {} {when}: it is refused", pair.certificate.display());
     }
-    let mut config = builder
-        .with_single_cert(certificates, files::key(&pair.key)?)
-        .map_err(|error| mismatch(pair, &error))?;
+    let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     if options.asks_clients {
         // A resumed session shows no certificate, and would outlive it.
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -70,24 +67,6 @@ fn configure(options: &Options) -> Result<ServerConfig, String> {
     }
     config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
     Ok(config)
-}
-
-/// Why certificate and key cannot be used together.
-pub fn mismatch(pair: &Pair, error: &rustls::Error) -> String {
-    let (certificate, key) = (pair.certificate.display(), pair.key.display());
-    match error {
-        rustls::Error::InconsistentKeys(_) => {
-            format!("the key in {key} does not belong to the certificate in {certificate}")
-        }
-        rustls::Error::InvalidCertificate(why) => {
-            format!("{certificate} cannot be used: {}", of_certificate(why))
-        }
-        other if other.to_string().contains("private key") => format!(
-            "the key in {key} cannot be used: it must be RSA with 2048 bits at least, EC (P-256, P-384 \
-             or P-521) or Ed25519"
-        ),
-        other => format!("cannot use {certificate} with {key}: {other}"),
-    }
 }
 
 /// A server that several listeners share.

@@ -1,166 +1,78 @@
-//! Decides which certificates of others are accepted.
-//!
-//! ```text
-//!   certificate --> in the list of trusted ones? --> valid now?               --+--> allowed name?
-//!              \--> issued by one of them, for this purpose, valid now   --+   revoked?
-//! ```
-//! Not here: the files (`files.rs`).
+//! Decides whether to accept the other side's certificate: its chain must be valid (`chain.rs`),
+//! it must not be revoked, and its name must be allowed. All ports and clients use this verifier.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 
-use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
-use tokio_rustls::rustls::crypto::{
-    CryptoProvider, verify_tls12_signature, verify_tls13_signature,
-};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use tokio_rustls::rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
-    SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
 };
 
-use super::marked::{self, Purpose};
-use super::names::{Issue, check_time, common_name, is_for_host, issue};
-use super::{Allowed, Options, files};
+use super::chain::{self, Purpose};
+use super::explain::rejection;
+use super::names::{Issue, common_name, is_for_host, issue, names_in};
+use super::{Allowed, Options, der, files, signatures};
 
-/// Accepts the certificates of clients.
+/// Verifies client and server certificates.
 #[derive(Debug)]
-pub struct ClientTrust {
-    trust: Trust<dyn ClientCertVerifier>,
-    /// The names of the listed ones, by which clients choose theirs.
+pub struct Trust {
+    trusted: Vec<CertificateDer<'static>>,
+    /// The subjects of `trusted`, by which a client selects its certificate.
     hints: Vec<DistinguishedName>,
-}
-
-/// Accepts the certificates of servers.
-#[derive(Debug)]
-pub struct ServerTrust(Trust<dyn ServerCertVerifier>);
-
-/// Accepts any certificate of a server. That the server has its key is checked all the same.
-#[derive(Debug)]
-pub struct AnyServer(Arc<CryptoProvider>);
-
-#[derive(Debug)]
-struct Trust<Chain: ?Sized> {
-    /// Certificates that are trusted by themselves.
-    listed: Vec<CertificateDer<'static>>,
-    /// Checks those that others have issued; none if no listed one may issue any.
-    chain: Option<Arc<Chain>>,
     allowed: Allowed,
     revoked: BTreeSet<Issue>,
-    provider: Arc<CryptoProvider>,
 }
 
-/// The certificate is good, but its name is not allowed here.
+/// Accepts any server certificate. The server must still hold its key.
 #[derive(Debug)]
-struct WrongName(String);
+struct AnyServer;
 
-impl fmt::Display for WrongName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for WrongName {}
-
-impl ClientTrust {
-    /// As the options say.
-    pub fn new(options: &Options) -> Result<Arc<Self>, String> {
-        let listed = files::authorities(options.trusted.as_deref())?;
-        let hints = files::store(&listed, options.trusted.as_deref())?.subjects();
-        let chain = issuers(&listed, Purpose::Client)?.map(|issuers| {
-            WebPkiClientVerifier::builder_with_provider(issuers, options.provider()).build()
-        });
-        let chain = chain.transpose().map_err(|error| error.to_string())?;
-        Ok(Arc::new(Self { trust: Trust::new(listed, chain, options)?, hints }))
-    }
-}
-
-/// Those of these certificates that may issue others. The library would take any for an authority: whoever is listed
-/// with a certificate of his own could make one in another name.
-fn issuers(
-    listed: &[CertificateDer<'static>],
-    purpose: Purpose,
-) -> Result<Option<Arc<RootCertStore>>, String> {
-    if listed.is_empty() {
-        let why = "no certificate authority is trusted: the system has none, and no file names one";
-        return Err(why.to_owned());
-    }
-    let issuers: Vec<_> =
-        listed.iter().filter(|it| marked::may_issue(it, purpose)).cloned().collect();
-    let store = files::store(&issuers, None)?;
-    Ok((!store.is_empty()).then(|| Arc::new(store)))
-}
-
-/// What accepts the certificates of servers, as the options say.
+/// Returns the verifier for outgoing connections.
 pub fn of_servers(options: &Options) -> Result<Arc<dyn ServerCertVerifier>, String> {
-    if options.accepts_any_server {
-        return Ok(Arc::new(AnyServer(options.provider())));
-    }
-    let listed = files::authorities(options.trusted.as_deref())?;
-    files::store(&listed, options.trusted.as_deref())?; // Names one that cannot be read.
-    let chain = issuers(&listed, Purpose::Server)?.map(|issuers| {
-        WebPkiServerVerifier::builder_with_provider(issuers, options.provider()).build()
-    });
-    let chain = chain.transpose().map_err(|error| error.to_string())?;
-    let chain = chain.map(|chain| -> Arc<dyn ServerCertVerifier> { chain });
-    Ok(Arc::new(ServerTrust(Trust::new(listed, chain, options)?)))
+    Ok(if options.accepts_any_server { Arc::new(AnyServer) } else { Trust::new(options)? })
 }
 
-impl<Chain: ?Sized> Trust<Chain> {
-    fn new(
-        listed: Vec<CertificateDer<'static>>,
-        chain: Option<Arc<Chain>>,
-        options: &Options,
-    ) -> Result<Self, String> {
+impl Trust {
+    /// Reads the CA and CRL files.
+    pub fn new(options: &Options) -> Result<Arc<Self>, String> {
+        let trusted = files::authorities(options.trusted.as_deref())?;
+        if trusted.is_empty() {
+            let why =
+                "no certificate authority is trusted: the system has none, and no file names one";
+            return Err(why.to_owned());
+        }
+        let parsed = trusted.iter().filter_map(|it| der::parse(it).ok());
+        let hints = parsed.map(|it| it.subject().as_raw().to_vec().into()).collect();
         let revoked = options.revoked.as_deref().map(files::revoked).transpose()?;
         let (allowed, revoked) = (options.allowed.clone(), revoked.unwrap_or_default());
-        Ok(Self { listed, chain, allowed, revoked, provider: options.provider() })
+        Ok(Arc::new(Self { trusted, hints, allowed, revoked }))
     }
 
-    /// Checks a certificate, but for the name of a server. `chain` checks one that others have
-    /// issued. Returns whether it did: then it has checked that name, too.
+    /// Checks everything except a server's host name.
     fn check(
         &self,
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
-        (purpose, now): (Purpose, UnixTime),
-        chain: impl FnOnce(&Chain) -> Result<(), Error>,
-    ) -> Result<bool, Error> {
-        let is_whole = !self.lists(certificate) && !marked::is_marked(certificate);
-        if is_whole {
-            chain(self.chain.as_deref().ok_or(CertificateError::UnknownIssuer)?)?;
-        } else if self.lists(certificate) {
-            check_time(certificate, now)?;
-        } else {
-            marked::check(certificate, between, &self.listed, (purpose, now))?;
-        }
-        let mut issues = between.iter().chain([certificate]).filter_map(issue);
+        intermediates: &[CertificateDer<'_>],
+        purpose: Purpose,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        chain::verify(certificate, intermediates, &self.trusted, purpose, now)?;
+        let mut issues = intermediates.iter().chain([certificate]).filter_map(issue);
         if issues.any(|issue| self.revoked.contains(&issue)) {
-            return Err(Error::InvalidCertificate(CertificateError::Revoked));
+            return Err(CertificateError::Revoked.into());
         }
-        self.allowed.check(certificate)?;
-        Ok(is_whole)
-    }
-
-    /// Whether the certificate itself is in the list. Its issuer, which it often is itself, does not
-    /// matter then.
-    fn lists(&self, certificate: &CertificateDer<'_>) -> bool {
-        self.listed.iter().any(|listed| listed.as_ref() == certificate.as_ref())
+        self.allowed.check(certificate)
     }
 }
 
 impl Allowed {
     fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-        let wrong = |text| {
-            let reason = OtherError(Arc::new(WrongName(text)));
-            Err(Error::InvalidCertificate(CertificateError::Other(reason)))
-        };
+        let wrong = |text: String| Err(rejection(text).into());
         let Self { common_names, hosts } = self;
         if !common_names.is_empty() {
             let name = common_name(certificate).unwrap_or_default();
@@ -177,34 +89,32 @@ impl Allowed {
 
 /// That the other side has the key of its certificate is checked in the same way for all.
 macro_rules! check_signatures {
-    ($self:ident => $provider:expr) => {
+    () => {
         fn verify_tls12_signature(
-            &$self,
+            &self,
             message: &[u8],
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            let algorithms = &$provider.signature_verification_algorithms;
-            verify_tls12_signature(message, certificate, signed, algorithms)
+            signatures::verify_tls12(message, certificate, signed)
         }
 
         fn verify_tls13_signature(
-            &$self,
+            &self,
             message: &[u8],
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            let algorithms = &$provider.signature_verification_algorithms;
-            verify_tls13_signature(message, certificate, signed, algorithms)
+            signatures::verify_tls13(message, certificate, signed)
         }
 
-        fn supported_verify_schemes(&$self) -> Vec<SignatureScheme> {
-            $provider.signature_verification_algorithms.supported_schemes()
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            signatures::algorithms().supported_schemes()
         }
     };
 }
 
-impl ClientCertVerifier for ClientTrust {
+impl ClientCertVerifier for Trust {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.hints
     }
@@ -212,37 +122,35 @@ impl ClientCertVerifier for ClientTrust {
     fn verify_client_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.check(certificate, between, (Purpose::Client, now), |chain| {
-            chain.verify_client_cert(certificate, between, now).map(drop)
-        })?;
+        self.check(certificate, intermediates, Purpose::Client, now)?;
         Ok(ClientCertVerified::assertion())
     }
 
-    check_signatures!(self => self.trust.provider);
+    check_signatures!();
 }
 
-impl ServerCertVerifier for ServerTrust {
+impl ServerCertVerifier for Trust {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         server: &ServerName<'_>,
-        ocsp: &[u8],
+        _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let is_whole = self.0.check(certificate, between, (Purpose::Server, now), |chain| {
-            chain.verify_server_cert(certificate, between, server, ocsp, now).map(drop)
-        })?;
-        if !is_whole && !is_for_host(certificate, &server.to_str()) {
-            return Err(Error::InvalidCertificate(CertificateError::NotValidForName));
+        self.check(certificate, intermediates, Purpose::Server, now)?;
+        if !is_for_host(certificate, &server.to_str()) {
+            let (expected, presented) =
+                (server.to_owned(), vec![names_in(certificate).to_string()]);
+            return Err(CertificateError::NotValidForNameContext { expected, presented }.into());
         }
         Ok(ServerCertVerified::assertion())
     }
 
-    check_signatures!(self => self.0.provider);
+    check_signatures!();
 }
 
 impl ServerCertVerifier for AnyServer {
@@ -257,42 +165,5 @@ impl ServerCertVerifier for AnyServer {
         Ok(ServerCertVerified::assertion())
     }
 
-    check_signatures!(self => self.0);
-}
-
-#[cfg(test)]
-mod tests {
-    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
-
-    use super::*;
-
-    fn named(name: &str, is_ca: IsCa) -> CertificateParams {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = is_ca;
-        params
-    }
-
-    #[test]
-    fn a_listed_certificate_vouches_for_others_only_if_it_is_an_authoritys() {
-        let key = || KeyPair::generate().unwrap();
-        let authority = || named("shop", IsCa::Ca(BasicConstraints::Unconstrained));
-        let mut of_servers = authority();
-        of_servers.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
-        for (shop, vouches) in [
-            (authority(), true),
-            (of_servers, false),
-            (named("shop", IsCa::ExplicitNoCa), false),
-            (named("shop", IsCa::NoCa), false),
-        ] {
-            let shop = CertifiedIssuer::self_signed(shop, key()).unwrap();
-            let root = named("root", IsCa::ExplicitNoCa).signed_by(&key(), &shop).unwrap();
-            let file = tempfile::NamedTempFile::new().unwrap();
-            std::fs::write(&file, shop.pem()).unwrap();
-            let options = Options { trusted: Some(file.path().to_owned()), ..Options::default() };
-            let trust = ClientTrust::new(&options).unwrap();
-            let accepts = |it| trust.verify_client_cert(it, &[], UnixTime::now()).is_ok();
-            assert_eq!([accepts(shop.der()), accepts(root.der())], [true, vouches]);
-        }
-    }
+    check_signatures!();
 }

@@ -12,6 +12,7 @@
 //! | `membership`, `replacing` | members that are added, promoted, replaced and removed; the same as old guides to etcd tell it |
 //! | `turnover` | a cluster under load, each of whose members is replaced |
 //! | `tls`, `options` | certificates; flags and files that were written for etcd |
+//! | `certificates` | a table of certificate chains, on every TLS endpoint and against etcd |
 //! | `backup`, `restore` | backups, and a genuine etcd that goes on from them; the same the other way |
 //! | `locks`, `locks_over_json` | the services Lock and Election, over gRPC and over HTTP |
 //! | `range_stream` | ranges that are read page by page |
@@ -40,6 +41,7 @@
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
 mod backup;
+mod certificates;
 mod cluster;
 mod common;
 mod comparison;
