@@ -31,6 +31,7 @@ use serde_json::{Value, json};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer};
 
+use crate::text_file;
 use crate::tls::files;
 
 /// How tokens are signed.
@@ -123,8 +124,10 @@ impl Jwt {
         let key = match method {
             Method::Hmac(algorithm) => {
                 let path = private.as_ref().ok_or("--auth-token: priv-key is missing")?;
-                let secret = fs::read(path)
-                    .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+                // The path is not quoted: it may be the secret itself.
+                let secret = text_file::read_limited(path).map_err(|error| {
+                    format!("--auth-token: cannot read the file that priv-key names: {error}")
+                })?;
                 if secret.trim_ascii().is_empty() {
                     return Err(format!(
                         "--auth-token: {} is empty, so anybody could sign tokens: fill it with 32 \

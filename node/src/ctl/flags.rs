@@ -200,7 +200,9 @@ impl Flags {
         let mut parts = long.splitn(2, |byte| *byte == b'=');
         let (name, value) = (parts.next().map(text).unwrap_or_default(), parts.next());
         if name.is_empty() || name.starts_with('-') {
-            return Err(Refused::Bad(format!("bad flag syntax: --{}", text(long))));
+            // Without the value of a flag such as `---password=secret`.
+            let shown = if name.is_empty() { text(long) } else { name };
+            return Err(Refused::Bad(format!("bad flag syntax: --{shown}")));
         }
         let Some(flag) = self.known.iter().copied().find(|flag| flag.name == name) else {
             return Err(unknown(name == "help", || format!("unknown flag: --{name}")));
@@ -221,6 +223,8 @@ impl Flags {
             left = &left[letter.len_utf8()..];
             let Some(flag) = self.known.iter().copied().find(|flag| flag.short == Some(letter))
             else {
+                // Without the value of a flag such as `-password=secret` or `-uroot:secret`.
+                let letters = letters.split(['=', ':']).next().unwrap_or_default();
                 let text = || format!("unknown shorthand flag: '{letter}' in -{letters}");
                 return Err(unknown(letter == 'h', text));
             };

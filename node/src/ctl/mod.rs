@@ -57,7 +57,6 @@ use std::process::ExitCode;
 
 use quorate_core::api::etcdserverpb::downgrade_request::DowngradeAction;
 
-use crate::serve::observe::logging::without_credentials;
 use crate::serve::version;
 use command::{Action, COMMANDS, Command};
 use find::Found;
@@ -158,7 +157,7 @@ pub fn called(etcds: &'static str, own: &'static str) -> &'static str {
 pub fn finish(result: Result<(), Failure>) -> ExitCode {
     let Err(failure) = result else { return ExitCode::SUCCESS };
     if !failure.text.is_empty() {
-        to_stderr!("Error: {}", without_credentials(&failure.text));
+        to_stderr!("Error: {}", failure.text);
     }
     ExitCode::from(failure.exit.code())
 }

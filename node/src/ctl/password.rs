@@ -13,7 +13,7 @@
 //! makes a user with an empty password.
 
 use std::fmt;
-use std::io::{self, BufRead, Stdin, Write};
+use std::io::{self, BufRead, Read, Stdin, Write};
 
 use rustix::process::{Signal, getpid, kill_process};
 use rustix::termios::{
@@ -22,6 +22,9 @@ use rustix::termios::{
 
 use super::line::BYTE_ORDER_MARK;
 use super::{Exit, Failure};
+
+/// The limit for a line on standard input, in bytes.
+const MAX_LINE: u64 = 64 << 10;
 
 /// A password, which no output shows.
 #[derive(Clone, PartialEq, Eq)]
@@ -86,7 +89,10 @@ pub fn read(input: &mut impl BufRead) -> Result<Password, Failure> {
 
 fn read_line(input: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
-    input.read_until(b'\n', &mut line)?;
+    input.take(MAX_LINE).read_until(b'\n', &mut line)?;
+    if line.len() as u64 == MAX_LINE {
+        return Err(io::Error::other("the line is too long"));
+    }
     Ok(line)
 }
 

@@ -54,9 +54,13 @@ pub fn grpc_proxy(arguments: &[OsString]) -> ExitCode {
 fn parsed<Line: Parser>(program: &str, arguments: &[OsString]) -> Result<Line, ExitCode> {
     let words = std::iter::once(OsString::from(program)).chain(arguments.iter().cloned());
     Line::try_parse_from(words).map_err(|error| {
+        if error.use_stderr() {
+            to_stderr!("{}", error.to_string().trim_end());
+            return ExitCode::FAILURE;
+        }
         // It is no error if stdout is closed.
         let _ = error.print();
-        if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+        ExitCode::SUCCESS
     })
 }
 

@@ -75,7 +75,7 @@ pub fn run(line: &[OsString]) -> ExitCode {
         Ok(Task::Serve(config)) => finish(serve(&config)),
         Ok(Task::Proxy(config)) => finish(crate::proxy::old::run(&config)),
         Err(misuse) => {
-            to_stderr!("quorate: {}", observe::logging::without_credentials(&misuse.text));
+            to_stderr!("quorate: {}", misuse.text);
             ExitCode::from(misuse.code)
         }
     }

@@ -1,8 +1,7 @@
 //! Reads certificates, keys and revocation lists. An error names the file, what is wrong with it,
-//! and what would be right.
+//! and what would be right. It never quotes the file, because any of them may contain a key.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
 
 use tokio_rustls::rustls::crypto::aws_lc_rs::sign::any_supported_type;
@@ -16,9 +15,9 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 use super::names::{Issue, issuer};
 use super::signatures::KEY_TYPES;
 use super::{Pair, der};
-use crate::text_file::decoded;
+use crate::text_file;
 
-/// The first byte of what is in DER, and of no text.
+/// The first byte of what is in DER.
 const DER: u8 = 0x30;
 
 /// The certificates in a file, in order; at least one.
@@ -44,7 +43,7 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
             "{} holds no certificate: it needs a block that begins with -----BEGIN CERTIFICATE-----",
             path.display()
         )),
-        Err(error) => Err(broken(path, &error)),
+        Err(error) => Err(broken(path, &bytes, &error)),
     }
 }
 
@@ -61,14 +60,19 @@ pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let bytes = read(path)?;
     let shown = path.display();
     let text = String::from_utf8_lossy(&bytes);
-    if text.contains("ENCRYPTED") {
+    if text.contains("BEGIN ENCRYPTED") || text.contains("4,ENCRYPTED") {
         return Err(format!(
             "the key in {shown} is encrypted with a password; store it without one: \
              openssl pkey -in {shown} -out NEW.key"
         ));
     }
     match PrivateKeyDer::from_pem_slice(&bytes) {
-        Ok(key) => Ok(key),
+        // As in Go, the contents determine the format, whatever the label says.
+        Ok(key) => PrivateKeyDer::try_from(key.secret_der().to_vec())
+            .map_err(|_| format!("the key in {shown} is not in PKCS#8, PKCS#1 or SEC1 format")),
+        Err(_) if PrivateKeyDer::try_from(&bytes[..]).is_ok() => Err(format!(
+            "{shown} is in DER, not in PEM: openssl pkey -inform der -in {shown} -out NEW.key"
+        )),
         Err(pem::Error::NoItemsFound) if text.contains("BEGIN CERTIFICATE") => {
             Err(format!("{shown} holds a certificate, but no private key"))
         }
@@ -76,7 +80,7 @@ pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
             "{shown} holds no private key: it needs a block that begins with \
              -----BEGIN PRIVATE KEY-----"
         )),
-        Err(error) => Err(broken(path, &error)),
+        Err(error) => Err(broken(path, &bytes, &error)),
     }
 }
 
@@ -125,7 +129,7 @@ fn revocation_lists(path: &Path) -> Result<Vec<Vec<u8>>, String> {
     } else {
         let found = CertificateRevocationListDer::pem_slice_iter(&bytes);
         let found = found.map(|list| list.map(|list| list.as_ref().to_vec()));
-        found.collect::<Result<_, _>>().map_err(|error| broken(path, &error))?
+        found.collect::<Result<_, _>>().map_err(|error| broken(path, &bytes, &error))?
     };
     if lists.is_empty() {
         return Err(format!(
@@ -160,17 +164,42 @@ pub fn identity(pair: &Pair) -> Result<CertifiedKey, String> {
     Ok(CertifiedKey::new(chain, key))
 }
 
+/// Reads a file, and normalizes it if it is PEM.
 fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let bytes = fs::read(path);
-    let bytes = bytes.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    // What is in DER is no text.
-    Ok(if bytes.first() == Some(&DER) { bytes } else { decoded(&bytes).into_bytes() })
+    let bytes = text_file::read(path)?;
+    let text = text_file::decoded(&bytes).replace('\u{feff}', "");
+    if !text.contains("-----BEGIN") {
+        return Ok(bytes);
+    }
+    // `cat` joins two markers if the first file has no final newline.
+    let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
+    let lines = text.split(['\n', '\r']).map(|line| with_standard_label(line.trim()) + "\n");
+    Ok(lines.collect::<String>().into_bytes())
 }
 
-fn broken(path: &Path, error: &pem::Error) -> String {
-    let why = match error {
-        pem::Error::MissingSectionEnd { .. } => "the line with -----END is missing".to_owned(),
-        other => other.to_string(),
+/// Drops the algorithm from a marker such as `-----BEGIN ECDSA PRIVATE KEY-----`.
+fn with_standard_label(line: &str) -> String {
+    match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
+        [marker, algorithm, label @ ("PRIVATE KEY-----" | "PUBLIC KEY-----")]
+            if algorithm != "ENCRYPTED" =>
+        {
+            format!("{marker} {label}")
+        }
+        _ => line.to_owned(),
+    }
+}
+
+/// Describes a PEM error. The parser's own message quotes the input.
+fn broken(path: &Path, bytes: &[u8], error: &pem::Error) -> String {
+    let text = String::from_utf8_lossy(bytes);
+    let reason = match error {
+        _ if text.contains("-----\\") => r"its line breaks are escaped; replace each \n with a newline",
+        _ if text.lines().any(|line| line.contains("-----BEGIN") && line.contains("-----END")) => {
+            "its line breaks are missing"
+        }
+        pem::Error::MissingSectionEnd { .. } => "the line with -----END is missing",
+        pem::Error::IllegalSectionStart { .. } => "a -----BEGIN line must end with five dashes",
+        _ => "a block is not valid base64",
     };
-    format!("{} is damaged, or was not written to its end: {why}", path.display())
+    format!("{} is not valid PEM: {reason}", path.display())
 }

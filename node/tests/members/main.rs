@@ -13,6 +13,7 @@
 //! | `turnover` | a cluster under load, each of whose members is replaced |
 //! | `tls`, `options` | certificates; flags and files that were written for etcd |
 //! | `certificates` | a table of certificate chains, on every TLS endpoint and against etcd |
+//! | `secrets` | key files as people save them; errors that must not reveal a secret |
 //! | `backup`, `restore` | backups, and a genuine etcd that goes on from them; the same the other way |
 //! | `locks`, `locks_over_json` | the services Lock and Election, over gRPC and over HTTP |
 //! | `range_stream` | ranges that are read page by page |
@@ -91,6 +92,7 @@ mod repair;
 mod replacing;
 mod restore;
 mod room;
+mod secrets;
 mod single;
 mod slow;
 mod snapshot;

@@ -54,9 +54,8 @@ impl AuthFlags {
         let jwt = match self.auth_token.split_once(',').unwrap_or((&self.auth_token, "")) {
             ("simple", _) => None,
             ("jwt", options) => Some(jwt(options)?),
-            (other, _) => {
-                return Err(format!("--auth-token: \"{other}\" is neither simple nor jwt,.."));
-            }
+            // The value is not quoted: the flag's name suggests that it takes a token.
+            _ => return Err("--auth-token must be simple or jwt,OPTIONS".to_owned()),
         };
         let ttl = if self.auth_token_ttl == 0 { SIMPLE_TTL } else { self.auth_token_ttl };
         Ok(Options { jwt, ttl: Duration::from_secs(ttl), cost, takes_certificates })
@@ -67,7 +66,7 @@ fn jwt(text: &str) -> Result<JwtOptions, String> {
     let (mut method, mut public, mut private, mut ttl) = (None, None, None, SIGNED_TTL);
     for pair in text.split(',').filter(|pair| !pair.is_empty()) {
         let Some((name, value)) = pair.split_once('=') else {
-            return Err(format!("--auth-token: \"{pair}\" is not of the form name=value"));
+            return Err("--auth-token: each option must have the form name=value".to_owned());
         };
         match name {
             "sign-method" => method = Some(value.to_owned()),
@@ -105,7 +104,7 @@ mod tests {
         assert_eq!(files, (Some("/a/b.pub".into()), Some("/a/b".into())));
         assert_eq!((jwt.method.as_str(), jwt.ttl), ("RS256", Duration::from_secs(600)));
         for (text, named) in [
-            ("JWT", "\"JWT\""),
+            ("JWT", "simple or jwt"),
             ("jwt", "sign-method is missing"),
             ("jwt,sign-method=RS256,key=x", "\"key\""),
             ("jwt,sign-method", "name=value"),

@@ -13,7 +13,6 @@
 
 use std::any::TypeId;
 use std::ffi::OsString;
-use std::fs;
 use std::path::Path;
 
 use clap::{Arg, Command};
@@ -21,7 +20,7 @@ use clap::{Arg, Command};
 use super::flags::{did_you_mean, nearest};
 use super::unused::Remark;
 use super::yaml::{self, Node};
-use crate::text_file::decoded;
+use crate::text_file::{self, decoded};
 
 /// A section: its name, what stands before a key's name to make it that of a flag, and keys for
 /// which that rule does not hold.
@@ -65,7 +64,7 @@ struct Entry {
 /// Reads a file into the words of a command line. `command` has the flags that there are.
 pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<Remark>), String> {
     let shown = path.display();
-    let bytes = fs::read(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
+    let bytes = text_file::read(path)?;
     let entries = parse(&text_of(&bytes)).map_err(|why| format!("{shown}: {why}"))?;
     let (mut words, mut remarks) = (Vec::new(), Vec::new());
     for entry in entries {
@@ -84,7 +83,7 @@ pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<Remark
                 .filter(|it| *it != name)
                 .collect();
             let hint = did_you_mean(entry.nearest(&names));
-            let (line, key) = (entry.line, entry.path());
+            let (line, key) = (entry.line, without_value(&entry.path()));
             let text = format!("{shown}, line {line}: the key {key} is not known{hint}");
             remarks.push(Remark { is_warning: true, text });
             continue;
@@ -114,6 +113,11 @@ fn for_flag(flag: &Arg, value: String) -> String {
         (_, "n" | "no" | "off") if takes("BOOL") => "false".to_owned(),
         _ => value,
     }
+}
+
+/// A key for messages. Without a space after the colon, YAML reads `password:secret` as one key.
+fn without_value(key: &str) -> String {
+    key.split_once([':', '=', ' ']).map_or(key.to_owned(), |(name, _)| format!("{name}***"))
 }
 
 fn is_section(path: &str) -> bool {
@@ -174,12 +178,8 @@ fn parse(text: &str) -> Result<Vec<Entry>, String> {
     match yaml::parse(text)? {
         None => {}
         Some((Node::Map(keys), _)) => add_keys(keys, None, &mut entries)?,
-        Some((Node::Text(text), line)) => {
-            return Err(format!(
-                "line {line}: \"{text}\" is no key with a value: write key: value"
-            ));
-        }
-        Some((Node::List(_), line)) => {
+        // The text is not quoted: this may be a key file or an environment file with a password.
+        Some((Node::Text(_) | Node::List(_), line)) => {
             return Err(format!("line {line}: a key is expected here: write key: value"));
         }
     }
@@ -209,7 +209,7 @@ fn add_keys(
             Node::Map(_) => {}
         }
         if let Some(other) = entries.iter().find(|other| other.path() == path) {
-            let first = other.line;
+            let (first, path) = (other.line, without_value(&path));
             return Err(format!("line {line}: {path} stands in line {first} already: remove one"));
         }
         entries.push(entry);
@@ -316,7 +316,7 @@ mod tests {
 
     fn words(text: &str) -> Result<(Vec<OsString>, usize), String> {
         let file = tempfile::NamedTempFile::new().unwrap();
-        fs::write(&file, text).unwrap();
+        std::fs::write(&file, text).unwrap();
         read(file.path(), &super::super::command()).map(|(words, remarks)| (words, remarks.len()))
     }
 
@@ -346,7 +346,7 @@ mod tests {
         for (text, part) in [
             ("name: a\nname: b\n", "line 2: name stands in line 1 already"),
             ("name: 'a'  // n1\n", "line 1"),
-            ("just words\n", "line 1: \"just words\""),
+            ("just words\n", "line 1: a key is expected"),
             (
                 "peer-transport-security:\n- auto-tls: true\n",
                 "line 1: peer-transport-security must",

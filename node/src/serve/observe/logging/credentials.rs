@@ -1,4 +1,4 @@
-//! Keeps the user and password of a URL out of the log.
+//! Keeps the user and password of a URL, and private keys given in place of a path, out of the log.
 //!
 //! ```text
 //!   https://ann:secret@discovery.example/token   -->   https://***@discovery.example/token
@@ -33,8 +33,32 @@ impl<W: Write> Write for Hiding<W> {
     }
 }
 
-/// A text with `***` for whatever stands before the host in its URLs. A line of JSON stays one.
+/// Replaces private keys and the credentials in URLs with `***`. A line of JSON stays valid.
 pub fn without_credentials(text: &str) -> Cow<'_, str> {
+    // The second marker is "-----BEGIN" in base64, as in a Kubernetes secret.
+    let markers = ["PRIVATE KEY-----", "LS0tLS1CRUdJT"];
+    markers.into_iter().fold(without_userinfo(text), without_base64_after)
+}
+
+fn without_base64_after<'a>(text: Cow<'a, str>, marker: &str) -> Cow<'a, str> {
+    /// The length of the shortest key.
+    const MINIMUM: usize = 64;
+    if !text.contains(marker) {
+        return text;
+    }
+    let mut parts = text.split(marker);
+    let mut shown = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let is_body = |c: char| c.is_ascii_alphanumeric() || c.is_whitespace() || "+/=\\".contains(c);
+        let body = &part[..part.find(|c| !is_body(c)).unwrap_or(part.len())];
+        // A final backslash escapes what follows, and a final newline ends the log line.
+        let length = body.trim_end_matches(['\\', '\n']).len();
+        shown.extend(if length < MINIMUM { [marker, "", part] } else { [marker, "***", &part[length..]] });
+    }
+    shown.into()
+}
+
+fn without_userinfo(text: &str) -> Cow<'_, str> {
     if !text.contains('@') {
         return text.into();
     }

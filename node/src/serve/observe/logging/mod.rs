@@ -125,7 +125,7 @@ pub fn say_why(what: impl fmt::Display) {
     if !IS_ON_TERMINAL.load(Ordering::Relaxed) {
         tracing::error!("{what}");
     }
-    to_stderr!("quorate: {}", without_credentials(&what.to_string()));
+    to_stderr!("quorate: {what}");
 }
 
 /// Ends the process, because going on could break a promise. There is nothing to clean up: the
