@@ -13,7 +13,6 @@
 //! The signatures are those of the library that TLS uses, since the usual crates for such tokens
 //! lack ES512.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -21,18 +20,18 @@ use aws_lc_rs::hmac;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{
     self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, RsaEncoding, RsaKeyPair,
-    UnparsedPublicKey, VerificationAlgorithm,
+    ParsedPublicKey, VerificationAlgorithm,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use quorate_core::api::Login;
 use quorate_core::types::ClusterId;
 use serde_json::{Value, json};
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer};
+use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 
 use crate::text_file;
 use crate::tls::files;
+use crate::tls::signatures::{RSA_BITS, rsa_bits};
 
 /// How tokens are signed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,7 +57,7 @@ pub struct Jwt {
 
 enum Key {
     Secret(hmac::Key),
-    Pair { signer: Option<Signer>, verifier: UnparsedPublicKey<Vec<u8>> },
+    Pair { signer: Option<Signer>, verifier: ParsedPublicKey },
 }
 
 enum Signer {
@@ -111,17 +110,21 @@ impl Method {
     }
 }
 
-impl Jwt {
-    /// Reads the keys.
-    pub fn new(options: &JwtOptions, cluster: ClusterId) -> Result<Self, String> {
-        let JwtOptions { method: name, public, private, ttl } = options;
+impl JwtOptions {
+    /// Checks that the keys can be read and work with the method.
+    pub fn check(&self) -> Result<(), String> {
+        self.key().map(drop)
+    }
+
+    fn key(&self) -> Result<Key, String> {
+        let JwtOptions { method: name, public, private, .. } = self;
         let method = Method::of(name).ok_or_else(|| {
             format!(
                 "--auth-token: \"{name}\" is no sign-method: use HS, RS, PS or ES with 256, 384 or \
                  512, such as ES256, or EdDSA"
             )
         })?;
-        let key = match method {
+        Ok(match method {
             Method::Hmac(algorithm) => {
                 let path = private.as_ref().ok_or("--auth-token: priv-key is missing")?;
                 // The path is not quoted: it may be the secret itself.
@@ -138,10 +141,17 @@ impl Jwt {
                 Key::Secret(hmac::Key::new(algorithm, &secret))
             }
             Method::Rsa(..) | Method::Ecdsa(..) | Method::Ed25519 => {
-                Key::pair(&method, public.as_deref(), private.as_deref())?
+                Key::pair(name, &method, public.as_deref(), private.as_deref())?
             }
-        };
-        Ok(Self { method: name.clone(), ttl: *ttl, key, cluster: cluster.to_string() })
+        })
+}
+}
+
+impl Jwt {
+    /// Reads the keys.
+    pub fn new(options: &JwtOptions, cluster: ClusterId) -> Result<Self, String> {
+        let (method, key) = (options.method.clone(), options.key()?);
+        Ok(Self { method, ttl: options.ttl, key, cluster: cluster.to_string() })
     }
 
     /// A token; none if there is no private key.
@@ -182,25 +192,29 @@ impl Jwt {
 }
 
 impl Key {
-    fn pair(
+    fn pair(name: &str,
         method: &Method,
         public: Option<&Path>,
         private: Option<&Path>,
     ) -> Result<Self, String> {
-        let signer = private.map(|path| Signer::read(method, path)).transpose()?;
-        let public_key = public.map(read_public).transpose()?;
+        let signer = private.map(|path| Signer::read(name, method, path)).transpose()?;
+        let public_key = public.map(files::public_key).transpose()?;
         let algorithm: &'static dyn VerificationAlgorithm = match method {
             Method::Rsa(_, algorithm) | Method::Ecdsa(_, algorithm) => *algorithm,
             Method::Ed25519 | Method::Hmac(_) => &signature::ED25519,
         };
         let own = signer.as_ref().map(Signer::public);
-        let Some(bytes) = public_key.clone().or(own) else {
+        let Some((bytes, path)) = public_key.or(own).zip(public.or(private)) else {
             return Err("--auth-token: pub-key and priv-key are missing; one must be there".into());
         };
-        let verifier = UnparsedPublicKey::new(algorithm, bytes);
-        if let (Some(signer), Some(path)) = (&signer, public) {
-            let sample = signer.sign(b"sample").ok_or("a signature cannot be made")?;
-            if verifier.verify(b"sample", &sample).is_err() {
+        // Parsing checks the key's type and curve, but not the size of an RSA key.
+        let verifier = ParsedPublicKey::new(algorithm, &bytes)
+            .ok()
+            .filter(|_| rsa_bits(&bytes).is_none_or(|bits| RSA_BITS.contains(&bits)))
+            .ok_or_else(|| unusable(name, path))?;
+        if let Some(signer) = &signer {
+            let sample = signer.sign(b"sample").ok_or_else(|| unusable(name, path))?;
+            if verifier.verify_sig(b"sample", &sample).is_err() {
                 let path = path.display();
                 return Err(format!("--auth-token: the key in {path} does not belong to priv-key"));
             }
@@ -218,16 +232,15 @@ impl Key {
     fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
         match self {
             Self::Secret(key) => hmac::verify(key, message, signature).is_ok(),
-            Self::Pair { verifier, .. } => verifier.verify(message, signature).is_ok(),
+            Self::Pair { verifier, .. } => verifier.verify_sig(message, signature).is_ok(),
         }
     }
 }
 
 impl Signer {
-    fn read(method: &Method, path: &Path) -> Result<Self, String> {
+    fn read(name: &str, method: &Method, path: &Path) -> Result<Self, String> {
         let key = files::key(path)?;
-        let wrong =
-            |error| format!("--auth-token: the key in {} is not usable: {error}", path.display());
+        let wrong = |_| unusable(name, path);
         let der = key.secret_der();
         Ok(match method {
             Method::Rsa(encoding, _) => {
@@ -270,23 +283,22 @@ impl Signer {
     }
 }
 
-/// A public key, by itself or in a certificate.
-fn read_public(path: &Path) -> Result<Vec<u8>, String> {
-    let shown = path.display();
-    let bytes = fs::read(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
-    if let Ok(key) = SubjectPublicKeyInfoDer::from_pem_slice(&bytes) {
-        return Ok(key.as_ref().to_vec());
-    }
-    files::public_key_of_certificate(path).map_err(|_| {
-        format!(
-            "{shown} holds no public key: it needs a block that begins with \
-             -----BEGIN PUBLIC KEY-----"
-        )
-    })
+/// The error for a key that cannot work with the method.
+fn unusable(method: &str, path: &Path) -> String {
+    let required = match method {
+        "ES256" => "an ECDSA P-256 key",
+        "ES384" => "an ECDSA P-384 key",
+        "ES512" => "an ECDSA P-521 key",
+        "EdDSA" => "an Ed25519 key",
+        _ => "an RSA key of 2048 to 8192 bits",
+    };
+    format!("--auth-token: the key in {} is not usable: {method} requires {required}", path.display())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use aws_lc_rs::encoding::AsDer;
     use base64::engine::general_purpose::STANDARD;
     use quorate_reached::fuzz::Fuzz;

@@ -7,7 +7,7 @@ use std::path::Path;
 use tokio_rustls::rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
+    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, SubjectPublicKeyInfoDer,
 };
 use tokio_rustls::rustls::sign::CertifiedKey;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
@@ -47,12 +47,22 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
     }
 }
 
-/// The public key in the first certificate of a file, in DER.
-pub fn public_key_of_certificate(path: &Path) -> Result<Vec<u8>, String> {
-    let first = certificates(path)?.swap_remove(0);
-    let parsed = X509Certificate::from_der(&first);
-    let (_, parsed) = parsed.map_err(|error| format!("{}: {error}", path.display()))?;
-    Ok(parsed.public_key().raw.to_vec())
+/// The public key in a file, alone or in a certificate, in DER.
+pub fn public_key(path: &Path) -> Result<Vec<u8>, String> {
+    let bytes = read(path)?;
+    let found = match SubjectPublicKeyInfoDer::from_pem_slice(&bytes) {
+        Ok(key) => Some(key.to_vec()),
+        Err(pem::Error::NoItemsFound) => CertificateDer::from_pem_slice(&bytes)
+            .ok()
+            .and_then(|it| Some(der::parse(&it).ok()?.public_key().raw.to_vec())),
+        Err(error) => return Err(broken(path, &bytes, &error)),
+    };
+    found.ok_or_else(|| {
+        format!(
+            "{} holds no public key: it needs a block that begins with -----BEGIN PUBLIC KEY-----",
+            path.display()
+        )
+    })
 }
 
 /// The private key in a file.

@@ -4,6 +4,7 @@ use std::fs;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
+use crate::certificates::issue::Keys;
 use crate::certificates::table::{Files, Shape};
 use crate::common::etcd::free_address;
 use crate::common::tls::{members, secure};
@@ -42,6 +43,7 @@ fn errors_for(value: &str) -> Vec<String> {
         "trusted-ca-file",
         "client-crl-file",
         "auth-token=jwt,sign-method=ES256,priv-key",
+"auth-token=jwt,sign-method=ES256,pub-key",
     ] {
         let server = members(1, &flags).remove(0).with_instead(&format!("--{flag}={value}"));
         errors.push(server.refused().1);
@@ -146,4 +148,28 @@ fn pem_files_work_as_people_save_them() {
     }
     let (_, commented_out) = get(|pem| pem.replace("-----BEGIN", "# -----BEGIN").into());
     assert!(commented_out.contains("holds no certificate"), "{commented_out}");
+}
+
+#[test]
+fn a_jwt_key_that_cannot_work_is_rejected_before_any_data_is_written() {
+    let (mut keys, file) = (Keys::default(), tempfile::NamedTempFile::new().unwrap());
+    for (method, key, required) in [
+        ("RS256", "p256", "RSA"),
+        ("RS256", "rsa1024", "2048"),
+        ("PS512", "ed25519", "RSA"),
+        ("ES256", "p384", "P-256"),
+        ("ES384", "rsa2048", "P-384"),
+        ("ES512", "p256", "P-521"),
+        ("EdDSA", "p256", "Ed25519"),
+    ] {
+        for (option, pem) in [("pub-key", keys.public_pem(key)), ("priv-key", keys.pem(key))] {
+            fs::write(&file, pem).unwrap();
+            let path = file.path().display();
+            let flag = format!("--auth-token=jwt,sign-method={method},{option}={path}");
+            let mut server = Server::single().with(&flag);
+            server.start();
+            assert_eq!(server.end().code(), Some(1));
+            assert!(server.log().contains(required) && !server.data.exists(), "{flag}: {key}");
+        }
+    }
 }

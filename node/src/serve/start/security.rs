@@ -29,6 +29,9 @@ impl Security {
     /// Reads all files that the flags name. What is wrong with them but does not keep the member
     /// from serving is logged.
     pub fn read(config: &Config) -> Result<Self, String> {
+        if let Some(jwt) = &config.auth.jwt {
+            jwt.check()?;
+        }
         let server = |tls: &PortTls, advertised, whom| -> Result<Option<SharedServer>, String> {
             tls.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
             if tls.is_used && !tls.makes_certificate() {
