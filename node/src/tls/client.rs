@@ -7,10 +7,10 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::sign::SingleCertAndKey;
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::reload::Reloaded;
-use super::{Options, explain, files, trust};
+use super::{Options, explain, files, names, trust};
 use crate::stream::Stream;
 
 /// Begins TLS on connections that were made.
@@ -38,18 +38,33 @@ impl Client {
     }
 }
 
+/// Reads the client certificate and its key, if the options name one. Every reload passes through
+/// here, so a renewed certificate cannot give a proxy a common name either.
+pub fn identity(options: &Options) -> Result<Option<CertifiedKey>, String> {
+    let Some(pair) = options.outgoing.as_ref().or(options.own.as_ref()) else { return Ok(None) };
+    let identity = files::identity(pair)?;
+    if let Some(flag) = options.anonymous_unless
+        && let Some(name) = names::common_name(&identity.cert[0]).filter(|name| !name.is_empty())
+    {
+        // The first words are etcd's.
+        return Err(format!(
+            "cert has non empty Common Name ({name}): {}: every client without a token would act as \
+             that user; use a certificate without a common name, or allow this with {flag}",
+            pair.certificate.display()
+        ));
+    }
+    Ok(Some(identity))
+}
+
 fn configure(options: &Options, protocol: &[u8]) -> Result<ClientConfig, String> {
     let builder = ClientConfig::builder_with_provider(options.provider())
         .with_protocol_versions(&options.versions.list())
         .map_err(|error| error.to_string())?
         .dangerous()
         .with_custom_certificate_verifier(trust::of_servers(options)?);
-    let mut config = match options.outgoing.as_ref().or(options.own.as_ref()) {
+    let mut config = match identity(options)? {
         None => builder.with_no_client_auth(),
-        Some(pair) => {
-            let identity = files::identity(pair)?;
-            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
-        }
+        Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),
     };
     // A resumed session shows no certificate, and would outlive it.
     config.resumption = Resumption::disabled();

@@ -52,6 +52,9 @@ pub struct Options {
     pub checks_address: bool,
     /// Whether any certificate of a server is accepted.
     pub accepts_any_server: bool,
+    /// If set, the certificate for outgoing connections must have no common name, because a proxy
+    /// would lend that user to its clients. The value is the flag that lifts the restriction.
+    pub anonymous_unless: Option<&'static str>,
     /// The versions of TLS that may be spoken.
     pub versions: Versions,
     /// Names of the cipher suites that may be used with TLS 1.2; if there are none, all safe ones.
@@ -120,12 +123,6 @@ pub fn problems_of<'a>(options: &Options, hosts: impl Iterator<Item = &'a str>) 
         format!("the certificate in {file} is for {names}, not for {host}, which is told to others")
     });
     missing.collect()
-}
-
-/// The user that a member may take this program for.
-pub fn own_name(options: &Options) -> Option<String> {
-    let pair = options.outgoing.as_ref().or(options.own.as_ref())?;
-    names::common_name(files::certificates(&pair.certificate).ok()?.first()?)
 }
 
 /// What may be wrong with the revocation list: it is of an authority that is not trusted, and so it

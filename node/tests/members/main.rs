@@ -19,7 +19,7 @@
 //! | `range_stream` | ranges that are read page by page |
 //! | `gateway` | JSON over HTTP, as `curl` and browsers send it |
 //! | `v2` | version 2 of the API, beside a genuine etcd and with its old client |
-//! | `proxies`, `proxy_greedy` | the gateway and the gRPC proxy; its clients that do harm to nobody else |
+//! | `proxies`, `proxy_*` | the gateway and the gRPC proxy; its clients that do harm to nobody else |
 //! | `health`, `slow` | what probes ask; what the log says about things that take too long |
 //! | `room` | members without room, and history that goes by itself |
 //! | `users` | who may do what, and how users log in |
@@ -84,6 +84,7 @@ mod peers;
 mod profile;
 mod prometheus;
 mod proxies;
+mod proxy_auth;
 mod proxy_greedy;
 mod python;
 mod range_stream;

@@ -292,7 +292,8 @@ fn a_proxy_speaks_tls_on_both_sides_and_passes_users_on() {
         ["--cacert", &ca, "--cert", &certificate, "--key", &key],
         ["--trusted-ca-file", &ca, "--cert-file", &certificate, "--key-file", &key],
     ];
-    let proxy = Front::start("grpc-proxy", &[&secure(&server.client_url)], flags.as_flattened());
+    let flags = [flags.as_flattened(), &["--allow-cert-common-name"]].concat();
+    let proxy = Front::start("grpc-proxy", &[&secure(&server.client_url)], &flags);
     assert!(proxy.log().contains("has the common name proxy: if that is a user"));
     let url = secure(&proxy.url());
     let run = |certificate, line: &str| authority.ctl(&QUORATE, &url, certificate, line);

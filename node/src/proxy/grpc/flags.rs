@@ -110,6 +110,10 @@ pub struct GrpcProxyFlags {
     /// Its private key
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
+    /// Allow a common name in --cert; clients without a token then act as that user
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
+    allow_cert_common_name: bool,
     /// Authorities of members' certificates
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
@@ -325,10 +329,11 @@ impl GrpcProxyFlags {
         let trusted = self.cacert.clone();
         let accepts_any_server = self.insecure_skip_tls_verify;
         let is_secure = own.is_some() || trusted.is_some() || accepts_any_server;
+        let anonymous_unless = (!self.allow_cert_common_name).then_some("--allow-cert-common-name");
         let ping = Some(self.dial_keepalive_time).filter(|time| !time.is_zero());
         Ok(Settings {
             endpoints: found.unwrap_or_else(|| self.endpoints.clone()),
-            tls: Options { own, trusted, accepts_any_server, ..Options::default() },
+            tls: Options { own, trusted, accepts_any_server, anonymous_unless, ..Options::default() },
             is_secure,
             dial_timeout: DIAL,
             command_timeout: DIAL,

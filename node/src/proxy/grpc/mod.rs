@@ -48,6 +48,8 @@ use crate::serve::start::descriptors;
 use crate::serve::{runtime, wait_for_signal};
 use crate::service::status;
 use crate::tls::server::Server;
+use crate::tls::{client, names};
+use crate::serve::config::url::Url;
 
 /// How long calls may take to end when the proxy stops.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -113,14 +115,24 @@ pub fn run(config: Config) -> Result<(), String> {
     served
 }
 
-async fn serve(config: Config) -> Result<(), String> {
-    config.remarks.iter().for_each(|remark| tracing::warn!("{remark}"));
-    if let Some(name) = crate::tls::own_name(&config.members.tls) {
+/// Fails if clients would act as the user in the proxy's certificate, or warns if that is allowed.
+fn check_identity(Config { members, .. }: &Config) -> Result<(), String> {
+    let is_secure = |endpoint: &String| endpoint.parse::<Url>().is_ok_and(|url| url.is_secure());
+    if (members.is_secure || members.endpoints.iter().any(is_secure))
+        && let Some(identity) = client::identity(&members.tls)?
+        && let Some(name) = names::common_name(&identity.cert[0]).filter(|name| !name.is_empty())
+    {
         tracing::warn!(
             "the certificate for members has the common name {name}: if that is a user, every client \
-             without a token has its rights"
+             without a token has its permissions"
         );
     }
+    Ok(())
+}
+
+async fn serve(config: Config) -> Result<(), String> {
+    config.remarks.iter().for_each(|remark| tracing::warn!("{remark}"));
+    check_identity(&config)?;
     let port = Port::bind(&config.listen, "--listen-addr")?;
     let metrics = Port::bind(&config.listen_metrics, "--metrics-addr")?;
     let tls = config.tls.clone().map(Server::new).transpose()?.map(Arc::new);

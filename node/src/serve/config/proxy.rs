@@ -13,7 +13,7 @@ use clap::ArgMatches;
 
 use super::check::founders_of;
 use super::url::Url;
-use super::{Flags, PortTls, Remark};
+use super::{Flags, PortTls, Remark, bool_of};
 use crate::serve::observe::logging::LogConfig;
 
 /// What the proxy is told.
@@ -29,6 +29,8 @@ pub struct ProxyConfig {
     pub client_tls: PortTls,
     /// How members are reached over TLS.
     pub peer_tls: PortTls,
+    /// Whether the certificate for members may have a common name.
+    pub allows_common_name: bool,
     /// Where a certificate is kept that it makes itself.
     pub data_dir: std::path::PathBuf,
     /// How long a failed member is left alone.
@@ -79,6 +81,9 @@ pub fn check(
     let mut listen = flags.listen_client_urls;
     listen.extend(flags.listen_client_http_urls);
     let (client_tls, peer_tls) = flags.tls.check(&listen, &[])?;
+    let allows_common_name = (matches.get_one::<String>("proxy-allow-cert-common-name"))
+        .map_or(Ok(false), |value| bool_of(value))
+        .map_err(|reason| format!("--proxy-allow-cert-common-name: {reason}"))?;
     let name = flags.name;
     Ok(ProxyConfig {
         is_readonly: mode(matches).unwrap_or_default(),
@@ -86,6 +91,7 @@ pub fn check(
         peers,
         client_tls,
         peer_tls,
+        allows_common_name,
         data_dir: flags.data_dir.unwrap_or_else(|| format!("{name}.etcd").into()),
         failure_wait: time("proxy-failure-wait", 5000)?,
         refresh: time("proxy-refresh-interval", 30_000)?,

@@ -74,6 +74,7 @@ static FLAGS: &[(&str, &[&str], Effect)] = &[
     ("peer-heartbeat-interval", &[], OBSOLETE),
     ("pre-vote", &["true"], Nothing("elections always begin with a pre-vote")),
     ("proxy", &["off", "on", "readonly"], Refused("it is off, on or readonly")),
+    ("proxy-allow-cert-common-name", &["false"], NO_PROXY),
     ("proxy-dial-timeout", &["1000"], NO_PROXY),
     ("proxy-failure-wait", &["5000"], NO_PROXY),
     ("proxy-read-timeout", &["0"], NO_LIMIT),
@@ -94,7 +95,7 @@ static FLAGS: &[(&str, &[&str], Effect)] = &[
 ];
 
 /// Those that are on or off. As in Go, the next word is no value of theirs.
-const SWITCHES: [&str; 14] = [
+const SWITCHES: [&str; 15] = [
     "debug",
     "enable-distributed-tracing",
     "enable-lease-checkpoint",
@@ -103,6 +104,7 @@ const SWITCHES: [&str; 14] = [
     "initial-election-tick-advance",
     "memory-mlock",
     "pre-vote",
+    "proxy-allow-cert-common-name",
     "socket-reuse-address",
     "socket-reuse-port",
     "txn-mode-write-with-shared-buffer",
@@ -112,7 +114,7 @@ const SWITCHES: [&str; 14] = [
 ];
 
 /// Those that a proxy uses.
-const OF_PROXY: [&str; 3] = ["proxy-dial-timeout", "proxy-failure-wait", "proxy-refresh-interval"];
+const OF_PROXY: [&str; 4] = ["proxy-allow-cert-common-name", "proxy-dial-timeout", "proxy-failure-wait", "proxy-refresh-interval"];
 
 /// etcd's names for what was new once.
 const EXPERIMENTAL: &str = "experimental-";

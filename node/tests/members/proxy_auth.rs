@@ -1,0 +1,80 @@
+//! A proxy gives its clients no permissions that they would not have at a member.
+
+use rcgen::{DnType, DnValue};
+
+use crate::common::etcd::free_address;
+use crate::common::front::Front;
+use crate::common::tls::{Authority, LOCAL, QUORATE, members, params, secure};
+use crate::common::{Client, Server, ended, quorate, wait};
+
+const ADD_ROOT: [&str; 2] = ["user add root:pw", "user grant-role root root"];
+
+/// A member that authenticates users by their certificates.
+fn protected_member() -> (Authority, Server) {
+    let ca = Authority::new("ca");
+    ca.issue("root", &LOCAL);
+    let flags = ca.mutual("root");
+    let mut server = members(1, &flags.each_ref().map(String::as_str)).remove(0).with("--bcrypt-cost=4");
+    server.run();
+    for line in ADD_ROOT.into_iter().chain(["put k v", "auth enable"]) {
+        assert_eq!(ca.ctl(&QUORATE, &secure(&server.client_url), Some("root"), line).0, Some(0));
+    }
+    (ca, server)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_lends_its_user_only_if_a_flag_allows_it() {
+    let (ca, server) = protected_member();
+    let mut utf16 = params("", &LOCAL);
+    utf16.distinguished_name.push(DnType::CommonName, DnValue::BmpString("root".try_into().unwrap()));
+    ca.issue_as("utf16", utf16);
+    let [client, peer] = [&server.client_url, &server.peer_url].map(|url| secure(url));
+    let grpc = format!("grpc-proxy start --listen-addr=ADDRESS --endpoints={client} --cacert=DIR/ca.crt");
+    let old = format!(
+        "--proxy=on --listen-client-urls=http://ADDRESS --initial-cluster=m0={peer} \
+         --peer-trusted-ca-file=DIR/ca.crt"
+    );
+    let (grpc, old) = ((&grpc, "--allow-cert-common-name"), (&old, "--proxy-allow-cert-common-name"));
+    for ((line, flag), identity) in [
+        (grpc, "--cert=DIR/root.crt --key=DIR/root.key"),
+        (grpc, "--cert=DIR/utf16.crt --key=DIR/utf16.key"),
+        (old, "--peer-cert-file=DIR/root.crt --peer-key-file=DIR/root.key"),
+        (old, "--peer-client-cert-file=DIR/root.crt --peer-client-key-file=DIR/root.key"),
+    ] {
+        let address = free_address();
+        let command = |flags: &[&str]| {
+            let words = line.split(' ').chain(identity.split(' '));
+            let words = words.map(|it| it.replace("ADDRESS", &address).replace("DIR/", &ca.path("")));
+            let mut command = quorate();
+            command.args(words).args(flags);
+            command
+        };
+        let proxy = Front::run(command(&[flag]), address.clone());
+        assert_eq!(Client::connect(&proxy.url()).await.get("k").await.unwrap().unwrap(), "v");
+        // The address is in use now, so this exits even if the certificate is accepted.
+        let (code, text) = ended(command(&[]));
+        assert!(code == Some(1) && text.contains("Common Name (root)") && text.contains(flag), "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renewed_certificate_cannot_give_a_proxy_a_user() {
+    let (ca, mut server) = protected_member();
+    let mut anonymous = params("", &[]);
+    anonymous.distinguished_name.remove(DnType::CommonName);
+    anonymous.distinguished_name.push(DnType::OrganizationName, "proxies");
+    ca.issue_as("proxy", anonymous);
+    let [trusted, cert, key] = ["ca.crt", "proxy.crt", "proxy.key"].map(|it| ca.path(it));
+    let flags = ["--cacert", &trusted, "--cert", &cert, "--key", &key];
+    let proxy = Front::start("grpc-proxy", &[&secure(&server.client_url)], &flags);
+    let client = Client::connect(&proxy.url()).await;
+    assert_eq!(client.get("k").await.unwrap_err().message(), "etcdserver: user name is empty");
+    ca.issue_as("proxy", params("root", &[]));
+    server.kill();
+    server.run();
+    wait("the proxy to reject its new certificate", || {
+        let (code, text) = ca.ctl(&QUORATE, &proxy.url(), None, "get k");
+        assert_ne!(code, Some(0), "{text}");
+        proxy.log().contains("Common Name (root)").then_some(())
+    });
+}
