@@ -13,6 +13,7 @@
 //! - C1. What is kept about the present is what a member would answer that has applied the log up to
 //!   exactly `newest`.
 //! - C2. Nothing is given again that was asked longer ago than the limit.
+//! - C3. No response is served whose request was sent before the last `invalidate`.
 //!
 //! Not here: who may see what. Answers to users with a token are never kept.
 
@@ -52,6 +53,8 @@ pub struct Cache {
     header: ResponseHeader,
     /// The newest compact revision that was seen.
     compacted: i64,
+    /// When the cache was last invalidated.
+    invalidated: Option<Ticks>,
     /// By the encoded request.
     answers: BTreeMap<Vec<u8>, Answer>,
     /// The requests in the order in which they were answered.
@@ -98,6 +101,9 @@ impl Cache {
     pub fn keep(&mut self, request: &RangeRequest, response: &RangeResponse, asked: Ticks) {
         let Some(header) = response.header else { return };
         self.seen(header);
+        if self.invalidated.is_some_and(|invalidated| asked <= invalidated) {
+            return; // C3
+        }
         let is_present = request.revision <= 0;
         if is_present && header.revision < self.header.revision {
             return; // C1: it is of an older state.
@@ -144,6 +150,13 @@ impl Cache {
         self.compacted = self.compacted.max(revision);
         let compacted = self.compacted;
         self.forget(|answer| (1..compacted).contains(&answer.request.revision));
+    }
+
+    /// Discards all responses, including those still in flight. Call it when permissions may have
+    /// changed, which does not advance the revision.
+    pub fn invalidate(&mut self, now: Ticks) {
+        self.invalidated = self.invalidated.max(Some(now));
+        self.forget(|_| true);
     }
 
     /// How many answers are kept.

@@ -1,11 +1,12 @@
 //! A proxy gives its clients no permissions that they would not have at a member.
 
+use quorate_core::api::etcdserverpb::RangeRequest;
 use rcgen::{DnType, DnValue};
 
 use crate::common::etcd::free_address;
 use crate::common::front::Front;
 use crate::common::tls::{Authority, LOCAL, QUORATE, members, params, secure};
-use crate::common::{Client, Server, ended, quorate, wait};
+use crate::common::{Client, Server, ended, http_post, quorate, wait};
 
 const ADD_ROOT: [&str; 2] = ["user add root:pw", "user grant-role root root"];
 
@@ -77,4 +78,33 @@ async fn a_renewed_certificate_cannot_give_a_proxy_a_user() {
         assert_ne!(code, Some(0), "{text}");
         proxy.log().contains("Common Name (root)").then_some(())
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn enabling_auth_invalidates_the_cache() {
+    let mut server = Server::single().with("--bcrypt-cost=4");
+    server.run();
+    let (address, mut command) = (free_address(), quorate());
+    command.args(["--proxy=on", &format!("--listen-client-urls=http://{address}")]);
+    command.arg(format!("--initial-cluster=m0={}", server.peer_url));
+    let proxy = Front::run(command, address);
+    let ctl = |url: &str, line: &str| {
+        let mut command = quorate();
+        command.args(["ctl", "--endpoints", url]).args(line.split(' '));
+        assert_eq!(ended(command).0, Some(0), "{line}");
+    };
+    ADD_ROOT.into_iter().for_each(|line| ctl(&server.client_url, line));
+    let client = Client::connect(&proxy.url()).await;
+    let get = RangeRequest { key: "k".into(), serializable: true, ..RangeRequest::default() };
+    for over_http in [false, true] {
+        client.range(get.clone()).await.unwrap();
+        if over_http {
+            assert_eq!(http_post(&proxy.url(), "/v3/auth/enable", "{}").0, 200);
+        } else {
+            ctl(&proxy.url(), "auth enable");
+        }
+        let error = client.range(get.clone()).await.unwrap_err();
+        assert_eq!(error.message(), "etcdserver: user name is empty");
+        ctl(&server.client_url, "auth disable --user root:pw");
+    }
 }

@@ -156,3 +156,18 @@ fn an_answer_ends_with_its_time_and_with_a_compaction() {
     cache.compacted(3);
     assert!(cache.answer(&past, Ticks(26)).is_none());
 }
+
+#[test]
+fn invalidation_discards_cached_and_in_flight_responses() {
+    for revision in [0, 1] {
+        let request = RangeRequest { key: "a".into(), revision, ..RangeRequest::default() };
+        let (mut cache, response) = (Cache::default(), Member::default().range(&request, 1));
+        cache.keep(&request, &response, Ticks(1));
+        cache.invalidate(Ticks(2));
+        assert_eq!(cache.answer(&request, Ticks(2)), None);
+        cache.keep(&request, &response, Ticks(2));
+        assert_eq!(cache.answer(&request, Ticks(3)), None);
+        cache.keep(&request, &response, Ticks(3));
+        assert_eq!(cache.answer(&request, Ticks(3)), Some(response.encode_to_vec()));
+    }
+}

@@ -101,6 +101,12 @@ impl Proxy {
                 call.seen(response.get_ref());
                 Ok(response)
             }
+            path if path.starts_with("/etcdserverpb.Auth/") && !is_harmless(path) => {
+                let result = call.ask(message).await;
+                // Even a failed request may have changed permissions.
+                self.cache().invalidate(self.clock.now());
+                result
+            }
             _ => call.ask(message).await,
         }
     }

@@ -116,7 +116,12 @@ impl Pages {
         if websocket::is_wanted(request.headers()) {
             return text(StatusCode::NOT_IMPLEMENTED, "a proxy has no websockets: ask a member\n");
         }
-        match self.send(request).await {
+        let may_change_permissions = !is_reading && request.uri().path().contains("/auth/");
+        let result = self.send(request).await;
+        if may_change_permissions {
+            self.proxy.cache().invalidate(self.proxy.clock.now());
+        }
+        match result {
             Ok(mut response) => {
                 OF_CONNECTION.iter().for_each(|name| drop(response.headers_mut().remove(name)));
                 response.map(Body::new)
