@@ -86,6 +86,7 @@ mod prometheus;
 mod proxies;
 mod proxy_auth;
 mod proxy_greedy;
+mod proxy_restart;
 mod python;
 mod range_stream;
 mod refusals;

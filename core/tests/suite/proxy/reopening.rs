@@ -21,6 +21,19 @@ fn clients_that_need_a_leader_hear_when_all_members_were_tried() {
 }
 
 #[test]
+fn a_stream_that_needs_a_leader_waits_for_a_restart_and_one_election() {
+    let mut stream = Reopening::new(true);
+    let pauses = [0, 5, 10, 20, 40, 80, 100, 100];
+    assert_eq!(pauses.map(|_| stream.disconnected().0), pauses);
+    // A member that stays down does not prolong the wait.
+    let attempts = std::iter::from_fn(|| {
+        stream.disconnected();
+        stream.ended(StreamEnd::Lost, 2)
+    });
+    assert_eq!(attempts.take(99).count(), 3 + 3, "three seconds, and then every member");
+}
+
+#[test]
 fn a_registration_renews_its_lease_and_gets_another_one_when_that_is_gone() {
     let (lease, mut entry) = (LeaseId(7), Registration::new(Ticks(900), Ticks(10)));
     assert_eq!(entry.next(), (Step::Grant, Ticks(10)));

@@ -30,7 +30,7 @@ use tonic::server::StreamingService;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Proxy;
-use super::lines::{Line, Lines, Member, Said, kind, last_word, next};
+use super::lines::{Line, Lines, Member, Said, next, retry_after};
 use crate::serve::threads::consensus::TICK;
 use crate::service::status;
 
@@ -173,11 +173,11 @@ async fn serve_line(proxy: Arc<Proxy>, line: Line, mut inbox: UnboundedReceiver<
                 }
                 Said::End(status) => {
                     member = None;
-                    let pause = reopening.ended(kind(&status), proxy.upstream.endpoints().len());
+                    let members = proxy.upstream.endpoints().len();
+                    let pause = retry_after(&mut reopening, &status, members);
                     let Some(pause) = pause else {
-                        let last = last_word(&status);
                         renewals.give_up().into_iter().for_each(|renewer| {
-                            let _ = renewer.send(Err(last.clone()));
+                            let _ = renewer.send(Err(status.clone()));
                         });
                         continue;
                     };

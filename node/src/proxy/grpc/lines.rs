@@ -15,7 +15,8 @@ use bytes::Bytes;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue};
 use prost::Message;
-use quorate_core::proxy::StreamEnd;
+use quorate_core::proxy::{Reopening, StreamEnd};
+use quorate_core::types::Ticks;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
@@ -185,7 +186,7 @@ async fn listen<M: Message + Default>(
 }
 
 /// Why a stream has ended.
-pub fn kind(status: &Status) -> StreamEnd {
+fn kind(status: &Status) -> StreamEnd {
     match status.code() {
         Code::FailedPrecondition if is_of_learner(status) => StreamEnd::Lost,
         Code::Unauthenticated
@@ -198,11 +199,12 @@ pub fn kind(status: &Status) -> StreamEnd {
     }
 }
 
-/// The status with which the clients' streams end when theirs to a member is not opened again.
-pub fn last_word(status: &Status) -> Status {
+/// Reports the end of a stream to `reopening`. Returns the pause until the next attempt, or none
+/// if the clients' streams fail with `status`.
+pub fn retry_after(reopening: &mut Reopening, status: &Status, members: usize) -> Option<Ticks> {
     match kind(status) {
-        StreamEnd::Refused => status.clone(),
-        StreamEnd::Lost => Status::unavailable(NO_LEADER),
+        StreamEnd::Lost if status.message() != NO_LEADER => Some(reopening.disconnected()),
+        end @ (StreamEnd::Lost | StreamEnd::Refused) => reopening.ended(end, members),
     }
 }
 

@@ -32,7 +32,7 @@ use tonic::server::StreamingService;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Proxy;
-use super::lines::{Line, Lines, Member, Said, kind, last_word, next};
+use super::lines::{Line, Lines, Member, Said, next, retry_after};
 use crate::serve::threads::consensus::TICK;
 
 static PATH: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
@@ -246,13 +246,13 @@ impl Task {
                 self.member = None;
                 self.step(WatchInput::Lost);
                 let members = self.proxy.upstream.endpoints().len();
-                match self.reopening.ended(kind(&status), members) {
+                match retry_after(&mut self.reopening, &status, members) {
                     Some(pause) => {
                         tracing::debug!("a stream of watches is lost: {status}");
                         let pause = TICK * u32::try_from(pause.0).unwrap_or(u32::MAX);
                         self.connect_after(pause);
                     }
-                    None => self.end_all(&last_word(&status)),
+                    None => self.end_all(&status),
                 }
             }
         }
