@@ -14,7 +14,8 @@ pub fn read(path: &Path) -> Result<Vec<u8>, String> {
         // In base64, DER starts with "M" and PEM with "LS0t". The shortest key has 64 characters.
         let is_base64 = path.len() >= 64 && (path.starts_with('M') || path.starts_with("LS0t"));
         if is_base64 || path.contains("-----BEGIN") {
-            return "expected the path of a file, but got the contents of a key or certificate".to_owned();
+            return "expected the path of a file, but got the contents of a key or certificate"
+                .to_owned();
         }
         format!("cannot read {path}: {error}")
     })

@@ -19,8 +19,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use aws_lc_rs::hmac;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{
-    self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, RsaEncoding, RsaKeyPair,
-    ParsedPublicKey, VerificationAlgorithm,
+    self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, ParsedPublicKey,
+    RsaEncoding, RsaKeyPair, VerificationAlgorithm,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -144,7 +144,7 @@ impl JwtOptions {
                 Key::pair(name, &method, public.as_deref(), private.as_deref())?
             }
         })
-}
+    }
 }
 
 impl Jwt {
@@ -192,7 +192,8 @@ impl Jwt {
 }
 
 impl Key {
-    fn pair(name: &str,
+    fn pair(
+        name: &str,
         method: &Method,
         public: Option<&Path>,
         private: Option<&Path>,
@@ -292,7 +293,10 @@ fn unusable(method: &str, path: &Path) -> String {
         "EdDSA" => "an Ed25519 key",
         _ => "an RSA key of 2048 to 8192 bits",
     };
-    format!("--auth-token: the key in {} is not usable: {method} requires {required}", path.display())
+    format!(
+        "--auth-token: the key in {} is not usable: {method} requires {required}",
+        path.display()
+    )
 }
 
 #[cfg(test)]

@@ -32,7 +32,8 @@ pub fn run(config: &ProxyConfig) -> Result<(), String> {
     logging::start(&config.log)?;
     config.remarks.iter().for_each(|remark| tracing::info!("{}", remark.text));
     let mut peer_tls = config.peer_tls.complete(&config.data_dir, "peer")?;
-peer_tls.anonymous_unless = (!config.allows_common_name).then_some("--proxy-allow-cert-common-name");
+    peer_tls.anonymous_unless =
+        (!config.allows_common_name).then_some("--proxy-allow-cert-common-name");
     let runtime = runtime("search", 1)?;
     let found = runtime.block_on(async {
         tokio::select! {

@@ -64,7 +64,9 @@ fn configure(options: &Options, protocol: &[u8]) -> Result<ClientConfig, String>
         .with_custom_certificate_verifier(trust::of_servers(options)?);
     let mut config = match identity(options)? {
         None => builder.with_no_client_auth(),
-        Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),
+        Some(identity) => {
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
+        }
     };
     // A resumed session shows no certificate, and would outlive it.
     config.resumption = Resumption::disabled();

@@ -203,7 +203,9 @@ fn with_standard_label(line: &str) -> String {
 fn broken(path: &Path, bytes: &[u8], error: &pem::Error) -> String {
     let text = String::from_utf8_lossy(bytes);
     let reason = match error {
-        _ if text.contains("-----\\") => r"its line breaks are escaped; replace each \n with a newline",
+        _ if text.contains("-----\\") => {
+            r"its line breaks are escaped; replace each \n with a newline"
+        }
         _ if text.lines().any(|line| line.contains("-----BEGIN") && line.contains("-----END")) => {
             "its line breaks are missing"
         }

@@ -15,7 +15,8 @@ fn protected_member() -> (Authority, Server) {
     let ca = Authority::new("ca");
     ca.issue("root", &LOCAL);
     let flags = ca.mutual("root");
-    let mut server = members(1, &flags.each_ref().map(String::as_str)).remove(0).with("--bcrypt-cost=4");
+    let mut server =
+        members(1, &flags.each_ref().map(String::as_str)).remove(0).with("--bcrypt-cost=4");
     server.run();
     for line in ADD_ROOT.into_iter().chain(["put k v", "auth enable"]) {
         assert_eq!(ca.ctl(&QUORATE, &secure(&server.client_url), Some("root"), line).0, Some(0));
@@ -27,15 +28,19 @@ fn protected_member() -> (Authority, Server) {
 async fn a_proxy_lends_its_user_only_if_a_flag_allows_it() {
     let (ca, server) = protected_member();
     let mut utf16 = params("", &LOCAL);
-    utf16.distinguished_name.push(DnType::CommonName, DnValue::BmpString("root".try_into().unwrap()));
+    utf16
+        .distinguished_name
+        .push(DnType::CommonName, DnValue::BmpString("root".try_into().unwrap()));
     ca.issue_as("utf16", utf16);
     let [client, peer] = [&server.client_url, &server.peer_url].map(|url| secure(url));
-    let grpc = format!("grpc-proxy start --listen-addr=ADDRESS --endpoints={client} --cacert=DIR/ca.crt");
+    let grpc =
+        format!("grpc-proxy start --listen-addr=ADDRESS --endpoints={client} --cacert=DIR/ca.crt");
     let old = format!(
         "--proxy=on --listen-client-urls=http://ADDRESS --initial-cluster=m0={peer} \
          --peer-trusted-ca-file=DIR/ca.crt"
     );
-    let (grpc, old) = ((&grpc, "--allow-cert-common-name"), (&old, "--proxy-allow-cert-common-name"));
+    let (grpc, old) =
+        ((&grpc, "--allow-cert-common-name"), (&old, "--proxy-allow-cert-common-name"));
     for ((line, flag), identity) in [
         (grpc, "--cert=DIR/root.crt --key=DIR/root.key"),
         (grpc, "--cert=DIR/utf16.crt --key=DIR/utf16.key"),
@@ -45,7 +50,8 @@ async fn a_proxy_lends_its_user_only_if_a_flag_allows_it() {
         let address = free_address();
         let command = |flags: &[&str]| {
             let words = line.split(' ').chain(identity.split(' '));
-            let words = words.map(|it| it.replace("ADDRESS", &address).replace("DIR/", &ca.path("")));
+            let words =
+                words.map(|it| it.replace("ADDRESS", &address).replace("DIR/", &ca.path("")));
             let mut command = quorate();
             command.args(words).args(flags);
             command
@@ -54,7 +60,10 @@ async fn a_proxy_lends_its_user_only_if_a_flag_allows_it() {
         assert_eq!(Client::connect(&proxy.url()).await.get("k").await.unwrap().unwrap(), "v");
         // The address is in use now, so this exits even if the certificate is accepted.
         let (code, text) = ended(command(&[]));
-        assert!(code == Some(1) && text.contains("Common Name (root)") && text.contains(flag), "{text}");
+        assert!(
+            code == Some(1) && text.contains("Common Name (root)") && text.contains(flag),
+            "{text}"
+        );
     }
 }
 

@@ -43,7 +43,7 @@ fn errors_for(value: &str) -> Vec<String> {
         "trusted-ca-file",
         "client-crl-file",
         "auth-token=jwt,sign-method=ES256,priv-key",
-"auth-token=jwt,sign-method=ES256,pub-key",
+        "auth-token=jwt,sign-method=ES256,pub-key",
     ] {
         let server = members(1, &flags).remove(0).with_instead(&format!("--{flag}={value}"));
         errors.push(server.refused().1);
@@ -126,7 +126,9 @@ fn pem_files_work_as_people_save_them() {
     let get = |save: fn(&str) -> Vec<u8>| {
         let (saved, mut command) = (Files::new(&shapes[1], &shapes), quorate());
         command.args(["ctl", "--endpoints", &secure(&server.client_url), "get", "k"]);
-        for (flag, path) in [("--cacert", &saved.ca), ("--cert", &saved.cert), ("--key", &saved.key)] {
+        for (flag, path) in
+            [("--cacert", &saved.ca), ("--cert", &saved.cert), ("--key", &saved.key)]
+        {
             fs::write(path, save(&fs::read_to_string(path).unwrap())).unwrap();
             command.args([flag, path]);
         }

@@ -333,7 +333,13 @@ impl GrpcProxyFlags {
         let ping = Some(self.dial_keepalive_time).filter(|time| !time.is_zero());
         Ok(Settings {
             endpoints: found.unwrap_or_else(|| self.endpoints.clone()),
-            tls: Options { own, trusted, accepts_any_server, anonymous_unless, ..Options::default() },
+            tls: Options {
+                own,
+                trusted,
+                accepts_any_server,
+                anonymous_unless,
+                ..Options::default()
+            },
             is_secure,
             dial_timeout: DIAL,
             command_timeout: DIAL,

@@ -42,6 +42,7 @@ use crate::connections::Connections;
 use crate::hosts::Hosts;
 use crate::listener::{Port, Settings};
 use crate::received::AllReceived;
+use crate::serve::config::url::Url;
 use crate::serve::observe::metrics::proxy::GrpcProxy;
 use crate::serve::observe::systemd;
 use crate::serve::start::descriptors;
@@ -49,7 +50,6 @@ use crate::serve::{runtime, wait_for_signal};
 use crate::service::status;
 use crate::tls::server::Server;
 use crate::tls::{client, names};
-use crate::serve::config::url::Url;
 
 /// How long calls may take to end when the proxy stops.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -114,7 +114,12 @@ const SWITCHES: [&str; 15] = [
 ];
 
 /// Those that a proxy uses.
-const OF_PROXY: [&str; 4] = ["proxy-allow-cert-common-name", "proxy-dial-timeout", "proxy-failure-wait", "proxy-refresh-interval"];
+const OF_PROXY: [&str; 4] = [
+    "proxy-allow-cert-common-name",
+    "proxy-dial-timeout",
+    "proxy-failure-wait",
+    "proxy-refresh-interval",
+];
 
 /// etcd's names for what was new once.
 const EXPERIMENTAL: &str = "experimental-";

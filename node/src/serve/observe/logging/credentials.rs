@@ -49,11 +49,16 @@ fn without_base64_after<'a>(text: Cow<'a, str>, marker: &str) -> Cow<'a, str> {
     let mut parts = text.split(marker);
     let mut shown = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let is_body = |c: char| c.is_ascii_alphanumeric() || c.is_whitespace() || "+/=\\".contains(c);
+        let is_body =
+            |c: char| c.is_ascii_alphanumeric() || c.is_whitespace() || "+/=\\".contains(c);
         let body = &part[..part.find(|c| !is_body(c)).unwrap_or(part.len())];
         // A final backslash escapes what follows, and a final newline ends the log line.
         let length = body.trim_end_matches(['\\', '\n']).len();
-        shown.extend(if length < MINIMUM { [marker, "", part] } else { [marker, "***", &part[length..]] });
+        shown.extend(if length < MINIMUM {
+            [marker, "", part]
+        } else {
+            [marker, "***", &part[length..]]
+        });
     }
     shown.into()
 }
