@@ -22,12 +22,30 @@ use super::der::{elements, parse};
 use super::explain::rejection;
 use super::signatures;
 
-/// How many orderings of the presented intermediates are tried. It bounds the work per handshake.
+/// How many presented intermediates are considered, and in how many orderings. These bound the
+/// work that an unauthenticated client can cause.
+const MAX_PRESENTED: usize = 16;
 const MAX_ORDERINGS: usize = 4;
 /// A keyUsage of digitalSignature, in DER.
 const DIGITAL_SIGNATURE: &[u8] = &[0x03, 0x02, 0x07, 0x80];
 /// A basicConstraints of CA:TRUE, in DER.
 const CA_TRUE: &[u8] = &[0x30, 0x03, 0x01, 0x01, 0xff];
+
+/// A trusted certificate. Its subject is extracted once, so a handshake parses only candidates.
+#[derive(Debug)]
+pub struct Anchor {
+    /// The subject, in DER.
+    pub subject: Vec<u8>,
+    der: CertificateDer<'static>,
+}
+
+impl Anchor {
+    /// Returns none if the certificate is malformed.
+    pub fn new(der: CertificateDer<'static>) -> Option<Self> {
+        let subject = parse(&der).ok()?.subject().as_raw().to_vec();
+        Some(Self { subject, der })
+    }
+}
 
 /// What a certificate authenticates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,23 +75,24 @@ enum KeyIds {
 pub fn verify(
     leaf: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'_>],
-    trusted: &[CertificateDer<'_>],
+    trusted: &[Anchor],
     purpose: Purpose,
     now: UnixTime,
 ) -> Result<(), CertificateError> {
-    let is_pinned = trusted.contains(leaf);
+    let is_pinned = trusted.iter().any(|anchor| anchor.der == *leaf);
     let leaf = parse(leaf)?;
     if is_pinned {
         let prepared = prepare(&leaf, Role::Leaf, KeyIds::Ignore)?;
         aws_lc::verify(&prepared, &[], &prepared, now)?;
         return check_path(&[&leaf], purpose);
     }
-    let presented = intermediates.iter().map(|it| parse(it)).collect::<Result<Vec<_>, _>>()?;
-    let is_named_as_issuer = |ca: &X509Certificate<'_>| {
-        presented.iter().chain([&leaf]).any(|it| it.issuer().as_raw() == ca.subject().as_raw())
-    };
+    let presented = intermediates.iter().take(MAX_PRESENTED).map(|it| parse(it));
+    let presented = presented.collect::<Result<Vec<_>, _>>()?;
+    let is_named_as_issuer =
+        |ca: &&Anchor| presented.iter().chain([&leaf]).any(|it| it.issuer().as_raw() == ca.subject);
     let mut error = CertificateError::UnknownIssuer;
-    for anchor in trusted.iter().filter_map(|it| parse(it).ok()).filter(is_named_as_issuer) {
+    for anchor in trusted.iter().filter(is_named_as_issuer) {
+        let anchor = parse(&anchor.der)?;
         for first in 0..presented.len().clamp(1, MAX_ORDERINGS) {
             let ordered: Vec<_> = presented[first..].iter().chain(&presented[..first]).collect();
             for key_ids in [KeyIds::Match, KeyIds::Ignore] {

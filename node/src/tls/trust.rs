@@ -13,15 +13,15 @@ use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
 };
 
-use super::chain::{self, Purpose};
+use super::chain::{self, Anchor, Purpose};
 use super::explain::rejection;
 use super::names::{Issue, common_name, is_for_host, issue, names_in};
-use super::{Allowed, Options, der, files, signatures};
+use super::{Allowed, Options, files, signatures};
 
 /// Verifies client and server certificates.
 #[derive(Debug)]
 pub struct Trust {
-    trusted: Vec<CertificateDer<'static>>,
+    trusted: Vec<Anchor>,
     /// The subjects of `trusted`, by which a client selects its certificate.
     hints: Vec<DistinguishedName>,
     allowed: Allowed,
@@ -46,8 +46,8 @@ impl Trust {
                 "no certificate authority is trusted: the system has none, and no file names one";
             return Err(why.to_owned());
         }
-        let parsed = trusted.iter().filter_map(|it| der::parse(it).ok());
-        let hints = parsed.map(|it| it.subject().as_raw().to_vec().into()).collect();
+        let trusted: Vec<_> = trusted.into_iter().filter_map(Anchor::new).collect();
+        let hints = trusted.iter().map(|anchor| anchor.subject.clone().into()).collect();
         let revoked = options.revoked.as_deref().map(files::revoked).transpose()?;
         let (allowed, revoked) = (options.allowed.clone(), revoked.unwrap_or_default());
         Ok(Arc::new(Self { trusted, hints, allowed, revoked }))

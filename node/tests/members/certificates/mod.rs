@@ -8,6 +8,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
@@ -36,7 +37,9 @@ fn serves(url: &str, client: &Shape, version: &'static SupportedProtocolVersion)
     let mut roots = RootCertStore::empty();
     let root = CertificateDer::from_pem_slice(Shape::named("plain").trusted.as_bytes());
     roots.add(root.unwrap()).unwrap();
-    let config = ClientConfig::builder_with_protocol_versions(&[version])
+    let config = ClientConfig::builder_with_provider(default_provider().into())
+        .with_protocol_versions(&[version])
+        .unwrap()
         .with_root_certificates(roots)
         .with_client_cert_resolver(client.resolver());
     let session = ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap());
@@ -48,11 +51,12 @@ fn serves(url: &str, client: &Shape, version: &'static SupportedProtocolVersion)
     sent.and_then(|()| stream.read_exact(&mut [0; 12])).is_ok()
 }
 
-/// Whether the client that `command` builds for a URL completes a handshake with this server.
-fn trusts(server: &Shape, command: impl Fn(&str) -> Command) -> bool {
+/// Whether `ctl` or etcdctl completes a handshake with this server.
+fn trusts(server: &Shape, ctl: Command) -> bool {
+    let files = Files::new(server, &[server.clone(), Shape::named("plain").clone()]);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
-    let mut command = command(&format!("https://{}", listener.local_addr().unwrap()));
+    let mut command = get(ctl, &format!("https://{}", listener.local_addr().unwrap()), &files);
     let mut client = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let (socket, _) = wait("the client to dial", || listener.accept().ok());
     let is_trusted = handshake(server, socket);
@@ -62,8 +66,11 @@ fn trusts(server: &Shape, command: impl Fn(&str) -> Command) -> bool {
 }
 
 fn handshake(server: &Shape, mut socket: TcpStream) -> bool {
-    let config =
-        ServerConfig::builder().with_no_client_auth().with_cert_resolver(server.resolver());
+    let config = ServerConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_cert_resolver(server.resolver());
     let mut session = ServerConnection::new(Arc::new(config)).unwrap();
     socket.set_read_timeout(Some(SOON)).unwrap();
     // An error after the handshake does not matter.
@@ -124,8 +131,7 @@ fn both_proxies_verify_client_certificates() {
 
 #[test]
 fn ctl_verifies_server_certificates() {
-    let files = Files::new(Shape::named("plain"), &SHAPES);
-    assert_accepts(&["valid", "server"], |shape| trusts(shape, |url| get(ctl(), url, &files)));
+    assert_accepts(&["valid", "server"], |shape| trusts(shape, ctl()));
 }
 
 #[test]
@@ -139,8 +145,7 @@ fn certificates_against_etcd() {
     for url in [&server.client_url, &server.peer_url] {
         assert_accepts(&["valid", "client", "weak"], |shape| serves(url, shape, &TLS12));
     }
-    let etcdctl = |url: &str| get(Command::new("etcdctl"), url, &files);
-    assert_accepts(&["valid", "server", "weak"], |shape| trusts(shape, etcdctl));
+    assert_accepts(&["valid", "server", "weak"], |shape| trusts(shape, Command::new("etcdctl")));
 }
 
 /// `--proxy` dials each URL in `--initial-cluster`, and logs each failure.
@@ -251,4 +256,17 @@ fn host_names_match_as_in_etcd() {
             assert_eq!(is_served, shape.result == "valid", "{}", shape.name);
         }
     }
+}
+
+#[test]
+fn only_the_first_sixteen_intermediates_are_considered() {
+    let shapes = [15, 16].map(|unrelated| {
+        let padding = "ca self > ".repeat(unrelated);
+        let row = format!("valid | padded | ca > ca cn=i key=i > {padding} issuer=i signer=i");
+        Shape::new(&mut Keys::default(), unrelated, &row)
+    });
+    let files = Files::new(Shape::named("plain"), &shapes);
+    let mut server = member(&files);
+    server.run();
+    assert_eq!(shapes.map(|shape| serves(&server.client_url, &shape, &TLS13)), [true, false]);
 }
