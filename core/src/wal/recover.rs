@@ -91,19 +91,22 @@ pub(super) struct Files {
 impl Files {
     pub(super) fn list<D: ReadDisk>(disk: &D) -> Result<Self, Damage> {
         let names = disk.list().map_err(|error| unreadable("", &error))?;
-        let mut files = Self::default();
+        let (mut files, mut suspects) = (Self::default(), Vec::new());
         for file in names {
             match segment::parse_name(&file) {
                 Named::Segment(sequence) => files.segments.push(sequence),
                 Named::Draft(sequence) => files.drafts.push(sequence),
                 Named::Promised => files.promised = Some(Promised::read(disk)?),
                 Named::Clearing => files.clearing = true,
-                Named::Suspect => return Err(Damage::Name { file }),
+                Named::Suspect => suspects.push(file),
                 Named::Other => (),
             }
         }
         files.segments.sort_unstable();
         files.drafts.sort_unstable();
+        if let Some(file) = suspects.into_iter().find(|file| !files.is_stray_copy(file)) {
+            return Err(Damage::Name { file });
+        }
         if files.is_mended() {
             let first = files.promised.map_or(0, |promised| promised.first);
             let kept = files.segments.partition_point(|sequence| *sequence < first);
@@ -111,6 +114,17 @@ impl Files {
             files.given_up = core::mem::replace(&mut files.segments, segments);
         }
         Ok(files)
+    }
+
+    /// Whether a file such as `<segment>.bak` or `._<segment>` is named after a segment that exists or
+    /// precedes the WAL. Any other name may be a renamed newest segment, whose loss nothing would reveal.
+    fn is_stray_copy(&self, file: &str) -> bool {
+        let mut words = file.split(|char: char| !char.is_ascii_hexdigit());
+        let digits = words.find(|word| word.len() == 16);
+        let sequence = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
+        sequence.zip(self.segments.first()).is_some_and(|(sequence, first)| {
+            (1..*first).contains(&sequence) || self.segments.contains(&sequence)
+        })
     }
 
     /// Whether a file of a mended log is there: the first one may be gone, as its entries are. If there is
