@@ -126,6 +126,10 @@ impl ReadDisk for Disk {
         let failed =
             |error: io::Error| Failed(format!("cannot list {}: {error}", self.directory.display()));
         let mut names = Vec::new();
+        // A read-only command cannot create a missing directory first.
+        if !self.directory.try_exists().map_err(failed)? {
+            return Ok(names);
+        }
         for entry in fs::read_dir(&self.directory).map_err(failed)? {
             names.push(entry.map_err(failed)?.file_name().to_string_lossy().into_owned());
         }

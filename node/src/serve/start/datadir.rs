@@ -20,12 +20,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::serve::disk::{make_directory, remove_if_there};
+use crate::serve::room::measure;
 use crate::serve::start::foreign::refuse_foreign;
-use crate::serve::storage::remove_tables;
+use crate::serve::storage::{remove_tables, remove_unlisted};
 
 const LOCK: &str = "lock";
 /// An empty disk with ext4 has this directory.
 pub const LOST_AND_FOUND: &str = "lost+found";
+/// Free bytes that are enough for everything a startup writes before it opens the backend.
+const STARTUP_SPACE: u64 = 64 << 20;
 
 /// A data directory that this process has locked.
 #[derive(Debug)]
@@ -58,13 +61,33 @@ impl DataDir {
         locks.extend(wal.map(lock_directory).transpose()?);
         let wal = wal.map_or_else(|| member.join("wal"), Path::to_owned);
         // Only now, since another process can have written there until we had the lock.
-        let was_empty = is_empty(&member)? && (!wal.exists() || is_empty(&wal)?);
+        let was_empty = is_empty(&member) && (!wal.exists() || is_empty(&wal));
         let founding = Founding { root: root.to_owned(), wal: wal.clone(), made_root, was_empty };
         for directory in [&wal, &member.join("store"), &member.join("snap")] {
             make_directory(directory)
                 .map_err(|error| format!("cannot make {}: {error}", directory.display()))?;
         }
-        Ok(Self { root: root.to_owned(), member, wal, founding, locks })
+        let data = Self { root: root.to_owned(), member, wal, founding, locks };
+        if measure(&data.store()).free < STARTUP_SPACE {
+            // A failed merge may have filled the disk. Reading the backend reports any corruption.
+            let _ = remove_unlisted(&data.store());
+        }
+        Ok(data)
+    }
+
+    /// Opens a stopped member's directory for reading, and creates nothing. Shared locks keep the
+    /// member from starting meanwhile.
+    pub fn open_read_only(root: &Path, wal: Option<&Path>) -> Result<Self, String> {
+        refuse_foreign(root)?;
+        let member = root.join("member");
+        let mut locks = Vec::from_iter(lock_shared(&member.join(LOCK), root, "--data-dir")?);
+        if let Some(wal) = wal {
+            locks.extend(lock_shared(wal, wal, "--wal-dir")?);
+        }
+        let (root, wal) = (root.to_owned(), wal.map_or_else(|| member.join("wal"), Path::to_owned));
+        let founding =
+            Founding { root: root.clone(), wal: wal.clone(), made_root: false, was_empty: false };
+        Ok(Self { root, member, wal, founding, locks })
     }
 
     /// What this start has created.
@@ -169,16 +192,11 @@ impl Drop for DataDir {
 
 /// Whether there is no file below a directory but the lock. What belongs to a disk that is mounted there does not
 /// count, and only root may look into it.
-fn is_empty(directory: &Path) -> Result<bool, String> {
-    let paths = list(directory);
-    let paths = paths.map_err(|error| format!("cannot look into {}: {error}", directory.display()));
-    for path in paths?.into_iter().filter(|path| !path.ends_with(LOST_AND_FOUND)) {
-        let nothing = if path.is_dir() { is_empty(&path)? } else { path.ends_with(LOCK) };
-        if !nothing {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+/// Any other unreadable directory is assumed to contain files.
+fn is_empty(directory: &Path) -> bool {
+    let Ok(paths) = list(directory) else { return false };
+    let mut paths = paths.iter().filter(|path| !path.ends_with(LOST_AND_FOUND));
+    paths.all(|path| if path.is_dir() { is_empty(path) } else { path.ends_with(LOCK) })
 }
 
 /// Warns if other users may read the data. As etcd, it does not change the mode.
@@ -194,24 +212,32 @@ fn lock(path: &Path) -> Result<File, String> {
     let open = OpenOptions::new().create(true).truncate(false).write(true).open(path);
     let file = open.map_err(|error| format!("cannot open {}: {error}", path.display()))?;
     let root = path.parent().and_then(Path::parent).unwrap_or(path);
-    take(file, root, "--data-dir")
+    file.try_lock().map(|()| file).map_err(|error| lock_error(error, root, "--data-dir"))
 }
 
 /// Locks a directory without a file in it: the log knows all files that are its own.
 fn lock_directory(path: &Path) -> Result<File, String> {
     let file = File::open(path);
     let file = file.map_err(|error| format!("cannot open {}: {error}", path.display()))?;
-    take(file, path, "--wal-dir")
+    file.try_lock().map(|()| file).map_err(|error| lock_error(error, path, "--wal-dir"))
 }
 
-fn take(file: File, directory: &Path, flag: &str) -> Result<File, String> {
+/// Returns `None` if the file does not exist, in which case no member holds it.
+fn lock_shared(path: &Path, directory: &Path, flag: &str) -> Result<Option<File>, String> {
+    let file = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        file => file.map_err(|error| format!("cannot open {}: {error}", path.display()))?,
+    };
+    file.try_lock_shared().map(|()| Some(file)).map_err(|error| lock_error(error, directory, flag))
+}
+
+fn lock_error(error: TryLockError, directory: &Path, flag: &str) -> String {
     let directory = directory.display();
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(format!(
+    match error {
+        TryLockError::WouldBlock => format!(
             "data directory {directory} is in use by another process; stop it, or give this member a \
              {flag} of its own"
-        )),
-        Err(TryLockError::Error(error)) => Err(format!("cannot lock {directory}: {error}")),
+        ),
+        TryLockError::Error(error) => format!("cannot lock {directory}: {error}"),
     }
 }

@@ -24,6 +24,9 @@ const MARKS: [(&str, &str); 8] = [
 
 /// Refuses a directory that belongs to something else.
 pub fn refuse_foreign(root: &Path) -> Result<(), String> {
+    if is_ours(&root.join("member")) {
+        return Ok(());
+    }
     let shown = root.display();
     if is_of_etcd(&root.join("member")) {
         return Err(format!(
@@ -51,10 +54,15 @@ pub fn refuse_foreign(root: &Path) -> Result<(), String> {
     })
 }
 
+/// Whether a member has used this directory. Anything else in it is then a stray file.
+fn is_ours(member: &Path) -> bool {
+    member.join("store").is_dir() || member.join(quorate_core::startup::FILE).is_file()
+}
+
 /// etcd keeps its keys in `snap/db`, and names its log's files by two numbers. It leaves some, too, if it was
 /// started with the data of a member by mistake, and that stays a member's.
 pub fn is_of_etcd(member: &Path) -> bool {
-    if member.join("store").is_dir() {
+    if is_ours(member) {
         return false;
     }
     let is_log = |name: &str| {

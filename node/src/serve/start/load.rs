@@ -300,9 +300,9 @@ fn vanished(data: &DataDir) -> String {
 /// has promised.
 fn refuse_orphaned_store(data: &DataDir) -> Result<(), String> {
     let path = data.store();
-    let mut entries = std::fs::read_dir(&path)
+    let has_backend = crate::serve::storage::has_backend(&path)
         .map_err(|error| format!("cannot list {}: {error}", path.display()))?;
-    if entries.next().is_none() {
+    if !has_backend {
         return Ok(());
     }
     Err(format!(

@@ -27,6 +27,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::check::parse_number;
+
 const START: u8 = 1;
 const ITEM: u8 = 2;
 const END: u8 = 3;
@@ -86,8 +88,8 @@ pub fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut journals = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
-        let number = path.file_stem().and_then(|stem| stem.to_str()?.parse::<u64>().ok());
-        if let Some(number) = number.filter(|_| path.extension().is_some_and(|end| end == "jnl")) {
+        let digits = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".jnl"));
+        if let Some(number) = digits.and_then(parse_number).filter(|_| !path.is_dir()) {
             journals.push((number, path));
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   at start   check.rs     compares tables with their checksums
-//!              recover.rs   reads tables and journals (journal.rs), changes nothing
+//!              recover.rs   reads tables (reader.rs) and journals (journal.rs), changes nothing
+//!              stray.rs     moves stray files out of fjall's way
 //!              Storage      opened when nothing can refuse the start any more
 //!   later      thread.rs    writes batches, syncs, installs received snapshots (snapshot.rs)
 //!              pace.rs      has batches wait, or pass by the journal, while many tables are unmerged
@@ -37,9 +38,11 @@ mod error;
 mod history;
 mod journal;
 mod pace;
+mod reader;
 mod reclaim;
 mod recover;
 mod snapshot;
+mod stray;
 mod tables;
 mod thread;
 
@@ -52,7 +55,7 @@ use fjall::{
 use quorate_core::store::{Refill, RefillStep, Row, Store};
 use quorate_core::types::ClusterId;
 
-pub use self::check::{clear as clear_store, remove_tables};
+pub use self::check::{clear as clear_store, has_backend, remove_tables, remove_unlisted};
 pub use self::error::StorageError;
 pub use self::history::History;
 pub use self::recover::Recovery;

@@ -1,20 +1,17 @@
 //! Reads the key space from its files without changing any of them.
 //!
 //! ```text
-//!   store/        tables ---- hard links ---> store.check/ --fjall--> rows --+--> Loader --> Store
-//!                 journals -- read here, up to where they are whole ---------+
+//!   store/   tables ---- reader.rs ------------------------------+--> Loader --> Store
+//!            journals -- journal.rs, up to the last valid batch -+
 //!
 //!   the store is whole, and fits the log   ->  journals are cut, fjall opens store/
 //!   it does not                            ->  the start is refused, and nothing was changed
 //! ```
 //! When fjall opens a directory, it shortens journals, removes unknown files and merges tables. In
-//! a damaged directory that could destroy what might still be repaired. So fjall opens another
-//! directory first, with hard links to the tables, which it never changes in place. The journals,
-//! which it does change in place, are not in that directory: they are read here.
+//! a damaged directory that could destroy what might still be repaired. So fjall opens it last.
 //!
 //! Invariants:
-//! - R1. Until [`Recovery::open`] no file of the store is changed. Only tables that are on no list may go, if
-//!   the links cannot be made.
+//! - R1. Nothing is created, changed or removed before [`Recovery::open`].
 //! - R2. The rows are those that fjall will have after opening the store: a later batch replaces
 //!   the rows of earlier ones and of the tables. The tables hold all batches up to a certain
 //!   number.
@@ -23,20 +20,19 @@
 //! tables are what was written (`check.rs`).
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use fjall::{AbstractTree, Database, Keyspace};
 use quorate_core::store::{Loader, Store, position_key, position_of};
 use quorate_core::types::LogId;
 
-use super::check::{aside, check, clear, remove_unlisted};
+use super::check::{Checked, check, clear, remove_leftovers};
 use super::error::StorageError;
 use super::journal::{self, Batch, Journal};
-use super::{KEYSPACE, Storage, builder};
-use crate::serve::disk::remove_all_if_there;
+use super::reader::TableReader;
+use super::{Storage, stray};
 
 /// fjall's names.
 const LOCK: &str = "lock";
@@ -56,14 +52,11 @@ pub struct Recovery {
     missing: Option<PathBuf>,
 }
 
-/// fjall's tables, opened in a directory of links, which is removed when this is dropped.
+/// The tables of our keyspace.
 struct Tables {
-    rows: Option<Keyspace>,
-    _database: Database,
-    _links: Links,
+    keyspace: u64,
+    rows: TableReader,
 }
-
-struct Links(PathBuf);
 
 /// The rows of the journals that are not in the tables yet.
 #[derive(Default)]
@@ -84,24 +77,22 @@ impl Recovery {
             journals: Vec::new(),
             journal_rows: JournalRows::default(),
             next_batch: 0,
-            missing: check(path)?,
+            missing: None,
         };
-        if recovery.missing.is_some() {
-            return Ok(recovery);
-        }
-        let tables = Tables::open(path).or_else(|error| match error {
-            // What a merge has left may fill the disk, and even the links take some room.
-            StorageError::Failed(_) => remove_unlisted(path).and_then(|()| Tables::open(path)),
-            StorageError::Damage(_) => Err(error),
-        })?;
-        let Some(rows) = &tables.rows else { return Ok(recovery) };
-        let (id, journal_rows) = (rows.id(), &mut recovery.journal_rows);
-        journal_rows.stored = rows.tree.get_highest_persisted_seqno();
+        let tables = match check(path)? {
+            Checked::Missing(file) => return Ok(Self { missing: Some(file), ..recovery }),
+            Checked::Empty => return Ok(recovery),
+            Checked::Keyspace { id, directory, runs } => {
+                Tables { keyspace: id, rows: TableReader::open(&directory, &runs)? }
+            }
+        };
+        let journal_rows = &mut recovery.journal_rows;
+        journal_rows.stored = tables.rows.last_batch();
         let mut last = None;
         for path in journal::list(path)? {
             let journal = Journal::read(path, &mut last, |batch| {
                 recovery.next_batch = recovery.next_batch.max(batch.number.saturating_add(1));
-                journal_rows.add(id, batch);
+                journal_rows.add(tables.keyspace, batch);
             })?;
             recovery.journals.push(journal);
         }
@@ -123,7 +114,7 @@ impl Recovery {
 
     /// The size of its tables in bytes.
     pub fn table_bytes(&self) -> u64 {
-        self.tables.as_ref().and_then(|tables| tables.rows.as_ref()).map_or(0, Keyspace::disk_space)
+        self.tables.as_ref().map_or(0, |tables| tables.rows.bytes())
     }
 
     /// The whole store.
@@ -154,12 +145,13 @@ impl Recovery {
     /// Opens the database, to go on writing to it.
     pub fn open(self) -> Result<Storage, StorageError> {
         let Self { path, tables, journals, next_batch, .. } = self;
-        if tables.is_none() {
-            clear(&path)?;
-        } else {
+        if let Some(keyspace) = tables.map(|tables| tables.keyspace) {
+            remove_leftovers(&path);
+            stray::move_aside(&path, Some(keyspace))?;
             create_empty_files(&path, journals.is_empty())?;
+        } else {
+            clear(&path)?;
         }
-        drop(tables);
         journals.iter().try_for_each(Journal::cut)?;
         let cleared = journals.iter().rev().find_map(Journal::clears).map(Path::to_owned);
         let storage = Storage { cleared, ..Storage::open(&path)? };
@@ -176,11 +168,9 @@ impl Recovery {
     ) -> Result<(), StorageError> {
         let bounds = (Bytes::copy_from_slice(from), Bytes::copy_from_slice(to));
         let mut newer = self.journal_rows.rows.range(bounds.0..=bounds.1).peekable();
-        let tables = self.tables.as_ref().and_then(|tables| tables.rows.as_ref());
-        let tables =
-            tables.filter(|_| !self.journal_rows.cleared).map(|rows| rows.range(from..=to));
-        for guard in tables.into_iter().flatten() {
-            let (key, value) = guard.into_inner()?;
+        let tables = self.tables.iter().filter(|_| !self.journal_rows.cleared);
+        for row in tables.flat_map(|tables| tables.rows.range(from, to)) {
+            let (key, value) = row?;
             while let Some((before, row)) = newer.next_if(|(newer, _)| newer[..] < key[..]) {
                 row.as_ref().map_or(Ok(()), |value| show(before, value))?;
             }
@@ -208,56 +198,9 @@ impl JournalRows {
     }
 }
 
-impl Tables {
-    fn open(path: &Path) -> Result<Self, StorageError> {
-        let links = Links::new(path)?;
-        // Without workers no tables are merged while they are read.
-        let database = builder(&links.0).worker_threads_unchecked(0).open()?;
-        let rows = database.keyspace_exists(KEYSPACE).then(|| {
-            database.keyspace(KEYSPACE, || unreachable!("a keyspace that exists is not made"))
-        });
-        Ok(Self { rows: rows.transpose()?, _database: database, _links: links })
-    }
-}
-
-impl Links {
-    fn new(store: &Path) -> io::Result<Self> {
-        let links = Self(aside(store));
-        remove_all_if_there(&links.0)?; // A start that was killed may have left it.
-        link(store, &links.0)?;
-        create_empty_files(&links.0, true)?;
-        Ok(links)
-    }
-}
-
-impl Drop for Links {
-    fn drop(&mut self) {
-        if let Err(error) = remove_all_if_there(&self.0) {
-            tracing::warn!("cannot remove {}, which is of no use: {error}", self.0.display());
-        }
-    }
-}
-
 /// Creates the files that fjall needs beside its tables, though they may be empty. Without a journal it would number
 /// batches from the beginning, and new rows would count as older than those in the tables (T3).
 fn create_empty_files(store: &Path, lacks_journal: bool) -> io::Result<()> {
     let mut names = [LOCK].into_iter().chain(lacks_journal.then_some(FIRST_JOURNAL));
     names.try_for_each(|name| File::create(store.join(name)).map(drop))
-}
-
-/// Links all files but those that fjall changes in place.
-fn link(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let (path, link_to) = (entry.path(), to.join(entry.file_name()));
-        let written = entry.file_name() == LOCK || path.extension().is_some_and(|end| end == "jnl");
-        if entry.file_type()?.is_dir() {
-            link(&path, &link_to)?;
-        } else if !written && fs::hard_link(&path, &link_to).is_err() {
-            // Some file systems have no hard links.
-            fs::copy(&path, &link_to)?;
-        }
-    }
-    Ok(())
 }

@@ -331,11 +331,11 @@ fn only_a_later_format_keeps_a_key_space_from_being_replaced() {
 fn a_key_space_with_a_flaw_is_not_defragmented() {
     let (directory, hash, _) = killed(false);
     let root = directory.path().join("data");
-    let stranger = root.join("member/store/keyspaces/2");
-    fs::create_dir(&stranger).unwrap();
+    let (keyspace, away) = (root.join("member/store/keyspaces/1"), root.join("away"));
+    fs::rename(&keyspace, &away).unwrap();
     let said = defragment_stopped(&DataDir::open(&root, None).unwrap()).unwrap_err();
-    assert!(said.contains("keyspaces/2/current is missing"), "{said}");
-    fs::remove_dir(stranger).unwrap();
+    assert!(said.contains("keyspaces/1/current is missing"), "{said}");
+    fs::rename(away, keyspace).unwrap();
     assert_eq!(start(&root, &None), Ok(hash));
 }
 
@@ -351,19 +351,17 @@ fn half_a_snapshot_is_removed_before_the_key_space_is_read() {
     assert!(start(&root, &None).is_err() && !draft.exists());
 }
 
-/// They may have filled the disk. A file in the place of the links makes these fail as well.
 #[test]
-fn tables_that_a_merge_has_left_are_removed_only_if_the_key_space_cannot_be_read_otherwise() {
+fn removing_unlisted_tables_spares_listed_tables_and_stray_files() {
     let (directory, hash, _) = killed(false);
     let root = directory.path().join("data");
-    let (store, links) = (root.join("member/store"), root.join("member/store.check"));
+    let store = root.join("member/store");
+    fs::write(store.join("keyspaces/1/tables/notes"), "stray").unwrap();
     let (before, left) = (files(&store), store.join("keyspaces/1/tables/99"));
     fs::write(&left, "half").unwrap();
     assert!(Recovery::read(&store).is_ok() && left.exists());
-    fs::write(&links, "").unwrap();
-    assert!(Recovery::read(&store).is_err());
+    super::super::remove_unlisted(&store).unwrap();
     assert!(files(&store) == before, "{:?}", files(&store).keys());
-    fs::remove_file(links).unwrap();
     assert_eq!(start(&root, &None), Ok(hash));
 }
 
