@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgAction, Args, Parser, Subcommand};
 
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+pub const DEFAULT_TOKEN: &str = "etcd-cluster";
 
 /// Works on backups and on the files of stopped members, as etcdutl
 #[derive(Parser, Debug)]
@@ -46,7 +47,7 @@ pub enum Command {
         #[arg(long, value_name = "DIR")]
         new_data_dir: PathBuf,
         /// The cluster's token
-        #[arg(long, value_name = "TOKEN", default_value = "etcd-cluster")]
+        #[arg(long, value_name = "TOKEN", default_value = DEFAULT_TOKEN)]
         initial_cluster_token: String,
     },
     /// Prints the version
@@ -95,7 +96,7 @@ pub struct Restore {
     #[arg(long, value_name = "NAME=URL,..", default_value = "default=http://localhost:2380")]
     pub initial_cluster: String,
     /// Keeps clusters apart that have the same URLs
-    #[arg(long, value_name = "TOKEN", default_value = "etcd-cluster")]
+    #[arg(long, value_name = "TOKEN", default_value = DEFAULT_TOKEN)]
     pub initial_cluster_token: String,
     /// Where the other members find this one
     #[arg(long, value_name = "URLS", value_delimiter = ',', action = ArgAction::Set,

@@ -5,6 +5,7 @@
 //!   line.rs     the command line           backup.rs   the file of a backup, and its checksum
 //!   restore.rs  a data directory from it   stopped.rs  the state of a stopped member
 //!   print.rs    the output formats         etcd/       the same of a stopped etcd
+//!   ownership.rs  the owner of the files that root creates
 //! ```
 //!
 //! Not here: what is in a backup (core's `store/backup`).
@@ -12,6 +13,7 @@
 mod backup;
 mod etcd;
 mod line;
+mod ownership;
 mod print;
 mod restore;
 mod stopped;

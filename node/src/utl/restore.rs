@@ -8,6 +8,7 @@ use quorate_core::store::{Database, Restoration, Store};
 
 use super::backup::BackupFile;
 use super::line::Restore;
+use super::ownership::write_as_owner_of;
 use super::{failed, one};
 use crate::ctl::{Exit, Failure};
 use crate::serve::config::founders_of;
@@ -47,6 +48,7 @@ pub fn restore(flags: Restore) -> Result<(), Failure> {
     });
     let restoration = Restoration { members: founders.members(), bump: bump.transpose()? };
     let store = Store::restore(&database, restoration).map_err(wrong)?;
+    write_as_owner_of(&target.data);
     target.make(&founders, &store).map_err(failed)?;
     let wal = target.wal.as_ref().map(|wal| format!(" --wal-dir {}", wal.display()));
     to_stderr!(

@@ -12,9 +12,9 @@ use quorate_core::types::LogId;
 use super::backup::BackupFile;
 use super::etcd::{self, Etcd};
 use super::failed;
+use super::ownership::write_as_owner_of;
 use crate::ctl::Failure;
 use crate::ctl::snapshot::Draft;
-use crate::serve::config::texts;
 use crate::serve::config::url::Url;
 use crate::serve::disk::make_directory;
 use crate::serve::start::datadir::DataDir;
@@ -87,11 +87,17 @@ pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Re
     let target = Target { data: new, wal: None };
     target.check().map_err(failed)?;
     let Etcd { store, members, .. } = etcd::read(data, wal).map_err(failed)?;
-    let mut all = members.iter();
-    let (Some((name, urls)), None) = (all.next(), all.next()) else {
-        return Err(failed(steps_for_all(data, &members)));
+    let members = members.map_err(failed)?;
+    let mut all = members.values();
+    let (Some(member), None) = (all.next(), all.next()) else {
+        return Err(failed(etcd::steps(&members, data, wal, token)));
     };
-    let founders = Founders { name, urls, all: &members, token };
+    let name = &member.name;
+    let urls: Result<Vec<Url>, _> = member.peer_urls.iter().map(|url| url.parse()).collect();
+    let urls = urls.map_err(|error| failed(format!("peer URL of member {name}: {error}")))?;
+    let all = BTreeMap::from([(name.clone(), urls.clone())]);
+    let founders = Founders { name, urls: &urls, all: &all, token };
+    write_as_owner_of(if target.data.exists() { &target.data } else { data });
     let store = begin_anew(&store, founders.members(), &target.data)?;
     target.make(&founders, &store).map_err(failed)?;
     to_stderr!(
@@ -101,28 +107,6 @@ pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Re
         target.data.display()
     );
     Ok(())
-}
-
-/// Members that were stopped one after the other differ, so all must begin with the state of one.
-fn steps_for_all(data: &Path, members: &BTreeMap<String, Vec<Url>>) -> String {
-    let pairs = members.iter().flat_map(|(name, urls)| urls.iter().map(move |url| (name, url)));
-    let cluster: Vec<String> = pairs.map(|(name, url)| format!("{name}={url}")).collect();
-    let mut text = format!(
-        "this etcd has {} members, which must all go on from one state: that whose log ends in the highest \
-         term, and then at the highest index, which saving tells of each. Save it, and restore the file on \
-         the machine of each member:\n  quorate utl snapshot save --data-dir {} backup.db",
-        members.len(),
-        data.display()
-    );
-    for (name, urls) in members {
-        text.push_str(&format!(
-            "\n  quorate utl snapshot restore backup.db --name {name} --initial-cluster {} \
-             --initial-advertise-peer-urls {} --data-dir {name}.quorate",
-            cluster.join(","),
-            texts(urls).join(",")
-        ));
-    }
-    text
 }
 
 /// The same keys at the beginning of a new cluster: by way of a backup in the new data directory.
@@ -155,14 +139,20 @@ fn write(store: &Store, draft: &mut Draft) -> Result<(), Failure> {
 
 /// `defrag --data-dir`
 pub fn defragment(data: &Path) -> Result<(), Failure> {
-    let merged = open(data, None).and_then(|data| defragment_stopped(&data));
+    write_as_owner_of(&data.join("member/store"));
+    let locked = require_member(data).and_then(|()| DataDir::open(data, None));
+    let merged = locked.and_then(|data| defragment_stopped(&data));
     merged.map_err(|why| {
         failed(format!("Failed to defragment etcd data[{}] ({why})", data.display()))
     })
 }
 
-/// Locks the directory of a member, which must exist.
+/// Opens the directory of a member for reading.
 fn open(data: &Path, wal: Option<&Path>) -> Result<DataDir, String> {
+    require_member(data).and_then(|()| DataDir::open_read_only(data, wal))
+}
+
+fn require_member(data: &Path) -> Result<(), String> {
     let member = data.join("member");
     let is_there = member.try_exists().map_err(|error| format!("{}: {error}", member.display()))?;
     if !is_there {
@@ -171,5 +161,5 @@ fn open(data: &Path, wal: Option<&Path>) -> Result<DataDir, String> {
             data.display()
         ));
     }
-    DataDir::open(data, wal)
+    Ok(())
 }

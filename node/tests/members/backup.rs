@@ -67,7 +67,7 @@ pub fn content(endpoint: &str) -> Vec<String> {
 }
 
 /// A genuine etcd that goes on from a backup.
-fn restored(release: &Release, file: &Path) -> Server {
+pub fn restored(release: &Release, file: &Path) -> Server {
     let mut etcd = Server::single().into_program(&release.server);
     let mut restore = Command::new(&release.tool);
     restore.env("ETCDCTL_API", "3").args(["snapshot", "restore"]).arg(file);

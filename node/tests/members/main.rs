@@ -15,6 +15,7 @@
 //! | `certificates` | a table of certificate chains, on every TLS endpoint and against etcd |
 //! | `secrets` | key files as people save them; errors that must not reveal a secret |
 //! | `backup`, `restore` | backups, and a genuine etcd that goes on from them; the same the other way |
+//! | `file_systems`, `migration` | stray files, limited file systems and partial data directories; moving from and to etcd |
 //! | `locks`, `locks_over_json` | the services Lock and Election, over gRPC and over HTTP |
 //! | `range_stream` | ranges that are read page by page |
 //! | `gateway` | JSON over HTTP, as `curl` and browsers send it |
@@ -64,6 +65,7 @@ mod etcd_client_crate;
 mod etcd_client_crate_with_users;
 mod etcdctl_urls;
 mod etcdctl_with_users;
+mod file_systems;
 mod gateway;
 mod gateway_against_etcd;
 mod greedy;
@@ -77,6 +79,7 @@ mod locks_over_json;
 mod membership;
 mod memory;
 mod metrics;
+mod migration;
 mod operations;
 mod options;
 mod patroni;

@@ -9,25 +9,25 @@ use crate::common::etcd::{Release, is_installed};
 use crate::common::{Server, ended, http_post_with, quorate};
 
 /// Runs `quorate utl`; returns its exit code and what it shows.
-fn utl<'a>(line: impl IntoIterator<Item = &'a str>) -> (Option<i32>, String) {
+pub fn utl<'a>(line: impl IntoIterator<Item = &'a str>) -> (Option<i32>, String) {
     let mut command = quorate();
     command.arg("utl").args(line);
     ended(command)
 }
 
 /// The same for a command that must succeed.
-fn done<'a>(line: impl IntoIterator<Item = &'a str>) -> String {
+pub fn done<'a>(line: impl IntoIterator<Item = &'a str>) -> String {
     let (code, text) = utl(line);
     assert_eq!(code, Some(0), "{text}");
     text
 }
 
-fn text(path: &Path) -> &str {
+pub fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
 /// Makes the data directory of a member that was not started yet.
-fn restore(member: &Server, file: &Path, more: &[&str]) -> String {
+pub fn restore(member: &Server, file: &Path, more: &[&str]) -> String {
     let line = ["snapshot", "restore", text(file)].into_iter().chain(member.founding_flags());
     done(line.chain(more.iter().copied()))
 }

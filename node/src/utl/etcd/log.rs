@@ -11,8 +11,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io;
 use std::ops::Bound;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use prost::Message;
@@ -27,10 +28,12 @@ use quorate_core::request::{MAX_TTL, check};
 use quorate_core::types::{Index, LogId, Seconds, Term};
 
 /// Kinds of records.
+const METADATA: i64 = 1;
 const ENTRY: i64 = 2;
 const CHECKSUM: i64 = 4;
-/// The kind of an entry that holds a request, and no change of members.
-const REQUEST: i32 = 0;
+/// Kinds of entries.
+pub const REQUEST: i32 = 0;
+pub const CONF_CHANGE: i32 = 1;
 /// The shortest TTL in seconds that a lease gets in an etcd with the usual election timeout.
 const SHORTEST_TTL: i64 = 2;
 
@@ -45,22 +48,32 @@ struct Record {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Entry {
+struct Metadata {
+    #[prost(uint64, tag = "1")]
+    member: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Entry {
     #[prost(int32, tag = "1")]
-    kind: i32,
+    pub kind: i32,
     #[prost(uint64, tag = "2")]
-    term: u64,
+    pub term: u64,
     #[prost(uint64, tag = "3")]
-    index: u64,
+    pub index: u64,
     #[prost(bytes = "bytes", tag = "4")]
-    data: Bytes,
+    pub data: Bytes,
 }
 
 /// A request of the v2 API: a method, where the others have a message. Members tell their URLs by it.
 #[derive(Clone, PartialEq, Message)]
-struct OldRequest {
+pub struct OldRequest {
     #[prost(bytes = "bytes", tag = "2")]
-    method: Bytes,
+    pub method: Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub path: Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub value: Bytes,
 }
 
 /// Who has made a request, while users are checked.
@@ -116,13 +129,43 @@ struct Request {
     role_revoke_permission: Option<()>,
 }
 
-/// The commands in the log behind an entry, and where the log ends.
-pub fn commands_behind(wal: &Path, applied: u64) -> Result<(Vec<Bytes>, LogId), String> {
-    let within = |why| format!("{}: {why}", wal.display());
-    let entries = entries(wal).map_err(within)?;
-    let (index, term) = entries.values().next_back().map_or((0, 0), |last| (last.index, last.term));
-    let last = LogId { index: Index(index.max(applied)), term: Term(term) };
-    Ok((commands(&entries, applied).map_err(within)?, last))
+/// The contents of a WAL.
+#[derive(Default)]
+pub struct Log {
+    /// Entries by index.
+    pub entries: BTreeMap<u64, Entry>,
+    /// The ID of the member that wrote it.
+    pub owner: Option<u64>,
+}
+
+impl Log {
+    /// Reads all segments in a directory.
+    pub fn read(wal: &Path) -> Result<Self, String> {
+        let files = numbered_files(wal, "wal").map_err(|error| error.to_string())?;
+        if files.is_empty() {
+            return Err("there is no file *.wal, so the last writes would be lost: give the --wal-dir of this etcd"
+                .to_owned());
+        }
+        let (mut log, mut sum) = (Self::default(), 0);
+        for (place, (path, _)) in files.iter().enumerate() {
+            let name = path.file_name().unwrap_or_default().display();
+            let bytes = fs::read(path).map_err(|error| format!("{name}: {error}"))?;
+            let end = read(&bytes.into(), &mut sum, &mut log);
+            let end = end.filter(|end| place + 1 == files.len() || *end == End::Whole);
+            end.ok_or_else(|| {
+                format!("{name} is damaged: what was written there last would be lost")
+            })?;
+        }
+        Ok(log)
+    }
+
+    /// The commands after index `applied`, and the last entry.
+    pub fn commands_after(&self, applied: u64) -> Result<(Vec<Bytes>, LogId), String> {
+        let last = self.entries.values().next_back();
+        let (index, term) = last.map_or((0, 0), |last| (last.index, last.term));
+        let last = LogId { index: Index(index.max(applied)), term: Term(term) };
+        Ok((commands(&self.entries, applied)?, last))
+    }
 }
 
 fn commands(entries: &BTreeMap<u64, Entry>, applied: u64) -> Result<Vec<Bytes>, String> {
@@ -202,26 +245,21 @@ fn caller(Header { user, auth_revision }: Header, action: &Action) -> Option<Cal
     (auth_revision > 0).then_some(Caller { user, revision: auth_revision, system: false })
 }
 
-/// All entries in the log by their index.
-fn entries(wal: &Path) -> Result<BTreeMap<u64, Entry>, String> {
-    let files = fs::read_dir(wal).map_err(|error| error.to_string())?;
-    let paths = files.filter_map(|file| file.ok().map(|file| file.path()));
-    let mut paths: Vec<_> =
-        paths.filter(|path| path.extension().is_some_and(|it| it == "wal")).collect();
-    if paths.is_empty() {
-        return Err("there is no file *.wal, so the last writes would be lost: give the --wal-dir of this etcd"
-            .to_owned());
+/// Lists the files named `<16 hex digits>-<index in 16 hex digits>.<extension>`, oldest first, each
+/// with its index. Like etcd, it ignores all other files.
+pub fn numbered_files(directory: &Path, extension: &str) -> io::Result<Vec<(PathBuf, u64)>> {
+    let number = |hex: &str| u64::from_str_radix(hex, 16).ok().filter(|_| hex.len() == 16);
+    let index = |name: &str| {
+        let (first, index) = name.strip_suffix(extension)?.strip_suffix('.')?.split_once('-')?;
+        number(first).and(number(index))
+    };
+    let mut files = Vec::new();
+    for file in fs::read_dir(directory)? {
+        let file = file?;
+        files.extend(file.file_name().to_str().and_then(index).map(|index| (file.path(), index)));
     }
-    paths.sort_unstable();
-    let (mut entries, mut sum) = (BTreeMap::new(), 0);
-    for (place, path) in paths.iter().enumerate() {
-        let name = path.file_name().unwrap_or_default().display();
-        let bytes = fs::read(path).map_err(|error| format!("{name}: {error}"))?;
-        let end = read(&bytes.into(), &mut sum, &mut entries);
-        let end = end.filter(|end| place + 1 == paths.len() || *end == End::Whole);
-        end.ok_or_else(|| format!("{name} is damaged: what was written there last would be lost"))?;
-    }
-    Ok(entries)
+    files.sort_unstable();
+    Ok(files)
 }
 
 /// How the frames of a file end.
@@ -233,7 +271,7 @@ enum End {
 }
 
 /// Reads the frames of a file; none if one of them is damaged.
-fn read(file: &Bytes, sum: &mut u32, entries: &mut BTreeMap<u64, Entry>) -> Option<End> {
+fn read(file: &Bytes, sum: &mut u32, log: &mut Log) -> Option<End> {
     let mut at = 0;
     while let Some(head) = file.get(at..).and_then(|rest| rest.first_chunk()) {
         let head = u64::from_le_bytes(*head);
@@ -256,8 +294,10 @@ fn read(file: &Bytes, sum: &mut u32, entries: &mut BTreeMap<u64, Entry>) -> Opti
         }
         if record.kind == ENTRY {
             let entry = Entry::decode(record.data).ok()?;
-            entries.split_off(&entry.index);
-            entries.insert(entry.index, entry);
+            log.entries.split_off(&entry.index);
+            log.entries.insert(entry.index, entry);
+        } else if record.kind == METADATA {
+            log.owner = Some(Metadata::decode(record.data).ok()?.member);
         }
         at = end + padding;
     }
@@ -303,8 +343,8 @@ mod tests {
     }
 
     fn read_back(file: Vec<u8>) -> (Option<End>, usize) {
-        let mut entries = BTreeMap::new();
-        (read(&file.into(), &mut 0, &mut entries), entries.len())
+        let mut log = Log::default();
+        (read(&file.into(), &mut 0, &mut log), log.entries.len())
     }
 
     #[test]
@@ -405,9 +445,9 @@ mod tests {
             let mut summed = input.to_vec();
             sum_up(&mut summed);
             for file in [input.to_vec(), summed] {
-                let (mut store, mut entries) = (Store::new(), BTreeMap::new());
-                let _ = read(&file.into(), &mut 0, &mut entries);
-                for command in commands(&entries, 0).unwrap_or_default() {
+                let (mut store, mut log) = (Store::new(), Log::default());
+                let _ = read(&file.into(), &mut 0, &mut log);
+                for command in commands(&log.entries, 0).unwrap_or_default() {
                     let index = store.applied().index.next();
                     store.apply(&[raft::Entry { index, term: Term(1), command }]);
                 }

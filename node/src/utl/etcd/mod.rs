@@ -7,22 +7,26 @@
 //! An etcd that was killed has entries in its log that its database does not hold yet. They are applied
 //! here, so that nothing acknowledged is lost. No file of the directory is changed.
 //!
-//! Not here: the log's form (`log.rs`).
+//! Not here: the log's form (`log.rs`), the membership (`members.rs`).
 
 mod log;
+mod members;
+mod steps;
 
 use std::collections::BTreeMap;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use quorate_core::raft::Entry;
 use quorate_core::store::{Database, Operation, Restoration, Store};
 use quorate_core::types::{LogId, Term};
-use serde_json::Value;
 
+use self::log::Log;
+use self::members::{Backend, Members};
+pub use self::steps::steps;
 use super::backup::BackupFile;
 use crate::ctl::Failure;
-use crate::serve::config::url::Url;
 use crate::serve::start::foreign::is_of_etcd;
 
 /// What is in the directory.
@@ -31,8 +35,8 @@ pub struct Etcd {
     pub store: Store,
     /// The last entry of its log.
     pub last: LogId,
-    /// The members of its cluster, with the URLs at which the others find them.
-    pub members: BTreeMap<String, Vec<Url>>,
+    /// The members of its cluster. A backup does not need them, so an error is left to the caller.
+    pub members: Result<Members, String>,
 }
 
 /// Where its database is.
@@ -56,15 +60,16 @@ pub fn read(data: &Path, wal: Option<&Path>) -> Result<Etcd, String> {
     let database = Database::open(file).map_err(|why| within(&why))?;
     let mut store =
         Store::restore(&database, Restoration::default()).map_err(|why| within(&why))?;
-    let members = members(&database).map_err(|why| within(&why))?;
-    let applied = applied(&database).map_err(|why| within(&why))?;
+    let backend = read_backend(&database).map_err(|why| within(&why))?;
     let wal = wal.map_or_else(|| data.join("member/wal"), Path::to_owned);
-    let (commands, last) = log::commands_behind(&wal, applied)?;
+    let in_wal = |error| format!("{}: {error}", wal.display());
+    let log = Log::read(&wal).map_err(in_wal)?;
+    let (commands, last) = log.commands_after(backend.applied).map_err(in_wal)?;
     for command in commands {
         let index = store.applied().index.next();
         replay(&mut store, Entry { index, term: Term(1), command })?;
     }
-    Ok(Etcd { store, last, members })
+    Ok(Etcd { store, last, members: current_members(data, &backend, &log) })
 }
 
 /// Releases of etcd differ in the rights that they ask of a transaction: one that is refused here may have been done there.
@@ -93,30 +98,49 @@ fn lock(path: &Path) -> Result<File, String> {
     }
 }
 
-/// The last entry whose effects the database holds; 0 before the first key.
-fn applied(database: &Database<BackupFile>) -> Result<u64, String> {
-    let meta = database.bucket("meta").map_err(|why| why.to_string())?;
-    let Some(mut meta) = meta else { return Ok(0) };
-    while let Some(pair) = meta.next_pair().map_err(|why| why.to_string())? {
-        if let (b"consistent_index", Some(index)) = (&pair.key[..], pair.value.first_chunk()) {
-            return Ok(u64::from_be_bytes(*index));
-        }
+/// The membership, which must include the member that owns the directory.
+fn current_members(data: &Path, backend: &Backend, log: &Log) -> Result<Members, String> {
+    let members = members::read(&data.join("member/snap"), backend, log).map_err(|error| {
+        format!(
+            "cannot determine the members of this etcd: {error}; use `quorate utl snapshot save \
+             --data-dir` and restore the backup with your own --initial-cluster"
+        )
+    })?;
+    match log.owner {
+        Some(owner) if !members.contains_key(&owner) => Err(format!(
+            "{} belongs to member {owner:x}, which was removed from its cluster or has not finished \
+             joining, so its data may be stale; migrate from a current member's directory",
+            data.display()
+        )),
+        Some(_) | None => Ok(members),
     }
-    Ok(0)
 }
 
-fn members(database: &Database<BackupFile>) -> Result<BTreeMap<String, Vec<Url>>, String> {
+fn read_backend(database: &Database<BackupFile>) -> Result<Backend, String> {
+    let meta = read_bucket(database, "meta")?;
+    let get = |key: &str| meta.get(key.as_bytes());
+    // The index is absent before the first write, and the storage version before etcd 3.6.
+    let applied = get("consistent_index").and_then(|index| index.first_chunk());
+    let applied = applied.map_or(0, |index| u64::from_be_bytes(*index));
+    let is_authoritative =
+        get("storageVersion").is_some_and(|version| !version.starts_with(b"3.5."));
+    let members = read_bucket(database, "members")?.into_iter().map(|(key, value)| {
+        let id = str::from_utf8(&key).ok().and_then(|id| u64::from_str_radix(id, 16).ok());
+        let member = id.zip(serde_json::from_slice(&value).ok());
+        member.ok_or_else(|| format!("member {} cannot be read", key.escape_ascii()))
+    });
+    Ok(Backend { members: members.collect::<Result<_, _>>()?, is_authoritative, applied })
+}
+
+fn read_bucket(
+    database: &Database<BackupFile>,
+    name: &str,
+) -> Result<BTreeMap<Bytes, Bytes>, String> {
     let mut all = BTreeMap::new();
-    let Some(mut members) = database.bucket("members").map_err(|why| why.to_string())? else {
-        return Ok(all);
-    };
-    while let Some(pair) = members.next_pair().map_err(|why| why.to_string())? {
-        let odd = || format!("member {} cannot be read", pair.key.escape_ascii());
-        let member: Value = serde_json::from_slice(&pair.value).map_err(|_| odd())?;
-        let name = member["name"].as_str().unwrap_or_default().to_owned();
-        let urls = member["peerURLs"].as_array().ok_or_else(odd)?;
-        let urls = urls.iter().map(|url| url.as_str().and_then(|url| url.parse().ok()));
-        all.insert(name, urls.collect::<Option<Vec<Url>>>().ok_or_else(odd)?);
+    if let Some(mut bucket) = database.bucket(name).map_err(|error| error.to_string())? {
+        while let Some(pair) = bucket.next_pair().map_err(|error| error.to_string())? {
+            all.insert(pair.key, pair.value);
+        }
     }
     Ok(all)
 }

@@ -173,9 +173,12 @@ impl Server {
 
     /// Starts the process. It may not be ready yet.
     pub fn start(&mut self) {
+        self.spawn(self.command());
+    }
+
+    fn spawn(&mut self, mut command: Command) {
         assert!(self.process.is_none(), "it runs");
         let log = fs::OpenOptions::new().create(true).append(true).open(&self.log).unwrap();
-        let mut command = self.command();
         self.process = Some(command.stderr(log).stdout(Stdio::null()).spawn().unwrap());
     }
 
@@ -203,8 +206,13 @@ impl Server {
 
     /// Starts and waits.
     pub fn run(&mut self) {
+        self.run_command(self.command());
+    }
+
+    /// The same with a command that wraps [`Self::command`].
+    pub fn run_command(&mut self, command: Command) {
         fs::remove_file(&self.log).ok();
-        self.start();
+        self.spawn(command);
         self.wait_ready();
     }
 
