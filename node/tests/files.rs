@@ -7,12 +7,15 @@
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use flate2::read::GzDecoder;
+use parking_lot::Mutex;
 use ports::free_port;
 use tempfile::TempDir;
 
@@ -22,10 +25,17 @@ mod ports;
 /// How long a start may take on a slow and shared machine.
 const SOON: Duration = Duration::from_secs(30);
 
+/// The peer ports that all released clusters use. A test holds the lock while its members run.
+static PEER_PORTS: Mutex<[(&str, u16); 3]> = Mutex::new([("a", 27581), ("b", 27583), ("c", 27585)]);
+
+const GROWN: &str = "format-1-6e98bee4/grown.txt";
+
 /// One member, and its process while it runs.
 struct Member {
     flags: Vec<String>,
     url: String,
+    /// Credentials for `ctl`, if authentication is enabled.
+    user: Option<&'static str>,
     process: Option<Child>,
     directory: TempDir,
 }
@@ -43,7 +53,7 @@ impl Member {
             format!("--initial-advertise-peer-urls=http://127.0.0.1:{peer}"),
             format!("--initial-cluster={list}"),
         ];
-        Self { flags: flags.to_vec(), url, process: None, directory }
+        Self { flags: flags.to_vec(), url, user: None, process: None, directory }
     }
 
     fn single() -> Self {
@@ -94,11 +104,16 @@ impl Member {
 
     /// What `quorate ctl` prints.
     fn ctl(&self, words: &[&str]) -> String {
+        let output = self.try_ctl(words).unwrap_or_else(|error| panic!("{words:?}: {error}"));
+        String::from_utf8_lossy(&output).into_owned()
+    }
+
+    fn try_ctl(&self, words: &[&str]) -> Result<Vec<u8>, String> {
         let mut command = quorate();
         command.args(["ctl", "--endpoints", &self.url]).args(words);
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap()
+        let output = command.args(self.user.map(|user| format!("--user={user}"))).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        if output.status.success() { Ok(output.stdout) } else { Err(error) }
     }
 
     /// How many files the log has, and their bytes.
@@ -123,13 +138,13 @@ fn quorate() -> Command {
 }
 
 fn released(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/format-1").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name)
 }
 
-fn sum(text: &str) -> String {
+fn sum(bytes: &[u8]) -> String {
     let mut sum = Command::new("sha256sum");
     let mut sum = sum.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    sum.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
+    sum.stdin.take().unwrap().write_all(bytes).unwrap();
     let printed = String::from_utf8(sum.wait_with_output().unwrap().stdout).unwrap();
     printed.split(' ').next().unwrap().to_owned()
 }
@@ -137,33 +152,46 @@ fn sum(text: &str) -> String {
 /// Holds a member against the `.txt` that was written beside its archive.
 #[track_caller]
 fn assert_holds(member: &Member, told: &str) {
+    assert_has_keyspace(member, told);
+    let told = fs::read_to_string(released(told)).unwrap();
+    let members = member.ctl(&["member", "list"]);
+    // Client URLs are those of the last start.
+    let without_client_url = |line: &str| {
+        let fields: Vec<_> = line.split(", ").collect();
+        [&fields[..4], &fields[5..]].concat().join(", ")
+    };
+    let expected = told.lines().skip_while(|line| !line.starts_with("members:")).skip(1);
+    let expected = expected.map(without_client_url);
+    assert!(members.lines().map(without_client_url).eq(expected), "{members}");
+}
+
+/// The same without the members, which a restore replaces.
+#[track_caller]
+fn assert_has_keyspace(member: &Member, told: &str) {
     let told = fs::read_to_string(released(told)).unwrap();
     let after = |words: &str| {
         let found = told.lines().find_map(|line| line.strip_prefix(words));
         found.unwrap_or_else(|| panic!("nothing is said of {words}")).trim()
     };
-    let newest = member.ctl(&["get", "", "--prefix"]);
+    let newest = member.try_ctl(&["get", "", "--prefix"]).unwrap();
     assert_eq!(sum(&newest), after("sha256 of 'get \"\" --prefix'"));
-    let older = member.ctl(&["get", "", "--prefix", "--rev=100"]);
-    assert_eq!(sum(&older), after("sha256 of 'get \"\" --prefix --rev=100'"));
+    let (revision, older) = after("sha256 of 'get \"\" --prefix --rev=").split_once("' ").unwrap();
+    assert_eq!(
+        sum(&member.try_ctl(&["get", "", "--prefix", "--rev", revision]).unwrap()),
+        older.trim()
+    );
     let hash = member.ctl(&["endpoint", "hashkv", "--rev", after("revision")]);
     assert!(hash.contains(after("hashkv")), "{hash}");
     assert!(member.ctl(&["lease", "list"]).contains(after("leases")));
-    // Client URLs are those of the last start.
-    let members = member.ctl(&["member", "list"]);
-    for line in told.lines().skip_while(|line| !line.starts_with("members:")).skip(1) {
-        let known = line.rsplitn(3, ", ").last().unwrap();
-        assert!(members.contains(known), "{known} is not in {members}");
-    }
 }
 
 #[test]
 fn a_killed_member_of_format_1_opens_whole_and_goes_on() {
     let list = "one=http://127.0.0.1:27580";
-    let mut member = Member::released("one", 27580, list, "one-member-killed.tar.gz");
+    let mut member = Member::released("one", 27580, list, "format-1/one-member-killed.tar.gz");
     for _ in 0..2 {
         member.run();
-        assert_holds(&member, "one-member.txt");
+        assert_holds(&member, "format-1/one-member.txt");
         member.kill();
     }
     member.run();
@@ -172,15 +200,81 @@ fn a_killed_member_of_format_1_opens_whole_and_goes_on() {
 
 #[test]
 fn three_members_of_format_1_open_whole_and_go_on() {
-    let ports = [("a", 27581), ("b", 27583), ("c", 27585)];
+    let ports = PEER_PORTS.lock();
     let list = ports.map(|(name, port)| format!("{name}=http://127.0.0.1:{port}")).join(",");
     let mut members = ports.map(|(name, port)| {
-        Member::released(name, port, &list, &format!("three-members-{name}.tar.gz"))
+        Member::released(name, port, &list, &format!("format-1/three-members-{name}.tar.gz"))
     });
     members.iter_mut().for_each(Member::start);
     members.iter().for_each(Member::wait_ready);
-    members.iter().for_each(|member| assert_holds(member, "three-members.txt"));
+    members.iter().for_each(|member| assert_holds(member, "format-1/three-members.txt"));
     members[0].ctl(&["put", "next", "1"]);
+}
+
+/// Checks the compaction, users and permissions of the cluster that 6e98bee4 wrote.
+fn assert_has_compaction_and_users(member: &mut Member) {
+    member.ctl(&["get", "key", "--rev=1000"]);
+    assert!(member.try_ctl(&["get", "key", "--rev=999"]).unwrap_err().contains("compacted"));
+    assert_eq!(member.ctl(&["user", "list"]), "reader\nroot\n");
+    let root = member.user.replace("reader:example");
+    member.ctl(&["get", "app/", "--prefix"]);
+    for denied in [&["get", "other"][..], &["put", "app/key", "value"]] {
+        assert!(member.try_ctl(denied).unwrap_err().contains("permission denied"));
+    }
+    member.user = root;
+}
+
+fn assert_is_backup_of_grown_cluster(backup: &Path) {
+    let mut member = Member::single();
+    member.user = Some("root:example");
+    let is_for_restore =
+        |flag: &&String| !flag.contains("--listen") && !flag.contains("-client-urls");
+    let mut restore = quorate();
+    restore.args(["utl", "snapshot", "restore"]).arg(backup);
+    assert!(restore.args(member.flags.iter().filter(is_for_restore)).status().unwrap().success());
+    member.run();
+    assert_has_keyspace(&member, GROWN);
+    assert_has_compaction_and_users(&mut member);
+}
+
+#[test]
+fn a_grown_cluster_of_6e98bee4_opens_with_all_its_data() {
+    let (ports, mut list) = (PEER_PORTS.lock(), Vec::new());
+    let mut members = ports.map(|(name, port)| {
+        list.push(format!("{name}=http://127.0.0.1:{port}"));
+        let archive = format!("format-1-6e98bee4/grown-{name}.tar.gz");
+        let mut member = Member::released(name, port, &list.join(","), &archive);
+        member.flags.push("--enable-v2".to_owned());
+        member.user = Some("root:example");
+        member
+    });
+    // A learner does not serve these requests, so its data is checked through a backup.
+    let learner = members[2].directory.path();
+    let save = ["utl", "snapshot", "save", "--data-dir=data", "backup"];
+    assert!(quorate().args(save).current_dir(learner).status().unwrap().success());
+    assert_is_backup_of_grown_cluster(&learner.join("backup"));
+
+    members.iter_mut().for_each(Member::start);
+    members.iter().for_each(Member::wait_ready);
+    for voter in &mut members[..2] {
+        assert_holds(voter, GROWN);
+        assert_has_compaction_and_users(voter);
+        let mut v2 = TcpStream::connect(voter.url.trim_start_matches("http://")).unwrap();
+        let root = "Authorization: Basic cm9vdDpleGFtcGxl";
+        write!(v2, "GET /v2/keys/old HTTP/1.0\r\n{root}\r\n\r\n").unwrap();
+        let mut response = String::new();
+        v2.read_to_string(&mut response).unwrap();
+        assert!(response.contains(r#""value":"kept""#), "{response}");
+    }
+    members[0].ctl(&["put", "next", "1"]);
+}
+
+#[test]
+fn a_backup_of_6e98bee4_is_restored() {
+    let mut backup = tempfile::NamedTempFile::new().unwrap();
+    let compressed = File::open(released("format-1-6e98bee4/backup.db.gz")).unwrap();
+    io::copy(&mut GzDecoder::new(compressed), &mut backup).unwrap();
+    assert_is_backup_of_grown_cluster(backup.path());
 }
 
 /// Each batch takes a file of the log or most of one, so the next is wanted before it can be ready.
