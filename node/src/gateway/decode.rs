@@ -19,8 +19,11 @@ use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
+use serde::Deserialize as _;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
 
+use super::integer;
 use super::schema::{Field, Kind, Message};
 
 /// Letters of a value that an error repeats.
@@ -121,7 +124,15 @@ impl<'de> DeserializeSeed<'de> for Value<'_> {
     type Value = bool;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<bool, D::Error> {
-        json.deserialize_any(self)
+        match self.kind() {
+            // `serde_json` would round a number with a fraction or an exponent to an `f64`.
+            Some(Kind::Int32 | Kind::Int64 | Kind::Uint32 | Kind::Uint64 | Kind::Enum(_)) => {
+                self.raw_integer(<&RawValue>::deserialize(json)?.get())
+            }
+            Some(Kind::Bool | Kind::String | Kind::Bytes | Kind::Message(_)) | None => {
+                json.deserialize_any(self)
+            }
+        }
     }
 }
 
@@ -135,6 +146,24 @@ impl Value<'_> {
     /// The kind, if a single value may stand here.
     fn kind(&self) -> Option<Kind> {
         (self.field.is_list == self.in_list).then_some(self.field.kind)
+    }
+
+    /// Encodes an integer or enum field from the JSON text of its value.
+    fn raw_integer<E: Error>(self, json: &str) -> Result<bool, E> {
+        match json.as_bytes() {
+            b"null" => self.visit_unit(),
+            [b'[', ..] => Err(self.wrong("a list")),
+            [b'{', ..] => Err(self.wrong("an object")),
+            [b'"', ..] => match serde_json::from_str::<String>(json) {
+                Ok(text) => self.visit_str(&text),
+                Err(_) => Err(self.wrong("invalid Unicode")),
+            },
+            _ => {
+                let shown = format!("{json:.SHOWN$}{}", if json.len() > SHOWN { ".." } else { "" });
+                let number = integer::parse(json).ok_or_else(|| self.wrong(&shown))?;
+                self.number(number, shown)
+            }
+        }
     }
 
     fn number<E: Error>(self, number: i128, shown: impl Display) -> Result<bool, E> {
@@ -185,18 +214,15 @@ impl<'de> Visitor<'de> for Value<'_> {
     }
 
     fn visit_i64<E: Error>(self, number: i64) -> Result<bool, E> {
-        self.number(number.into(), number)
+        Err(self.wrong(number))
     }
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<bool, E> {
-        self.number(number.into(), number)
+        Err(self.wrong(number))
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<bool, E> {
-        match whole(number) {
-            Some(whole) => self.number(whole, number),
-            None => Err(self.wrong(number)),
-        }
+        Err(self.wrong(number))
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<bool, E> {
@@ -213,7 +239,7 @@ impl<'de> Visitor<'de> for Value<'_> {
                 return self.number((*number).into(), text);
             }
             Some(Kind::Int32 | Kind::Int64 | Kind::Uint32 | Kind::Uint64) => {
-                return match number_of(text) {
+                return match integer::parse(text) {
                     Some(number) => self.number(number, Quoted(text)),
                     None => Err(self.wrong(Quoted(text))),
                 };
@@ -279,22 +305,4 @@ fn bytes_of(text: &str) -> Option<Vec<u8>> {
     }
     let engine = if text.contains(['-', '_']) { URL_SAFE } else { STANDARD };
     engine.decode(text).ok()
-}
-
-/// A number in quotes: written as JSON writes numbers, with nothing around it.
-fn number_of(text: &str) -> Option<i128> {
-    if text.starts_with(char::is_whitespace) || text.ends_with(char::is_whitespace) {
-        return None;
-    }
-    let number: serde_json::Number = serde_json::from_str(text).ok()?;
-    number.as_i128().or_else(|| whole(number.as_f64()?))
-}
-
-/// `1e2` and `5.0` are whole numbers, too.
-fn whole(number: f64) -> Option<i128> {
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "it is whole, and none is larger than 2^64"
-    )]
-    (number.fract() == 0.0 && number.abs() < 2e19).then_some(number as i128)
 }

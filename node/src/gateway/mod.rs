@@ -18,6 +18,7 @@
 
 mod decode;
 mod encode;
+mod integer;
 mod metered;
 mod paths;
 pub mod requests;

@@ -4,7 +4,8 @@ use prost::Message as _;
 use quorate_core::api::etcdserverpb::request_op::Request;
 use quorate_core::api::etcdserverpb::response_op::Response;
 use quorate_core::api::etcdserverpb::{
-    RangeRequest, RangeResponse, ResponseHeader, ResponseOp, TxnRequest, TxnResponse, WatchResponse,
+    MemberRemoveRequest, RangeRequest, RangeResponse, ResponseHeader, ResponseOp, TxnRequest,
+    TxnResponse, WatchResponse,
 };
 use quorate_core::api::mvccpb::{Event, KeyValue};
 use quorate_core::random::Random;
@@ -114,6 +115,46 @@ fn requests_are_read_as_etcd_reads_them() {
     );
     let list = read::<TxnRequest>(TXN, r#"{"success":[null]}"#).unwrap_err();
     assert!(list.contains("field success"), "{list}");
+}
+
+#[test]
+fn an_integer_is_exact_or_an_error() {
+    const ID: i64 = 7_587_869_753_155_676_423;
+    for (number, expected) in [
+        ("7587869753155676423.0", Some(ID)),
+        ("7.587869753155676423e18", Some(ID)),
+        ("-758786975315567642300E-2", Some(-ID)),
+        ("0.007587869753155676423e+21", Some(ID)),
+        ("758786975315567642e1", Some(ID - 3)),
+        ("9223372036854775807.000000000000000000000000000000", Some(i64::MAX)),
+        ("-9223372036854775808.0", Some(i64::MIN)),
+        ("-0", Some(0)),
+        ("0e999", Some(0)),
+        ("0.0e-999", Some(0)),
+        ("7587869753155676423.5", None),
+        ("1.00000000000000000001", None),
+        ("9223372036854775808.0", None),
+        ("-9223372036854775809", None),
+        ("1e-999", None),
+        ("1e999", None),
+        ("1e99999999999999999999", None),
+        ("01", None),
+        ("+1", None),
+        ("1.", None),
+        ("true", None),
+        ("[1]", None),
+        ("", None),
+    ] {
+        for text in [format!(r#"{{"limit": {number} }}"#), format!(r#"{{"limit":"{number}"}}"#)] {
+            let limit = read::<RangeRequest>(RANGE, &text).map(|range| range.limit);
+            assert_eq!(limit.ok(), expected, "{text}");
+        }
+    }
+    let unsigned = read("/etcdserverpb.Cluster/MemberRemove", r#"{"ID":18446744073709551615.0}"#);
+    assert_eq!(unsigned, Ok(MemberRemoveRequest { id: u64::MAX }));
+    read::<RangeRequest>(RANGE, r#"{"sort_order":1.00000000000000000001}"#).unwrap_err();
+    let long = format!(r#"{{"limit":{}}}"#, "9".repeat(10_000));
+    assert!(read::<RangeRequest>(RANGE, &long).unwrap_err().len() < 200);
 }
 
 const TEXT: &str = r#"{"compare":[{"target":"VERSION","key":"Zm9v","version":"4"}],
