@@ -83,7 +83,7 @@ LAYER=$(blob layer.v1.tar+gzip "$WORK/layer.tar.gz")
 CREATED=$(date -u -d "@$EPOCH" +%FT%TZ)
 cat >"$WORK/config" <<END
 {"created":"$CREATED","architecture":"$ARCH","os":"linux",
-"config":{"Env":["PATH=/usr/local/bin","ETCD_DATA_DIR=/var/lib/quorate/data"],"Entrypoint":["/usr/local/bin/quorate"],
+"config":{"Env":["PATH=/usr/local/bin","QUORATE_DEFAULT_DATA_DIR=/var/lib/quorate/data"],"Entrypoint":["/usr/local/bin/quorate"],
 "ExposedPorts":{"2379/tcp":{},"2380/tcp":{}},"Volumes":{"/var/lib/quorate":{}},"WorkingDir":"/var/lib/quorate"},
 "rootfs":{"type":"layers","diff_ids":["sha256:$(sha256sum "$WORK/layer.tar" | cut -d' ' -f1)"]}}
 END

@@ -336,3 +336,29 @@ fn the_password_in_a_url_is_neither_logged_nor_shown_in_a_refusal() {
         assert!(said.contains(shown) && !said.contains("secret"), "{said}");
     }
 }
+
+#[test]
+fn the_default_data_directory_of_the_image_yields_to_every_other_setting() {
+    for (flag, variable, expected) in [
+        (None, None, "image"),
+        (Some("--data-dir=flag"), None, "flag"),
+        (None, Some("variable"), "variable"),
+        (None, Some(""), "m0.etcd"),
+        (Some("--config-file=config"), None, "default.etcd"),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut server = Server::single().without("--data-dir");
+        let Server { client_url, peer_url, .. } = &server;
+        let config = format!(
+            "listen-client-urls: {client_url}\nadvertise-client-urls: {client_url}\n\
+             listen-peer-urls: {peer_url}\ninitial-advertise-peer-urls: {peer_url}\n\
+             initial-cluster: default={peer_url}\n"
+        );
+        fs::write(directory.path().join("config"), config).unwrap();
+        let mut command = server.command();
+        command.current_dir(&directory).env("QUORATE_DEFAULT_DATA_DIR", "image");
+        server.start_with(command.args(flag).envs(variable.map(|path| ("ETCD_DATA_DIR", path))));
+        server.wait_ready();
+        assert!(directory.path().join(expected).join("member").is_dir(), "{expected}");
+    }
+}

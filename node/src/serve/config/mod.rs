@@ -95,7 +95,7 @@ struct Flags {
     /// Human name of the member; its own key in --initial-cluster
     #[arg(long, default_value = "default")]
     name: String,
-    /// Directory with the data [default: NAME.etcd, from --name]
+    /// Directory with the data [default: $QUORATE_DEFAULT_DATA_DIR, or NAME.etcd from --name]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Directory for the write-ahead log, perhaps on a disk of its own [default: in --data-dir]
@@ -331,17 +331,23 @@ pub fn read(line: &[OsString]) -> Result<Task, Misuse> {
             (flags::normalize(line, environment, &names)?, odd.collect())
         }
     };
-    let from = path.map_or(String::new(), |path| format!("{}: ", path.display()));
+    let from = path.as_ref().map_or(String::new(), |path| format!("{}: ", path.display()));
     let program = OsString::from("quorate");
     let matches = command().try_get_matches_from(std::iter::once(program).chain(arguments));
     let flags = matches.and_then(|matches| Ok((Flags::from_arg_matches(&matches)?, matches)));
-    let (flags, matches) = match flags {
+    let (mut flags, matches) = match flags {
         Ok(flags) => flags,
         Err(error) if !error.use_stderr() => return Ok(Task::Print(error.to_string())),
         Err(error) => return Err(flags::misuse(&error, &flag_names()).within(&from)),
     };
     if flags.version {
         return Ok(Task::Print(crate::serve::version::banner()));
+    }
+    // The container image sets this variable, because ETCD_DATA_DIR would conflict with --data-dir.
+    // An empty ETCD_DATA_DIR still selects NAME.etcd, where existing containers have their data.
+    if path.is_none() && environment("ETCD_DATA_DIR").is_none() {
+        let default = environment("QUORATE_DEFAULT_DATA_DIR").filter(|path| !path.is_empty());
+        flags.data_dir = flags.data_dir.or(default.map(PathBuf::from));
     }
     let refused = |why: String| Misuse::new(why).within(&from);
     if proxy::is_asked_for(&matches) {

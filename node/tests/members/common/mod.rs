@@ -173,10 +173,11 @@ impl Server {
 
     /// Starts the process. It may not be ready yet.
     pub fn start(&mut self) {
-        self.spawn(self.command());
+        self.start_with(&mut self.command());
     }
 
-    fn spawn(&mut self, mut command: Command) {
+    /// Starts the process from a modified [`Self::command`].
+    pub fn start_with(&mut self, command: &mut Command) {
         assert!(self.process.is_none(), "it runs");
         let log = fs::OpenOptions::new().create(true).append(true).open(&self.log).unwrap();
         self.process = Some(command.stderr(log).stdout(Stdio::null()).spawn().unwrap());
@@ -212,7 +213,7 @@ impl Server {
     /// The same with a command that wraps [`Self::command`].
     pub fn run_command(&mut self, command: Command) {
         fs::remove_file(&self.log).ok();
-        self.spawn(command);
+        self.start_with(&mut command);
         self.wait_ready();
     }
 
