@@ -29,6 +29,7 @@
 //! candidate_writes  fitting  lease_timelines        what may have filled a gap
 //! lookahead  key_facts  fact_collector              what later answers say about that
 //!   uncertain_keys
+//! watched                                           which candidate the watch events suggest
 //! conflict  backjumping                             where to step back to
 //! passes  fast_map                                  speed
 //! ```
@@ -64,10 +65,12 @@ mod state_dependent;
 mod store_state;
 mod txn_keys;
 mod uncertain_keys;
+mod watched;
 
 use gaps::Gaps;
 use index::HistoryIndex;
 use search::{End, Search};
+use watched::Watched;
 
 pub use passes::Passes;
 
@@ -95,7 +98,8 @@ fn decide(history: &History, budget: Budget, passes: Passes) -> Result<Verdict, 
     };
     let replay = || {
         let gaps = Gaps::new(&index, &order)?;
-        Ok(Search::new(&index, &gaps, &order).run(budget.steps))
+        let watched = Watched::new(history.watches(), &index, &gaps);
+        Ok(Search::new(&index, &gaps, &order, watched).run(budget.steps))
     };
     let (counters, end) = passes.both(refusals, replay)?;
     match end {

@@ -13,6 +13,7 @@
 //! clients_alone what is found without a look into the store
 //! explaining    what people read of broken histories, as snapshots
 //! both_judges   both judges on thousands of random histories, legal and corrupted
+//! watched_writes  watch events resolve writes of unknown outcome
 //!
 //! build           histories by hand, in one line for each operation
 //! arbitrary       records of any content, for judges that must not panic
@@ -36,6 +37,7 @@ mod model;
 mod mutate;
 mod random_watches;
 mod sessions;
+mod watched_writes;
 mod watches;
 
 /// Counts what each thread has in use.

@@ -36,6 +36,7 @@ use super::lease_states::LeaseStates;
 use super::order::Order;
 use super::state_dependent;
 use super::store_state::StoreState;
+use super::watched::Watched;
 use crate::history::{KeyValue, Lease, Micros, Operation};
 use crate::linearizable::known_leases;
 
@@ -68,6 +69,7 @@ pub(super) struct Search<'c, 'h> {
     gaps: &'c Gaps<'h>,
     order: &'c Order,
     candidates: CandidateWrites<'c, 'h>,
+    watched: Watched<'h>,
     state: StoreState<'h>,
     lease_states: LeaseStates,
     /// The revision that has been replayed.
@@ -88,13 +90,19 @@ pub(super) struct Search<'c, 'h> {
 }
 
 impl<'c, 'h> Search<'c, 'h> {
-    pub(super) fn new(index: &'c HistoryIndex<'h>, gaps: &'c Gaps<'h>, order: &'c Order) -> Self {
+    pub(super) fn new(
+        index: &'c HistoryIndex<'h>,
+        gaps: &'c Gaps<'h>,
+        order: &'c Order,
+        watched: Watched<'h>,
+    ) -> Self {
         let lease_states = LeaseStates::new(index, order);
         Self {
             index,
             gaps,
             order,
             candidates: CandidateWrites::new(index, gaps, &lease_states),
+            watched,
             state: StoreState::new(index),
             lease_states,
             revision: 1,
@@ -240,7 +248,16 @@ impl<'c, 'h> Search<'c, 'h> {
     fn fill_gap(&mut self, number: usize) -> Result<(), Conflict> {
         let gap = &self.gaps.gaps[number];
         self.candidates.prepare(gap);
-        let options = self.candidates.options(&mut self.state, &self.lease_states, self.order, gap);
+        let mut options =
+            self.candidates.options(&mut self.state, &self.lease_states, self.order, gap);
+        // The sort is stable, so the likelihood decides wherever the events do not.
+        options.sort_by_cached_key(|candidate| {
+            let change = match *candidate {
+                Candidate::Write(class) => self.candidates.change(class),
+                Candidate::Revoke { lease, .. } | Candidate::Expiry(lease) => Change::End(lease),
+            };
+            self.watched.distance(self.index, &mut self.state, gap, change)
+        });
         self.steps += self.gaps.classes.len() as u64;
         let Some(first) = options.first().copied() else {
             self.note_mismatch(By::Operation(0), self.revision, Span::NONE, Mismatch::NoWriter);
