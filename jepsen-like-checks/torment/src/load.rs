@@ -6,6 +6,7 @@
 //! mutex     locks of the store's service, and writes that ask whether they are still held     three
 //! large     values of up to half a megabyte, as fast as they go, now and then      one
 //! watcher   everything, one key, a span of keys; from the present or from before   several
+//! journal   a watcher that records every revision before it is compacted           one
 //! ```
 //!
 //! What each of them draws is decided by the round's seed; when it comes to it is not.
@@ -19,10 +20,12 @@ mod mutex;
 mod watcher;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use quorate_checks::history::{ByteString, DeleteRangeRequest, PutRequest, RangeRequest, Request};
+use quorate_checks::history::{
+    ByteString, DeleteRangeRequest, PutRequest, RangeRequest, Request, Revision,
+};
 use tokio::task::JoinSet;
 
 use crate::address::Address;
@@ -47,6 +50,8 @@ pub struct Scene {
     /// Whether watchers ask how far they are.
     pub asks_progress: bool,
     over: Arc<AtomicBool>,
+    /// The revision up to which the journal has received all events.
+    journaled: Arc<AtomicI64>,
 }
 
 impl Scene {
@@ -57,12 +62,18 @@ impl Scene {
             members,
             asks_progress: promises.progress_on_request(),
             over: Arc::default(),
+            journaled: Arc::new(AtomicI64::new(1)),
         }
     }
 
     /// Somebody new.
     pub fn client(&self, random: Random) -> Client {
         Client::new(Arc::clone(&self.recorder), Arc::clone(&self.members), random)
+    }
+
+    /// The highest revision that can be compacted without taking events from the journal.
+    fn journaled(&self) -> Revision {
+        Revision(self.journaled.load(Ordering::SeqCst))
     }
 
     /// Whether to go home.
@@ -96,6 +107,7 @@ impl Load {
         for place in 0..WATCHERS {
             clients.spawn(watcher::work(scene.clone(), random.fork(), place));
         }
+        clients.spawn(watcher::journal(scene.clone(), random.fork()));
         Self { scene: scene.clone(), clients }
     }
 

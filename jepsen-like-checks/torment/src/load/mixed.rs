@@ -36,13 +36,13 @@ pub async fn work(scene: Scene, mut random: Random, compacts: bool) {
     let client = scene.client(random.fork());
     let mut this = Mixed { client, random, written: 0, newest: 1, leases: Vec::new(), compacts };
     while !scene.is_over() {
-        this.one().await;
+        this.one(&scene).await;
         think(&mut this.random, PAUSE).await;
     }
 }
 
 impl Mixed {
-    async fn one(&mut self) {
+    async fn one(&mut self, scene: &Scene) {
         let key = *self.random.pick(&KEYS);
         match self.random.below(100) {
             0..30 => {
@@ -57,7 +57,7 @@ impl Mixed {
             }
             60..78 => self.swap(key).await,
             78..80 if self.compacts && self.newest > 100 => {
-                let revision = Revision(self.newest - self.back(90));
+                let revision = Revision(self.newest - self.back(90)).min(scene.journaled());
                 self.ask(Request::Compact(CompactRequest { revision, physical: false })).await;
             }
             _ => self.lease(key).await,

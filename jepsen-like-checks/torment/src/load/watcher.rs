@@ -11,9 +11,12 @@
 //!
 //! Not here: what a watcher must be told (`quorate_checks::watch`).
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_checks::history::{Record, Revision, Watch, WatchEnd, WatchMessage, WatchRequest};
+use quorate_checks::history::{
+    ClientId, Record, Revision, Watch, WatchEnd, WatchEvent, WatchMessage, WatchRequest,
+};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -32,6 +35,8 @@ const RANGES: [(&str, &str); 4] = [("\0", "\0"), ("k0", ""), ("k1", "k4"), ("loc
 const PROGRESS: Duration = Duration::from_millis(500);
 /// How long a stream may take to begin.
 const BEGINNING: Duration = Duration::from_secs(4);
+/// How long the journal stays with one member.
+const JOURNAL_SESSION: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_millis(50);
 const LARGEST: usize = 256 << 20;
 
@@ -41,7 +46,6 @@ pub async fn work(scene: Scene, mut random: Random, place: usize) {
     let id = scene.recorder.client();
     let mut next = None;
     while !scene.is_over() {
-        let (number, stream) = scene.recorder.watch();
         let request = WatchRequest {
             key: key.into(),
             range_end: range_end.into(),
@@ -50,18 +54,8 @@ pub async fn work(scene: Scene, mut random: Random, place: usize) {
             no_delete: random.chance(10),
             ..Default::default()
         };
-        let mut watch = Watch {
-            number,
-            client: id,
-            stream,
-            endpoint: None,
-            invoked: scene.recorder.now(),
-            request,
-            messages: Vec::new(),
-            end: WatchEnd::Running,
-        };
         let until = Instant::now() + random.millis(1000, 12_000);
-        if listen(&scene, &mut random, &mut watch, until).await {
+        if let Some(watch) = listen(&scene, &mut random, id, request, until, |_| {}).await {
             next = after(&watch).or(next);
             scene.recorder.keep(Record::Watch(watch));
         }
@@ -69,13 +63,58 @@ pub async fn work(scene: Scene, mut random: Random, place: usize) {
     }
 }
 
-/// Listens to one watch until it ends. False: there was no connection, and so no watch.
-async fn listen(scene: &Scene, random: &mut Random, watch: &mut Watch, until: Instant) -> bool {
+/// Records the events of every revision, from which the checker resolves unknown outcomes.
+///
+/// The other watchers lose events to compaction just when writes time out. Clients therefore compact
+/// only what the journal has received, and it changes members often so that it delays them little.
+pub async fn journal(scene: Scene, mut random: Random) {
+    let id = scene.recorder.client();
+    let advance = |message: &WatchMessage| {
+        let received = message.events.last().map(WatchEvent::revision);
+        // A server with automatic compaction does not wait for the journal.
+        if let Some(revision) = received.or(message.compact_revision) {
+            scene.journaled.fetch_max(revision.0, Ordering::SeqCst);
+        }
+    };
+    while !scene.is_over() {
+        let request = WatchRequest {
+            key: "\0".into(),
+            range_end: "\0".into(),
+            start_revision: Some(Revision(scene.journaled().0 + 1)),
+            ..Default::default()
+        };
+        let until = Instant::now() + JOURNAL_SESSION;
+        if let Some(watch) = listen(&scene, &mut random, id, request, until, advance).await {
+            scene.recorder.keep(Record::Watch(watch));
+        }
+        sleep(REST).await;
+    }
+}
+
+/// Runs one watch on a random member until it ends. Returns `None` if the connection fails.
+async fn listen(
+    scene: &Scene,
+    random: &mut Random,
+    client: ClientId,
+    request: WatchRequest,
+    until: Instant,
+    on_message: impl Fn(&WatchMessage),
+) -> Option<Watch> {
     let member = &scene.members[random.below(scene.members.len())];
-    let Some(channel) = connect(member).await else { return false };
+    let channel = connect(member).await?;
     let life = member.life();
     let (asks, requests) = mpsc::channel(16);
-    watch.invoked = scene.recorder.now();
+    let (number, stream) = scene.recorder.watch();
+    let mut watch = Watch {
+        number,
+        client,
+        stream,
+        endpoint: None,
+        invoked: scene.recorder.now(),
+        request,
+        messages: Vec::new(),
+        end: WatchEnd::Running,
+    };
     let create = RequestUnion::CreateRequest(wire::watch(&watch.request));
     // The queue is empty, so there is room.
     asks.try_send(api::WatchRequest { request_union: Some(create) }).ok();
@@ -83,14 +122,14 @@ async fn listen(scene: &Scene, random: &mut Random, watch: &mut Watch, until: In
     let told = timeout(BEGINNING, client.watch(ReceiverStream::new(requests))).await;
     let broken = |why: String| WatchEnd::Broken { at: scene.recorder.now(), why };
     watch.end = match told {
-        Ok(Ok(told)) => {
-            hear(scene, watch, until, told.into_inner(), &asks).await.unwrap_or_else(broken)
-        }
+        Ok(Ok(told)) => hear(scene, &mut watch, until, told.into_inner(), &asks, on_message)
+            .await
+            .unwrap_or_else(broken),
         Ok(Err(status)) => broken(format!("{:?}: {}", status.code(), status.message())),
         Err(_) => WatchEnd::Dropped { at: scene.recorder.now() },
     };
     watch.endpoint = (member.life() == life).then(|| member.endpoint(life));
-    true
+    Some(watch)
 }
 
 /// Keeps every message. An error is what broke the stream.
@@ -100,6 +139,7 @@ async fn hear(
     until: Instant,
     mut told: Streaming<api::WatchResponse>,
     asks: &mpsc::Sender<api::WatchRequest>,
+    on_message: impl Fn(&WatchMessage),
 ) -> Result<WatchEnd, String> {
     let mut question = Instant::now() + PROGRESS;
     loop {
@@ -123,6 +163,7 @@ async fn hear(
         let message = message.ok_or_else(|| "the stream ended".to_owned())?;
         let message = wire::watch_message(message, scene.recorder.now());
         let canceled = message.canceled;
+        on_message(&message);
         watch.messages.push(message);
         if canceled {
             return Ok(WatchEnd::Canceled { asked: None });
