@@ -45,15 +45,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use expected::Promises;
 use options::Options;
-use report::{Total, say};
-use round::Round;
+use report::{Failure, Total, say};
+use round::{Outcome, Round};
 use schedule::{Kind, Schedule};
-
-/// How a run ended that was neither broken off nor impossible.
-enum End {
-    Nothing,
-    Found,
-}
 
 fn main() -> ExitCode {
     if let Some(code) = child::become_member(std::env::args_os().skip(1)) {
@@ -74,8 +68,8 @@ fn main() -> ExitCode {
         })
     });
     match ended {
-        Ok(End::Nothing) => ExitCode::SUCCESS,
-        Ok(End::Found) => ExitCode::from(1),
+        Ok(None) => ExitCode::SUCCESS,
+        Ok(Some(failure)) => ExitCode::from(failure.code()),
         Err(why) => {
             eprintln!("torment: {why}");
             ExitCode::from(2)
@@ -119,7 +113,7 @@ async fn interrupted() -> &'static str {
 }
 
 /// Round after round, until one fails.
-async fn torment(options: &Options) -> Result<End, String> {
+async fn torment(options: &Options) -> Result<Option<Failure>, String> {
     let first = options.seed.unwrap_or_else(any_seed);
     let command: Vec<String> = options.server.split_whitespace().map(str::to_owned).collect();
     let line = progress();
@@ -141,26 +135,37 @@ async fn torment(options: &Options) -> Result<End, String> {
         line.suspend(|| say(&report::head(&round.schedule)));
         let outcome = round.run(&line).await.inspect_err(|_| scratch.keep())?;
         total.add(&round, &outcome);
-        match report::verdict(&outcome) {
-            Ok(well) => {
-                line.suspend(|| say(&format!("seed {seed}: {well} in {} steps", outcome.steps)));
-            }
-            Err(wrong) => {
-                line.finish_and_clear();
-                let again = again(options, &round);
-                say(&format!("\n{wrong}\n\n{again}"));
-                scratch.keep();
-                if let Err(error) = report::keep(&round, &outcome, &again) {
-                    say(&format!("the history could not be kept: {error}"));
-                }
-                say(&format!("torment: FOUND something with seed {seed}; {total}"));
-                return Ok(End::Found);
-            }
+        if let Some(failure) = conclude(options, &round, &outcome, &scratch, &line) {
+            say(&failure.summary(seed, &total));
+            return Ok(Some(failure));
         }
     }
     line.finish_and_clear();
     say(&format!("torment: nothing found; {total}"));
-    Ok(End::Nothing)
+    Ok(None)
+}
+
+/// Prints the verdict of a round, and keeps its files unless it passed.
+fn conclude(
+    options: &Options,
+    round: &Round,
+    outcome: &Outcome,
+    scratch: &Scratch,
+    line: &ProgressBar,
+) -> Option<Failure> {
+    let Some((failure, explanation)) = report::failure(outcome) else {
+        let seed = round.schedule.seed;
+        line.suspend(|| say(&format!("seed {seed}: nothing found in {} steps", outcome.steps)));
+        return None;
+    };
+    line.finish_and_clear();
+    let again = again(options, round);
+    say(&format!("\n{explanation}\n\n{again}"));
+    scratch.keep();
+    if let Err(error) = report::keep(round, outcome, &again) {
+        say(&format!("the history could not be kept: {error}"));
+    }
+    Some(failure)
 }
 
 /// How to see it again, and how to judge it again.
@@ -232,7 +237,48 @@ fn any_seed() -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use quorate_checks::history::History;
+    use quorate_checks::linearizable::{Undecided, Verdict};
+
     use super::*;
+
+    /// Concludes a round. Returns its failure, and whether its history was kept.
+    fn concluded(is_decided: bool, wrong: &[&str]) -> (Option<Failure>, bool) {
+        let root = tempfile::tempdir().unwrap();
+        let options = Options::parse_from(["torment", "--server", "unused"]);
+        let round = Round {
+            schedule: Schedule::draw(7, &[Kind::Kill]),
+            command: Vec::new(),
+            promises: options.promises,
+            directory: root.path().join("seed-7"),
+            port: 0,
+        };
+        let history = History::default();
+        let mut judged = quorate_checks::examine_all(&history, round.promises.leases()).unwrap();
+        if !is_decided {
+            judged.report.order = Verdict::Unknown(Undecided::Steps(1));
+        }
+        let outcome = Outcome {
+            history,
+            tally: recorder::Tally::default(),
+            steps: 0,
+            judged: Ok(judged),
+            wrong: wrong.iter().map(ToString::to_string).collect(),
+        };
+        let scratch = Scratch::new(&round.directory).unwrap();
+        let failure = conclude(&options, &round, &outcome, &scratch, &ProgressBar::hidden());
+        drop(scratch);
+        (failure, round.directory.join("history.json").exists())
+    }
+
+    #[test]
+    fn an_undecided_round_fails_and_keeps_its_history() {
+        assert_eq!(concluded(true, &[]), (None, false));
+        assert_eq!(concluded(false, &[]), (Some(Failure::Undecided), true));
+        assert_eq!(concluded(false, &["m1 crashed"]), (Some(Failure::Found), true));
+        assert_eq!(Failure::Undecided.code(), 2);
+        assert!(Failure::Undecided.summary(7, &Total::default()).starts_with("torment: UNDECIDED"));
+    }
 
     #[test]
     fn a_finding_outlasts_the_next_rounds_with_its_seed() {

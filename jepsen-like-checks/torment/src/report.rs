@@ -28,8 +28,6 @@ pub const SCHEDULE: &str = "schedule.txt";
 #[derive(Debug, Default)]
 pub struct Total {
     rounds: usize,
-    /// Those whose order no judge could decide.
-    undecided: usize,
     faults: BTreeMap<Kind, usize>,
     tally: Tally,
 }
@@ -38,8 +36,6 @@ impl Total {
     /// Adds a round.
     pub fn add(&mut self, round: &Round, outcome: &Outcome) {
         self.rounds += 1;
-        let order = outcome.judged.as_ref().map(|judged| &judged.report.order);
-        self.undecided += usize::from(matches!(order, Ok(Verdict::Unknown(_))));
         for step in &round.schedule.steps[..outcome.steps] {
             let inner = step.meanwhile.as_ref().map(|(_, fault, _)| fault.kind());
             for kind in inner.into_iter().chain([step.fault.kind()]) {
@@ -64,11 +60,7 @@ impl std::fmt::Display for Total {
             "{} {rounds}, faults: {}; {answered} answers, {unknown} unknown outcomes, {events} events, {locks} locks",
             self.rounds,
             faults.join(", "),
-        )?;
-        match self.undecided {
-            0 => Ok(()),
-            rounds => write!(f, "; the order of {rounds} of the rounds is UNDECIDED"),
-        }
+        )
     }
 }
 
@@ -95,21 +87,51 @@ fn schedule(schedule: &Schedule, done: usize) -> String {
     text
 }
 
-/// What is wrong with a round, if anything is. An order that no judge could decide is nothing wrong, and
-/// is told.
-pub fn verdict(outcome: &Outcome) -> Result<String, String> {
-    let mut wrong = outcome.wrong.clone();
-    match &outcome.judged {
-        Ok(report) if wrong.is_empty() => {
-            return Ok(match &report.report.order {
-                Verdict::Unknown(why) => format!("nothing found, but {}", Verdict::Unknown(*why)),
-                Verdict::Linearizable(_) | Verdict::Illegal(_) => "nothing found".to_owned(),
-            });
+/// Why a round did not pass.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Failure {
+    /// The cluster violated a guarantee.
+    Found,
+    /// The checker exhausted its budget, so the history may hide a violation.
+    Undecided,
+}
+
+impl Failure {
+    /// The exit code of the run. `judge` exits with the same one.
+    pub fn code(self) -> u8 {
+        match self {
+            Self::Found => 1,
+            Self::Undecided => 2,
         }
-        Ok(_) => wrong.push("What clients saw is in order, as far as it goes.".to_owned()),
-        Err(finding) => wrong.push(explain_any(&outcome.history, finding).to_string()),
     }
-    Err(wrong.join("\n"))
+
+    /// The last line of the run, which begins with the verdict.
+    pub fn summary(self, seed: u64, total: &Total) -> String {
+        let verdict = match self {
+            Self::Found => "FOUND something",
+            Self::Undecided => "UNDECIDED",
+        };
+        format!("torment: {verdict} with seed {seed}; {total}")
+    }
+}
+
+/// Why a round did not pass, with an explanation; `None` if it passed.
+pub fn failure(outcome: &Outcome) -> Option<(Failure, String)> {
+    let (failure, explanation) = match outcome.judged.as_ref().map(|all| &all.report.order) {
+        Ok(Verdict::Linearizable(_)) => {
+            (None, "What clients saw is in order, as far as it goes.".to_owned())
+        }
+        Ok(Verdict::Unknown(why)) => (
+            Some(Failure::Undecided),
+            format!("UNDECIDED whether the history is linearizable: {why}"),
+        ),
+        Ok(Verdict::Illegal(rejection)) => (Some(Failure::Found), rejection.to_string()),
+        Err(finding) => (Some(Failure::Found), explain_any(&outcome.history, finding).to_string()),
+    };
+    if outcome.wrong.is_empty() {
+        return Some((failure?, explanation));
+    }
+    Some((Failure::Found, format!("{}\n{explanation}", outcome.wrong.join("\n"))))
 }
 
 /// Writes what a failed round leaves behind.
