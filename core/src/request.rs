@@ -255,10 +255,8 @@ pub fn check_range(range: &RangeRequest) -> Result<(), Refusal> {
 /// Checks a range that is read page by page: it comes in the order of its keys, and is not filtered.
 pub fn check_streamed_range(range: &RangeRequest) -> Result<(), Refusal> {
     check_range(range)?;
-    let has_order = range.sort_order() != SortOrder::None;
-    let is_by_key =
-        (range.sort_order(), range.sort_target()) == (SortOrder::Ascend, SortTarget::Key);
-    if has_order && !is_by_key {
+    // A sort target without a direction means ascending (KV-14).
+    if range.sort_target() != SortTarget::Key || range.sort_order() == SortOrder::Descend {
         return Err(Refusal::StreamSorted);
     }
     if has_revision_filters(range) {

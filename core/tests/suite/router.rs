@@ -12,13 +12,14 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{self, AuthCommand, Command};
 use quorate_core::api::{Credentials, Method, Refusal, Response as Applied, Unavailable};
 use quorate_core::raft::{Entry, RoleKind, View};
+use quorate_core::random::Random;
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request as Question};
 use quorate_core::request::{Answer, RequestLimits};
 use quorate_core::router::{
     Admission, Call, Caller, Limits, MemberState, Next, Request, Response, Room, Route, WaitLimits,
     Waiters,
 };
-use quorate_core::store::{InParts, Store};
+use quorate_core::store::{InParts, Step, Store};
 use quorate_core::types::{
     Index, LeaseCounts, LeaseId, LeaseLife, LogId, NodeId, RequestId, Seconds, Term,
 };
@@ -177,6 +178,44 @@ fn send_pages(
     }
     let Response::Range(last) = route.finish() else { panic!("a range was asked for") };
     Ok((pages, last.response()))
+}
+
+#[test]
+fn a_streamed_range_honors_or_rejects_every_option() {
+    let mut store = store(&["c", "a", "d", "b", "a"]);
+    let mut random = Random::new(1);
+    let mut compared = 0;
+    for _ in 0..5_000 {
+        let mut pick = |values: &[i64]| values[random.below(values.len() as u64) as usize];
+        let filter = [0, 0, 0, 0, 0, 0, 4, -1];
+        // All fields are listed, so that a new option does not compile until it is covered.
+        let range = RangeRequest {
+            key: "a".into(),
+            range_end: ["", "\0", "a", "d"][pick(&[0, 1, 2, 3]) as usize].into(),
+            limit: pick(&[-1, 0, 1, 3, 4, i64::MAX]),
+            revision: pick(&[-1, 0, 1, 4, 6]),
+            sort_order: pick(&[0, 1, 2]) as i32,
+            sort_target: pick(&[0, 0, 0, 0, 1, 2, 3, 4]) as i32,
+            serializable: true,
+            keys_only: pick(&[0, 1]) == 1,
+            count_only: pick(&[0, 0, 1]) == 1,
+            min_mod_revision: pick(&filter),
+            max_mod_revision: pick(&filter),
+            min_create_revision: pick(&filter),
+            max_create_revision: pick(&filter),
+        };
+        let (pages, last) = match send_pages(range.clone(), &mut store, |_| {}) {
+            Err(Refusal::StreamSorted | Refusal::StreamFiltered) => continue,
+            streamed => streamed.unwrap(),
+        };
+        let kvs = pages.into_iter().flat_map(|page| page.kvs).chain(last.kvs).collect();
+        let Ok(Step::Done(whole)) = store.range(&range, None, usize::MAX) else {
+            panic!("{range:?}")
+        };
+        assert_eq!(RangeResponse { kvs, ..last }, whole, "{range:?}");
+        compared += 1;
+    }
+    assert!(compared > 400, "only {compared} streams were served");
 }
 
 #[test]

@@ -91,7 +91,7 @@ async fn all_pages_together_are_the_answer_to_the_range() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_etcd_refuses_is_refused_in_its_words() {
+async fn unsupported_options_are_rejected_with_etcds_messages() {
     let mut server = Server::single();
     server.run();
     let client = server.client().await;
@@ -105,6 +105,7 @@ async fn what_etcd_refuses_is_refused_in_its_words() {
     for (range, code, text) in [
         (sorted(SortOrder::Descend, SortTarget::Key), Code::Unimplemented, order),
         (sorted(SortOrder::Ascend, SortTarget::Mod), Code::Unimplemented, order),
+        (sorted(SortOrder::None, SortTarget::Create), Code::Unimplemented, order),
         (RangeRequest { max_mod_revision: 3, ..all() }, Code::Unimplemented, filters),
         (RangeRequest::default(), Code::InvalidArgument, "etcdserver: key is not provided"),
         (
@@ -117,7 +118,7 @@ async fn what_etcd_refuses_is_refused_in_its_words() {
         assert_eq!((status.code(), status.message()), (code, text));
     }
     for range in
-        [sorted(SortOrder::Ascend, SortTarget::Key), sorted(SortOrder::None, SortTarget::Mod)]
+        [sorted(SortOrder::Ascend, SortTarget::Key), sorted(SortOrder::None, SortTarget::Key)]
     {
         assert!(streamed(&client, range).await.is_ok());
     }
