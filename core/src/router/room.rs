@@ -79,6 +79,18 @@ impl Room {
         Self { left, is_told: store.is_without_room(member) }
     }
 
+    /// The capacity of `member`: the tightest limit of its quota, its data disk and its WAL disk.
+    #[must_use]
+    pub fn with_disks(
+        quota: Option<u64>,
+        store: &Store,
+        member: NodeId,
+        data: DiskRoom,
+        wal: DiskRoom,
+    ) -> Self {
+        Self::new(quota, store, member).on_disk(data, store.size_in_use()).on_disk(wal, 0)
+    }
+
     /// The same for a store of so many bytes on a disk.
     #[must_use]
     pub fn on_disk(self, disk: DiskRoom, in_use: u64) -> Self {

@@ -102,8 +102,7 @@ impl Space {
     /// Notes what is left now.
     pub fn note(&self, store: &Store) {
         let Look { data, log, .. } = self.disks.look(&self.tables, LOOK);
-        let room = Room::new(self.quota, store, self.member);
-        *self.lock() = room.on_disk(data, store.size_in_use()).on_disk(log, 0);
+        *self.lock() = Room::with_disks(self.quota, store, self.member, data, log);
     }
 
     /// The same after alarms were raised or disarmed: somebody may have made room on the disk.

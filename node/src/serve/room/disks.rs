@@ -92,3 +92,38 @@ pub fn measure(directory: &Path) -> DiskRoom {
     let (size, free) = room.unwrap_or((u64::MAX, u64::MAX));
     DiskRoom { size, free, merging: 0 }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::router::{Room, USUAL_QUOTA};
+    use quorate_core::store::Store;
+    use quorate_core::types::NodeId;
+
+    use super::*;
+    use crate::serve::room::Space;
+    use crate::serve::storage::Recovery;
+
+    #[test]
+    fn either_disk_limits_writes_with_or_without_a_quota() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        let storage = Recovery::read(&path.join("store")).unwrap().open().unwrap();
+        let (store, member) = (Store::new(), NodeId(1));
+        let empty = DiskRoom { size: 1 << 40, free: 1 << 40, merging: 0 };
+        let full = DiskRoom { free: 1 << 20, ..empty };
+        let exhausted = Room::new(Some(0), &store, member);
+        for quota in [None, Some(USUAL_QUOTA)] {
+            let directories = Directories { data: path.into(), log: path.into() };
+            let space = Space::new(member, quota, false, storage.tables(), &store, directories);
+            for (data, log, is_full) in
+                [(empty, empty, false), (full, empty, true), (empty, full, true)]
+            {
+                // A measurement dated in the future is not repeated.
+                let at = Instant::now() + Duration::from_secs(86_400);
+                *space.disks.last.lock().unwrap() = Look { data, log, at, merged: at };
+                space.note(&store);
+                assert_eq!(space.room() == exhausted, is_full, "{quota:?}, {data:?}, {log:?}");
+            }
+        }
+    }
+}
