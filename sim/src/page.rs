@@ -171,7 +171,8 @@ fn operations(outcome: &Outcome) -> Vec<Value> {
 fn cut(value: Value) -> Value {
     match value {
         Value::String(text) if text.chars().count() > LONGEST => {
-            let short: String = text.chars().take(LONGEST).collect();
+            // Leading padding would hide which operation wrote a value.
+            let short: String = text.trim_start_matches('.').chars().take(LONGEST).collect();
             Value::String(short + "…")
         }
         Value::Array(all) => Value::Array(all.into_iter().map(cut).collect()),

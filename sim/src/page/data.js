@@ -109,7 +109,7 @@ function takeVerdict(verdict) {
 }
 
 /// A pair as key=value, values without their padding.
-const pair = kv => `${kv.key}=${(kv.value ?? "").replace(/[:.…]+$/, "") || '""'}`;
+const pair = kv => `${kv.key}=${(kv.value ?? "").replace(/^\.+|[:.…]+$/g, "") || '""'}`;
 
 /// The outcome of an operation in a few words.
 function resultOf(op) {

@@ -22,6 +22,10 @@ impl Plan {
     /// The same plan, to be run with this planted bug: it has lock clients only if the bug is about locks.
     #[must_use]
     pub fn for_hunting(mut self, planted: Option<Bug>) -> Self {
+        if planted.is_some() {
+            // No planted bug needs more, and their recorded seeds were found at this level.
+            self.settings.oddities = self.settings.oddities.min(1);
+        }
         match planted {
             None => self,
             Some(bug) if is_about_locks(bug) => self.with_lock_clients(),

@@ -190,7 +190,9 @@ settings! {
     read_pause "read-pause" Span,
     /// The client of one in so many watch streams needs a leader; 0: none does.
     led_streams "led-streams" Number,
-    /// Whether some ask for what cannot be, and others count the history that is kept: 1 or 0.
+    /// Whether some ask for what cannot be, and others count the history that is kept: 1 or 0. With 2, the
+    /// seed may also give values a long common prefix, nearly fill disks in a plan with a quota, and choose any range
+    /// of a read-only transaction as its only linearizable one.
     oddities "oddities" Number,
     /// Whether answers of the leader to a process also reach the next process of that member: 1 or 0.
     late_answers "late-answers" Number,
@@ -214,6 +216,11 @@ impl Settings {
     #[must_use]
     pub const fn machines(&self) -> usize {
         (self.members + self.reserve) as usize
+    }
+
+    /// Whether the run has the variations that `oddities 2` adds.
+    pub(crate) const fn has_extended_oddities(&self) -> bool {
+        self.oddities >= 2
     }
 }
 

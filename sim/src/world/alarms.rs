@@ -1,6 +1,6 @@
 //! An operator who raises alarms, in plans with a quota: members seem to have different data.
 //!
-//! Not here: what an alarm forbids (`reference/`), who has room, and who disarms alarms (`operations.rs`).
+//! Not here: what an alarm forbids (`reference/`), which writes fit (`capacity.rs`), who disarms alarms (`operations.rs`).
 
 use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_core::api::etcdserverpb::{AlarmRequest, AlarmType};

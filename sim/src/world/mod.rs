@@ -34,6 +34,7 @@ mod backups;
 mod boot;
 mod call_outcomes;
 mod calls;
+mod capacity;
 mod catch_up;
 mod clients;
 mod comparisons;

@@ -6,29 +6,24 @@
 //!   quota       a member without room raises an alarm; operators disarm it now and then
 //!               after the faults: the quota is lifted, and the alarms are disarmed for good
 //! ```
-//! Not here: when a member compacts (core's `AutoCompaction`), who has room (core's `router/room.rs`).
+//! Not here: when a member compacts (core's `AutoCompaction`), which writes fit (`capacity.rs`).
 
 use std::collections::VecDeque;
 
-use prost::Message as _;
 use quorate_checks::history::{self, ClientId, OpNumber, Operation, Outcome};
 use quorate_core::actors::{AutoCompaction, CompactionInput, CompactionStep, Retention};
 use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
-use quorate_core::api::etcdserverpb::{AlarmRequest, CompactionRequest, PutRequest, RangeRequest};
-use quorate_core::api::wire::Command;
-use quorate_core::api::wire::command::Action;
+use quorate_core::api::etcdserverpb::{AlarmRequest, CompactionRequest};
 use quorate_core::api::{Failure, Refusal};
 use quorate_core::planted::Bug;
 use quorate_core::raft::RoleKind;
-use quorate_core::request::Request as Question;
-use quorate_core::router::{Call, Caller, DiskRoom, Request, Response, Room};
-use quorate_core::store::{Step, Store};
+use quorate_core::router::{Call, Caller, Request, Response};
 use quorate_core::types::Ticks;
 
 use super::calls::CallOrigin;
 use super::clients::Reply;
 use super::liveness::Phase;
-use super::{Name, World, id};
+use super::{Name, World};
 use crate::clock::{SECOND, TICK};
 use crate::counters::Counter;
 use crate::record;
@@ -42,14 +37,6 @@ const CLIENT: u64 = 1000;
 const KEPT: i64 = 20;
 /// Looks at the store that take twice the retention, and some more: core looks ten times in that time.
 const LOOKS: usize = 25;
-
-/// A full disk is a fault that ends a process here, so only the quota refuses writes.
-const LARGE_DISK: DiskRoom = DiskRoom { size: u64::MAX, free: u64::MAX, merging: 0 };
-
-/// A pair counts as at most so many bytes more than its key and its value.
-const PAIR: u64 = 256;
-/// A call of so many bytes has at most this times as many bytes of pairs, since each operation takes some.
-const PAIRS: u64 = 48;
 
 /// The automatic compaction of a process.
 #[derive(Debug)]
@@ -112,44 +99,6 @@ impl Compactor {
 }
 
 impl World {
-    /// The room that a member has for what clients write.
-    pub(super) fn room_for_writes(&self, member: usize) -> Room {
-        let outdated = self.has_former();
-        let quota = Some(self.plan.settings.quota).filter(|quota| *quota > 0);
-        let quota = quota.filter(|_| self.phase == Phase::Safety);
-        let store = self.hosts[member].store();
-        let room = store.map_or(Room::ENDLESS, |store| Room::new(quota, store, id(member)));
-        room.on_disk(LARGE_DISK, 0).among_old_members(outdated)
-    }
-
-    /// A client's call that weighs so much was handed to consensus, or refused. A member that has the room must
-    /// not say that it has none: what was compacted does not count any more. One that lacks it must not propose a put (MA-2).
-    pub(super) fn judge_room(
-        &mut self,
-        member: usize,
-        weight: usize,
-        asked: &Result<Question, Refusal>,
-    ) {
-        let quota = self.plan.settings.quota;
-        if quota == 0 || weight == 0 || self.phase != Phase::Safety {
-            return;
-        }
-        let Some(store) = self.hosts[member].store() else { return };
-        let (used, action) = (store.size_in_use(), proposed(asked));
-        let has_room = used + PAIR + PAIRS * weight as u64 <= quota;
-        let is_refused = matches!(asked, Err(Refusal::NoSpace))
-            || matches!(action, Some(Action::RaisedAlarm(_)));
-        let wrong = match action {
-            _ if has_room && is_refused => format!("has no room for {weight} bytes"),
-            Some(Action::Put(put)) if used + size_of_pair(&put, store) > quota => {
-                format!("proposes a pair of {} bytes", size_of_pair(&put, store))
-            }
-            Some(_) | None => return,
-        };
-        let what = format!("{} {wrong}, and uses {used} of {quota}", Name(member));
-        self.fail(Violation { invariant: Invariant::AnswersHold, what });
-    }
-
     /// History that was old when the cluster became healthy is gone when that was long ago (KV-30). A
     /// compaction that a fault has left without an answer is waited for like any other call.
     pub(super) fn judge_retention(&self) -> Result<(), Violation> {
@@ -265,20 +214,4 @@ impl World {
         let request = AlarmRequest { action, member_id: alarm.member_id, alarm: alarm.alarm };
         self.ask_as_operator(member, Request::Alarm(request));
     }
-}
-
-/// The command that was handed to consensus, if any.
-fn proposed(asked: &Result<Question, Refusal>) -> Option<Action> {
-    let Ok(Question::Propose(command)) = asked else { return None };
-    Command::decode(command.clone()).ok()?.action
-}
-
-/// What the pair counts as that a put would write now.
-fn size_of_pair(put: &PutRequest, store: &Store) -> u64 {
-    let get = RangeRequest { key: put.key.clone(), ..RangeRequest::default() };
-    let value = match put.ignore_value.then(|| store.range(&get, None, usize::MAX)) {
-        Some(Ok(Step::Done(found))) => found.kvs.first().map_or(0, |pair| pair.value.len()),
-        Some(Ok(Step::More(_)) | Err(_)) | None => put.value.len(),
-    };
-    PAIR + (put.key.len() + value) as u64
 }

@@ -61,7 +61,7 @@ impl Draw {
             let bytes = fate.named("bytes under way").below(3);
             self.settings.window = [100, 300, 1000][bytes as usize];
         }
-        self.settings.oddities = 1;
+        self.settings.oddities = 2;
         self.settings.backups =
             fate.named("backups").happens(self.density.of_harmless(BACKUPS)).into();
         // The first release stops at an entry about versions, or about keys of API version 2.

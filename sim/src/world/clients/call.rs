@@ -37,6 +37,8 @@ pub struct RequestBuilder<'a> {
     pub known_to_any: &'a KnownToAny,
     /// How many values the operation has written: each gets another one.
     pub writes: u32,
+    /// Whether values begin with their padding, so that they differ only after a long prefix.
+    pub pads_in_front: bool,
 }
 
 impl RequestBuilder<'_> {
@@ -81,7 +83,7 @@ impl RequestBuilder<'_> {
     }
 
     fn put(&mut self, put: &Put) -> PutRequest {
-        let value = put.size.map(|size| value(self.number, self.writes, size));
+        let value = put.size.map(|size| value(self.number, self.writes, size, self.pads_in_front));
         self.writes += 1;
         let lease = match put.lease {
             PutLease::None | PutLease::Keep => 0,
@@ -235,9 +237,8 @@ pub fn key_name(key: u8) -> Bytes {
 }
 
 /// The value that an operation writes: its number, the number of the write in it, and padding.
-fn value(number: u32, write: u32, size: u32) -> Bytes {
+fn value(number: u32, write: u32, size: u32, pads_in_front: bool) -> Bytes {
     let name = if write == 0 { format!("{number}:") } else { format!("{number}.{write}:") };
-    let mut value = name.into_bytes();
-    value.resize(value.len().max(size as usize), b'.');
-    Bytes::from(value)
+    let padding = ".".repeat((size as usize).saturating_sub(name.len()));
+    Bytes::from(if pads_in_front { padding + &name } else { name + &padding })
 }

@@ -138,6 +138,8 @@ impl World {
 
     fn call_out(&mut self, client: usize, number: u32, request: &Request) {
         let known_to_any = self.clients.known_to_any;
+        let pads_in_front =
+            self.plan.settings.has_extended_oddities() && self.fate("value prefix").below(2) == 0;
         let caller = &mut self.clients.list[client];
         let asking = RequestBuilder {
             client: client as u8,
@@ -145,6 +147,7 @@ impl World {
             known: &caller.known,
             known_to_any: &known_to_any,
             writes: 0,
+            pads_in_front,
         };
         let Some(call) = asking.call(request) else { return self.think(client) };
         let credentials = self.credentials(client, &call);

@@ -25,6 +25,22 @@ impl Draw {
         pick(&mut self.random, &self.keys).clone()
     }
 
+    /// One of few values, so that some are equal. Half of them differ only after a long prefix.
+    fn value(&mut self) -> Vec<u8> {
+        const VALUES: [(usize, &[u8]); 8] = [
+            (0, b""),
+            (1, b""),
+            (1, b"\0"),
+            (0, b"\xff"),
+            (8, b"a"),
+            (300, b""),
+            (300, b"a"),
+            (300, b"\xff"),
+        ];
+        let (prefix, suffix) = *pick(&mut self.random, &VALUES);
+        [&vec![b'v'; prefix], suffix].concat()
+    }
+
     fn end(&mut self) -> Bytes {
         match self.random.below(4) {
             0 => Bytes::new(),
@@ -35,7 +51,7 @@ impl Draw {
 
     pub fn put(&mut self) -> PutRequest {
         let keep = self.one_in(8);
-        let value = vec![b'v'; self.random.below(4) as usize];
+        let value = self.value();
         PutRequest {
             key: self.key(),
             value: if keep { Bytes::new() } else { value.into() },
@@ -108,7 +124,7 @@ impl Draw {
     fn compare(&mut self, revision: i64) -> Compare {
         let small = self.random.below(4) as i64;
         let at = self.random.below(revision as u64 + 1) as i64;
-        let value = vec![b'v'; self.random.below(4) as usize].into();
+        let value = self.value().into();
         let unions = [
             TargetUnion::Version(small),
             TargetUnion::CreateRevision(at),
