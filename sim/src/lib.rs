@@ -45,6 +45,7 @@ pub mod run;
 pub mod shrink;
 #[cfg(not(target_family = "wasm"))]
 pub mod small_worlds;
+mod spec;
 pub mod sweep;
 pub mod trace;
 pub mod verdict;

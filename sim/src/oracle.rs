@@ -32,6 +32,7 @@ use quorate_core::wal::Write;
 use crate::fast_map::FastMap;
 use crate::ids::index_of;
 use crate::log_model::{EntryDigest, LogModel, LogWrite};
+use crate::spec;
 use crate::verdict::{Invariant, Violation};
 use commit::Committed;
 use contact::Contact;
@@ -413,14 +414,16 @@ impl Oracle {
         }
         let votes = |voter: NodeId| self.members[index_of(voter)].cannot_vote_otherwise(term, id);
         let counts = self.voters.in_force(&self.members[member], &self.committed);
-        if !counts.is_quorum(votes) {
+        if !spec::is_quorum(counts, votes) {
             let votes: Vec<NodeId> = counts.all().filter(|voter| votes(*voter)).collect();
             let what = format!("n{n} leads term {term} with the votes of {votes:?}; {counts}");
             return Violation::of(Invariant::ElectionSafety, what);
         }
         // While its own removal is not committed, it may be the only one who can win (thesis §4.2.2).
         let member_model = &self.members[member];
-        if !counts.counts(id) && self.voters.is_settled(member_model, &self.committed, commit) {
+        if !spec::is_voter(counts, id)
+            && self.voters.is_settled(member_model, &self.committed, commit)
+        {
             let what = format!("n{n} leads term {term}, and does not count itself: {counts}");
             return Violation::of(Invariant::Membership, what);
         }
@@ -443,7 +446,7 @@ impl Oracle {
             // Who counted before may have lost its data since.
             let before = self.voters.last_committed().clone();
             let Some(counts) = self.voters.note(entry) else { continue };
-            let mut new = counts.all().filter(|node| !before.counts(*node));
+            let mut new = counts.all().filter(|node| !spec::is_voter(&before, *node));
             let missing = new.find(|node| !self.members[index_of(*node)].holds_any(entry.term));
             if let Some(node) = missing {
                 let what = format!("{entry} counts n{node}, which holds nothing");

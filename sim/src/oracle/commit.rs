@@ -6,6 +6,7 @@ use quorate_core::types::{Index, NodeId, Term};
 
 use super::{Check, Oracle, Turn, index_of};
 use crate::log_model::EntryDigest;
+use crate::spec;
 use crate::verdict::{Invariant, Violation};
 
 /// One entry of the committed log.
@@ -70,7 +71,7 @@ impl Oracle {
         let (log, last) = (&self.members[member], turn.before.last.index);
         let counts = self.voters.in_force(log, &self.committed);
         let counted = self.voters.in_force_at(log, &self.committed, last);
-        if counts.is_quorum(holds) || counted.is_quorum(holds) {
+        if spec::is_quorum(counts, holds) || spec::is_quorum(counted, holds) {
             return Ok(());
         }
         let holders: Vec<NodeId> = counts.all().filter(|voter| holds(*voter)).collect();

@@ -12,6 +12,8 @@ use quorate_core::quorum::Configuration;
 use quorate_core::raft::View;
 use quorate_core::types::{Index, NodeId, Ticks};
 
+use crate::spec;
+
 /// When a leader has heard whom, in ticks of its own.
 #[derive(Debug, Default)]
 pub struct Contact {
@@ -66,6 +68,6 @@ impl Contact {
     /// The same of these voters, however long they have counted.
     pub fn has_heard(&self, voters: &Configuration, leader: NodeId, within: Ticks) -> bool {
         let heard = |node| self.heard.get(&node).is_some_and(|at| self.now - at <= within.0);
-        voters.is_quorum(|node| node == leader || heard(node))
+        spec::is_quorum(voters, |node| node == leader || heard(node))
     }
 }

@@ -13,6 +13,7 @@ use quorate_core::types::{Index, LogId, NodeId, Term};
 use quorate_core::wal::Write;
 
 use super::{Check, Committed, MemberModel, Turn};
+use crate::spec;
 use crate::verdict::{Invariant, Violation};
 
 /// All configurations that were ever written.
@@ -110,7 +111,10 @@ impl Voters {
 pub fn check_author(member: usize, write: &Write, turn: &Turn) -> Check {
     let id = NodeId(member as u64 + 1);
     let own = write.entries.iter().filter(|entry| turn.led() && entry.term == turn.after.term);
-    match own.filter_map(|it| Configuration::in_command(&it.command)).find(|it| !it.counts(id)) {
+    match own
+        .filter_map(|it| Configuration::in_command(&it.command))
+        .find(|it| !spec::is_voter(it, id))
+    {
         Some(next) => {
             Violation::of(Invariant::Membership, format!("n{id} leads, and writes {next}"))
         }
@@ -124,6 +128,6 @@ pub fn overlap(one: &Configuration, other: &Configuration) -> bool {
     let most = all.iter().map(|node| node.0).max().unwrap_or(0);
     (0_u32..1 << most).all(|set| {
         let inside = |node: NodeId| set & 1 << (node.0 - 1) != 0;
-        !(one.is_quorum(inside) && other.is_quorum(|node| !inside(node)))
+        !(spec::is_quorum(one, inside) && spec::is_quorum(other, |node| !inside(node)))
     })
 }

@@ -12,7 +12,7 @@
 
 use quorate_core::api::{Failure, TokenId, Unavailable};
 use quorate_core::member::Input;
-use quorate_core::request::{Answer, Request as Question, TxnKind, txn_kind};
+use quorate_core::request::{Answer, Request as Question};
 use quorate_core::router::{
     Admission, Call, Caller, MemberState, Next, Request, Route, WaitLimits,
 };
@@ -25,6 +25,7 @@ use super::{Name, World};
 use crate::clock::Micros;
 use crate::counters::Counter;
 use crate::plan::{Actor, Moment, Stream};
+use crate::spec;
 use crate::verdict::{Invariant, Violation};
 
 /// So many of a hundred processes have room for a few calls only,
@@ -369,7 +370,7 @@ pub(super) fn denied(id: RequestId) -> Violation {
 fn is_linearizable_read(request: &Request) -> bool {
     use Request::{Alarms, AuthStatus, LogIn, Members, Role, Roles, User, Users};
     matches!(request, Request::Range(it) | Request::RangeStream(it) if !it.serializable)
-        || matches!(request, Request::Txn(txn) if txn_kind(txn) == TxnKind::LinearizableRead)
+        || matches!(request, Request::Txn(txn) if spec::is_linearizable_read(txn))
         || matches!(request, Request::V2Get(get) if !get.serializable)
         || matches!(request, Members { linearizable: true } | Alarms(_))
         || matches!(request, LogIn { .. } | AuthStatus | Users | User(_) | Roles | Role(_))

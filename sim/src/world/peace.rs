@@ -19,7 +19,6 @@ use std::collections::BTreeMap;
 
 use quorate_core::api::{Failure, Unavailable};
 use quorate_core::raft::RoleKind;
-use quorate_core::request::{TxnKind, txn_kind};
 use quorate_core::router::{Request, Response};
 use quorate_core::types::Term;
 
@@ -29,6 +28,7 @@ use super::{Name, World};
 use crate::clock::{Micros, SECOND};
 use crate::counters::Counter;
 use crate::oracle::Turn;
+use crate::spec;
 use crate::verdict::{Invariant, Violation};
 
 /// Messages from before may still arrive for this long.
@@ -216,7 +216,7 @@ impl World {
 /// Whether a call goes through the log.
 fn writes(request: &Request) -> bool {
     match request {
-        Request::Txn(txn) => txn_kind(txn) == TxnKind::Write,
+        Request::Txn(txn) => !spec::is_read_only(txn),
         request => matches!(
             request,
             Request::Put(_)

@@ -17,7 +17,6 @@ use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{RangeRequest, TxnRequest};
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::{Failure, Refusal};
-use quorate_core::request::{TxnKind, txn_kind};
 use quorate_core::router::{Request, Response, Route};
 use quorate_core::store::Step;
 
@@ -26,6 +25,7 @@ use super::clients::Reply;
 use super::{Event, Name, World};
 use crate::clock::Micros;
 use crate::counters::Counter;
+use crate::spec;
 use crate::verdict::{Invariant, Violation};
 
 /// In so many of a hundred runs, clients read ranges page by page,
@@ -56,14 +56,19 @@ impl World {
     /// A transaction that only reads may say of some of its ranges that an older state will do. If one does not, the
     /// whole is as new as that must be (KV-23). So the judge need not know.
     fn perhaps_content(&self, number: u32, mut txn: TxnRequest) -> TxnRequest {
-        let is_read = txn_kind(&txn) == TxnKind::LinearizableRead;
-        if is_read && self.fate("content range").of(u64::from(number)).happens(RANGES) {
-            let ranges = txn.success.iter_mut().chain(&mut txn.failure).skip(1);
-            for operation in ranges {
-                if let Some(Op::RequestRange(range)) = &mut operation.request {
-                    range.serializable = true;
+        let fate = self.fate("content range").of(u64::from(number));
+        if spec::is_linearizable_read(&txn) && fate.happens(RANGES) {
+            let mut ranges = Vec::new();
+            for operation in txn.success.iter_mut().chain(&mut txn.failure) {
+                if let Some(Op::RequestRange(range)) = &mut operation.request
+                    && !range.serializable
+                {
+                    ranges.push(range);
                 }
             }
+            let choices = if self.plan.settings.has_extended_oddities() { ranges.len() } else { 1 };
+            ranges.remove(fate.named("linearizable").below(choices as u64) as usize);
+            ranges.into_iter().for_each(|range| range.serializable = true);
         }
         txn
     }
@@ -85,6 +90,9 @@ impl World {
 
     /// Sends a page to the client, and waits until it has taken that.
     pub(super) fn send_page(&mut self, member: usize, origin: CallOrigin, mut route: Route) {
+        if let CallOrigin::Nonsense(number) = origin {
+            return self.judge_nonsense(member, number, &Ok(Response::Range(route.page())));
+        }
         let CallOrigin::Client(client, number) = origin else { panic!("{origin:?} reads at once") };
         self.judge_read_of(member, client, number);
         let page = route.page().response().kvs;

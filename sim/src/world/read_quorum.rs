@@ -22,6 +22,7 @@ use super::{World, id};
 use crate::clock::Micros;
 use crate::ids::index_of;
 use crate::oracle::Turn;
+use crate::spec;
 
 /// Who has heard whom.
 #[derive(Debug, Default)]
@@ -75,7 +76,7 @@ impl World {
     pub(super) fn is_confirmed(&self, since: Micros) -> bool {
         let confirms = |(leader, counts): (usize, &Configuration)| {
             let heard = |to| self.heard.newest.get(&(leader, to)).is_some_and(|at| *at >= since);
-            counts.is_quorum(|node| node == id(leader) || heard(index_of(node)))
+            spec::is_quorum(counts, |node| node == id(leader) || heard(index_of(node)))
         };
         let present = (0..self.hosts.len()).map(|it| (it, self.oracle.configuration_of(it)));
         let former = self.heard.former.iter().filter(|(.., until)| *until >= since);

@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
+use quorate_checks::history::KeyRange;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchResponse,
@@ -27,8 +28,8 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{AuthCommand, Command, v2_change};
-use quorate_core::api::{Credentials, Failure, KeyRange, Login, Refusal, Subject, TokenId};
-use quorate_core::request::{Answer, TxnKind, txn_kind};
+use quorate_core::api::{Credentials, Failure, Login, Refusal, Subject, TokenId};
+use quorate_core::request::Answer;
 use quorate_core::router::{Request, Response};
 use quorate_core::store::{Effects, Store};
 use quorate_core::types::LeaseId;
@@ -36,6 +37,7 @@ use quorate_core::types::LeaseId;
 use super::reference::held;
 use super::{Name, World};
 use crate::counters::Counter;
+use crate::spec;
 use crate::verdict::{Invariant, Violation};
 use users::{Access, Users};
 
@@ -266,7 +268,7 @@ fn read_by(request: &Request, store: &Store) -> Option<Touched> {
     match request {
         Request::Range(range) => Some(of_range(range)),
         // One that may write is judged at its entry.
-        Request::Txn(txn) if txn_kind(txn) != TxnKind::Write => Some(of_txn(txn)),
+        Request::Txn(txn) if spec::is_read_only(txn) => Some(of_txn(txn)),
         Request::TimeToLive(ask) if ask.keys => {
             let keys = store.keys_of(LeaseId(ask.id));
             Some(keys.map(|key| one(Access::Read, key)).collect())

@@ -5,12 +5,12 @@ use quorate_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_core::api::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest,
 };
-use quorate_core::request::{MAX_REQUEST_BYTES, MAX_TTL};
 use quorate_core::router::Request;
 
 use super::Nonsense;
 use crate::fate::Fate;
 use crate::plan::Settings;
+use crate::spec::{MAX_REQUEST_BYTES, MAX_TTL};
 
 /// A key that nobody puts.
 pub const NOWHERE: &str = "nowhere";
@@ -39,7 +39,7 @@ fn read(fate: Fate) -> Nonsense {
             );
         }
         4 => {
-            let (order, target) = (SortOrder::Ascend, SortTarget::Mod);
+            let (order, target) = custom_order(fate);
             let sorted =
                 RangeRequest { sort_order: order.into(), sort_target: target.into(), ..all };
             return (
@@ -48,7 +48,12 @@ fn read(fate: Fate) -> Nonsense {
             );
         }
         5 => {
-            let filtered = RangeRequest { max_create_revision: 9, ..all };
+            let filtered = match fate.named("filter").below(4) {
+                0 => RangeRequest { min_mod_revision: 9, ..all },
+                1 => RangeRequest { max_mod_revision: 9, ..all },
+                2 => RangeRequest { min_create_revision: 9, ..all },
+                _ => RangeRequest { max_create_revision: 9, ..all },
+            };
             return (
                 Request::RangeStream(filtered),
                 "RangeStream does not support revision filters",
@@ -61,6 +66,15 @@ fn read(fate: Fate) -> Nonsense {
     };
     let is_stream = fate.named("stream").below(3) == 0;
     (if is_stream { Request::RangeStream(range) } else { Request::Range(range) }, refusal)
+}
+
+/// Any order but ascending by key. A target without a direction is ascending (KV-14).
+fn custom_order(fate: Fate) -> (SortOrder, SortTarget) {
+    use SortTarget::{Create, Key, Mod, Value, Version};
+    let target = [Key, Version, Create, Mod, Value][fate.named("target").below(5) as usize];
+    let orders = [SortOrder::None, SortOrder::Ascend, SortOrder::Descend];
+    let order = orders[fate.named("order").below(3) as usize];
+    (if target == Key { SortOrder::Descend } else { order }, target)
 }
 
 fn put(fate: Fate, settings: &Settings) -> Nonsense {
@@ -94,7 +108,7 @@ fn change(fate: Fate) -> Nonsense {
         1 => (compact(-1), "etcdserver: mvcc: required revision has been compacted"),
         2 => (compact(i64::MAX), "etcdserver: mvcc: required revision is a future revision"),
         _ => {
-            let grant = LeaseGrantRequest { ttl: MAX_TTL.0 + 1, id: NO_LEASE };
+            let grant = LeaseGrantRequest { ttl: MAX_TTL + 1, id: NO_LEASE };
             (Request::LeaseGrant(grant), "etcdserver: too large lease TTL")
         }
     }

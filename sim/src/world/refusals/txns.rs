@@ -4,12 +4,12 @@ use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use quorate_core::request::{MAX_TXN_DEPTH, MAX_TXN_OPS};
 use quorate_core::router::Request;
 
 use super::keys::{NO_LEASE, NOWHERE};
 use super::{Nonsense, conflicts};
 use crate::fate::Fate;
+use crate::spec::{MAX_TXN_DEPTH, MAX_TXN_OPS};
 
 /// One of them, sometimes inside another one.
 pub fn draw(fate: Fate) -> Nonsense {

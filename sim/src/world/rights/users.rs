@@ -9,10 +9,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_checks::history::KeyRange;
 use quorate_core::api::authpb::Permission;
 use quorate_core::api::authpb::permission::Type;
 use quorate_core::api::wire::auth_command::Change;
-use quorate_core::api::{KeyRange, Login, Refusal};
+use quorate_core::api::{Login, Refusal};
 use quorate_core::store::Store;
 
 pub const ROOT: &str = "root";
@@ -121,7 +122,7 @@ impl Users {
             }
             Change::RoleGrantPermission(grant) => {
                 let empty = |it: &Permission| {
-                    it.key.is_empty() || KeyRange::new(&it.key, &it.range_end).is_empty()
+                    it.key.is_empty() || !KeyRange::new(&it.key, &it.range_end).contains(&it.key)
                 };
                 add(Refusal::NoPermission, grant.perm.is_none());
                 add(managed, grant.perm.as_ref().is_some_and(empty));
