@@ -38,6 +38,8 @@ mod hosts;
 mod http;
 mod listener;
 mod messages;
+#[cfg(target_env = "gnu")]
+mod nss;
 mod peer;
 mod ports;
 mod procfs;
@@ -66,6 +68,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;
 
 fn main() -> ExitCode {
+    #[cfg(target_env = "gnu")]
+    nss::disable_modules_if_static();
     let arguments: Vec<OsString> = std::env::args_os().collect();
     let (program, rest) = match arguments.split_first() {
         Some((program, rest)) => (program.as_os_str(), rest),
