@@ -29,9 +29,14 @@ pub fn is_unanswered(status: &Status) -> bool {
     status.code() == Code::Unavailable || status.source().is_some()
 }
 
-/// Whether a member says that it has not even looked at the request.
+/// Whether the member guarantees that it did not process the request (RFC 9113 §8.7).
 pub fn is_unprocessed(status: &Status) -> bool {
-    cause_of::<h2::Error>(status).is_some_and(|it| it.reason() == Some(h2::Reason::REFUSED_STREAM))
+    cause_of::<h2::Error>(status).is_some_and(|error| match error.reason() {
+        Some(h2::Reason::REFUSED_STREAM) => true,
+        // `h2` reports a graceful GOAWAY only to the streams that the server did not accept.
+        Some(h2::Reason::NO_ERROR) => error.is_go_away() && error.is_remote(),
+        _ => false,
+    })
 }
 
 /// The failure of a command whose request was answered with this status.

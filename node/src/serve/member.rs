@@ -382,11 +382,18 @@ impl Member {
         self.turns_away.load(Ordering::Relaxed)
     }
 
-    /// Takes no new calls from now on, and lets those that are under way get their answers.
+    /// Serves the requests that clients sent before they received GOAWAY, then rejects new ones and
+    /// waits for the last responses.
     pub async fn finish_calls(&self) {
+        Self::wait_for_calls(|| 0).await;
         self.turns_away.store(true, Ordering::Relaxed);
+        Self::wait_for_calls(|| self.waiters.count()).await;
+    }
+
+    /// Waits for requests in transit, and for a bounded time until none is `pending`.
+    async fn wait_for_calls(pending: impl Fn() -> usize) {
         let (mut calls, mut passed) = (LastCalls::new(), Ticks(0));
-        while calls.wait(passed, self.waiters.count()) {
+        while calls.wait(passed, pending()) {
             passed = Ticks(1);
             tokio::time::sleep(TICK).await;
         }

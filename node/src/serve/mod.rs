@@ -3,7 +3,7 @@
 //! ```text
 //!   start: flags; ports (before any file is changed); data directory, locked and read; threads;
 //!          connections to other members; clients; name and URLs; "ready to serve client requests"
-//!   stop:  another member leads, and gets new calls; waiting ones are answered; ports; threads (threads/mod.rs)
+//!   stop:  leadership transfer; GOAWAY to clients; last responses; ports; threads (threads/mod.rs)
 //! ```
 //! A killed process loses nothing either. Only its next start takes longer.
 //!
@@ -259,7 +259,9 @@ impl Ports {
         let hosts = Hosts::default();
         let settings = Settings { metrics: None, tls: security.clients, http2, hosts };
         let pages = (PagesPort::of(&port), Arc::clone(&connections), settings.clone());
-        tokio::spawn(self.metrics.serve(pages.0, pages.1, pages.2, end.clone()));
+        tokio::spawn(self.metrics.serve(pages.0, pages.1, pages.2, end));
+        let (drain, draining) = watch::channel(false);
+        let end = (draining, PATIENCE);
         let (metrics, hosts) = (Some(member.metrics), config.hosts.clone());
         let settings = Settings { metrics, hosts, ..settings };
         let clients = tokio::spawn(self.clients.serve(port, connections, settings, end));
@@ -274,9 +276,10 @@ impl Ports {
         }
         systemd::notify(systemd::STOPPING);
         resign(member).await;
-        if !peers.links().is_empty() {
-            member.finish_calls().await;
-        }
+        // Close the listeners and send GOAWAY before any request is rejected. gRPC retries a
+        // rejected request only once, and without GOAWAY it would do so on the same connection.
+        let _ = drain.send(true);
+        member.finish_calls().await;
         member.waiters.stop();
         member.watchers.stop();
         member.v2_changes.send_replace(true);

@@ -98,6 +98,7 @@ mod replacing;
 mod restore;
 mod room;
 mod secrets;
+mod shutdown;
 mod single;
 mod slow;
 mod snapshot;
