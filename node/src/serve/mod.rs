@@ -138,6 +138,7 @@ fn abort_on_panic() {
 fn serve_on(runtimes: &Runtimes, config: &Config) -> Result<(), String> {
     let runs = Arc::new(AtomicBool::new(false));
     let signalled = runtimes.clients.spawn(end_start_at_signal(Arc::clone(&runs)));
+    let start_timeout = systemd::StartTimeout::extend_while_loading(&runtimes.clients);
     let ports = Ports::bind(config, runtimes)?;
     let security = Security::read(config)?;
     let data = DataDir::open(&config.data_dir, config.wal_dir.as_deref())?;
@@ -187,6 +188,7 @@ fn serve_on(runtimes: &Runtimes, config: &Config) -> Result<(), String> {
         tokio::spawn(v2::end_keys(Arc::clone(&member)));
         tokio::spawn(wake_hub_for_leader(Arc::clone(&member)));
         tokio::spawn(systemd::watchdog());
+        tokio::spawn(start_timeout.extend_while_catching_up(Arc::clone(&member)));
         ports
             .serve(&runtimes.members, (&member, &peers), acceptor, (config, security), signalled)
             .await
