@@ -20,10 +20,10 @@ BY_CARGO = cargo run --release -q -p quorate-sim --
 UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",$(BY_CARGO))
 SIMULATE = $(if $(BUG),$(PLANTED) $(BY_CARGO),$(UNPLANTED))
 
-.PHONY: help run play test check fix traces sim mutants exhaust shrink sweep explore bugs fuzz coverage bench counts torment upgrade dist
+.PHONY: help run play test check fix traces sim mutants exhaust shrink sweep explore bugs fuzz coverage bench counts torment upgrade kubernetes dist
 
 help: ## list these targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "make %-8s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "make %-10s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
 
 run: ## show three members losing their leader, then stay up (ONCE=1: stop; BASE_PORT=2379)
 	@node/scripts/show.sh
@@ -98,6 +98,9 @@ counts: ## hold allocations, system calls, messages and instructions of an opera
 
 upgrade: ## upgrade a cluster of the released version under load, one member at a time (OLD=program)
 	@node/scripts/upgrade.sh
+
+kubernetes: ## run a Kubernetes control plane on three members through failures and a restore (KUBE=directory QUORATE=binary)
+	@node/scripts/kubernetes.sh
 
 dist: ## make archives to install elsewhere, in dist/ (ARCH=amd64|arm64; PGO=1: a quicker program, from two builds)
 	@node/scripts/dist.sh
