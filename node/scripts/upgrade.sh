@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# Upgrades a cluster of the released version, as `make upgrade`: three members on loopback, one at a time,
+# Upgrades a cluster of each earlier release, as `make upgrade`: three members on loopback, one at a time,
 # while a client writes. One of them goes back and forth once. At the end every acknowledged write must be
 # on every member, and a fourth one can be added.
 #
-#   OLD=<path>        the released program; without it, one is built from this repository's history
+#   OLD=<path>        the only binary to start from; without it, each release is built from git history
 #   QUORATE=<path>    the new one; without it, that is built, too
 #   BASE_PORT=24790   where the ports begin
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-RELEASED=04b6cfd
+RELEASES=(04b6cfd 6e98bee4)
 TARGET=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 BASE_PORT=${BASE_PORT:-24790}
 MEMBERS=3
@@ -20,16 +20,35 @@ if [[ -z ${QUORATE:-} ]]; then
   cargo build --quiet -p quorate-node
   QUORATE=$TARGET/debug/quorate
 fi
+
+# Builds commit $1, unoptimized, as the binary $2. It reuses the dependencies compiled in $TARGET.
+# Cargo identifies a workspace's crates by relative path, so the release's crates go into a subdirectory:
+# otherwise their artifacts would replace those of the current source.
+build_release() {
+  local root=$DIR/source-$1
+  echo "building release $1"
+  mkdir -p "$root/$1" "$(dirname "$2")"
+  git archive "$1" | tar -x -C "$root/$1" ||
+    { echo "commit $1 is not in this clone: fetch all of its history, or give OLD=<program>" >&2; exit 2; }
+  mv "$root/$1"/Cargo.{toml,lock} "$root"
+  sed -i -E -e "/^members/s|\"([^\"]+)\"|\"$1/\1\"|g" -e "s|path = \"|&$1/|" \
+    -e '/^quorate-.*opt-level/d' "$root/Cargo.toml"
+  # Dependencies are reused only with the same debug setting as in the current Cargo.toml.
+  CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-line-tables-only} \
+    CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$TARGET CARGO_TARGET_DIR=$root/target \
+    cargo build --quiet --locked --manifest-path "$root/Cargo.toml" -p quorate-node \
+    --config=profile.dev.package.quorate-{core,node}.debug=false
+  mv "$root/target/debug/quorate" "$2"
+}
+
 if [[ -z ${OLD:-} ]]; then
-  OLD=$TARGET/released/debug/quorate
-  if ! [[ -x $OLD ]]; then
-    echo "building release $RELEASED"
-    mkdir -p "$DIR/source"
-    git archive "$RELEASED" | tar -x -C "$DIR/source" ||
-      { echo "commit $RELEASED is not in this clone: fetch all of its history, or give OLD=<program>" >&2; exit 2; }
-    (cd "$DIR/source" &&
-      CARGO_PROFILE_DEV_DEBUG=none CARGO_TARGET_DIR=$TARGET/released cargo build --quiet -p quorate-node)
-  fi
+  trap 'rm -rf "$DIR"' EXIT
+  for release in "${RELEASES[@]}"; do
+    binary=$TARGET/released/quorate-$release
+    [[ -x $binary ]] || build_release "$release" "$binary"
+    OLD=$binary QUORATE=$QUORATE node/scripts/upgrade.sh
+  done
+  exit
 fi
 SERVER=$OLD
 CTL=("$QUORATE" ctl)
@@ -45,7 +64,8 @@ write_on() {
   while [[ ! -e $DIR/enough ]]; do
     n=$((n + 1))
     until "${CTL[@]}" --endpoints "$(clients 1 2 3)" put "count/$n" "$n" >/dev/null 2>>"$DIR/writer.log"; do :; done
-    echo "$n" >"$DIR/acknowledged"
+    echo "$n" >"$DIR/acknowledged.new"
+    mv "$DIR/acknowledged.new" "$DIR/acknowledged" # A reader never sees an empty file.
   done
 }
 
@@ -60,10 +80,11 @@ restart() {
   SERVER=$2
   start_member "$1"
   await healthy "$1"
-  say "m$1 runs $([[ $2 == "$OLD" ]] && echo "release $RELEASED" || echo "the new version"); $(cat "$DIR/acknowledged") writes so far"
+  say "m$1 runs $([[ $2 == "$OLD" ]] && echo "the old version" || echo "the new version"); $(cat "$DIR/acknowledged") writes so far"
 }
 
 check_ports
+say "upgrading from $OLD"
 start_cluster
 write_on &
 WRITER=$!
