@@ -21,6 +21,7 @@ mod dialler;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 pub use dialler::Groups;
@@ -100,10 +101,22 @@ async fn listen(
             tokio::time::sleep(Duration::from_millis(20)).await;
             continue;
         };
-        // Whoever is gone by now needs no answer.
-        let Some(from) = groups.dialler(dialler.port(), way) else { continue };
-        if !rules.borrow().refused.contains(&(from, to)) {
-            connections.spawn(connect(near, (from, to), port, rules.clone()));
+        // Reading the socket table takes milliseconds. Once per connection, a busy machine would
+        // fall behind the members' retries and never catch up.
+        let mut accepted = vec![(near, dialler)];
+        while let Poll::Ready(Ok(next)) =
+            listener.poll_accept(&mut Context::from_waker(Waker::noop()))
+        {
+            accepted.push(next);
+        }
+        let sockets = dialler::sockets_to(way);
+        for (near, dialler) in accepted {
+            // A process that has closed its end needs no answer.
+            if let Some(from) = sockets.get(&dialler.port()).and_then(|inode| groups.owner(inode))
+                && !rules.borrow().refused.contains(&(from, to))
+            {
+                connections.spawn(connect(near, (from, to), port, rules.clone()));
+            }
         }
     }
 }

@@ -8,6 +8,7 @@
 //! So it works for every program, whatever it says first, and with TLS as well. A member is a process
 //! group: a server that was started by a script is found, too.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -27,9 +28,9 @@ impl Groups {
         self.0[member].store(group.unwrap_or(0), Ordering::SeqCst);
     }
 
-    /// The member that holds the near end of a connection from the first port to the second.
-    pub fn dialler(&self, port: u16, way: u16) -> Option<usize> {
-        let socket = format!("socket:[{}]", inode(port, way)?);
+    /// The member that holds the socket with this inode.
+    pub fn owner(&self, inode: &str) -> Option<usize> {
+        let socket = format!("socket:[{inode}]");
         let groups = || self.0.iter().map(|group| group.load(Ordering::SeqCst));
         // Nearly always the process that leads the group.
         let leads = groups().position(|group| group != 0 && holds(group, &socket));
@@ -41,19 +42,20 @@ impl Groups {
     }
 }
 
-/// The inode of the socket that connects these ports, as its owner sees it.
-fn inode(local: u16, remote: u16) -> Option<String> {
+/// The inodes of the sockets that are connected to a port, by their local ports.
+pub fn sockets_to(remote: u16) -> BTreeMap<u16, String> {
     let port = |field: Option<&&str>| u16::from_str_radix(field?.rsplit_once(':')?.1, 16).ok();
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).ok());
-    tables.into_iter().flatten().find_map(|table| {
-        table.lines().skip(1).find_map(|line| {
+    let sockets = tables.iter().flatten().flat_map(|table| {
+        table.lines().skip(1).filter_map(|line| {
             let fields: Vec<&str> = line.split_whitespace().collect();
             let ports = (port(fields.get(1))?, port(fields.get(2))?);
             // A socket without an inode has no owner any more.
             let inode = fields.get(9).filter(|inode| **inode != "0")?;
-            (ports == (local, remote)).then(|| (*inode).to_owned())
+            (ports.1 == remote).then(|| (ports.0, (*inode).to_owned()))
         })
-    })
+    });
+    sockets.collect()
 }
 
 fn holds(process: u32, socket: &str) -> bool {
