@@ -16,8 +16,8 @@
 //! wire messages and what a client may be refused), [`request`] (the life of a request),
 //! [`mod@entry`] (a record of the log), [`quorum`] (who counts), [`version`] (of the
 //! cluster); [`raft`] (consensus), [`member`] (consensus with its
-//! clients); [`wal`] (the log on disk), [`snap`] (received snapshots on disk), [`startup`] (the
-//! identity of a data directory, and whether it may join), [`mod@discovery`] (whom it founds a cluster
+//! clients); [`wal`] (the log on disk), [`snap`] (received snapshots on disk), [`startup`] (what a
+//! start does to a data directory, and whether it may join), [`mod@discovery`] (whom it founds a cluster
 //! with); [`store`] (the key space and its
 //! leases, users), [`tokens`] (who is logged in), [`watch`] (watchers and what they receive);
 //! [`router`] (the steps of a client's call), [`lock`] (locks and elections, made of such calls);

@@ -19,6 +19,8 @@ use crate::types::Ticks;
 
 /// The first pause after a failure, and the longest.
 pub const PAUSES: (Ticks, Ticks) = (Ticks(5), Ticks(100));
+/// The longest pause between two attempts at one address, with prompt redialing.
+const REDIAL: Ticks = Ticks::from_millis(150);
 /// A peer that was reached must answer the greeting within this.
 pub const ANSWER: Ticks = Ticks(300);
 
@@ -31,6 +33,7 @@ pub(super) struct Dialler {
     attempt: u64,
     phase: Phase,
     pause: Ticks,
+    pub is_prompt: bool,
     /// The failure that was reported last of each address, until a connection has lasted.
     reported: BTreeMap<usize, String>,
     planted: Option<Bug>,
@@ -52,7 +55,16 @@ pub(super) fn no_answer() -> String {
 impl Dialler {
     pub fn new(addresses: usize, planted: Option<Bug>) -> Self {
         let (phase, pause) = (Phase::Resting(Ticks(0)), PAUSES.0);
-        Self { addresses, address: 0, attempt: 0, phase, pause, reported: BTreeMap::new(), planted }
+        Self {
+            addresses,
+            address: 0,
+            attempt: 0,
+            phase,
+            pause,
+            is_prompt: false,
+            reported: BTreeMap::new(),
+            planted,
+        }
     }
 
     /// Begins the next attempt, if it is time.
@@ -127,6 +139,10 @@ impl Dialler {
 
     /// The next attempt comes after a pause, and the next pause is longer.
     pub fn rest(&mut self, now: Ticks) {
+        if self.is_prompt && !planted!(self.planted, Bug::PausesNeverReset) {
+            // The addresses are tried in turn, so they share the pause.
+            self.pause = self.pause.min(Ticks((REDIAL.0 / self.addresses.max(1) as u64).max(1)));
+        }
         self.phase = Phase::Resting(Ticks(now.0 + self.pause.0));
         let longest =
             if planted!(self.planted, Bug::PausesNeverReset) { u64::MAX } else { PAUSES.1.0 };

@@ -188,6 +188,14 @@ impl Link {
         }
     }
 
+    /// Pauses for at most 150 ms before it redials an address. Members need this to reach a
+    /// stale sole voter while it [listens](crate::startup::LISTEN).
+    #[must_use]
+    pub fn with_prompt_redial(mut self) -> Self {
+        self.dialler.is_prompt = true;
+        self
+    }
+
     /// Consumes one input; appends to `out` what the caller must do, in order.
     pub fn step(&mut self, input: Input, out: &mut Vec<Output>) {
         match input {

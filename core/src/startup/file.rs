@@ -5,6 +5,7 @@
 //!   own 5f3a.. 7 91c0.. joined             directory, number and token of the start
 //!   earlier 4d02.. 77b1..                  tokens of the starts before, the newest first
 //!   member 8e9e.. 77b1.. 3 4d02.. founder joined
+//!   rejected 8e9e.. copy                   by which peer and why, if this directory is stale
 //!   checksum 1b2c3d4e
 //! ```
 //! It is replaced as a whole: written beside the old one, synced, and given its name. Lines that
@@ -21,7 +22,7 @@ use core::fmt::Write;
 
 use bytes::Bytes;
 
-use super::{Earlier, Incarnation, Known, Roster, Start};
+use super::{Earlier, Incarnation, Known, Refusal, Rejection, Roster, Start};
 use crate::types::NodeId;
 use crate::wal::{FileOp, ReadDisk};
 
@@ -71,6 +72,9 @@ impl Roster {
             let (founder, joined) = (mark(known.founder, FOUNDER), mark(known.joined, JOINED));
             let _ = write!(text, "\nmember {id} {}{founder}{joined}", fields(known.start));
         }
+        if let Some(Rejection { by, reason }) = self.rejection {
+            let _ = write!(text, "\nrejected {by} {}", reason.name());
+        }
         let checksum = crc32c::crc32c(text.as_bytes());
         text + &format!("\nchecksum {checksum:x}\n")
     }
@@ -95,7 +99,7 @@ fn parse(bytes: &[u8]) -> Option<Roster> {
         return None;
     }
     let (mut own, mut others) = (None, BTreeMap::new());
-    let mut earlier = Earlier::default();
+    let (mut earlier, mut rejection) = (Earlier::default(), None);
     for line in lines {
         let mut words = line.split(' ');
         match words.next()? {
@@ -112,11 +116,15 @@ fn parse(bytes: &[u8]) -> Option<Roster> {
                 let (founder, joined) = (marks.contains(&FOUNDER), marks.contains(&JOINED));
                 others.insert(id, Known { start, founder, joined });
             }
+            "rejected" => {
+                let by = NodeId(number(words.next()?)?);
+                rejection = Some(Rejection { by, reason: Refusal::from_name(words.next()?)? });
+            }
             _ => {}
         }
     }
     let (own, joined) = own?;
-    Some(Roster { own, earlier, joined, others })
+    Some(Roster { own, earlier, joined, others, rejection })
 }
 
 fn start<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Start> {

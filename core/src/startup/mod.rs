@@ -1,4 +1,5 @@
-//! The identity of a member's data directory, and whether a member may join with it.
+//! How a process becomes a member. The [`Planner`] prepares the data directory, and [`Admission`]
+//! decides whether the member may take part with it, and which peers it accepts.
 //!
 //! Raft relies on members that remember their votes and the entries that they acknowledged. A
 //! member that lost its data directory has the same id, the same URLs and the same flags as before,
@@ -35,23 +36,40 @@
 //! - D3. A member takes part in quorums with one directory only.
 //!
 //! D3 has one gap, which cannot be closed by asking: if members with emptied directories reach only
-//! founders that never took part, this looks exactly like a cluster that is being founded.
+//! founders that never took part, this looks exactly like a cluster that is being founded. A sole
+//! initial member has no peer to ask, and relies on being dialed (`admission.rs`).
 //!
 //! Not here: how members ask each other (the driver), what the log holds (`wal/`).
 
+mod admission;
+mod directory;
 mod file;
+mod force;
+mod handshake;
+mod markers;
+mod members;
 mod newcomer;
+mod planner;
+mod report;
 mod roster;
 mod search;
+mod wal_repair;
 
 use core::fmt;
 
 use crate::types::{HardState, Index, LogId, Term};
 
+pub use admission::{Admission, AdmissionState, HandshakeError, LISTEN};
+pub use directory::{Area, BackendError, Directory, Keyspace, Operation};
 pub use file::{FILE, Unreadable, read};
+pub use handshake::{Evidence, Hello};
+pub use markers::Markers;
+pub use members::replayed;
 pub use newcomer::{Input, JoinReply, Newcomer, Output, Verdict};
-pub use roster::{Earlier, Introduction, Known, LogLost, Refusal, Roster, Status};
-pub use search::{Search, SearchStep};
+pub use planner::{Options, Planner, Started, Step};
+pub use report::{ErrorKind, Notice, StartError};
+pub use roster::{Earlier, Introduction, Known, LogLost, Refusal, Rejection, Roster, Status};
+pub use search::{RunningCluster, Search, SearchStep};
 
 /// One data directory: a random number that it gets when it is made.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]

@@ -30,6 +30,18 @@ pub struct Roster {
     /// Whether this directory may vote and acknowledge.
     pub(super) joined: bool,
     pub(super) others: BTreeMap<NodeId, Known>,
+    /// Set once a peer has shown that this directory is stale.
+    pub(super) rejection: Option<Rejection>,
+}
+
+/// The finding that a member must not take part with its data directory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
+#[non_exhaustive]
+pub struct Rejection {
+    /// The member that has the evidence.
+    pub by: NodeId,
+    /// What the evidence shows.
+    pub reason: Refusal,
 }
 
 /// What is remembered of another member.
@@ -98,7 +110,13 @@ impl Roster {
     #[must_use]
     pub fn new(directory: Incarnation) -> Self {
         let own = Start { directory, number: 0, token: 0 };
-        Self { own, earlier: Earlier::default(), joined: false, others: BTreeMap::new() }
+        Self {
+            own,
+            earlier: Earlier::default(),
+            joined: false,
+            others: BTreeMap::new(),
+            rejection: None,
+        }
     }
 
     /// A process starts on a directory. `promised`: whether its log holds promises; none if there
@@ -140,46 +158,45 @@ impl Roster {
 
     /// Another member introduces itself. What changes must be durable before it is answered (D1).
     pub fn meet(&mut self, said: &Introduction, status: Status) -> Result<Known, Refusal> {
-        if status.removed {
-            return Err(Refusal::Removed);
-        }
         let known = self.others.get(&said.member).copied();
-        let Some(known) = known else {
-            if status.published && !said.joined {
-                return Err(Refusal::Replaced);
+        said.check(known, status)?;
+        let Introduction { start, joined, .. } = *said;
+        let known = match known {
+            None => Known { start, founder: !status.promised, joined },
+            Some(known) if said.has_directory_of(known, status.planted) => {
+                Known { start, joined: known.joined || joined, ..known }
             }
-            return Ok(self.remember(said, !status.promised));
+            Some(_) => Known { start, founder: false, joined },
         };
-        let same = known.start.directory == said.start.directory;
-        let any = planted!(status.planted, Bug::NewDirectoryBelieved)
-            || planted!(status.planted, Bug::RemovedIdComesBack);
-        if same || any {
-            let believed = planted!(status.planted, Bug::OlderCopyBelieved);
-            if same && !said.goes_on_from(known.start, status.planted) && !believed {
-                return Err(Refusal::Copy);
-            }
-            let joined = known.joined || said.joined;
-            let known = Known { start: said.start, joined, ..known };
-            self.others.insert(said.member, known);
-            return Ok(known);
-        }
-        if known.joined {
-            return Err(Refusal::Replaced);
-        }
-        if !said.joined {
-            return Err(Refusal::Seen);
-        }
-        Ok(self.remember(said, false))
-    }
-
-    fn remember(&mut self, said: &Introduction, founder: bool) -> Known {
-        let known = Known { start: said.start, founder, joined: said.joined };
         self.others.insert(said.member, known);
-        known
+        Ok(known)
     }
 }
 
 impl Introduction {
+    /// Compares the introduction with what a peer has recorded about its member.
+    pub(super) fn check(&self, known: Option<Known>, status: Status) -> Result<(), Refusal> {
+        match known {
+            _ if status.removed => Err(Refusal::Removed),
+            None if status.published && !self.joined => Err(Refusal::Replaced),
+            Some(known) if self.has_directory_of(known, status.planted) => {
+                let is_copy = known.start.directory == self.start.directory
+                    && !self.goes_on_from(known.start, status.planted)
+                    && !planted!(status.planted, Bug::OlderCopyBelieved);
+                if is_copy { Err(Refusal::Copy) } else { Ok(()) }
+            }
+            Some(known) if known.joined => Err(Refusal::Replaced),
+            Some(_) if !self.joined => Err(Refusal::Seen),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn has_directory_of(&self, known: Known, planted: Option<Bug>) -> bool {
+        known.start.directory == self.start.directory
+            || planted!(planted, Bug::NewDirectoryBelieved)
+            || planted!(planted, Bug::RemovedIdComesBack)
+    }
+
     /// Whether this start came after one on the same directory, or is that one. Of two starts with
     /// the same number, only the first that introduced itself is accepted.
     fn goes_on_from(&self, known: Start, planted: Option<Bug>) -> bool {
@@ -215,6 +232,24 @@ impl Earlier {
 }
 
 impl Refusal {
+    /// Its name in the identity file and in the handshake.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Seen => "seen",
+            Self::Replaced => "replaced",
+            Self::Copy => "copy",
+            Self::Removed => "removed",
+        }
+    }
+
+    /// The inverse of [`Self::name`].
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        let all = [Self::Seen, Self::Replaced, Self::Copy, Self::Removed];
+        all.into_iter().find(|reason| reason.name() == name)
+    }
+
     /// Whether the refused member certainly took part with another state of its data.
     #[must_use]
     pub fn is_certain(self) -> bool {

@@ -11,12 +11,58 @@
 //!
 //! Not here: the questions (the server's `existing.rs`).
 
-use crate::types::Ticks;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crate::api::etcdserverpb::Member;
+use crate::store::Store;
+use crate::types::{ClusterId, Index, NodeId, Ticks};
+use crate::wal::Identity;
 
 /// Between two rounds of questions.
 const PAUSE: Ticks = Ticks::from_millis(1000);
 /// After so many rounds with an answer, this member is known to be none.
 const ROUNDS: u32 = 5;
+
+/// A running cluster, as one of its members reports it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RunningCluster {
+    /// The cluster ID.
+    pub id: ClusterId,
+    /// All members.
+    pub members: Vec<Member>,
+    /// The members that count toward quorums.
+    pub voters: BTreeSet<NodeId>,
+}
+
+impl RunningCluster {
+    /// A report as it was received.
+    #[must_use]
+    pub fn new(id: ClusterId, members: Vec<Member>, voters: BTreeSet<NodeId>) -> Self {
+        Self { id, members, voters }
+    }
+
+    /// What a member with this keyspace reports; `None` until it has applied an entry.
+    #[must_use]
+    pub fn of(id: ClusterId, store: &Store) -> Option<Self> {
+        (store.applied().index > Index(0))
+            .then(|| Self::new(id, store.members().to_vec(), store.configuration().voters.clone()))
+    }
+
+    /// Finds the searching member in the list: by its IDs if it knows them, or else by its peer
+    /// URLs. The ID of an added member cannot be derived from its flags.
+    pub fn identify(
+        &self,
+        own: Option<Identity>,
+        is_advertised: impl Fn(&Member) -> bool,
+    ) -> Option<Identity> {
+        self.members.iter().find_map(|member| {
+            let identity = Identity { cluster: self.id, member: NodeId(member.id) };
+            own.map_or_else(|| is_advertised(member), |own| own == identity).then_some(identity)
+        })
+    }
+}
 
 /// The search for a cluster that lists this member.
 #[derive(Clone, Debug)]

@@ -183,6 +183,21 @@ fn pauses_grow_and_are_short_again_after_a_good_connection() {
     assert_eq!(attempts(&mut rig)[..3], [PAUSES.0.0, 10, 20]);
 }
 
+#[test]
+fn a_member_redials_each_address_within_200_ms() {
+    for addresses in 1..=4 {
+        let mut rig = Rig(Link::new(addresses, None).with_prompt_redial());
+        let mut last = vec![0; addresses];
+        for now in 0..30 * SECOND {
+            if let [.., Output::Dial { attempt, address }] = rig.step(Input::Tick(Ticks(1)))[..] {
+                last[address] = now;
+                rig.step(Input::Failed(attempt, "refused".into()));
+            }
+            assert!(last.iter().all(|then| now - then < SECOND / 5), "{last:?} at {now}");
+        }
+    }
+}
+
 /// Each connection hears of the others once a second, however often time is told.
 /// It is no detour while the peer may still answer.
 #[test]

@@ -1,0 +1,319 @@
+//! Decides when a started member takes part in its cluster, and which peers it accepts.
+//!
+//! ```text
+//!   new directory --> Joining: asks the peers ---+
+//!   sole voter -----> Listening for 0.5 s -------+--> Admitted
+//!   any other member ----------------------------+
+//!                     in each state, a peer's evidence --> Rejected
+//! ```
+//! A sole voter needs no peer to commit, and an emptied or old directory cannot know that its
+//! cluster has grown. So it first listens for longer than running peers take to redial.
+//!
+//! Invariants:
+//! - AD1. The driver executes [`Admission::take_writes`] before it acts on any result.
+//! - AD2. Only recorded evidence rejects a member, and one peer's evidence does so only if it
+//!   outweighs the evidence against that peer.
+//! - AD3. A failed handshake records nothing about the peer.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use super::handshake::{Evidence, Hello};
+use super::{
+    Input, Introduction, JoinReply, Newcomer, Output, Refusal, Rejection, Roster, Started, Status,
+    Verdict, force, members,
+};
+use crate::planted::Bug;
+use crate::quorum::majority;
+use crate::store::Store;
+use crate::types::{NodeId, Term, Ticks};
+use crate::wal::{FileOp, Identity};
+
+/// How long a sole voter accepts handshakes before it campaigns.
+pub const LISTEN: Ticks = Ticks::from_millis(500);
+
+/// Whether a member takes part.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AdmissionState {
+    /// Its directory is new, and it waits for a quorum of peers to record it.
+    Joining,
+    /// It is the sole voter, and must not campaign for so many more ticks.
+    Listening(Ticks),
+    /// It votes and acknowledges entries.
+    Admitted,
+    /// It must stop serving and exit.
+    Rejected(Rejection),
+}
+
+/// Why two members do not connect.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HandshakeError {
+    /// The peer expected another cluster or another member at this address.
+    WrongRecipient,
+    /// One of the two is still joining or listening.
+    NotJoined,
+    /// The peer is stale.
+    PeerStale(Refusal),
+    /// This member is stale, and is now [`AdmissionState::Rejected`].
+    Stale(Refusal),
+    /// The peer objects to this member, but may itself be from an earlier cluster with the same IDs.
+    Disputed,
+}
+
+/// The admission of one process.
+#[derive(Debug)]
+pub struct Admission {
+    identity: Identity,
+    state: AdmissionState,
+    roster: Roster,
+    /// The roster as it is on disk.
+    saved: Roster,
+    newcomer: Option<Newcomer>,
+    /// The members at startup, for which the keyspace may be too old.
+    members: BTreeSet<NodeId>,
+    /// If this member started as the sole voter: earlier voters whose removal it had not applied.
+    former_voters: Option<BTreeSet<NodeId>>,
+    cut_off: BTreeSet<NodeId>,
+    has_data: bool,
+    /// The members that dispute this directory; `None` once any peer has accepted it.
+    objectors: Option<BTreeSet<NodeId>>,
+    planted: Option<Bug>,
+}
+
+impl Admission {
+    /// The admission of a member that the planner has started.
+    #[must_use]
+    pub fn new(started: &Started, planted: Option<Bug>) -> Self {
+        let identity = started.wal.identity;
+        let members: BTreeSet<NodeId> = started.members.iter().map(|it| NodeId(it.id)).collect();
+        let former_voters = members::sole_voter(&started.store, &started.wal);
+        let former_voters = former_voters.filter(|_| !started.lacks_store);
+        let (state, newcomer) = if former_voters.is_some() {
+            (AdmissionState::Listening(LISTEN), None)
+        } else if started.roster.has_joined() {
+            (AdmissionState::Admitted, None)
+        } else if let Some(voters) = &started.voters {
+            let mut newcomer = Newcomer::added();
+            newcomer.step(Input::Voters(voters.clone()), &mut Vec::new());
+            (AdmissionState::Joining, Some(newcomer))
+        } else {
+            let peers = members.iter().copied().filter(|peer| *peer != identity.member);
+            (AdmissionState::Joining, Some(Newcomer::new(peers)))
+        };
+        Self {
+            identity,
+            state,
+            roster: started.roster.clone(),
+            saved: started.roster.clone(),
+            newcomer,
+            members,
+            former_voters,
+            cut_off: started.cut_off.clone(),
+            has_data: force::has_data(&started.wal),
+            objectors: Some(BTreeSet::new()),
+            planted,
+        }
+    }
+
+    /// Whether the member takes part.
+    #[must_use]
+    pub fn state(&self) -> AdmissionState {
+        self.state
+    }
+
+    /// What the identity file holds.
+    #[must_use]
+    pub fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
+    /// The peers' responses, if this process had to ask whether it may join.
+    #[must_use]
+    pub fn newcomer(&self) -> Option<&Newcomer> {
+        self.newcomer.as_ref()
+    }
+
+    /// This member and its data directory.
+    #[must_use]
+    pub fn introduce(&self) -> Introduction {
+        self.roster.introduce(self.identity.member)
+    }
+
+    /// Whether a rejected directory can be deleted if this startup created it. That holds if the
+    /// next startup would have to ask the peers again.
+    #[must_use]
+    pub fn is_disposable(&self) -> bool {
+        !self.roster.has_joined() && self.former_voters.is_none()
+    }
+
+    /// The operations in `member/` that persist all changes since the last call (AD1).
+    pub fn take_writes(&mut self) -> Vec<FileOp> {
+        if self.saved == self.roster {
+            return Vec::new();
+        }
+        self.saved.clone_from(&self.roster);
+        self.roster.save()
+    }
+
+    /// Advances a member that is joining or listening. Returns the peers to send a join request to.
+    pub fn step(&mut self, input: Input) -> Vec<NodeId> {
+        let mut out = Vec::new();
+        if let (AdmissionState::Listening(left), Input::Tick(ticks)) = (self.state, &input) {
+            match left.0.saturating_sub(ticks.0) {
+                0 => self.admit(),
+                left => self.state = AdmissionState::Listening(Ticks(left)),
+            }
+        } else if let (AdmissionState::Joining, Some(newcomer)) = (self.state, &mut self.newcomer) {
+            newcomer.step(input, &mut out);
+            let refuses = |(_, reply): &(_, _)| matches!(reply, Some(JoinReply::Refused(_)));
+            let by = newcomer.answers().find(refuses).map_or(self.identity.member, |(by, _)| by);
+            match newcomer.verdict() {
+                Some(Verdict::Join) => self.admit(),
+                Some(Verdict::Refuse(reason)) => self.reject(Rejection { by, reason }),
+                None => {}
+            }
+        }
+        let asked = |output| match output {
+            Output::Ask(peer) => Some(peer),
+            Output::Decided(_) => None,
+        };
+        out.into_iter().filter_map(asked).collect()
+    }
+
+    /// Responds to the join request of a new directory. `term` is this member's current term.
+    pub fn on_join_request(&mut self, from: &Introduction, store: &Store, term: Term) -> JoinReply {
+        let status = Status {
+            promised: term > Term(1),
+            published: store.has_published(from.member),
+            removed: store.has_removed(from.member),
+            planted: self.planted,
+        };
+        JoinReply::new(self.roster.meet(from, status), self.roster.has_joined())
+    }
+
+    /// Records a peer that has accepted a join request. If this fails, the response is ignored.
+    pub fn on_join_response(&mut self, from: &Introduction) -> Result<(), Refusal> {
+        self.roster.meet(from, Status { planted: self.planted, ..Status::default() }).map(drop)
+    }
+
+    /// This member's half of a handshake with `peer`.
+    #[must_use]
+    pub fn hello(&self, peer: NodeId, store: &Store) -> Hello {
+        let removed = store.has_removed(peer);
+        let was_voter = self.former_voters.as_ref().is_some_and(|former| former.contains(&peer));
+        let evidence = Evidence {
+            known: self.roster.others.get(&peer).copied(),
+            published: store.has_published(peer),
+            removed,
+            sole_voter: self.is_sole_voter(store) && !was_voter && !removed,
+            listening: matches!(self.state, AdmissionState::Listening(_)),
+            voters: store.configuration().all().collect(),
+            cut_off: self.cut_off.clone(),
+        };
+        Hello::new(Identity { member: peer, ..self.identity }, self.introduce(), evidence)
+    }
+
+    /// Evaluates the peer's half of a handshake, whichever side dialed.
+    pub fn on_hello(&mut self, theirs: &Hello, store: &Store) -> Result<(), HandshakeError> {
+        if let AdmissionState::Rejected(rejection) = self.state {
+            return Err(HandshakeError::Stale(rejection.reason));
+        }
+        let peer = theirs.from.member;
+        let ours = self.hello(peer, store);
+        let outcome = if theirs.to == self.identity && peer != self.identity.member {
+            self.compare(&ours, theirs, store)
+        } else {
+            Err(self.misaddressed(&ours, theirs))
+        };
+        if let Err(HandshakeError::Stale(reason)) = outcome {
+            self.reject(Rejection { by: peer, reason });
+        }
+        outcome?;
+        self.objectors = None;
+        self.on_join_response(&theirs.from).map_err(HandshakeError::PeerStale)
+    }
+
+    /// A peer of an older release has rejected this member. It sends no evidence that could be
+    /// weighed, so the member exits without recording the rejection.
+    pub fn on_refusal(&mut self, by: NodeId, reason: Refusal) {
+        self.state = AdmissionState::Rejected(Rejection { by, reason });
+    }
+
+    fn compare(
+        &mut self,
+        ours: &Hello,
+        theirs: &Hello,
+        store: &Store,
+    ) -> Result<(), HandshakeError> {
+        // A quorum decides about a member whose earlier directory may never have joined.
+        let to_us = theirs.objection_to(ours, self.planted);
+        let to_us = to_us.filter(|it| it.reason.is_certain() || !self.is_disposable());
+        let to_them = ours.objection_to(theirs, self.planted);
+        Err(match (to_us, to_them) {
+            (None, None) if ours.takes_part() && theirs.takes_part() => return Ok(()),
+            (None, None) => HandshakeError::NotJoined,
+            (None, Some(them)) => HandshakeError::PeerStale(them.reason),
+            (Some(us), Some(them)) if them.weight > us.weight => {
+                HandshakeError::PeerStale(them.reason)
+            }
+            (Some(us), Some(them)) if them.weight == us.weight => {
+                self.dispute(theirs.from.member, us.reason)
+            }
+            (Some(us), _) if self.trusts(ours, theirs, store) => HandshakeError::Stale(us.reason),
+            (Some(_), _) => HandshakeError::Disputed,
+        })
+    }
+
+    /// A leftover member of an earlier cluster with the same flags also knows another incarnation.
+    /// It must not stop a member that has peers of its own. A sole voter cannot tell it from the
+    /// peers that it has forgotten, and stops.
+    fn trusts(&self, ours: &Hello, theirs: &Hello, store: &Store) -> bool {
+        let peer = theirs.from.member;
+        !ours.from.joined
+            || self.is_sole_voter(store)
+            || theirs.knows_directory_of(ours)
+            || self.members.contains(&peer)
+            || members::find(store.members(), peer).is_some()
+    }
+
+    /// Each side has equal evidence against the other. A member yields only to a majority, and only
+    /// if no peer has accepted it since it started.
+    fn dispute(&mut self, peer: NodeId, reason: Refusal) -> HandshakeError {
+        let Some(objectors) = &mut self.objectors else { return HandshakeError::Disputed };
+        objectors.extend(self.members.get(&peer));
+        if objectors.len() >= majority(self.members.len()) {
+            return HandshakeError::Stale(reason);
+        }
+        HandshakeError::Disputed
+    }
+
+    /// The IDs of a stale sole voter may be outdated too. Replacing it changes the member ID, and
+    /// restoring a backup changes the cluster ID, while its flags stay the same.
+    fn misaddressed(&self, ours: &Hello, theirs: &Hello) -> HandshakeError {
+        let is_bootstrapping = !self.has_data && !ours.from.joined;
+        let is_related = theirs.to.cluster == self.identity.cluster
+            || (is_bootstrapping && theirs.to.member == self.identity.member);
+        if is_related && theirs.from.member != ours.from.member && theirs.has_outgrown(ours) {
+            return HandshakeError::Stale(Refusal::Replaced);
+        }
+        HandshakeError::WrongRecipient
+    }
+
+    /// A leader applies a change to the member list before it changes the voters (G1). So a member
+    /// that started as the sole voter still is one while its list has no other voter.
+    fn is_sole_voter(&self, store: &Store) -> bool {
+        let mut peers = store.members().iter().filter(|it| it.id != self.identity.member.0);
+        self.former_voters.is_some()
+            && (self.state != AdmissionState::Admitted || peers.all(|peer| peer.is_learner))
+    }
+
+    fn admit(&mut self) {
+        self.roster.join();
+        self.state = AdmissionState::Admitted;
+    }
+
+    fn reject(&mut self, rejection: Rejection) {
+        self.roster.rejection = (!self.is_disposable()).then_some(rejection);
+        self.state = AdmissionState::Rejected(rejection);
+    }
+}

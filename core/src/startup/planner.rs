@@ -1,0 +1,435 @@
+//! The startup planner: from the flags, the data directory and the peers' responses to file
+//! operations and an outcome.
+//!
+//! ```text
+//!   read the WAL ------> read the keyspace --> check the members --> write ---------> Started
+//!    missing: bootstrap   corrupt: rebuild      not listed yet:       truncate the WAL
+//!             or join              or fetch     ask the peers         force a new cluster
+//!    corrupt: repair                                                  markers, identity
+//! ```
+//! The driver calls [`Planner::step`] until it returns [`Step::Start`] or an error.
+//!
+//! Invariants:
+//! - SP1. A startup that is rejected changes no intact data.
+//! - SP2. After a crash between any two operations, the next startup succeeds.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::mem;
+
+use super::directory::{Area, Directory, Keyspace, Operation};
+use super::markers::Markers;
+use super::report::{ErrorKind, Notice, StartError};
+use super::search::RunningCluster;
+use super::{FILE, Incarnation, LogLost, Roster, force, has_promised, members, wal_repair};
+use crate::api::etcdserverpb::Member;
+use crate::entry::Entry;
+use crate::request;
+use crate::router::Past;
+use crate::snap::{Clearing, SnapshotFiles};
+use crate::store::Store;
+use crate::types::{Index, LogId, NodeId, Term};
+use crate::version::Release;
+use crate::wal::{self, FileOp, Found, Identity, Layout, Recovered, Wal};
+
+/// The flags that affect a startup.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// The layout of the WAL.
+    pub layout: Layout,
+    /// The etcd release that this binary stands in for.
+    pub release: Release,
+    /// `--initial-cluster-state=existing`.
+    pub joins_existing: bool,
+    /// Whether `--initial-cluster` names other members.
+    pub names_peers: bool,
+    /// `--force-new-cluster`.
+    pub force_new_cluster: bool,
+    /// `--quota-backend-bytes`.
+    pub quota: Option<i64>,
+}
+
+impl Options {
+    /// The options of a member that is started without flags.
+    #[must_use]
+    pub fn new(layout: Layout, release: Release) -> Self {
+        Self {
+            layout,
+            release,
+            joins_existing: false,
+            names_peers: false,
+            force_new_cluster: false,
+            quota: None,
+        }
+    }
+}
+
+/// What the driver does next.
+#[derive(Debug)]
+pub enum Step {
+    /// Execute these operations in order.
+    Execute(Vec<Operation>),
+    /// Pass the initial members, from the flags or from discovery, to [`Planner::bootstrap`].
+    Bootstrap,
+    /// [`Search`](super::Search) for the running cluster, and pass it to [`Planner::cluster_found`].
+    FindCluster {
+        /// The member to look for; `None`: the one with the advertised peer URLs.
+        own: Option<Identity>,
+        /// What is wrong with the backend, if that is the reason.
+        corruption: Option<String>,
+    },
+    /// The directory is ready. [`Admission`](super::Admission) decides when the member takes part.
+    Start(Box<Started>),
+}
+
+/// The state with which a member starts. All of it is on disk.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Started {
+    /// The WAL.
+    pub wal: Recovered,
+    /// The keyspace.
+    pub store: Store,
+    /// Whether `store` is an empty stand-in until a peer sends its keyspace.
+    pub lacks_store: bool,
+    /// All members, including this one.
+    pub members: Vec<Member>,
+    /// The voters as a peer reported them, if this member lacks the entry that added it.
+    pub voters: Option<BTreeSet<NodeId>>,
+    /// The contents of the identity file.
+    pub roster: Roster,
+    /// The members that `--force-new-cluster` has ever removed here.
+    pub cut_off: BTreeSet<NodeId>,
+    /// The storage quota in bytes, if there is one.
+    pub quota: Option<u64>,
+}
+
+impl Started {
+    /// The peers to request the keyspace from, if it is missing.
+    #[must_use]
+    pub fn keyspace_sources(&self) -> Option<Vec<NodeId>> {
+        let members = self.members.iter().map(|member| NodeId(member.id));
+        self.lacks_store.then(|| members.filter(|id| *id != self.wal.identity.member).collect())
+    }
+}
+
+/// Plans one startup.
+#[derive(Debug)]
+pub struct Planner {
+    options: Options,
+    incarnation: Incarnation,
+    token: u64,
+    phase: Phase,
+    markers: Markers,
+    /// The snapshot that is yet to be written to the backend.
+    resumed: Option<LogId>,
+    cluster: Option<(Identity, RunningCluster)>,
+    ops: Vec<Operation>,
+}
+
+#[derive(Debug)]
+enum Phase {
+    RemoveDrafts,
+    ReadWal,
+    ReadKeyspace(Box<Started>),
+    ReplaceBackend(Box<Started>, StartError),
+    CheckMembers(Box<Started>),
+    Force(Box<Started>),
+    RereadWal(Box<Started>),
+    Finish(Box<Started>),
+    Start(Box<Started>),
+}
+
+/// The next phase, and what the driver must find out before it.
+type Transition = Result<(Phase, Option<Step>), StartError>;
+
+impl Planner {
+    /// Begins a startup. `incarnation` identifies the directory if it is new, and `token`
+    /// identifies this start. Both are random.
+    #[must_use]
+    pub fn new(options: Options, incarnation: Incarnation, token: u64) -> Self {
+        let (phase, markers, ops) = (Phase::RemoveDrafts, Markers::default(), Vec::new());
+        Self { options, incarnation, token, phase, markers, resumed: None, cluster: None, ops }
+    }
+
+    /// Decides the next step. `is_advertised` returns whether a member has the peer URLs that the
+    /// flags advertise.
+    pub fn step(
+        &mut self,
+        dir: &mut impl Directory,
+        is_advertised: impl Fn(&Member) -> bool,
+    ) -> Result<Step, StartError> {
+        while self.ops.is_empty() {
+            let (phase, step) = match mem::replace(&mut self.phase, Phase::RemoveDrafts) {
+                Phase::RemoveDrafts => self.remove_drafts(dir)?,
+                Phase::ReadWal => self.read_wal(dir)?,
+                Phase::ReadKeyspace(state) => self.read_keyspace(dir, state, &is_advertised)?,
+                Phase::ReplaceBackend(state, error) => self.replace_backend(state, error)?,
+                Phase::CheckMembers(state) => self.check_members(dir, state, &is_advertised)?,
+                Phase::Force(state) => self.force(dir, state)?,
+                Phase::RereadWal(mut state) => {
+                    state.wal = self.reread_wal(dir)?;
+                    (Phase::Finish(state), None)
+                }
+                Phase::Finish(state) => self.finish(dir, state)?,
+                Phase::Start(state) => return Ok(Step::Start(state)),
+            };
+            self.phase = phase;
+            if let Some(step) = step {
+                return Ok(step);
+            }
+        }
+        Ok(Step::Execute(mem::take(&mut self.ops)))
+    }
+
+    /// Responds to [`Step::Bootstrap`]. All initial members must pass the same `members`.
+    pub fn bootstrap(&mut self, identity: Identity, members: Vec<Member>) {
+        let entry = Entry { index: Index(1), term: Term(1), command: request::found(members) };
+        let mut ops = Vec::new();
+        Wal::create(identity, self.options.layout, entry, &mut ops);
+        self.report(Notice::Bootstrapping);
+        self.write_wal(ops);
+    }
+
+    /// Responds to [`Step::FindCluster`] with the cluster that lists this member as `identity`.
+    pub fn cluster_found(&mut self, identity: Identity, cluster: RunningCluster) {
+        self.cluster = Some((identity, cluster));
+    }
+
+    /// An incomplete snapshot may have filled the disk, and even reading the backend needs space.
+    fn remove_drafts(&mut self, dir: &impl Directory) -> Transition {
+        let drafts = SnapshotFiles::drafts(dir.disk(Area::Snapshots)).map_err(StartError::io)?;
+        self.ops.extend(drafts.into_iter().map(|op| Operation::File(Area::Snapshots, op)));
+        Ok((Phase::ReadWal, None))
+    }
+
+    fn read_wal(&mut self, dir: &mut impl Directory) -> Transition {
+        self.markers = Markers::read(dir)?;
+        let roster = super::read(dir.disk(Area::Member)).map_err(|cause| {
+            ErrorKind::StateLost.because(format!("{}/{FILE}: {cause}", dir.path(Area::Member)))
+        })?;
+        let wal = match wal::recover(dir.disk(Area::Wal), self.options.layout) {
+            Ok(Found::Log(wal)) => Some(wal),
+            Ok(Found::Nothing) => None,
+            Err(damage) => {
+                if let Some(owner) = wal::owner(dir.disk(Area::Wal)) {
+                    self.markers.check_owner(dir, owner.cluster)?;
+                }
+                self.ops = wal_repair::plan(dir, &self.options, damage)?;
+                return Ok((Phase::ReadWal, None));
+            }
+        };
+        let last = |wal: &Recovered| wal.entries.last().map_or(wal.base, Entry::id);
+        let promised = wal.as_ref().map(|wal| has_promised(wal.hard, last(wal)));
+        let mut roster = Roster::start(roster, promised, self.incarnation, self.token)
+            .map_err(|LogLost| wal_lost(dir))?;
+        let Some(wal) = wal else { return self.create_wal(dir) };
+        self.markers.check_owner(dir, wal.identity.cluster)?;
+        if let Some(rejection) = roster.rejection.take()
+            && !(self.forces() && force::has_data(&wal))
+        {
+            return Err(StartError::rejected(wal.identity.member, rejection));
+        }
+        let state = Started {
+            wal,
+            store: Store::new(),
+            lacks_store: false,
+            members: Vec::new(),
+            voters: None,
+            roster,
+            cut_off: BTreeSet::new(),
+            quota: None,
+        };
+        Ok((Phase::ReadKeyspace(Box::new(state)), None))
+    }
+
+    fn create_wal(&mut self, dir: &impl Directory) -> Transition {
+        if dir.has_backend().map_err(|error| error.in_backend(&dir.backend_path()))? {
+            return Err(orphaned_backend(dir));
+        }
+        if !self.options.joins_existing {
+            return Ok((Phase::ReadWal, Some(Step::Bootstrap)));
+        }
+        let Some((identity, _)) = self.cluster else {
+            return Ok((Phase::ReadWal, Some(Step::FindCluster { own: None, corruption: None })));
+        };
+        let mut ops = Vec::new();
+        Wal::create_empty(identity, self.options.layout, &mut ops);
+        self.report(Notice::Joining(identity.member));
+        self.write_wal(ops);
+        Ok((Phase::ReadWal, None))
+    }
+
+    fn read_keyspace(
+        &mut self,
+        dir: &mut impl Directory,
+        mut state: Box<Started>,
+        is_advertised: impl Fn(&Member) -> bool,
+    ) -> Transition {
+        // Where the WAL suffices, another member's directory is rejected before any repair.
+        let own = state.wal.identity.member;
+        let initial = members::unchanged(&state.wal);
+        if let Some(initial) = initial.filter(|initial| members::find(initial, own).is_some()) {
+            members::check(&initial, own, &dir.root(), is_advertised)?;
+        }
+        match Keyspace::read(dir, &state.wal) {
+            Ok(keyspace) => (state.store, self.resumed) = (keyspace.store, keyspace.resumed),
+            Err(error) if error.kind == ErrorKind::BackendCorrupt => {
+                return Ok((Phase::ReplaceBackend(state, error), None));
+            }
+            Err(error) => return Err(error),
+        }
+        Ok((Phase::CheckMembers(state), None))
+    }
+
+    /// The WAL has all votes and acknowledged entries, so the member still counts toward quorums.
+    /// The backend is deleted only once a source for its replacement is known.
+    fn replace_backend(&mut self, mut state: Box<Started>, error: StartError) -> Transition {
+        if state.wal.base.index == Index(0) {
+            self.report(Notice::RebuildingBackend(error.cause));
+        } else if self.forces() {
+            return Err(error.with_remedy(
+                "the WAL does not have all entries, and --force-new-cluster asks no peer for \
+                 them: restore a backup",
+            ));
+        } else if let Some((_, cluster)) = &self.cluster {
+            let cut_off = self.markers.cut_off();
+            if cluster.members.iter().any(|member| cut_off.contains(&NodeId(member.id))) {
+                return Err(error.with_remedy(
+                    "the peer that responded still lists members that --force-new-cluster has cut \
+                     off, and lacks all later writes: stop it, and name the members added since in \
+                     --initial-cluster; if there are none, restore a backup",
+                ));
+            }
+            (state.lacks_store, state.members) = (true, cluster.members.clone());
+            self.report(Notice::FetchingBackend(error.cause));
+        } else {
+            let (own, corruption) = (Some(state.wal.identity), Some(error.cause.clone()));
+            let find = Step::FindCluster { own, corruption };
+            return Ok((Phase::ReplaceBackend(state, error), Some(find)));
+        }
+        self.ops.push(Operation::ClearBackend);
+        state.store = Store::with_planted(self.options.layout.planted, state.wal.identity.member);
+        Ok((Phase::CheckMembers(state), None))
+    }
+
+    fn check_members(
+        &mut self,
+        dir: &impl Directory,
+        mut state: Box<Started>,
+        is_advertised: impl Fn(&Member) -> bool,
+    ) -> Transition {
+        let identity = state.wal.identity;
+        let is_empty = state.wal.entries.is_empty() && state.wal.base.index == Index(0);
+        if !state.lacks_store && !is_empty {
+            state.members = members::recorded(&state.store, &state.wal)?;
+        }
+        if state.members.is_empty() && !(self.forces() && force::has_data(&state.wal)) {
+            let Some((_, cluster)) = self.cluster.take() else {
+                let own = (!is_empty).then_some(identity);
+                let find = Step::FindCluster { own, corruption: None };
+                return Ok((Phase::CheckMembers(state), Some(find)));
+            };
+            (state.members, state.voters) = (cluster.members, Some(cluster.voters));
+        }
+        members::check(&state.members, identity.member, &dir.root(), is_advertised)?;
+        let admitted = state.store.version().admit(self.options.release);
+        admitted.map_err(|error| ErrorKind::Version(error).because(error.to_string()))?;
+        // SP1: nothing after this point rejects the startup.
+        if state.wal.torn > 0 {
+            self.report(Notice::TornTail(state.wal.torn));
+        }
+        self.write_wal(mem::take(&mut state.wal.repairs));
+        Ok((Phase::Force(state), None))
+    }
+
+    /// A flag that stays in a unit file must not remove the members added since it took effect.
+    fn forces(&self) -> bool {
+        self.options.force_new_cluster && !self.markers.was_forced()
+    }
+
+    fn force(&mut self, dir: &impl Directory, state: Box<Started>) -> Transition {
+        if self.forces() {
+            match force::decide(&state.store, &state.wal) {
+                Ok(removed) => {
+                    self.report(Notice::Forcing(removed));
+                    let own = members::find(&state.members, state.wal.identity.member);
+                    let own = own.expect("the member list was checked");
+                    force::append(self.reread_wal(dir)?, own, &mut self.ops);
+                    return Ok((Phase::RereadWal(state), None));
+                }
+                Err(notice) => self.report(notice),
+            }
+        } else if self.options.force_new_cluster {
+            self.report(Notice::ForceLeftOver);
+        }
+        Ok((Phase::Finish(state), None))
+    }
+
+    fn reread_wal(&mut self, dir: &impl Directory) -> Result<Recovered, StartError> {
+        let found = wal::recover(dir.disk(Area::Wal), self.options.layout);
+        let found = found.map_err(|damage| StartError::of_wal(damage, &dir.path(Area::Wal)))?;
+        let Found::Log(mut wal) = found else { return Err(wal_lost(dir)) };
+        self.write_wal(mem::take(&mut wal.repairs));
+        Ok(wal)
+    }
+
+    fn finish(&mut self, dir: &impl Directory, mut state: Box<Started>) -> Transition {
+        let Self { markers, ops, options, .. } = self;
+        let cluster = state.wal.identity.cluster;
+        markers.set_owner(cluster, self.token, ops);
+        markers.remove_spare(ops);
+        ops.push(Operation::OpenBackend);
+        if let Some(snapshot) = self.resumed {
+            ops.push(Operation::Report(Notice::ResumingSnapshot(snapshot)));
+            ops.push(Operation::InstallSnapshot(cluster, snapshot));
+        }
+        let files = SnapshotFiles::open(dir.disk(Area::Snapshots)).map_err(StartError::io)?;
+        let clearing = files.with_planted(options.layout.planted).clear();
+        ops.extend(clearing.into_iter().map(|step| match step {
+            Clearing::SyncStore => Operation::SyncBackend,
+            Clearing::Execute(op) => Operation::File(Area::Snapshots, op),
+        }));
+        if !state.lacks_store && force::complete(&mut state.store, &state.wal, markers, ops) {
+            state.members = state.store.members().to_vec();
+        }
+        state.cut_off = markers.cut_off();
+        let (in_use, has_alarm) = (state.store.size_in_use(), !state.store.alarms(0).is_empty());
+        state.quota = markers.quota(options.quota, Past::Unknown { in_use, has_alarm }, ops);
+        ops.extend(state.roster.save().into_iter().map(|op| Operation::File(Area::Member, op)));
+        // Last, so that an interrupted startup does not use up the flag.
+        markers.set_forced(options.force_new_cluster, ops);
+        Ok((Phase::Start(state), None))
+    }
+
+    fn report(&mut self, notice: Notice) {
+        self.ops.push(Operation::Report(notice));
+    }
+
+    fn write_wal(&mut self, ops: Vec<FileOp>) {
+        self.ops.extend(ops.into_iter().map(Operation::Wal));
+    }
+}
+
+fn wal_lost(dir: &impl Directory) -> StartError {
+    let (root, wal) = (dir.root(), dir.path(Area::Wal));
+    let cause = format!(
+        "{root} is of a member that took part in its cluster, but {wal} holds no log: what it \
+         promised is lost, so it must not start"
+    );
+    let remedy = "give the --wal-dir that it had, or put the log back";
+    ErrorKind::StateLost.because(cause).with_remedy(remedy)
+}
+
+fn orphaned_backend(dir: &impl Directory) -> StartError {
+    let (backend, wal) = (dir.backend_path(), dir.path(Area::Wal));
+    let cause = format!(
+        "{backend} holds a key space, but {wal} no log: what this member promised is lost, and \
+         bootstrapping a new cluster here would overwrite the keys"
+    );
+    ErrorKind::StateLost.because(cause).with_remedy("put the log back, or use another --data-dir")
+}

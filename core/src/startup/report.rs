@@ -1,0 +1,189 @@
+//! What a startup reports: errors that stop it, and notices about its decisions.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::fmt;
+
+use super::Rejection;
+use crate::api::etcdserverpb::Member;
+use crate::types::{LogId, NodeId};
+use crate::version::TooEarly;
+use crate::wal::Damage;
+
+/// Why a member does not start.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct StartError {
+    /// The class of the error.
+    pub kind: ErrorKind,
+    /// What was found.
+    pub cause: String,
+    /// What the operator can do about it.
+    pub remedy: Option<&'static str>,
+}
+
+/// The classes of [`StartError`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// A file cannot be read.
+    Io,
+    /// The WAL directory has a file that may be a renamed segment.
+    StrayFile,
+    /// The WAL or the identity file is missing or beyond repair, so the member may have forgotten
+    /// a vote or an acknowledged entry.
+    StateLost,
+    /// The backend is corrupt, and cannot be replaced.
+    BackendCorrupt,
+    /// The WAL, the backend and the flags do not belong to the same member.
+    Mismatch,
+    /// The cluster version is later than this release.
+    Version(TooEarly),
+    /// The directory records that this member was rejected or removed.
+    Rejected(NodeId, Rejection),
+}
+
+impl ErrorKind {
+    pub(super) fn because(self, cause: String) -> StartError {
+        StartError { kind: self, cause, remedy: None }
+    }
+}
+
+impl StartError {
+    /// The error for a WAL in `path` that cannot be recovered.
+    #[must_use]
+    pub fn of_wal(damage: Damage, path: &str) -> Self {
+        // A file that cannot be read may be intact.
+        if let Damage::Unreadable { error, .. } = damage {
+            return Self::io(error);
+        }
+        if let Damage::Name { .. } = damage {
+            return ErrorKind::StrayFile.because(damage.within(path).to_string());
+        }
+        ErrorKind::StateLost.because(format!("the log is damaged: {}", damage.within(path)))
+    }
+
+    pub(super) fn io(error: impl fmt::Display) -> Self {
+        ErrorKind::Io.because(error.to_string())
+    }
+
+    pub(super) fn rejected(member: NodeId, rejection: Rejection) -> Self {
+        let Rejection { by, reason } = rejection;
+        let cause = format!("member {by} rejected member {member}: {}", reason.name());
+        ErrorKind::Rejected(member, rejection).because(cause)
+    }
+
+    pub(super) fn with_remedy(self, remedy: &'static str) -> Self {
+        Self { remedy: Some(remedy), ..self }
+    }
+}
+
+impl fmt::Display for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; nothing was changed", self.cause)?;
+        self.remedy.map_or(Ok(()), |remedy| write!(f, "; {remedy}"))
+    }
+}
+
+impl core::error::Error for StartError {}
+
+/// A startup decision that the operator should know about.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub enum Notice {
+    /// A new cluster is bootstrapped.
+    Bootstrapping,
+    /// This member joins a running cluster.
+    Joining(NodeId),
+    /// A corrupt WAL is repaired. Acknowledged entries up to the given one, if any, are lost.
+    RepairingWal(Damage, Option<LogId>),
+    /// So many bytes of a torn write are truncated from the WAL.
+    TornTail(u64),
+    /// A corrupt backend is rebuilt from the WAL.
+    RebuildingBackend(String),
+    /// A corrupt backend is replaced with the keyspace of a peer.
+    FetchingBackend(String),
+    /// An interrupted snapshot installation is repeated.
+    ResumingSnapshot(LogId),
+    /// `--force-new-cluster` removes these members.
+    Forcing(Vec<Member>),
+    /// `--force-new-cluster` is left over from the previous start.
+    ForceLeftOver,
+    /// `--force-new-cluster` was given for a directory without data.
+    ForceWithoutData,
+    /// `--force-new-cluster` was given for the only member.
+    AlreadyAlone,
+    /// The data exceeded the default quota at its first start.
+    NoQuota,
+}
+
+impl Notice {
+    /// Whether the notice calls for the operator's attention.
+    #[must_use]
+    pub fn is_warning(&self) -> bool {
+        !matches!(
+            self,
+            Self::Bootstrapping
+                | Self::Joining(_)
+                | Self::TornTail(_)
+                | Self::ResumingSnapshot(_)
+                | Self::AlreadyAlone
+        )
+    }
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const FLAG: &str = "--force-new-cluster";
+        match self {
+            Self::Bootstrapping => f.write_str("founding a cluster"),
+            Self::Joining(member) => write!(f, "joining a running cluster as member {member}"),
+            Self::RepairingWal(damage, None) => write!(
+                f,
+                "the log was damaged and is mended, and nothing is lost: {}",
+                damage.fact()
+            ),
+            Self::RepairingWal(damage, Some(last)) => write!(
+                f,
+                "the log was damaged and is mended: {}; entries up to {last} that this member has \
+                 acknowledged are lost: it votes only for members that have them, and does not \
+                 lead until it has got them back; if no such member is left, see {FLAG}",
+                damage.fact()
+            ),
+            Self::TornTail(bytes) => {
+                write!(f, "truncating a torn write of {bytes} bytes in the WAL")
+            }
+            Self::RebuildingBackend(cause) => {
+                write!(f, "{cause}; rebuilding the backend from the WAL, which has all entries")
+            }
+            Self::FetchingBackend(cause) => {
+                write!(f, "{cause}; this member keeps voting, and fetches the keyspace from a peer")
+            }
+            Self::ResumingSnapshot(snapshot) => {
+                write!(f, "repeating the interrupted installation of snapshot {snapshot}")
+            }
+            Self::Forcing(removed) if removed.is_empty() => {
+                write!(f, "{FLAG}: going on without the lost entries, for good")
+            }
+            Self::Forcing(removed) => {
+                let name = |member: &Member| format!("{} ({})", NodeId(member.id), member.name);
+                let names: Vec<String> = removed.iter().map(name).collect();
+                write!(f, "{FLAG}: going on without {}, for good", names.join(", "))
+            }
+            Self::ForceLeftOver => write!(
+                f,
+                "{FLAG} was carried out before, and is ignored: remove the flag; it takes effect \
+                 again after one start without it"
+            ),
+            Self::ForceWithoutData => {
+                write!(f, "{FLAG} is ignored: this member has no data to go on with")
+            }
+            Self::AlreadyAlone => write!(f, "{FLAG}: this member is already the only one"),
+            Self::NoQuota => f.write_str(
+                "there is no quota: this member began with more than the default of 2 GiB; set \
+                 --quota-backend-bytes, so that an alarm is raised before the disk is full",
+            ),
+        }
+    }
+}
