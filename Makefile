@@ -20,7 +20,7 @@ BY_CARGO = cargo run --release -q -p quorate-sim --
 UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",$(BY_CARGO))
 SIMULATE = $(if $(BUG),$(PLANTED) $(BY_CARGO),$(UNPLANTED))
 
-.PHONY: help run play test check fix traces sim mutants exhaust shrink sweep explore bugs fuzz coverage bench counts torment upgrade kubernetes dist
+.PHONY: help run play test check fix traces sim mutants startup exhaust shrink sweep explore bugs fuzz coverage bench counts torment upgrade kubernetes dist
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "make %-10s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -60,6 +60,9 @@ sim: ## run one seed and tell its story (SEED=1 ENGINE=madsim|raw BUG=name PLAN=
 shrink: ## take out of a failing plan what it can do without (SEED=1 | PLAN=file; BUG=name OUT=file)
 	$(SIMULATE) shrink $(if $(PLAN),--plan $(PLAN),--seed $(SEED)) $(if $(BUG),--bug $(BUG)) $(if $(OUT),--out $(OUT))
 
+startup: ## run a startup plan: stale directories, forced clusters, restores (SEED=1 | SEEDS=1..1000 | PLAN=file)
+	$(BY_CARGO) startup $(if $(PLAN),--plan $(PLAN),$(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),--seed $(SEED)))
+
 exhaust: ## try everything that can happen to a small cluster (BOUNDS="--timeouts 3 .." BUG=name)
 	$(SIMULATE) exhaust $(or $(BOUNDS),--all) $(if $(BUG),--bug $(BUG))
 
@@ -96,7 +99,7 @@ counts: ## hold allocations, system calls, messages and instructions of an opera
 	$(if $(QUORATE),,cargo build -q --workspace --bin quorate --bin quorate-sim)
 	@QUORATE="$(or $(QUORATE),$(BUILT)/quorate)" SIMULATOR="$(or $(SIMULATOR),$(BUILT)/quorate-sim)" node/scripts/counts.sh
 
-upgrade: ## upgrade a cluster of the released version under load, one member at a time (OLD=program)
+upgrade: ## upgrade a cluster of each earlier release under load, one member at a time (OLD=binary)
 	@node/scripts/upgrade.sh
 
 kubernetes: ## run a Kubernetes control plane on three members through failures and a restore (KUBE=directory QUORATE=binary)

@@ -13,13 +13,14 @@
 //!
 //! Reading order: [`fate`] and [`clock`]; [`plan`]; [`network`], [`disk`], [`durable_store`];
 //! [`world`]; [`log_model`], [`oracle`], [`judge`], [`verdict`]; [`engine`], [`mod@run`], [`sweep`],
-//! [`mod@in_order`], [`bugs`], [`explore`]; [`mod@shrink`], [`mod@replay`], [`page`]. [`exhaust`] stands by itself.
+//! [`mod@in_order`], [`bugs`], [`explore`]; [`mod@shrink`], [`mod@replay`], [`page`]. [`exhaust`] and [`startup`] are independent.
 //!
 //! Not here: the core (`core/`), the checkers of histories (`jepsen-like-checks/`).
 
 pub mod bugs;
 pub mod clock;
 pub mod counters;
+mod data_directory;
 pub mod disk;
 pub mod durable_store;
 pub mod engine;
@@ -46,6 +47,7 @@ pub mod shrink;
 #[cfg(not(target_family = "wasm"))]
 pub mod small_worlds;
 mod spec;
+pub mod startup;
 pub mod sweep;
 pub mod trace;
 pub mod verdict;

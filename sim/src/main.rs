@@ -17,6 +17,7 @@ mod cli {
     pub mod explore;
     pub mod shrink;
     pub mod speed;
+    pub mod startup;
 }
 
 use std::fmt::Display;
@@ -65,6 +66,8 @@ enum Command {
     Coverage(cli::coverage::CoverageArgs),
     /// Measure how much of a usual run fits into a second of one processor.
     Speed(cli::speed::SpeedArgs),
+    /// Run startup plans: stale data directories, forced clusters, restores, interrupted startups.
+    Startup(cli::startup::StartupArgs),
     /// Print the plan of a seed.
     Plan {
         /// The seed.
@@ -144,6 +147,7 @@ fn main() -> ExitCode {
         Command::Explore(args) => cli::explore::explore(&args),
         Command::Coverage(args) => cli::coverage::coverage(&args),
         Command::Speed(args) => cli::speed::speed(&args),
+        Command::Startup(args) => cli::startup::startup(&args),
         Command::Plan { seed } => {
             show(&Plan::draw(seed));
             Ok(true)

@@ -31,6 +31,7 @@ use std::time::{Duration, Instant};
 
 use quorate_core::planted::Bug;
 
+pub(crate) use self::ddmin::ddmin;
 use crate::clock::{Micros, SECOND};
 use crate::fate::fold;
 use crate::plan::Plan;

@@ -13,9 +13,10 @@ use std::panic::catch_unwind;
 
 use quorate_worlds::ALL;
 
+use crate::startup::StartupPlan;
 use crate::verdict::{Invariant, Violation, panic_message};
 
-/// Runs the worlds that are this seed's turn.
+/// Runs the worlds that are this seed's turn, and its startup plan.
 pub fn try_small_worlds(seed: u64) -> Result<(), Violation> {
     for (part, world) in ALL.into_iter().skip((seed % 2) as usize).step_by(2) {
         if let Err(panic) = catch_unwind(|| world(seed)) {
@@ -23,5 +24,8 @@ pub fn try_small_worlds(seed: u64) -> Result<(), Violation> {
             return Violation::of(Invariant::SmallWorlds, what);
         }
     }
-    Ok(())
+    StartupPlan::draw(seed).run(None).or_else(|violation| {
+        let what = format!("startup plan (replay: make startup SEED={seed}): {violation}");
+        Violation::of(Invariant::SmallWorlds, what)
+    })
 }

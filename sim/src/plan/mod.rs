@@ -73,7 +73,7 @@ macro_rules! words {
     };
 }
 
-use words;
+pub(crate) use words;
 
 words! {
     /// The concurrent parts of a member: threads in the server.

@@ -10,7 +10,7 @@
 
 /// What is left of `items` when no single one can be taken out any more. `fails` says whether a run
 /// with only these still fails.
-pub(super) fn ddmin<T: Clone>(items: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
+pub(crate) fn ddmin<T: Clone>(items: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
     let mut left = items;
     let mut group = left.len();
     while group > 0 && !left.is_empty() {

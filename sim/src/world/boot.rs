@@ -1,12 +1,8 @@
-//! Starts a process: reads its data directory, repairs the log, and assembles the actors.
+//! Starts a process, and assembles its actors.
 //!
 //! ```text
-//!   start --> read the log --> found or repair it, one file operation at a time --> open the store --> run
+//!   start --> planner (`planner.rs`) --> admission (`startup.rs`) --> actors (`host.rs`)
 //! ```
-//! Start-up uses the same log planner and the same simulated disk as everything else, one file
-//! operation at a time. So a fault can interrupt it anywhere.
-//!
-//! Not here: who may take part (`startup.rs`), the parts themselves (`host.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,10 +13,11 @@ use quorate_core::raft::{Bounds, RETENTION_BYTES, WINDOW_BYTES};
 use quorate_core::request::RequestLimits;
 use quorate_core::router::{Limits, Waiters};
 use quorate_core::snap::SnapshotFiles;
-use quorate_core::store::{Held, Image, Loader, Store};
+use quorate_core::startup::Started;
+use quorate_core::store::{Held, Image, Store};
 use quorate_core::tokens::Tokens;
 use quorate_core::types::{Index, LogId, NodeId, Ticks};
-use quorate_core::wal::{self, FileOp, Found, Identity, Layout, Recovered, Wal};
+use quorate_core::wal::{Layout, Recovered};
 
 use super::clients::KeepAliveStreams;
 use super::comparisons::comparison;
@@ -34,7 +31,7 @@ use super::operations::Compactor;
 use super::preallocator::Preallocator;
 use super::snapshotter::Snapshots;
 use super::v2_keys::V2Ends;
-use super::{CLUSTER, Name, ProcessChange, World, founding, id};
+use super::{CLUSTER, Name, ProcessChange, World, id};
 use crate::clock::{TICK, Ticker};
 use crate::counters::Counter;
 use crate::history::History;
@@ -58,92 +55,41 @@ impl World {
         host.turned_away = None;
         host.shown_before = host.shown;
         let boot = host.boots;
-        host.process = Some(Process {
+        self.choose_release(member);
+        self.hosts[member].process = Some(Process {
             boot,
             ops: VecDeque::new(),
             wrote: 0,
-            stage: Stage::Founding,
+            stage: Stage::Starting(Box::new(self.new_startup(member))),
             due: [None; Actor::ALL.len()],
             tried: Default::default(),
             stalls: [0; Actor::ALL.len()],
-            roster: None,
+            admission: None,
             met: vec![0; members],
         });
         self.changes.push(ProcessChange::Started(member));
-        self.choose_release(member);
         self.tell_those_without_store();
         self.trace.event(self.now, format_args!("{} start {boot}", Name(member)));
         if boot > 1 {
             self.counters.count(Counter::Restarts);
         }
-        self.read_log(member)?;
+        self.continue_startup(member)?;
         self.moment(member, Moment::Starts);
         Ok(())
     }
 
-    /// Reads the log, and plans the file operations that found or repair it.
-    pub(super) fn read_log(&mut self, member: usize) -> Result<(), Violation> {
-        let layout = self.layout();
-        let host = &mut self.hosts[member];
-        let found = match wal::recover(&host.data.log, layout) {
-            Ok(found) => found,
-            Err(damage) => return self.mend_log(member, &damage),
-        };
-        let (stage, ops) = match found {
-            // Its memory says so, which was seen to when that was saved.
-            Found::Nothing if host.founded && host.rot_unread => {
-                self.refuse_to_start(member, &"its log is gone");
-                return Ok(());
-            }
-            Found::Nothing if host.founded => return must_start(member, &"its log is gone"),
-            Found::Nothing => {
-                let founders = self.plan.settings.members as usize;
-                (Stage::Founding, found_log(member, founders, layout))
-            }
-            Found::Log(mut recovered) => {
-                let repairs = std::mem::take(&mut recovered.repairs);
-                self.counters.add(Counter::TornTails, u64::from(recovered.torn > 0));
-                (Stage::Repairing(Box::new(recovered)), repairs)
-            }
-        };
-        let Some(process) = &mut self.hosts[member].process else { return Ok(()) };
-        process.stage = stage;
-        process.ops = ops.into();
-        self.go_on_with_log(member);
-        Ok(())
-    }
-
-    /// Continues start-up once the log is durable: reads the store and starts the actors.
-    pub(super) fn open_store(
-        &mut self,
-        member: usize,
-        recovered: Recovered,
-    ) -> Result<(), Violation> {
+    /// Starts the actors of a member that was admitted.
+    pub(super) fn open_store(&mut self, member: usize, started: Started) -> Result<(), Violation> {
+        let others = started.keyspace_sources();
+        let Started { wal: recovered, mut store, .. } = started;
         let log_model = LogModel::new(recovered.hard, recovered.base, &recovered.entries);
         let promised = recovered.promised;
-        let recent = History::recent(self.plan.settings.recent);
-        let loader = Loader::with_planted(self.planted, id(member)).keeping(recent);
-        let opened = self.hosts[member].data.open_store(recovered.base, loader, self.planted);
-        let mut others = None;
-        let (mut store, snapshot_files, installed) = match opened {
-            Ok(opened) => {
-                self.store_is_replaced(member);
-                opened
-            }
-            Err(_) if self.hosts[member].store_lost => {
-                others = Some(self.others(member));
-                let loader = Loader::with_planted(self.planted, id(member));
-                match self.hosts[member].data.open_without_store(loader, self.planted) {
-                    Ok((store, snapshot_files)) => (store, snapshot_files, None),
-                    Err(why) => return must_start(member, &why),
-                }
-            }
-            Err(why) => return must_start(member, &why),
-        };
+        if others.is_none() {
+            self.store_is_replaced(member);
+        }
         store.keep_v2_events(self.v2_limits());
         let history = History::of(&mut store, self.plan.settings.recent);
         history.fill(&self.hosts[member].data.store, store.revision());
-        self.counters.add(Counter::SnapshotsResumed, u64::from(installed.is_some()));
         let applied = store.applied();
         let line = format_args!(
             "{} opens {} log {}..{} torn={} applied={applied}",
@@ -157,11 +103,10 @@ impl World {
         self.check_log(member, log_model, promised)?;
         self.oracle.on_load(member, applied.index, State::from(&store))?;
         let lacks_store = others.is_some();
-        let running =
-            match self.assemble(member, recovered, (store, history, others), snapshot_files) {
-                Ok(running) => running,
-                Err(why) => return must_start(member, &why),
-            };
+        let running = match self.assemble(member, recovered, (store, history, others)) {
+            Ok(running) => running,
+            Err(why) => return must_start(member, &why),
+        };
         if let Some(process) = &mut self.hosts[member].process {
             process.stage = Stage::Running(Box::new(running));
         }
@@ -204,7 +149,6 @@ impl World {
         member: usize,
         mut recovered: Recovered,
         (store, history, others): (Store, Arc<History>, Option<Vec<NodeId>>),
-        snapshot_files: SnapshotFiles,
     ) -> Result<Running, String> {
         let config = self.config(member);
         let (boot, lease_floor) = (config.boot, config.lease_floor());
@@ -269,7 +213,7 @@ impl World {
             snapshots: Snapshots::new(
                 member,
                 self.plan.settings.part as usize,
-                snapshot_files,
+                SnapshotFiles::default().with_planted(self.planted),
                 self.planted,
             ),
             hub,
@@ -328,17 +272,6 @@ impl World {
 /// A setting of the plan, or the value of a real member if it is 0.
 pub(super) fn setting_or(setting: u64, real: usize) -> usize {
     if setting == 0 { real } else { setting as usize }
-}
-
-fn found_log(member: usize, members: usize, layout: Layout) -> Vec<FileOp> {
-    let mut ops = Vec::new();
-    let identity = Identity { cluster: CLUSTER, member: id(member) };
-    if member < members {
-        Wal::create(identity, layout, founding(members), &mut ops);
-    } else {
-        Wal::create_empty(identity, layout, &mut ops);
-    }
-    ops
 }
 
 pub(super) fn must_start<T>(member: usize, why: &dyn std::fmt::Display) -> Result<T, Violation> {

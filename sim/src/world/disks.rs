@@ -3,7 +3,7 @@
 //! ```text
 //!   sync fails, no room       --> the process ends, and starts again when the disk works
 //!   a bit turns over          --> the process is killed; its next start mends the log, or refuses
-//!                                 it (`damaged_logs.rs`)
+//!                                 it (`planner.rs`)
 //!   the log is lost           --> the rest of the directory tells that it took part, and it stays down
 //!   the directory is lost     --> the others refuse the new one, and the member stays down
 //!   the key space is lost     --> it gets that of another member (`lost_stores.rs`)
@@ -13,10 +13,11 @@
 
 use quorate_core::wal::FileOp;
 
-use super::host::{DataDirectory, Host};
+use super::host::Host;
 use super::{Event, Name, World};
 use crate::clock::MILLI;
 use crate::counters::Counter;
+use crate::data_directory::DataDirectory;
 use crate::disk::Disk;
 use crate::plan::Files;
 

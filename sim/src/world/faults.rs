@@ -361,7 +361,7 @@ impl World {
 
     fn lose_calls(&mut self, process: Process) {
         match process.stage {
-            Stage::Founding | Stage::Repairing(_) | Stage::Asking(_) => {
+            Stage::Starting(_) | Stage::Waiting(_) => {
                 self.counters.count(Counter::StartCrashes);
             }
             Stage::Running(mut running) => {

@@ -3,7 +3,7 @@
 //! ```text
 //!   Host              data directory, clock, count of starts       survive a crash
 //!    +-- Process      file operations of the log in progress       lost with it
-//!         +-- Founding | Repairing | Asking | Running              how far start-up has come
+//!         +-- Starting | Waiting | Running                         how far start-up has come
 //! ```
 //! Not here: how a process starts (`boot.rs`), what the actors do (`consensus.rs`, `log.rs`,
 //! `applier.rs`, `calls.rs`).
@@ -14,11 +14,11 @@ use std::sync::Arc;
 use quorate_core::actors::{Comparison, Connections, Consensus, Inbox};
 use quorate_core::raft::{Entry, RoleKind, View};
 use quorate_core::router::{Limits, Waiters};
-use quorate_core::startup::{Newcomer, Roster};
+use quorate_core::startup::{Admission, Started};
 use quorate_core::store::{Batch, Held, Image, Store};
 use quorate_core::tokens::Tokens;
 use quorate_core::types::Index;
-use quorate_core::wal::{FileOp, Recovered, Unsynced, Wal, Write};
+use quorate_core::wal::{FileOp, Unsynced, Wal, Write};
 
 use super::backups::BackupUnderWay;
 use super::calls::PendingCall;
@@ -29,14 +29,14 @@ use super::lifecycle::Lifecycle;
 use super::links::PeerLink;
 use super::log_ins::PendingLogIns;
 use super::operations::Compactor;
+use super::planner::Startup;
 use super::preallocator::Preallocator;
 use super::range_streams::OpenPages;
 use super::read_quorum::Arrival;
 use super::snapshotter::Snapshots;
 use super::v2_keys::V2Ends;
 use crate::clock::{Micros, SkewClock, Ticker};
-use crate::disk::Disk;
-use crate::durable_store::DurableStore;
+use crate::data_directory::DataDirectory;
 use crate::history::History;
 use crate::plan::Actor;
 
@@ -106,34 +106,19 @@ pub struct Process {
     pub tried: BTreeSet<usize>,
     /// How many faults stall each actor. A pause of the process counts for all of them.
     pub stalls: [u32; Actor::ALL.len()],
-    /// The members that its data directory knows, once that is read.
-    pub roster: Option<Roster>,
+    /// Set once the planner is done.
+    pub admission: Option<Admission>,
     /// For each other member, the start of the process that it has exchanged introductions with.
     pub met: Vec<u64>,
-}
-
-/// All that a data directory holds.
-#[derive(Clone, Debug, Default)]
-pub struct DataDirectory {
-    /// The files of the log.
-    pub log: Disk,
-    /// The files of received snapshots.
-    pub snapshots: Disk,
-    /// The file with its own incarnation and those of the other members.
-    pub identity: Disk,
-    /// The durable copy of the store.
-    pub store: DurableStore,
 }
 
 /// How far start-up has come.
 #[derive(Debug)]
 pub enum Stage {
-    /// The first log is being written.
-    Founding,
-    /// What was read from the log is being made durable.
-    Repairing(Box<Recovered>),
-    /// The data directory is new, and the other members are asked whether it may join.
-    Asking(Box<(Recovered, Newcomer)>),
+    /// The planner prepares the data directory.
+    Starting(Box<Startup>),
+    /// The member asks its peers whether it may join, or listens as the sole voter.
+    Waiting(Box<Started>),
     /// All actors work.
     Running(Box<Running>),
 }
@@ -242,7 +227,7 @@ impl Host {
     pub fn as_running(&self) -> Option<&Running> {
         match &self.process.as_ref()?.stage {
             Stage::Running(running) => Some(running),
-            Stage::Founding | Stage::Repairing(_) | Stage::Asking(_) => None,
+            Stage::Starting(_) | Stage::Waiting(_) => None,
         }
     }
 
@@ -314,10 +299,20 @@ impl Host {
 }
 
 impl Process {
+    /// What a handshake needs, once the planner is done.
+    pub fn admission(&mut self) -> Option<(&mut Admission, &Store)> {
+        let store = match &self.stage {
+            Stage::Starting(_) => return None,
+            Stage::Waiting(started) => &started.store,
+            Stage::Running(running) => &running.store,
+        };
+        Some((self.admission.as_mut()?, store))
+    }
+
     pub fn running(&mut self) -> Option<&mut Running> {
         match &mut self.stage {
             Stage::Running(running) => Some(running),
-            Stage::Founding | Stage::Repairing(_) | Stage::Asking(_) => None,
+            Stage::Starting(_) | Stage::Waiting(_) => None,
         }
     }
 
@@ -325,7 +320,7 @@ impl Process {
     pub fn draft(&self) -> Option<&str> {
         match &self.stage {
             Stage::Running(running) => running.preallocator.draft(),
-            Stage::Founding | Stage::Repairing(_) | Stage::Asking(_) => None,
+            Stage::Starting(_) | Stage::Waiting(_) => None,
         }
     }
 
@@ -333,7 +328,7 @@ impl Process {
     pub fn snapshot_op(&self) -> Option<&FileOp> {
         match &self.stage {
             Stage::Running(running) => running.snapshots.ops.front(),
-            Stage::Founding | Stage::Repairing(_) | Stage::Asking(_) => None,
+            Stage::Starting(_) | Stage::Waiting(_) => None,
         }
     }
 }

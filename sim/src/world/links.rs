@@ -65,7 +65,8 @@ impl World {
             return BTreeMap::new();
         }
         let peer_link = || PeerLink {
-            link: Link::new(1 + self.plan.settings.dead_addresses as usize, self.planted),
+            link: Link::new(1 + self.plan.settings.dead_addresses as usize, self.planted)
+                .with_prompt_redial(),
             open: BTreeMap::new(),
             accepted: 0,
             dialled: None,

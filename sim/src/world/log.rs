@@ -124,27 +124,12 @@ impl World {
                 self.moment(member, Moment::Syncs);
                 Ok(())
             }
-            Stage::Founding => {
+            Stage::Starting(startup) if !startup.is_searching => {
                 host.founded = true;
-                self.read_log(member)
+                self.continue_startup(member)
             }
-            Stage::Repairing(_) => self.finish_repair(member, durable),
-            Stage::Asking(_) => Ok(()),
+            Stage::Starting(_) | Stage::Waiting(_) => Ok(()),
         }
-    }
-
-    fn finish_repair(&mut self, member: usize, durable: bool) -> Result<(), Violation> {
-        let Some(process) = &mut self.hosts[member].process else { return Ok(()) };
-        let Stage::Repairing(recovered) = std::mem::replace(&mut process.stage, Stage::Founding)
-        else {
-            return Ok(());
-        };
-        if !durable {
-            let what = format!("{} starts from bytes that are not synced", Name(member));
-            return Violation::of(Invariant::Durability, what);
-        }
-        self.check_repairs(member, &recovered)?;
-        self.open_directory(member, *recovered)
     }
 
     fn begin_plan(&mut self, member: usize) {

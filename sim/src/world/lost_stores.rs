@@ -12,7 +12,6 @@
 
 use quorate_core::member::Input;
 use quorate_core::raft::{Envelope, Message};
-use quorate_core::types::NodeId;
 use quorate_core::version::Release;
 
 use super::{Name, World, id};
@@ -33,11 +32,6 @@ impl World {
         host.store_lost = true;
         self.counters.count(Counter::StoresLost);
         self.trace.event(self.now, format_args!("{} has lost its key space", Name(member)));
-    }
-
-    /// Whom a member without a store may ask.
-    pub(super) fn others(&self, member: usize) -> Vec<NodeId> {
-        (0..self.hosts.len()).filter(|other| *other != member).map(id).collect()
     }
 
     /// Tells a member without a store which others know the question.

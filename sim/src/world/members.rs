@@ -21,11 +21,13 @@ use quorate_core::store::{Effects, Store};
 use quorate_core::types::NodeId;
 
 use super::calls::CallOrigin;
-use super::host::{DataDirectory, Host};
+use super::host::Host;
 use super::{Event, Name, World, id};
 use crate::clock::{Micros, SECOND};
 use crate::counters::Counter;
+use crate::data_directory::DataDirectory;
 use crate::plan::MemberOp;
+use crate::spec;
 use crate::verdict::{Invariant, Violation};
 
 /// An added machine is started within this time.
@@ -130,16 +132,6 @@ impl World {
         }
     }
 
-    /// The voters that a new member is told of when it starts: by any member that lists it and can be
-    /// reached.
-    pub(super) fn voters_as_told(&self, member: usize) -> Option<BTreeSet<NodeId>> {
-        let lists = |store: &&Store| store.members().iter().any(|each| each.id == id(member).0);
-        let reached = (0..self.hosts.len()).filter(|from| *from != member);
-        let mut reached = reached.filter(|from| self.network.is_open(member, *from));
-        let store = reached.find_map(|from| self.hosts[from].store().filter(lists))?;
-        Some(store.configuration().voters.clone())
-    }
-
     /// Whether some member that this one can reach knows that it was removed. Then it is told so, as
     /// soon as it dials.
     pub(super) fn is_turned_away(&self, member: usize) -> bool {
@@ -229,7 +221,7 @@ impl Learners {
             }
         }
         let counts = store.configuration();
-        if let Some(learner) = self.0.iter().find(|id| counts.counts(NodeId(**id))) {
+        if let Some(learner) = self.0.iter().find(|id| spec::is_voter(counts, NodeId(**id))) {
             let what = format!("n{learner} is a learner, and counts: {counts}");
             return Violation::of(Invariant::Membership, what);
         }

@@ -39,7 +39,6 @@ mod catch_up;
 mod clients;
 mod comparisons;
 mod consensus;
-mod damaged_logs;
 mod disks;
 mod disturbance;
 mod election_observers;
@@ -73,6 +72,7 @@ mod outages;
 mod outcome;
 mod patience;
 mod peace;
+mod planner;
 mod preallocator;
 mod promptness;
 mod range_streams;
@@ -99,8 +99,8 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use bytes::Bytes;
 use quorate_checks::history::Operation;
+use quorate_core::api::etcdserverpb::Member;
 use quorate_core::api::{Login, TokenId};
 use quorate_core::planted::Bug;
 use quorate_core::raft::{Entry, RoleKind};
@@ -434,14 +434,17 @@ impl std::fmt::Display for Name {
 
 /// The first entry of every log.
 fn founding(members: usize) -> Entry {
-    let listed = |member: usize| quorate_core::api::etcdserverpb::Member {
+    Entry { index: Index(1), term: Term(1), command: found(initial_members(members)) }
+}
+
+fn initial_members(members: usize) -> Vec<Member> {
+    let listed = |member: usize| Member {
         id: id(member).0,
         name: format!("n{}", member + 1),
         peer_ur_ls: vec![format!("sim://n{}", member + 1)],
         ..Default::default()
     };
-    let command: Bytes = found((0..members).map(listed).collect());
-    Entry { index: Index(1), term: Term(1), command }
+    (0..members).map(listed).collect()
 }
 
 fn assertion(panic: &(dyn Any + Send)) -> Violation {

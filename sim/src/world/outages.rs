@@ -15,13 +15,15 @@
 use std::collections::BTreeMap;
 
 use quorate_core::actors;
-use quorate_core::store::{Loader, Store};
+use quorate_core::startup::Keyspace;
+use quorate_core::store::Store;
 use quorate_core::types::LogId;
 use quorate_core::wal::{self, FileOp, Found, Recovered};
 
-use super::host::{DataDirectory, Process, Stage};
+use super::host::{Process, Stage};
 use super::{Name, World, id};
 use crate::counters::Counter;
+use crate::data_directory::{DataDirectory, Reading};
 use crate::disk::Disk;
 use crate::durable_store::DurableStore;
 use crate::fate::{Fate, fold};
@@ -113,9 +115,8 @@ impl World {
         let host = &self.hosts[member];
         let Some(process) = host.process.as_ref().filter(|_| host.founded) else { return Ok(()) };
         let stage = match process.stage {
-            Stage::Founding => 0,
-            Stage::Repairing(_) => 1,
-            Stage::Asking(_) => 2,
+            Stage::Starting(_) => u8::from(!host.mended),
+            Stage::Waiting(_) => 2,
             Stage::Running(_) => 3,
         };
         // Until it is read, the oracle does not know what is in another directory.
@@ -143,7 +144,7 @@ impl World {
     fn check_remains(
         &mut self,
         member: usize,
-        mut data: DataDirectory,
+        data: DataDirectory,
         before: Option<(Disk, Recovered)>,
     ) -> Result<Option<(Disk, Recovered)>, Violation> {
         let recovered = match before.filter(|(before, _)| before.reads_like(&data.log)) {
@@ -151,7 +152,7 @@ impl World {
             None => self.check_remaining_log(member, &data)?,
         };
         let Some(recovered) = recovered else { return Ok(None) };
-        self.check_remaining_store(member, &mut data, &recovered)?;
+        self.check_remaining_store(member, &data, &recovered)?;
         Ok(Some((data.log, recovered)))
     }
 
@@ -191,7 +192,7 @@ impl World {
     fn check_remaining_store(
         &mut self,
         member: usize,
-        data: &mut DataDirectory,
+        data: &DataDirectory,
         recovered: &Recovered,
     ) -> Result<(), Violation> {
         let host = &self.hosts[member];
@@ -201,7 +202,7 @@ impl World {
         let known = self.steps.stores.remove(&member);
         let read = match known.filter(|known| known.is_in(data, recovered.base)) {
             Some(known) => known,
-            None => self.read_store(member, data, recovered.base)?,
+            None => self.read_store(member, data, recovered)?,
         };
         let fits = actors::fit(recovered, &read.store);
         self.steps.stores.insert(member, read);
@@ -211,15 +212,15 @@ impl World {
     fn read_store(
         &self,
         member: usize,
-        data: &mut DataDirectory,
-        base: LogId,
+        data: &DataDirectory,
+        wal: &Recovered,
     ) -> Result<ReadStore, Violation> {
         let (rows, snapshots) = (data.store.clone(), data.snapshots.clone());
-        let loader = Loader::with_planted(self.planted, id(member));
-        let opened = data.open_store(base, loader, self.planted);
-        let (store, ..) = opened.or_else(|why| Violation::of(Invariant::MemberMustStart, why))?;
+        let mut dir = Reading { data, planted: (self.planted, id(member)), recent: None };
+        let Keyspace { store, .. } = Keyspace::read(&mut dir, wal)
+            .or_else(|error| Violation::of(Invariant::MemberMustStart, error.cause))?;
         self.oracle.check_load(member, store.applied().index, State::from(&store))?;
-        Ok(ReadStore { rows, snapshots, base, store })
+        Ok(ReadStore { rows, snapshots, base: wal.base, store })
     }
 }
 

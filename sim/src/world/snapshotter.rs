@@ -14,19 +14,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorate_core::member::Input;
 use quorate_core::planted::Bug;
-use quorate_core::snap::{
-    self, Clearing, IncomingId, Kept, Opening, Order, OutgoingId, Piece, SnapshotFiles,
-    SnapshotRoom,
-};
+use quorate_core::snap::{IncomingId, Kept, Order, OutgoingId, Piece, SnapshotFiles, SnapshotRoom};
 use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter, Unkept};
-use quorate_core::store::{Damage, Loader, Refill, RefillStep, Store, position_key, position_of};
+use quorate_core::store::RefillStep;
 use quorate_core::types::LogId;
-use quorate_core::wal::{FileOp, Identity, ReadDisk};
+use quorate_core::wal::{FileOp, Identity};
 
-use super::host::DataDirectory;
 use super::liveness::Phase;
 use super::{CLUSTER, Name, World, id};
 use crate::counters::Counter;
@@ -117,75 +112,6 @@ impl Snapshots {
     /// Whether the durable copy is being replaced.
     pub fn refills(&self) -> bool {
         self.refill.is_some()
-    }
-}
-
-impl DataDirectory {
-    /// Reads the store at start-up: from its durable copy, or from a snapshot whose installation
-    /// was interrupted.
-    pub fn open_store(
-        &mut self,
-        base: LogId,
-        mut loader: Loader,
-        planted: Option<Bug>,
-    ) -> Result<(Store, SnapshotFiles, Option<LogId>), String> {
-        let mut snapshot_files = self.open_snapshot_files(planted)?;
-        let position = self.store.get(&position_key());
-        let position = position.map(|value| position_of(value)).transpose();
-        let position = position.map_err(|damage| damage.to_string())?;
-        let installed = match snapshot_files.decide(base, position)? {
-            Opening::UseStore => None,
-            Opening::Install { snapshot, name } => {
-                let file = self.read_snapshot(&name);
-                let steps = steps(&file, planted).map_err(|damage| damage.to_string())?;
-                steps.into_iter().for_each(|step| self.refill_step(step));
-                Some(snapshot)
-            }
-        };
-        for step in snapshot_files.clear() {
-            match step {
-                Clearing::SyncStore => self.store.sync(),
-                Clearing::Execute(op) => self.snapshots.execute(&op),
-            }
-        }
-        for (key, value) in self.store.rows() {
-            loader.row(key, value).map_err(|damage| damage.to_string())?;
-        }
-        let store = loader.finish().map_err(|damage| damage.to_string())?;
-        Ok((store, snapshot_files, installed))
-    }
-
-    fn open_snapshot_files(&mut self, planted: Option<Bug>) -> Result<SnapshotFiles, String> {
-        SnapshotFiles::drafts(&self.snapshots)?.iter().for_each(|op| self.snapshots.execute(op));
-        Ok(SnapshotFiles::open(&self.snapshots)?.with_planted(planted))
-    }
-
-    /// As [`Self::open_store`], if the durable copy of the store is lost: an empty store, and no files.
-    pub fn open_without_store(
-        &mut self,
-        loader: Loader,
-        planted: Option<Bug>,
-    ) -> Result<(Store, SnapshotFiles), String> {
-        let mut snapshot_files = self.open_snapshot_files(planted)?;
-        for step in snapshot_files.clear() {
-            if let Clearing::Execute(op) = step {
-                self.snapshots.execute(&op);
-            }
-        }
-        Ok((loader.finish().map_err(|damage| damage.to_string())?, snapshot_files))
-    }
-
-    fn read_snapshot(&self, name: &str) -> Bytes {
-        let Ok(file) = self.snapshots.read(name);
-        file
-    }
-
-    fn refill_step(&mut self, step: RefillStep) {
-        match step {
-            RefillStep::Write(rows) => self.store.write(rows),
-            RefillStep::Clear => self.store.clear(),
-            RefillStep::Sync => self.store.sync(),
-        }
     }
 }
 
@@ -343,8 +269,9 @@ impl World {
         running.v2_ends.look_again();
         self.promptness.note_applied(member, true);
         running.inbox.push(told);
-        let file = host.data.read_snapshot(&snap::file_name(snapshot));
-        let steps = steps(&file, self.planted)
+        let steps = host
+            .data
+            .refill_steps(CLUSTER, snapshot, self.planted)
             .unwrap_or_else(|damage| panic!("{}: {damage}", Name(member)));
         if let Some(running) = host.running() {
             running.snapshots.refill = Some((snapshot, running.store.revision(), steps.into()));
@@ -407,16 +334,4 @@ fn spoiled(captured: Input) -> Input {
     }
     chunk.bytes = bytes.into();
     Input::Captured { outgoing, chunk }
-}
-
-/// The steps that replace the durable copy by a snapshot.
-fn steps(mut file: &[u8], planted: Option<Bug>) -> Result<Vec<RefillStep>, Damage> {
-    let (mut refill, mut steps) = Refill::with_planted(CLUSTER, planted);
-    while let Some(len) = refill.blocks().part_len(file).filter(|len| *len <= file.len()) {
-        let (part, rest) = file.split_at(len);
-        steps.push(refill.part(part)?);
-        file = rest;
-    }
-    steps.extend(refill.end()?);
-    Ok(steps)
 }

@@ -13,20 +13,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::quorum::majority;
 use quorate_core::startup::{
-    self, Incarnation, Input, Introduction, JoinReply, Newcomer, Output, Refusal, Roster, Start,
-    Status, Verdict,
+    self, Admission, AdmissionState, HandshakeError, Incarnation, Input, Introduction, JoinReply,
+    LISTEN, Newcomer, Refusal, Roster, Start, Started, Status,
 };
+use quorate_core::store::Store;
 use quorate_core::types::{Term, Ticks};
-use quorate_core::wal::Recovered;
 
-use super::boot::must_start;
-use super::host::{DataDirectory, Stage};
+use super::host::Stage;
 use super::liveness::Phase;
 use super::{Event, Name, World, id};
 use crate::clock::{Micros, SECOND, TICK};
 use crate::counters::Counter;
+use crate::data_directory::DataDirectory;
 use crate::ids::index_of;
 use crate::verdict::{Invariant, Violation};
 
@@ -70,11 +69,11 @@ impl World {
             return;
         }
         let members = self.plan.settings.members as usize;
-        let mut rosters: Vec<Roster> =
+        let rosters: Vec<Roster> =
             (0..members).map(|member| Roster::new(self.incarnation(member))).collect();
-        rosters.iter_mut().for_each(Roster::join);
         let said = rosters.iter().zip(0..).map(|(roster, member)| roster.introduce(id(member)));
-        let said: Vec<Introduction> = said.collect();
+        let said: Vec<Introduction> =
+            said.map(|said| Introduction { joined: true, ..said }).collect();
         for (member, mut roster) in rosters.into_iter().enumerate() {
             for other in said.iter().filter(|said| said.member != id(member)) {
                 let met = roster.meet(other, Status::default());
@@ -85,7 +84,7 @@ impl World {
     }
 
     /// The number that tells a data directory apart, if this start creates one.
-    fn incarnation(&self, member: usize) -> Incarnation {
+    pub(super) fn incarnation(&self, member: usize) -> Incarnation {
         Incarnation(self.fate("directory").of(member as u64).of(self.hosts[member].boots).number())
     }
 
@@ -104,47 +103,42 @@ impl World {
         }
     }
 
-    /// Continues start-up once the log is durable: a directory that has not joined must ask first.
-    pub(super) fn open_directory(
+    /// Continues a startup once the planner is done.
+    pub(super) fn begin_admission(
         &mut self,
         member: usize,
-        recovered: Recovered,
+        mut started: Box<Started>,
     ) -> Result<(), Violation> {
-        let remembered = match startup::read(&self.hosts[member].data.identity) {
-            Ok(remembered) => remembered,
-            Err(why) => return must_start(member, &why),
-        };
-        let last = recovered.entries.last().map_or(recovered.base, |entry| entry.id());
-        let promised = startup::has_promised(recovered.hard, last);
-        let token = self.fate("start").of(member as u64).of(self.hosts[member].boots).number();
-        let started = Roster::start(remembered, Some(promised), self.incarnation(member), token);
-        let Ok(roster) = started else {
-            return must_start(member, &"its directory has joined, and has no log");
-        };
-        self.save(member, &roster);
-        let joined = roster.has_joined();
-        let founders = self.plan.settings.members as usize;
-        let newcomer = if member < founders {
-            Newcomer::new((0..founders).filter(|other| *other != member).map(id))
-        } else {
-            Newcomer::added()
-        };
+        let settings = &self.plan.settings;
+        let was_introduced = settings.founding == 0 && member < settings.members as usize;
+        if was_introduced && !self.hosts[member].data_lost && !started.roster.has_joined() {
+            started.roster.join();
+            self.save(member, &started.roster);
+        }
+        let admission = Admission::new(&started, self.planted);
+        let state = admission.state();
         let Some(process) = &mut self.hosts[member].process else { return Ok(()) };
-        process.roster = Some(roster);
-        if joined {
-            return self.open_store(member, recovered);
+        let boot = process.boot;
+        process.admission = Some(admission);
+        if state == AdmissionState::Admitted {
+            return self.open_store(member, *started);
         }
-        let (boot, verdict) = (process.boot, newcomer.verdict());
-        process.stage = Stage::Asking(Box::new((recovered, newcomer)));
-        if verdict.is_some() {
-            return self.join(member); // There is nobody to ask.
+        process.stage = Stage::Waiting(started);
+        if self.hosts.len() == 1 {
+            // No other machine could dial it, so the idle time is skipped.
+            return self.tell_newcomer(member, Input::Tick(LISTEN));
         }
-        self.trace.event(self.now, format_args!("{} has a new directory and asks", Name(member)));
+        self.trace.event(self.now, format_args!("{} waits: {state:?}", Name(member)));
         self.schedule_after(1, Event::JoinTick { host: member, boot });
         Ok(())
     }
 
-    /// Time passes for a member that has not joined.
+    pub(super) fn schedule_join_tick(&mut self, member: usize) {
+        let boot = self.hosts[member].boots;
+        self.schedule_after(STEP.0 * TICK, Event::JoinTick { host: member, boot });
+    }
+
+    /// Time passes for a member that does not take part yet.
     pub(super) fn pass_time_to_newcomer(
         &mut self,
         member: usize,
@@ -154,16 +148,19 @@ impl World {
             return Ok(());
         }
         self.end_if_removed(member);
+        let was_added = match self.hosts[member].process.as_ref().map(|process| &process.stage) {
+            Some(Stage::Starting(_)) => return self.continue_startup(member),
+            Some(Stage::Waiting(started)) => started.voters.is_some(),
+            Some(Stage::Running(_)) | None => return Ok(()),
+        };
         if self.has_nobody_to_ask(member) || self.waits_for_the_lost(member) {
             // It would wait until somebody replaces it.
             self.end_refused(member, Refusal::Replaced);
             return Ok(());
         }
-        self.schedule_after(STEP.0 * TICK, Event::JoinTick { host: member, boot });
-        if member >= self.plan.settings.members as usize
-            && let Some(voters) = self.voters_as_told(member)
-        {
-            self.tell_newcomer(member, Input::Voters(voters))?;
+        self.schedule_join_tick(member);
+        if was_added && let Some(cluster) = self.cluster_as_reported(member) {
+            self.tell_newcomer(member, Input::Voters(cluster.voters))?;
         }
         self.tell_newcomer(member, Input::Tick(STEP))
     }
@@ -172,18 +169,17 @@ impl World {
     fn has_nobody_to_ask(&self, member: usize) -> bool {
         let founders = self.plan.settings.members as usize;
         let mut others = (0..founders).filter(|other| *other != member);
-        member < founders && others.all(|other| self.hosts[other].retired)
+        self.newcomer(member).is_some()
+            && member < founders
+            && others.all(|other| self.hosts[other].retired)
     }
 
     /// Whether only members that are gone for good could decide about a new directory, once the faults are over: all
     /// others have answered, and some of them remember another directory of its member.
     fn waits_for_the_lost(&self, member: usize) -> bool {
-        let Some(Stage::Asking(asking)) = self.hosts[member].process.as_ref().map(|it| &it.stage)
-        else {
-            return false;
-        };
+        let Some(newcomer) = self.newcomer(member) else { return false };
         let (mut accept, mut refuse, mut lost) = (0, 0, 0);
-        for (other, answer) in asking.1.answers() {
+        for (other, answer) in newcomer.answers() {
             match answer {
                 Some(JoinReply::Remembered { joined: true, .. }) => accept += 1,
                 Some(JoinReply::Refused(_)) => refuse += 1,
@@ -195,48 +191,52 @@ impl World {
                 },
             }
         }
-        let quorum = asking.1.quorum();
+        let quorum = newcomer.quorum();
         let is_open = accept < quorum && accept + lost >= quorum;
         self.phase != Phase::Safety && refuse > 0 && is_open
     }
 
     fn tell_newcomer(&mut self, member: usize, input: Input) -> Result<(), Violation> {
-        let Some(process) = &mut self.hosts[member].process else { return Ok(()) };
-        let Stage::Asking(asking) = &mut process.stage else { return Ok(()) };
-        let (boot, mut out) = (process.boot, Vec::new());
-        asking.1.step(input, &mut out);
-        for output in out {
-            match output {
-                Output::Ask(to) => {
-                    let to = index_of(to);
-                    let question = JoinQuestion { from: member, boot, to };
-                    self.schedule_after(
-                        self.question_takes(question, "question"),
-                        Event::JoinQuestion(question),
-                    );
+        if self.hosts[member].as_running().is_some() {
+            return Ok(());
+        }
+        let stepped = self.with_admission(member, |it, _| (it.step(input), it.state()));
+        let Some((asked, state)) = stepped else { return Ok(()) };
+        for to in asked.into_iter().map(index_of) {
+            let question = JoinQuestion { from: member, boot: self.hosts[member].boots, to };
+            let delay = self.question_takes(question, "question");
+            self.schedule_after(delay, Event::JoinQuestion(question));
+        }
+        match state {
+            AdmissionState::Joining | AdmissionState::Listening(_) => {}
+            AdmissionState::Rejected(rejection) => self.end_refused(member, rejection.reason),
+            AdmissionState::Admitted => {
+                self.check_join(member)?;
+                let placeholder = Stage::Starting(Box::new(self.new_startup(member)));
+                if let Some(process) = &mut self.hosts[member].process
+                    && let Stage::Waiting(started) =
+                        std::mem::replace(&mut process.stage, placeholder)
+                {
+                    return self.open_store(member, *started);
                 }
-                Output::Decided(Verdict::Join) => return self.join(member),
-                Output::Decided(Verdict::Refuse(why)) => self.end_refused(member, why),
             }
         }
         Ok(())
     }
 
-    fn join(&mut self, member: usize) -> Result<(), Violation> {
+    fn check_join(&mut self, member: usize) -> Result<(), Violation> {
+        let Some(newcomer) = self.newcomer(member).cloned() else { return Ok(()) };
         self.trace.event(self.now, format_args!("{} joins", Name(member)));
         self.counters.count(Counter::Joins);
         let is_founder = member < self.plan.settings.members as usize;
         let directory = self.introduce(member).map(|said| said.start.directory);
         let Some(process) = &mut self.hosts[member].process else { return Ok(()) };
-        let Stage::Asking(asking) = std::mem::replace(&mut process.stage, Stage::Founding) else {
-            return Ok(());
-        };
         let tried = std::mem::take(&mut process.tried);
-        let others: Vec<usize> = asking.1.answers().map(|(other, _)| index_of(other)).collect();
+        let others: Vec<usize> = newcomer.answers().map(|(other, _)| index_of(other)).collect();
         let remembered = directory.and_then(|directory| self.remembered.get(&directory));
         // A founder that comes after another one has promised something may have lost what it had itself.
         let is_late = |answer| matches!(answer, Some(JoinReply::Remembered { founder: false, .. }));
-        let is_in_time = !asking.1.answers().any(|(_, answer)| is_late(answer));
+        let is_in_time = !newcomer.answers().any(|(_, answer)| is_late(answer));
         if !is_let_in(&others, remembered.unwrap_or(&BTreeSet::new()), is_founder, is_in_time) {
             let what = format!(
                 "{} joins, and of the members {others:?} only {remembered:?} remember its directory",
@@ -246,14 +246,13 @@ impl World {
         }
         let has_joined =
             |answer| matches!(answer, Some(JoinReply::Remembered { joined: true, .. }));
-        let founds = !asking.1.answers().any(|(_, answer)| has_joined(answer));
+        let founds = !newcomer.answers().any(|(_, answer)| has_joined(answer));
         if let Some(other) = others.iter().find(|it| founds && !tried.contains(it)) {
             let what =
                 format!("{} founds the cluster before {} could answer", Name(member), Name(*other));
             return Violation::of(Invariant::JoinsByQuorum, what);
         }
-        self.change_roster(member, Roster::join);
-        self.open_store(member, asking.0)
+        Ok(())
     }
 
     /// A process whose data directory was refused ends, and does not come back.
@@ -270,16 +269,14 @@ impl World {
         let JoinQuestion { from, to, .. } = question;
         let said = self.introduce(from).filter(|_| self.network.is_open(from, to));
         let response = said.and_then(|said| {
-            let promised = self.hosts[to].view().is_some_and(|view| view.term > Term(1));
-            let published = self.hosts[to].store().is_some_and(|s| s.has_published(id(from)));
-            let removed = self.hosts[to].store().is_some_and(|it| it.has_removed(id(from)));
-            let status = Status { promised, published, removed, planted: None };
-            let met = self.meet(to, &said, status)?;
-            if met.is_ok() {
+            let term = self.hosts[to].view().map_or(Term(1), |view| view.term);
+            let reply =
+                self.with_admission(to, |it, store| it.on_join_request(&said, store, term))?;
+            if matches!(reply, JoinReply::Remembered { .. }) {
                 self.remembered.entry(said.start.directory).or_default().insert(to);
+                self.introduced.insert((to, from), said.start);
             }
-            let answer = self.introduce(to)?;
-            Some(Box::new((JoinReply::new(met, answer.joined), answer)))
+            Some(Box::new((reply, self.introduce(to)?)))
         });
         self.schedule_after(
             self.question_takes(question, "answer"),
@@ -299,8 +296,11 @@ impl World {
         }
         let met = response.filter(|_| self.network.is_open(from, to)).and_then(|response| {
             let (answer, said) = *response;
-            let met = self.meet(from, &said, Status::default())?;
-            met.is_ok().then_some(answer)
+            if matches!(answer, JoinReply::Remembered { .. }) {
+                self.with_admission(from, |it, _| it.on_join_response(&said))?.ok()?;
+                self.introduced.insert((from, to), said.start);
+            }
+            Some(answer)
         });
         self.hosts[from].process.iter_mut().for_each(|process| _ = process.tried.insert(to));
         let unreached = Input::Unreached(id(to));
@@ -317,45 +317,38 @@ impl World {
         if boot == Some(met) {
             return true;
         }
-        let (Some(boot), Some(theirs), Some(ours)) =
-            (boot, self.introduce(from), self.introduce(to))
-        else {
+        let (Some(boot), Some(_)) = (boot, self.hosts[from].as_running()) else {
             // It was sent by a process that has ended since. If that one had not introduced itself,
             // there was no connection that could have carried the message.
             return met > 0;
         };
-        if !theirs.joined {
-            return true;
-        }
-        let status = Status { removed, ..Status::default() };
-        match self.meet(to, &theirs, status) {
-            Some(Err(Refusal::Removed)) => {
-                self.end_removed(from);
-                return false;
+        let outcomes = [(to, self.send_hello(from, to)), (from, self.send_hello(to, from))];
+        for (member, outcome) in outcomes {
+            match outcome {
+                Some(Err(HandshakeError::Stale(Refusal::Removed))) => self.end_removed(member),
+                Some(Err(HandshakeError::Stale(why))) => self.end_refused(member, why),
+                Some(_) | None => {}
             }
-            Some(Err(why)) => {
-                self.end_refused(from, why);
-                return false;
-            }
-            Some(Ok(_)) if removed => {
-                let what =
-                    format!("{} hears {}, though it knows it as removed", Name(to), Name(from));
-                self.fail(Violation { invariant: Invariant::Membership, what });
-            }
-            Some(Ok(_)) | None => {}
         }
-        let answered = self.meet(from, &ours, Status::default());
-        if let Some(Err(why)) = answered
-            && self.network.is_open(to, from)
-        {
-            self.end_refused(to, why); // It connects to everybody, too, and is told.
-            return false;
+        let heard = outcomes.iter().all(|(_, outcome)| *outcome == Some(Ok(())));
+        if heard && removed {
+            let what = format!("{} hears {}, though it knows it as removed", Name(to), Name(from));
+            self.fail(Violation { invariant: Invariant::Membership, what });
         }
-        let heard = !matches!(answered, Some(Err(_)));
         if let Some(process) = self.hosts[to].process.as_mut().filter(|_| heard) {
             process.met[from] = boot;
         }
         heard
+    }
+
+    /// One half of a handshake. Returns the recipient's outcome.
+    fn send_hello(&mut self, from: usize, to: usize) -> Option<Result<(), HandshakeError>> {
+        let hello = self.with_admission(from, |it, store| it.hello(id(to), store))?;
+        let outcome = self.with_admission(to, |it, store| it.on_hello(&hello, store))?;
+        if outcome.is_ok() {
+            self.introduced.insert((to, from), hello.from.start);
+        }
+        Some(outcome)
     }
 
     /// A real member dials all others. Here two followers may never have had anything to say to each other.
@@ -376,21 +369,11 @@ impl World {
     }
 
     fn introduce(&self, member: usize) -> Option<Introduction> {
-        Some(self.hosts[member].process.as_ref()?.roster.as_ref()?.introduce(id(member)))
+        Some(self.hosts[member].process.as_ref()?.admission.as_ref()?.introduce())
     }
 
-    fn meet(
-        &mut self,
-        member: usize,
-        said: &Introduction,
-        status: Status,
-    ) -> Option<Result<startup::Known, Refusal>> {
-        let status = Status { planted: self.planted, ..status };
-        let met = self.change_roster(member, |roster| roster.meet(said, status))?;
-        if met.is_ok() {
-            self.introduced.insert((member, index_of(said.member)), said.start);
-        }
-        Some(met)
+    fn newcomer(&self, member: usize) -> Option<&Newcomer> {
+        self.hosts[member].process.as_ref()?.admission.as_ref()?.newcomer()
     }
 
     /// Whether a member has joined with its present directory.
@@ -399,17 +382,16 @@ impl World {
         remembered.is_ok_and(|roster| roster.is_some_and(|roster| roster.has_joined()))
     }
 
-    /// Changes what a member knows of the others, and saves it.
-    fn change_roster<T>(
+    /// Calls a member's admission, and persists what has changed.
+    fn with_admission<T>(
         &mut self,
         member: usize,
-        change: impl FnOnce(&mut Roster) -> T,
+        call: impl FnOnce(&mut Admission, &Store) -> T,
     ) -> Option<T> {
-        let roster = self.hosts[member].process.as_mut()?.roster.as_mut()?;
-        let before = roster.clone();
-        let result = change(roster);
-        let changed = (*roster != before).then(|| roster.clone());
-        if let Some(roster) = changed {
+        let (admission, store) = self.hosts[member].process.as_mut()?.admission()?;
+        let result = call(admission, store);
+        if !admission.take_writes().is_empty() {
+            let roster = admission.roster().clone();
             self.save(member, &roster);
         }
         Some(result)
@@ -432,7 +414,7 @@ fn is_let_in(
     is_in_time: bool,
 ) -> bool {
     let by = others.iter().filter(|other| remembered.contains(other)).count();
-    by + usize::from(is_founder && is_in_time) >= majority(others.len() + usize::from(is_founder))
+    by + usize::from(is_founder && is_in_time) > (others.len() + usize::from(is_founder)) / 2
 }
 
 #[cfg(test)]

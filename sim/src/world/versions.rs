@@ -23,7 +23,7 @@ use quorate_core::member::Input;
 use quorate_core::raft::RoleKind;
 use quorate_core::router::Request;
 use quorate_core::types::NodeId;
-use quorate_core::version::{ClusterVersion, Release, Running};
+use quorate_core::version::{ClusterVersion, Release, Running, TooEarly};
 use quorate_core::wal::Write;
 
 use super::liveness::Phase;
@@ -80,6 +80,15 @@ impl World {
         let Some((release, _)) = self.versions.runs.get(&member) else { return };
         let store = self.hosts[member].store();
         let Some(Err(why)) = store.map(|store| store.version().admit(*release)) else { return };
+        self.replace_release(member, why);
+    }
+
+    pub(super) fn release_of(&self, member: usize) -> Release {
+        self.versions.runs.get(&member).map_or(Release::FIRST, |(release, _)| *release)
+    }
+
+    /// Restarts a member with a release that its cluster accepts.
+    pub(super) fn replace_release(&mut self, member: usize, why: TooEarly) {
         self.trace.event(self.now, format_args!("{} ends: {why}", Name(member)));
         self.counters.count(Counter::ReleasesRefused);
         self.versions.wanted.insert(member, why.cluster);

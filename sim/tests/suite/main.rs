@@ -9,6 +9,7 @@
 //! shrinking     a failing plan loses what its failure does not need
 //! explore       the guided search
 //! exhaust       everything that can happen to a small cluster
+//! startup       stale directories, forced clusters, interrupted startups
 //! locks         clients with locks
 //! page          the picture of a run
 //! ```
@@ -26,6 +27,7 @@ mod plans;
 mod raw;
 mod regressions;
 mod shrinking;
+mod startup;
 
 /// Counts what each thread has in use.
 #[global_allocator]
