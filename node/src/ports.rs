@@ -34,7 +34,7 @@ use crate::connections::Connections;
 use crate::gateway;
 use crate::http as web;
 use crate::listener::{Handler, unprocessed};
-use crate::peer::acceptor::Acceptor;
+use crate::peer::acceptor::{self, Acceptor};
 use crate::peer::greeting;
 use crate::peer::hash_request;
 use crate::peer::join_request;
@@ -75,8 +75,6 @@ pub const WAITING: [&str; 3] =
     ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign", "/v3electionpb.Election/Observe"];
 
 const METRICS: &str = "/metrics";
-
-const NOT_JOINED: &str = "this member has not joined its cluster yet";
 
 /// The parts of the API that can be switched off.
 #[derive(Clone, Copy, Debug)]
@@ -379,10 +377,8 @@ impl PeerServices {
         let Self { member, peers, connections, acceptor } = self;
         member.store_is_free().await;
         match request.uri().path() {
-            greeting::PATH => match acceptor.get() {
-                Some(acceptor) => acceptor.answer(request),
-                None => web::text(StatusCode::SERVICE_UNAVAILABLE, NOT_JOINED),
-            },
+            greeting::PATH => acceptor::answer(member, acceptor.get().map(Arc::as_ref), request)
+                .unwrap_or_else(greeting::Refusal::into_response),
             join_request::PATH => join_request::answer(request.headers(), member),
             members_request::PATH => members_request::answer(member),
             hash_request::PATH => {

@@ -20,15 +20,14 @@ use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
-use quorate_core::startup::Status;
 use quorate_core::types::NodeId;
 use tokio::time::sleep;
 use tonic::body::Body;
 
 use super::connections::PeerConnections;
 use super::dial;
-use super::directory_headers;
 use super::greeting::{self, Greeting, Refusal};
+use super::identity_check;
 use super::link::Peers;
 use super::release_headers;
 use crate::serve::Member;
@@ -98,42 +97,23 @@ impl Acceptor {
         }
     }
 
-    /// Answers a request. If it is the greeting of a member, its connection is kept.
-    pub fn answer(&self, request: Request<Incoming>) -> Response<Body> {
-        match self.check(&request) {
-            Ok((greeting, connections)) => {
-                connections.accept(hyper::upgrade::on(request), greeting.protocol);
-                let mut agreed = Response::new(Body::empty());
-                *agreed.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-                greeting::agree(agreed.headers_mut());
-                directory_headers::write(&self.member.directory.introduce(), agreed.headers_mut());
-                release_headers::write(agreed.headers_mut());
-                agreed
-            }
-            Err(refusal) => refusal.into_response(),
-        }
-    }
-
-    /// Checks a greeting. It must come in HTTP/1.1: HTTP/2 knows no upgrade of a whole connection.
-    fn check(
+    /// Keeps the connection of a peer that has passed the identity check.
+    fn accept(
         &self,
-        request: &Request<Incoming>,
-    ) -> Result<(Greeting, Arc<PeerConnections>), Refusal> {
-        if request.version() != Version::HTTP_11 {
-            let text = format!("members speak HTTP/1.1 first, not {:?}", request.version());
-            let status = StatusCode::HTTP_VERSION_NOT_SUPPORTED;
-            return Err(Refusal { status, text, directory: None });
-        }
-        let greeting = Greeting::read(request.headers(), self.member.identity)?;
+        greeting: Greeting,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, Refusal> {
+        // Release 0.1.0 takes no part in the identity check.
         let removed = self.member.store().has_removed(greeting.from);
-        if let Some(said) = directory_headers::read(request.headers(), greeting.from)? {
-            let met = self.member.directory.meet(&said, Status { removed, ..Status::default() });
-            met.map_err(|why| directory_headers::refusal(greeting.from, why))?;
-        }
         let connections = (!removed).then(|| self.connections(greeting.from)).flatten();
         let connections = connections.ok_or_else(|| greeting.unknown_member())?;
         release_headers::meet(&self.member, greeting.from, request.headers())?;
-        Ok((greeting, connections))
+        connections.accept(hyper::upgrade::on(request), greeting.protocol);
+        let mut agreed = Response::new(Body::empty());
+        *agreed.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+        greeting::agree(agreed.headers_mut());
+        release_headers::write(agreed.headers_mut());
+        Ok(agreed)
     }
 
     /// The connections to a peer. One that is not in the list gets some, too, unless there are many.
@@ -156,6 +136,30 @@ impl Acceptor {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Arc<PeerConnections>>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Responds to a handshake. The identity check runs even before there is an `acceptor`.
+pub fn answer(
+    member: &Member,
+    acceptor: Option<&Acceptor>,
+    request: Request<Incoming>,
+) -> Result<Response<Body>, Refusal> {
+    // HTTP/2 cannot upgrade a whole connection.
+    if request.version() != Version::HTTP_11 {
+        let text = format!("members speak HTTP/1.1 first, not {:?}", request.version());
+        return Err(greeting::refuse(StatusCode::HTTP_VERSION_NOT_SUPPORTED, text));
+    }
+    let greeting = Greeting::parse(request.headers())?;
+    // A handshake for another member can also show that this one is stale.
+    let checked =
+        identity_check::check(member, greeting.from, greeting.recipient(), request.headers());
+    greeting.check(member.identity)?;
+    let mut response = checked
+        .and_then(|()| acceptor.ok_or_else(|| identity_check::not_joined(greeting.to)))
+        .and_then(|acceptor| acceptor.accept(greeting, request))
+        .unwrap_or_else(Refusal::into_response);
+    identity_check::write(member, greeting.from, response.headers_mut());
+    Ok(response)
 }
 
 /// The connection below HTTP, and the bytes that have come on it behind the greeting.

@@ -14,7 +14,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use bytes::Bytes;
-use http::HeaderMap;
 use hyper::upgrade::OnUpgrade;
 use quorate_core::link::{self, ConnectionId, Input, News, Output, PROBES, TWO_WAY};
 use quorate_core::member;
@@ -30,7 +29,6 @@ use super::frames::{self, Probe};
 use super::link::Link;
 use super::probe;
 use super::reader::Reader;
-use super::release_headers;
 use super::writer::{Sink, Writer};
 use crate::serve::Member;
 use crate::serve::threads::consensus::{TICK, passed};
@@ -71,7 +69,7 @@ impl PeerConnections {
     /// Keeps connections to a member from here on. Must be called inside the runtime.
     pub fn begin(link: Arc<Link>, member: Arc<Member>) -> Arc<Self> {
         let state = State {
-            machine: link::Link::new(link.urls().len(), None),
+            machine: link::Link::new(link.urls().len(), None).with_prompt_redial(),
             open: BTreeMap::new(),
             accepted: 0,
             clock: Instant::now(),
@@ -202,14 +200,9 @@ impl PeerConnections {
         let urls = self.link.urls();
         // None: they have just changed, and the next attempt takes a new one.
         let url = urls.get(address).map_or("", String::as_str);
-        let directory = &self.member.directory;
         let reached = || self.step(Input::Reached(attempt));
         let place = (url, self.link.tls.as_deref());
-        let met = async |headers: &HeaderMap| {
-            self.member.store_is_free().await;
-            release_headers::meet(&self.member, self.link.peer, headers)
-        };
-        match dial::connect(place, self.link.peer, directory, reached, met).await {
+        match dial::connect(place, self.link.peer, &self.member, reached).await {
             Ok((stream, said, protocol)) => {
                 let id = ConnectionId::Dialled(attempt);
                 self.serve(id, Input::Dialled(attempt, protocol), protocol, stream, said).await;

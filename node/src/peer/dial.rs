@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::HOST;
-use http::{HeaderMap, Request, Response, StatusCode};
+use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use quorate_core::startup::Status;
 use quorate_core::types::NodeId;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpStream, lookup_host};
@@ -20,8 +19,10 @@ use tokio::time::timeout;
 
 use super::directory_headers;
 use super::greeting::{self, Greeting, PATH};
+use super::identity_check;
 use super::release_headers;
 use crate::causes::innermost;
+use crate::serve::Member;
 use crate::serve::config::url::Url;
 use crate::serve::start::directory_identity::DirectoryIdentity;
 use crate::stream::Stream;
@@ -38,18 +39,17 @@ pub const REASON: usize = 4096;
 
 /// Connects to `peer` and greets it. Returns the connection, the bytes that have come on it behind
 /// the greeting, and the protocol that both speak. `reached` is called between connecting and
-/// greeting. `met` looks at the headers of the answer, and may refuse the peer.
+/// greeting.
 pub async fn connect(
     (url, tls): (&str, Option<&Client>),
     peer: NodeId,
-    directory: &DirectoryIdentity,
+    member: &Member,
     reached: impl FnOnce(),
-    met: impl AsyncFnOnce(&HeaderMap) -> Result<(), greeting::Refusal>,
 ) -> Result<(Stream, Bytes, u64), String> {
     let url = url.parse()?;
     let stream = open(&url, tls).await?;
     reached();
-    greet(stream, &url, peer, directory, met).await
+    greet(stream, &url, peer, member).await
 }
 
 /// Connects to a URL, and begins TLS if it asks for that.
@@ -94,28 +94,27 @@ async fn greet(
     stream: Stream,
     url: &Url,
     peer: NodeId,
-    directory: &DirectoryIdentity,
-    met: impl AsyncFnOnce(&HeaderMap) -> Result<(), greeting::Refusal>,
+    member: &Member,
 ) -> Result<(Stream, Bytes, u64), String> {
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection.with_upgrades());
-    let request = request(url, PATH, peer, directory)?;
+    let mut request = request(url, PATH, peer, &member.directory)?;
+    member.store_is_free().await;
+    identity_check::write(member, peer, request.headers_mut());
     let response = sender.send_request(request).await.map_err(|error| describe(&error))?;
+    member.store_is_free().await;
+    if let Err(refusal) = identity_check::check_response(member, peer, response.headers()) {
+        connection.abort();
+        return Err(refusal.text);
+    }
     let agreed = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     if !agreed || !greeting::upgrades(response.headers()) {
-        if let Some(why) = directory_headers::read_refusal(response.headers()) {
-            directory.give_up(&[peer], why);
-        }
         let refused = refusal(response).await;
         connection.abort();
         return Err(refused);
     }
-    let said = directory_headers::read(response.headers(), peer).map_err(|why| why.to_string())?;
-    if let Some(Err(why)) = said.map(|said| directory.meet(&said, Status::default())) {
-        return Err(directory_headers::refusal(peer, why).text);
-    }
-    met(response.headers()).await.map_err(|why| why.text)?;
+    release_headers::meet(member, peer, response.headers()).map_err(|why| why.text)?;
     let protocol = greeting::common_protocol(response.headers()).map_err(|why| why.to_string())?;
     let upgraded = hyper::upgrade::on(response).await.map_err(|error| describe(&error))?;
     let parts = upgraded.downcast::<TokioIo<Stream>>();

@@ -22,13 +22,10 @@ const EARLIER: HeaderName = HeaderName::from_static("quorate-earlier");
 const JOINED: HeaderName = HeaderName::from_static("quorate-joined");
 const REFUSED: HeaderName = HeaderName::from_static("quorate-refused");
 
-const REFUSALS: [Refusal; 4] = [Refusal::Seen, Refusal::Replaced, Refusal::Copy, Refusal::Removed];
-
 /// Adds the headers for a data directory.
 pub fn write(said: &Introduction, headers: &mut HeaderMap) {
-    let Start { directory, number, token } = said.start;
     // Hex digits and dots are always valid in a header.
-    if let Ok(value) = HeaderValue::try_from(format!("{directory}.{number:x}.{token:x}")) {
+    if let Ok(value) = HeaderValue::try_from(start_text(said.start)) {
         headers.insert(DIRECTORY, value);
     }
     let earlier = said.earlier.known().iter();
@@ -61,7 +58,11 @@ pub fn read(
     Ok(Some(Introduction { member, start, earlier, joined: headers.contains_key(JOINED) }))
 }
 
-fn start(text: &str) -> Option<Start> {
+pub fn start_text(Start { directory, number, token }: Start) -> String {
+    format!("{directory}.{number:x}.{token:x}")
+}
+
+pub fn start(text: &str) -> Option<Start> {
     let mut numbers = text.split('.').map(|number| u64::from_str_radix(number, 16).ok());
     let mut next = || numbers.next().flatten();
     let start = Start { directory: Incarnation(next()?), number: next()?, token: next()? };
@@ -93,22 +94,12 @@ pub fn refusal(member: NodeId, why: Refusal) -> greeting::Refusal {
 
 /// Adds the header that tells why a directory is refused.
 pub fn write_refusal(why: Refusal, headers: &mut HeaderMap) {
-    headers.insert(REFUSED, HeaderValue::from_static(word(why)));
+    headers.insert(REFUSED, HeaderValue::from_static(why.name()));
 }
 
 /// Reads why the own data directory was refused, if it was.
 pub fn read_refusal(headers: &HeaderMap) -> Option<Refusal> {
-    let said = headers.get(REFUSED)?;
-    REFUSALS.into_iter().find(|why| said == word(*why))
-}
-
-const fn word(why: Refusal) -> &'static str {
-    match why {
-        Refusal::Seen => "seen",
-        Refusal::Replaced => "replaced",
-        Refusal::Copy => "copy",
-        Refusal::Removed => "removed",
-    }
+    Refusal::from_name(headers.get(REFUSED)?.to_str().ok()?)
 }
 
 #[cfg(test)]
@@ -148,7 +139,7 @@ mod tests {
 
     #[test]
     fn the_reason_of_a_refusal_comes_across() {
-        for why in REFUSALS {
+        for why in [Refusal::Seen, Refusal::Replaced, Refusal::Copy, Refusal::Removed] {
             let response = refusal(NodeId(9), why).into_response();
             assert_eq!(read_refusal(response.headers()), Some(why));
         }

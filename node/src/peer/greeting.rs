@@ -142,12 +142,29 @@ impl Greeting {
 
     /// Reads a greeting and checks it. The caller checks whether `from` is a member.
     pub fn read(headers: &HeaderMap, identity: Identity) -> Result<Self, Refusal> {
+        Self::parse(headers)?.check(identity)
+    }
+
+    /// Reads a greeting, whichever member it is addressed to.
+    pub fn parse(headers: &HeaderMap) -> Result<Self, Refusal> {
         if !upgrades(headers) {
             return Err(refuse(StatusCode::UPGRADE_REQUIRED, "members of Quorate speak here"));
         }
         field(headers, &VERSION)?;
         let protocol = common_protocol(headers)?;
         let cluster = ClusterId(field(headers, &CLUSTER)?);
+        let (from, to) = (NodeId(field(headers, &FROM)?), NodeId(field(headers, &TO)?));
+        Ok(Self { cluster, from, to, protocol })
+    }
+
+    /// The member that the sender expects.
+    pub fn recipient(&self) -> Identity {
+        Identity { cluster: self.cluster, member: self.to }
+    }
+
+    /// Rejects a greeting that is not addressed to `identity`.
+    pub fn check(self, identity: Identity) -> Result<Self, Refusal> {
+        let Self { cluster, to, .. } = self;
         if cluster != identity.cluster {
             // Whoever it is asks again and again.
             if TOLD.swap(cluster.0, Ordering::Relaxed) != cluster.0 {
@@ -155,11 +172,10 @@ impl Greeting {
             }
             return Err(forbid(OTHER_CLUSTER));
         }
-        let (from, to) = (NodeId(field(headers, &FROM)?), NodeId(field(headers, &TO)?));
         if to != identity.member {
             return Err(forbid(format!("this is member {}, not {to}", identity.member)));
         }
-        Ok(Self { cluster, from, to, protocol })
+        Ok(self)
     }
 
     /// The refusal of a greeting from somebody who is no other member.
@@ -222,15 +238,15 @@ pub fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
     text.and_then(|text| u64::from_str_radix(text, 16).ok())
 }
 
-fn malformed(name: &HeaderName) -> Refusal {
+pub(super) fn malformed(name: &HeaderName) -> Refusal {
     refuse(StatusCode::BAD_REQUEST, format!("not a greeting: {name} is missing, or no number"))
 }
 
-fn forbid(text: impl Into<String>) -> Refusal {
+pub(super) fn forbid(text: impl Into<String>) -> Refusal {
     refuse(StatusCode::PRECONDITION_FAILED, text)
 }
 
-fn refuse(status: StatusCode, text: impl Into<String>) -> Refusal {
+pub(super) fn refuse(status: StatusCode, text: impl Into<String>) -> Refusal {
     Refusal { status, text: text.into(), directory: None }
 }
 

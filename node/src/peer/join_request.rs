@@ -13,8 +13,8 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use quorate_core::startup::{self, Introduction, Known, Status};
-use quorate_core::types::{NodeId, Term};
+use quorate_core::startup::{self, Introduction};
+use quorate_core::types::NodeId;
 use tokio::time::timeout;
 use tonic::body::Body;
 
@@ -42,11 +42,11 @@ const FOUNDER: HeaderName = HeaderName::from_static("quorate-founder");
 /// Answers the request of another member.
 pub fn answer(headers: &HeaderMap, member: &Member) -> Response<Body> {
     match receive(headers, member) {
-        Ok(known) => {
+        Ok(reply) => {
             let mut response = Response::new(Body::empty());
             let headers = response.headers_mut();
             directory_headers::write(&member.directory.introduce(), headers);
-            if known.founder {
+            if let startup::JoinReply::Remembered { founder: true, .. } = reply {
                 headers.insert(FOUNDER, HeaderValue::from_static("1"));
             }
             response
@@ -56,25 +56,22 @@ pub fn answer(headers: &HeaderMap, member: &Member) -> Response<Body> {
 }
 
 /// A member that this one does not know yet may have been added.
-fn receive(headers: &HeaderMap, member: &Member) -> Result<Known, Refusal> {
+fn receive(headers: &HeaderMap, member: &Member) -> Result<startup::JoinReply, Refusal> {
     let from = Greeting::read(headers, member.identity)?.from;
     let Some(said) = directory_headers::read(headers, from)? else {
         let text = "which data directory?".to_owned();
         return Err(Refusal { status: StatusCode::BAD_REQUEST, text, directory: None });
     };
     release_headers::meet(member, from, headers)?;
-    let promised = member.status.view().term > Term(1);
-    let (published, removed) = {
-        let store = member.store();
-        (store.has_published(from), store.has_removed(from))
-    };
-    let status = Status { promised, published, removed, planted: None };
-    member.directory.meet(&said, status).map_err(|why| {
-        if !removed {
-            tracing::warn!(peer = %from, "refused a member that starts with another data directory");
+    let term = member.status.view().term;
+    match member.directory.with(|it| it.on_join_request(&said, &member.store(), term)) {
+        startup::JoinReply::Refused(why) => {
+            let refusal = directory_headers::refusal(from, why);
+            tracing::warn!(peer = %from, "rejected a join request: {}", refusal.text);
+            Err(refusal)
         }
-        directory_headers::refusal(from, why)
-    })
+        reply => Ok(reply),
+    }
 }
 
 /// Sends the request to `peer`, at the first of its URLs that answers. An error: it was not
@@ -94,8 +91,7 @@ pub async fn send(
         };
         match answered.await {
             Ok((answer, said)) => {
-                // This member is new, so it has promised nothing: the default says so.
-                let met = said.map(|said| directory.meet(&said, Status::default()));
+                let met = said.map(|said| directory.with(|it| it.on_join_response(&said)));
                 if !matches!(met, Some(Err(_))) {
                     return Ok(answer);
                 }

@@ -7,7 +7,6 @@
 //! ```
 //! Not here: whether it may take part (`join_request.rs`).
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,9 +16,9 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use prost::Message;
-use quorate_core::api::etcdserverpb::Member as Listed;
 use quorate_core::api::wire::{Configuration, Voters};
-use quorate_core::types::{ClusterId, Index, NodeId};
+use quorate_core::startup::RunningCluster;
+use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::version::{ClusterVersion, Release};
 use tokio::time::timeout;
 use tonic::body::Body;
@@ -44,28 +43,16 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest answer.
 const MOST_BYTES: usize = 1 << 20;
 
-/// A running cluster, as one of its members knows it.
-#[derive(Clone, Debug)]
-pub struct RunningCluster {
-    /// Which one it is.
-    pub id: ClusterId,
-    /// Its version.
-    pub version: ClusterVersion,
-    /// All members.
-    pub members: Vec<Listed>,
-    /// Those that count in quorums.
-    pub voters: BTreeSet<NodeId>,
-}
-
 /// Answers the request of whoever reaches this port.
 pub fn answer(member: &Member) -> Response<Body> {
     let (table, version) = {
         let store = member.store();
-        if store.applied().index == Index(0) {
+        let Some(RunningCluster { members, .. }) =
+            RunningCluster::of(member.identity.cluster, &store)
+        else {
             return unavailable("this member has not heard yet who the members are".to_owned());
-        }
+        };
         let voters = Some(Voters::from(store.configuration()));
-        let members = store.members().to_vec();
         (Configuration { members, voters, ..Configuration::default() }, store.version().release)
     };
     let mut response =
@@ -81,13 +68,16 @@ pub fn answer(member: &Member) -> Response<Body> {
 }
 
 /// Asks the member at a URL.
-pub async fn send(url: &Url, tls: Option<&Client>) -> Result<RunningCluster, String> {
+pub async fn send(
+    url: &Url,
+    tls: Option<&Client>,
+) -> Result<(RunningCluster, ClusterVersion), String> {
     let stream = open(url, tls).await?;
     let answered = timeout(TIMEOUT, send_to(stream, url)).await;
     answered.map_err(|_| format!("no answer within {TIMEOUT:?}"))?
 }
 
-async fn send_to(stream: Stream, url: &Url) -> Result<RunningCluster, String> {
+async fn send_to(stream: Stream, url: &Url) -> Result<(RunningCluster, ClusterVersion), String> {
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection);
@@ -108,5 +98,5 @@ async fn send_to(stream: Stream, url: &Url) -> Result<RunningCluster, String> {
     let table = Configuration::decode(bytes).map_err(|error| error.to_string())?;
     let voters = table.voters.unwrap_or_default().voters;
     let voters = voters.into_iter().map(NodeId).collect();
-    Ok(RunningCluster { id, version, members: table.members, voters })
+    Ok((RunningCluster::new(id, table.members, voters), version))
 }

@@ -9,6 +9,7 @@
 //!
 //!   each second: a probe <-----------> its answer                         probe.rs
 //!   a new data directory ------------> join_request.rs                    directory_headers.rs
+//!   is either of us stale? ----------> identity_check.rs                  evidence_header.rs
 //!   do we hold the same keys? -------> hash_request.rs
 //!   who are the members? ------------> members_request.rs
 //! ```
@@ -26,9 +27,11 @@ pub mod acceptor;
 mod connections;
 pub mod dial;
 mod directory_headers;
+mod evidence_header;
 pub mod frames;
 pub mod greeting;
 pub mod hash_request;
+mod identity_check;
 pub mod join_request;
 pub mod link;
 pub mod members_request;

@@ -7,6 +7,7 @@ use quorate_core::wal::Identity;
 use quorate_reached::fuzz::Fuzz;
 
 use super::directory_headers;
+use super::evidence_header;
 use super::frames::{self, Frame, Frames, Probe, Refused};
 use super::greeting::{self, Greeting};
 
@@ -38,11 +39,18 @@ fn fuzz_greetings() {
     let ours = Introduction { member: NodeId(1), start, earlier, joined: true };
     directory_headers::write(&ours, &mut said);
     said.insert("quorate-refused", HeaderValue::from_static("replaced"));
+    let evidence = "voters=1.2 cut-off=3 known=a.2.b joined published removed sole-voter";
+    said.insert("quorate-evidence", HeaderValue::from_static(evidence));
     let words = ["quorate-", "ffffffffffffffff", "-", ".", ": ", "\n"];
     Fuzz::new("greetings").seeds([text(&said)]).words(words).run(|input| {
         let headers = headers(input);
         let _ = greeting::common_protocol(&headers);
         let _ = directory_headers::read_refusal(&headers);
+        if let Ok(Some(evidence)) = evidence_header::read(&headers) {
+            let mut again = HeaderMap::new();
+            evidence_header::write(&evidence, &mut again);
+            assert_eq!(evidence_header::read(&again), Ok(Some(evidence)));
+        }
         let Ok(greeting) = Greeting::read(&headers, US) else { return };
         if let Ok(Some(said)) = directory_headers::read(&headers, greeting.from) {
             let mut again = HeaderMap::new();

@@ -83,7 +83,7 @@ async fn members(config: &ProxyConfig) -> Result<Vec<String>, String> {
     loop {
         for peer in &config.peers {
             match members_request::send(peer, tls.as_ref()).await {
-                Ok(cluster) => {
+                Ok((cluster, _)) => {
                     let urls = cluster.members.into_iter().flat_map(|member| member.client_ur_ls);
                     let urls: Vec<String> = urls.collect();
                     if !urls.is_empty() {

@@ -167,12 +167,6 @@ pub fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// Makes an empty file, whose name notes something. It survives a power cut.
-pub fn make_empty_file(path: &Path) -> io::Result<()> {
-    File::create(path)?.sync_all()?;
-    path.parent().map_or(Ok(()), sync_directory)
-}
-
 /// Removes a file, if there is one.
 pub fn remove_if_there(path: &Path) -> io::Result<()> {
     unless_missing(fs::remove_file(path))

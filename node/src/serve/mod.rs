@@ -52,7 +52,7 @@ use crate::serve::observe::systemd;
 use crate::serve::queues::answers::{AnswerQueue, Wakeup};
 use crate::serve::start::datadir::DataDir;
 use crate::serve::start::existing;
-use crate::serve::start::join::join;
+use crate::serve::start::join::{exit_when_rejected, join};
 use crate::serve::start::load::load_or_found;
 use crate::serve::start::others::NamedOthers;
 use crate::serve::start::publish::{publish, resign};
@@ -144,19 +144,18 @@ fn serve_on(runtimes: &Runtimes, config: &Config) -> Result<(), String> {
     let data = DataDir::open(&config.data_dir, config.wal_dir.as_deref())?;
     let doors = Doors { ports: &ports, runtimes, config, security: &security, data: &data };
     let state = load_or_found(config, &data, &NamedOthers { doors })?;
-    let version = state.store.version();
-    start::announce::identity(state.recovered.identity, &state.members, version);
-    let own = state.recovered.identity.member;
-    let others = state.members.iter().filter(|member| NodeId(member.id) != own);
+    let version = state.started.store.version();
+    start::announce::identity(state.started.wal.identity, &state.started.members, version);
+    let own = state.started.wal.identity.member;
+    let others = state.started.members.iter().filter(|member| NodeId(member.id) != own);
     let others: Vec<_> =
         others.map(|member| (NodeId(member.id), member.peer_ur_ls.clone())).collect();
     let security =
         security.complete(config, data.root(), others.iter().flat_map(|(_, urls)| urls.iter()))?;
     let peers = Arc::new(Peers::new(others, security.to_members.clone()));
-    let voters = state.voters.clone().map(|voters| {
-        let (sender, mut voters) = watch::channel(voters);
-        voters.mark_changed();
-        let cluster = state.recovered.identity.cluster;
+    let voters = state.started.voters.clone().map(|voters| {
+        let (sender, voters) = watch::channel(voters);
+        let cluster = state.started.wal.identity.cluster;
         runtimes.members.spawn(existing::follow_voters(Arc::clone(&peers), cluster, sender));
         voters
     });
@@ -166,6 +165,7 @@ fn serve_on(runtimes: &Runtimes, config: &Config) -> Result<(), String> {
     let (member, threads) = Threads::start(config, state, data.snap(), &peers, answers)?;
     let publish =
         publish(Arc::clone(&member), config.name.clone(), texts(&config.advertise_client));
+    runtimes.members.spawn(exit_when_rejected(Arc::clone(&member)));
     let acceptor = OnceJoined::default();
     let (joining, others) = (Arc::clone(&member), Arc::clone(&peers));
     let (once_joined, compared) = (Arc::clone(&acceptor), config.compared);

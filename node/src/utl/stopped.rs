@@ -19,9 +19,8 @@ use crate::serve::config::url::Url;
 use crate::serve::disk::make_directory;
 use crate::serve::start::datadir::DataDir;
 use crate::serve::start::founders::Founders;
-use crate::serve::start::key_space::{defragment_stopped, read_without_log};
-use crate::serve::start::load::read_stopped;
 use crate::serve::start::restored::{DRAFT, Target};
+use crate::serve::start::stopped::{defragment_stopped, read_stopped, read_without_log};
 
 /// Bytes of records that are written at once.
 const STEP: usize = 2 << 20;

@@ -102,6 +102,7 @@ mod shutdown;
 mod single;
 mod slow;
 mod snapshot;
+mod split_brain;
 mod systemd;
 mod tls;
 mod turnover;

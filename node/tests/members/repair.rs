@@ -289,7 +289,7 @@ async fn a_member_without_its_key_space_waits_for_one_that_is_far_enough() {
     members[2].start();
     wait("it to run", || {
         let log = members[2].log();
-        log.contains("this member votes as before, and gets the key space of another").then_some(())
+        log.contains("this member keeps voting, and fetches the keyspace from a peer").then_some(())
     });
     let reason =
         "this member cannot serve yet: its key space is damaged, and it needs that of another";

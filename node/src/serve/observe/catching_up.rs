@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   a follower gets a snapshot              threads/snapshots.rs --+
-//!   a member has lost its key space         start/repair.rs      --+--> CatchingUp
+//!   a member has lost its key space         start/load.rs      --+--> CatchingUp
 //! ```
 //! Not here: when the log has a line (core's `Download`), and what becomes of the state.
 

@@ -5,8 +5,8 @@
 //!     cluster-<id>-<number>   empty: whose this is; also beside the log
 //!     identity                which directory this is, and which ones the other members have
 //!     lock                    held exclusively while the process lives
-//!     forced, cut-off-ID      empty: see `alone.rs`
-//!     no-quota                empty: see `quota.rs`
+//!     forced, cut-off-ID      empty: see the core's `startup/markers.rs`
+//!     no-quota                empty: likewise
 //!     wal/                    the log: what the member promised; elsewhere with --wal-dir
 //!     store/                  fjall: the durable copy of the key space, behind the log
 //!     snap/                   received snapshots
@@ -19,7 +19,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::serve::disk::{make_directory, remove_if_there};
+use crate::serve::disk::make_directory;
 use crate::serve::room::measure;
 use crate::serve::start::foreign::refuse_foreign;
 use crate::serve::storage::{remove_tables, remove_unlisted};
@@ -108,12 +108,6 @@ impl DataDir {
     /// The log.
     pub fn wal(&self) -> PathBuf {
         self.wal.clone()
-    }
-
-    /// Removes the file of zeros that version 04b6cfd keeps beside the log.
-    pub fn remove_spare(&self) -> Result<(), String> {
-        let path = self.member.join("wal.spare");
-        remove_if_there(&path).map_err(|error| format!("cannot remove {}: {error}", path.display()))
     }
 
     /// Received snapshots.

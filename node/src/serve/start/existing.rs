@@ -15,14 +15,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::api::etcdserverpb::Member;
-use quorate_core::startup::{Search, SearchStep};
+use quorate_core::startup::{RunningCluster, Search, SearchStep};
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wal::Identity;
 use tokio::sync::watch::Sender;
 use tokio::time::sleep;
 
 use crate::peer::link::Peers;
-use crate::peer::members_request::{self, RunningCluster};
+use crate::peer::members_request;
 use crate::serve::config::url::{Url, same_places};
 use crate::serve::config::{Config, texts};
 use crate::serve::start::waiting::Waiting;
@@ -33,16 +33,8 @@ use crate::tls::client::Client;
 /// Between two questions about who counts.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// What is known of the cluster that a member joins.
-#[derive(Clone, Debug)]
-pub struct Joining {
-    /// Which member of which cluster this is.
-    pub identity: Identity,
-    /// All members, this one too.
-    pub members: Vec<Member>,
-    /// Those that count in quorums.
-    pub voters: BTreeSet<NodeId>,
-}
+/// This member's IDs, and the cluster that lists it.
+pub type Joining = (Identity, RunningCluster);
 
 /// Asks the other members until one of them lists this one.
 pub async fn find(
@@ -72,10 +64,10 @@ pub async fn find(
             SearchStep::Ask(place) => {
                 let url = others[place];
                 match members_request::send(url, tls).await {
-                    Ok(cluster) => {
-                        cluster.version.admit(version::RELEASE).map_err(|why| why.to_string())?;
-                        if let Some(joining) = joining(config, own, cluster) {
-                            return Ok(joining);
+                    Ok((cluster, cluster_version)) => {
+                        cluster_version.admit(version::RELEASE).map_err(|why| why.to_string())?;
+                        if let Some(own) = cluster.identify(own, |it| is_advertised(config, it)) {
+                            return Ok((own, cluster));
                         }
                         search.not_listed();
                     }
@@ -116,7 +108,7 @@ pub async fn follow_voters(peers: Arc<Peers>, own: ClusterId, told: Sender<BTree
         let urls: Vec<String> = peers.links().values().flat_map(|link| link.urls()).collect();
         for url in urls.iter().filter_map(|url| url.parse().ok()) {
             // The address of a member that is down may belong to another cluster by now.
-            if let Ok(cluster) = members_request::send(&url, peers.tls()).await
+            if let Ok((cluster, _)) = members_request::send(&url, peers.tls()).await
                 && cluster.id == own
             {
                 told.send_if_modified(|voters| {
@@ -134,15 +126,8 @@ pub fn others(config: &Config) -> Vec<&Url> {
     others.flat_map(|(_, urls)| urls).collect()
 }
 
-fn joining(config: &Config, own: Option<Identity>, cluster: RunningCluster) -> Option<Joining> {
-    let RunningCluster { id: cluster, members, voters, .. } = cluster;
-    let is_own = |member: &&Member| {
-        if let Some(own) = own {
-            return (own.cluster, own.member) == (cluster, NodeId(member.id));
-        }
-        let urls: Vec<Url> = member.peer_ur_ls.iter().filter_map(|url| url.parse().ok()).collect();
-        same_places(&urls, &config.advertise_peer)
-    };
-    let member = NodeId(members.iter().find(is_own)?.id);
-    Some(Joining { identity: Identity { cluster, member }, members, voters })
+/// Whether a member has the peer URLs that the flags advertise.
+pub fn is_advertised(config: &Config, member: &Member) -> bool {
+    let urls: Vec<Url> = member.peer_ur_ls.iter().filter_map(|url| url.parse().ok()).collect();
+    same_places(&urls, &config.advertise_peer)
 }

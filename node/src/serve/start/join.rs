@@ -1,19 +1,15 @@
-//! A member with a new data directory asks the others whether it may join, and only then connects
-//! to them. From then on its connections follow the list of members.
+//! Drives the core's `Admission`, and then keeps the peer connections in step with the member list.
 //!
-//! Until then it treats its clients as a member without a leader does, and answers the join
-//! requests of others.
-//!
-//! Not here: whom it asks and when, and what is decided (core's `startup/`).
+//! Until a member is admitted, its clients wait as they do for any member that is not ready.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::startup::{self, Input, Newcomer, Output, Verdict};
+use quorate_core::startup::{self, Input, Newcomer};
 use quorate_core::types::{NodeId, Ticks};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::peer::acceptor::Acceptor;
 use crate::peer::greeting::OTHER_CLUSTER;
@@ -28,6 +24,8 @@ use crate::serve::threads::consensus::TICK;
 const STEP: Ticks = Ticks(5);
 /// If joining takes longer, the log says which members it waits for.
 const SILENCE: Duration = Duration::from_secs(2);
+/// How long a rejected member waits for its handshake response to leave before it exits.
+const LAST_RESPONSE: Duration = Duration::from_millis(50);
 
 /// Joins, unless the member has joined in an earlier start; then keeps connections to the other members,
 /// for as long as the runtime runs.
@@ -39,13 +37,13 @@ pub async fn join(
     acceptor: OnceJoined,
     voters: Option<watch::Receiver<BTreeSet<NodeId>>>,
 ) {
-    if member.directory.has_joined() {
-        drop(voters); // Or they would be asked for each second, for ever.
-    } else {
-        ask_others(&member.directory, &peers, voters).await;
-        member.directory.join();
+    let connect =
+        || acceptor.get_or_init(|| Acceptor::new(Arc::clone(&member), Arc::clone(&peers)));
+    if member.directory.introduce().joined {
+        connect(); // A sole voter dials its learners while it listens.
     }
-    let accepting = acceptor.get_or_init(|| Acceptor::new(Arc::clone(&member), peers));
+    wait_for_admission(&member.directory, &peers, voters).await;
+    let accepting = connect();
     loop {
         member.members_changed.notified().await;
         member.store_is_free().await;
@@ -53,51 +51,50 @@ pub async fn join(
     }
 }
 
-/// Asks the other members until this one may join. If it must not, the process ends.
-async fn ask_others(
+/// Stops serving and exits as soon as this member is rejected.
+pub async fn exit_when_rejected(member: Arc<Member>) {
+    let rejection = member.directory.rejected().await;
+    member.waiters.stop();
+    sleep(LAST_RESPONSE).await;
+    member.directory.exit(rejection);
+}
+
+async fn wait_for_admission(
     directory: &Arc<DirectoryIdentity>,
     peers: &Arc<Peers>,
     mut voters: Option<watch::Receiver<BTreeSet<NodeId>>>,
 ) {
-    let mut newcomer = match &voters {
-        Some(_) => Newcomer::added(),
-        None => Newcomer::new(peers.links().keys().copied()),
-    };
     let (answers, mut answered) = mpsc::unbounded_channel();
     let mut clock = interval(TICK * u32::try_from(STEP.0).unwrap_or(1));
-    let mut out = Vec::new();
+    // Time in which this thread did not run is not time in which it listened.
+    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut elapsed = Ticks(0); // The first tick is immediate.
     let mut log = JoinLog::new();
-    while newcomer.verdict().is_none() {
+    while !directory.is_admitted() {
         let input = tokio::select! {
             _ = clock.tick() => match &mut voters {
                 Some(voters) if voters.has_changed().unwrap_or(false) => {
                     Input::Voters(voters.borrow_and_update().clone())
                 }
-                Some(_) | None => Input::Tick(STEP),
+                Some(_) | None => Input::Tick(std::mem::replace(&mut elapsed, STEP)),
             },
             Some((peer, answer)) = answered.recv() => log.note(peer, answer),
         };
-        newcomer.step(input, &mut out);
-        for output in out.drain(..) {
-            match output {
-                Output::Ask(peer) => {
-                    let (directory, peers) = (Arc::clone(directory), Arc::clone(peers));
-                    let answers = answers.clone();
-                    tokio::spawn(async move {
-                        // An error: the decision has fallen without this answer.
-                        let urls = peers.urls(peer).unwrap_or_default();
-                        let place = (&urls[..], peers.tls());
-                        let answer = join_request::send(place, peer, &directory).await;
-                        let _ = answers.send((peer, answer));
-                    });
-                }
-                Output::Decided(verdict) => tracing::debug!("{verdict:?}: {newcomer:?}"),
-            }
+        let asked = directory.with(|admission| {
+            let asked = admission.step(input);
+            admission.newcomer().inspect(|newcomer| log.warn_if_slow(newcomer));
+            asked
+        });
+        for peer in asked {
+            let (directory, peers, answers) =
+                (Arc::clone(directory), Arc::clone(peers), answers.clone());
+            tokio::spawn(async move {
+                let urls = peers.urls(peer).unwrap_or_default();
+                let answer = join_request::send((&urls, peers.tls()), peer, &directory).await;
+                // An error: the decision was made without this response.
+                let _ = answers.send((peer, answer));
+            });
         }
-        log.warn_if_slow(&newcomer);
-    }
-    if let Some(Verdict::Refuse(why)) = newcomer.verdict() {
-        directory.give_up(&newcomer.opponents().collect::<Vec<_>>(), why);
     }
 }
 

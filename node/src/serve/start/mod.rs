@@ -5,43 +5,36 @@
 //!   descriptors.rs         raises the limit of open files
 //!   datadir.rs             locks the data directory        foreign.rs  refuses other servers' data
 //!   security.rs            reads certificates, or makes them
-//!   load.rs                founds a cluster, or reads the member's state       ids.rs  whose it is
-//!   key_space.rs           finds the key space              member_list.rs  finds the members
-//!   founders.rs            the founding members, as flags name them
-//!   existing.rs            finds a running cluster that this member was added to
-//!   owner.rs               refuses a log that does not belong to the key space
-//!   mend.rs                mends a damaged log
-//!   repair.rs              replaces a damaged key space     others.rs  asks other members for that
-//!   waiting.rs             what clients are told while a start waits for other members
-//!   alone.rs               lets a member go on without the others
-//!   quota.rs               lets data that begins above the usual quota go on without one
-//!   restored.rs            makes the data directory of a member that goes on from a backup
-//!   directory_identity.rs  which directory this is, and which ones the other members have
-//!   join.rs                asks the other members, if the directory is new
-//!   publish.rs             makes name and URLs known; at the end hands leadership over
+//!   load.rs                drives the startup planner      files.rs    executes its operations
+//!   founders.rs, ids.rs    the initial members and their IDs, from the flags
+//!   existing.rs, others.rs ask the peers for the running cluster
+//!   waiting.rs             what clients get while a startup waits for peers
+//!   ignored_flags.rs       logs the flags that the data overrides
+//!   join.rs                drives the admission            directory_identity.rs  persists it
+//!   rejection.rs           how a stale member exits
+//!   publish.rs             publishes name and URLs; transfers leadership before an exit
+//!   restored.rs            makes a data directory from a backup
+//!   stopped.rs             reads or defragments the directory of a stopped member
 //! ```
 //!
-//! Not here: what a member with a new directory may do (core's `startup/`), the threads.
+//! The decisions are in the core's `startup/`.
 
-pub mod alone;
 pub mod announce;
 pub mod datadir;
 pub mod descriptors;
 pub mod directory_identity;
 pub mod existing;
+mod files;
 pub mod foreign;
 pub mod founders;
 pub mod ids;
+mod ignored_flags;
 pub mod join;
-pub mod key_space;
 pub mod load;
-pub mod member_list;
-pub mod mend;
 pub mod others;
-pub mod owner;
 pub mod publish;
-pub mod quota;
-pub mod repair;
+mod rejection;
 pub mod restored;
 pub mod security;
+pub mod stopped;
 pub mod waiting;

@@ -15,6 +15,7 @@ use std::fs;
 use std::io;
 use std::path::{self, Path, PathBuf};
 
+use quorate_core::startup::Markers;
 use quorate_core::store::{RESTORED, Store};
 use quorate_core::wal::{Identity, Wal};
 
@@ -22,9 +23,9 @@ use super::datadir::LOST_AND_FOUND;
 use super::founders::Founders;
 use super::ids::restored_cluster_id;
 use super::load::LAYOUT;
-use super::owner;
 use crate::serve::disk::{Disk, make_directory, remove_all_if_there, sync_directory};
 use crate::serve::storage::Storage;
+use crate::serve::threads::fresh;
 
 /// What `member` is called until it is whole.
 pub const DRAFT: &str = "member.new";
@@ -96,10 +97,12 @@ impl Target {
             make_directory(directory).map_err(|error| failed(directory, &error))?;
         }
         Storage::create(&rows, identity.cluster, store).map_err(|error| failed(&rows, &error))?;
-        let (mut plan, mut disk) = (Vec::new(), Disk::new(&wal));
+        let marker = Markers::of_restored(identity.cluster, fresh());
+        let mut plan = marker.clone();
         Wal::create_behind(identity, LAYOUT, RESTORED, &mut plan);
-        plan.iter().try_for_each(|op| disk.execute(op)).map_err(|error| error.to_string())?;
-        owner::note_restored([&draft, &wal], identity.cluster)?;
+        for (mut disk, ops) in [(Disk::new(&wal), plan), (Disk::new(&draft), marker)] {
+            ops.iter().try_for_each(|op| disk.execute(op)).map_err(|error| error.to_string())?;
+        }
         let synced = sync_directory(&draft).and_then(|()| fs::rename(&draft, &member));
         let synced = synced.and_then(|()| sync_directory(&self.data));
         synced.map_err(|error| failed(&member, &error))

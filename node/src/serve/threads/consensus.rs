@@ -159,7 +159,8 @@ impl Driver {
         let mut inputs = std::mem::take(&mut self.inputs);
         let state = member.inbox.take_present(&mut inputs, batched);
         self.count_time(member, elapsed);
-        inputs.extend(elapsed.map(Input::Tick));
+        // Without ticks, a sole voter does not campaign.
+        inputs.extend(elapsed.filter(|_| member.directory.is_admitted()).map(Input::Tick));
         log_inputs(&inputs);
         self.gathering.note_inputs(&inputs);
         let received = Load::received(&inputs);

@@ -29,9 +29,11 @@ use std::time::Instant;
 use quorate_core::actors::{self, Consensus};
 use quorate_core::member::{Config as MemberConfig, FORWARDS, Input};
 use quorate_core::raft::{RETENTION_BYTES, WINDOW_BYTES};
+use quorate_core::snap::SnapshotFiles;
 use quorate_core::snapshotter::Snapshotter;
+use quorate_core::startup::Started;
 use quorate_core::store::Image;
-use quorate_core::types::{Index, NodeId, Ticks};
+use quorate_core::types::{Index, Ticks};
 use quorate_core::wal::{Identity, Wal};
 
 use crate::auth::Authenticator;
@@ -85,30 +87,17 @@ impl Threads {
         let boot = fresh();
         let settings = settings(config, &state, boot);
         let hub = hub::settings(
-            state.recovered.identity,
+            state.started.wal.identity,
             config.watch_progress,
             config.election,
             config.requests.message_bytes(),
             fresh(),
         );
-        let own = state.recovered.identity.member;
-        let others = state.members.iter().map(|member| NodeId(member.id));
-        let others = others.filter(|member| *member != own).collect();
-        let lacks_store = state.lacks_store;
-        let givers = lacks_store.then_some(others);
-        let DurableState {
-            mut recovered,
-            store,
-            storage,
-            disk,
-            snap: files,
-            snapshot_files,
-            directory,
-            quota,
-            ..
-        } = state;
+        let DurableState { started, storage, disk, snap: files, directory } = state;
+        let givers = started.keyspace_sources();
+        let Started { wal: mut recovered, store, lacks_store, quota, .. } = started;
         let identity = recovered.identity;
-        let snapshotter = Snapshotter::new(identity, PART_BYTES, snapshot_files, None);
+        let snapshotter = Snapshotter::new(identity, PART_BYTES, SnapshotFiles::default(), None);
         let loaded = store.applied().index;
         let consensus = actors::start(settings, &mut recovered, &store, givers)?;
         let consensus = Consensus::new(consensus);
@@ -247,7 +236,7 @@ impl Parts {
 }
 
 fn settings(config: &Config, state: &DurableState, boot: u64) -> MemberConfig {
-    let Identity { cluster, member } = state.recovered.identity;
+    let Identity { cluster, member } = state.started.wal.identity;
     MemberConfig {
         id: member,
         cluster,

@@ -211,7 +211,7 @@ impl Server {
     }
 
     /// The same with a command that wraps [`Self::command`].
-    pub fn run_command(&mut self, command: Command) {
+    pub fn run_command(&mut self, mut command: Command) {
         fs::remove_file(&self.log).ok();
         self.start_with(&mut command);
         self.wait_ready();

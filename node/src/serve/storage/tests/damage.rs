@@ -19,6 +19,7 @@ use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::request;
 use quorate_core::snap::file_name;
+use quorate_core::startup::{RunningCluster, Started};
 use quorate_core::store::{Image, Store};
 use quorate_core::types::{Index, LogId, Term};
 use quorate_core::wal::{Identity, Recovered, Wal, Write};
@@ -31,9 +32,9 @@ use crate::serve::config::{self, Config, Task};
 use crate::serve::disk::Disk;
 use crate::serve::start::datadir::DataDir;
 use crate::serve::start::existing::Joining;
-use crate::serve::start::key_space::defragment_stopped;
 use crate::serve::start::load::{DurableState, LAYOUT, load_or_found};
 use crate::serve::start::others::Others;
+use crate::serve::start::stopped::defragment_stopped;
 
 const SEED: u64 = 11;
 /// Entries before the log's head goes, and at the end.
@@ -68,15 +69,15 @@ impl Others for Given {
     fn find(&self, own: Option<Identity>, _: &str) -> Result<Joining, String> {
         let (identity, store) = self.clone().ok_or("there is no other member")?;
         assert_eq!(own, Some(identity));
-        let voters = store.configuration().voters.clone();
-        Ok(Joining { identity, members: store.members().to_vec(), voters })
+        Ok((identity, RunningCluster::of(identity.cluster, &store).unwrap()))
     }
 }
 
 impl Member {
     fn found(root: &Path, data: &DataDir) -> Self {
-        let DurableState { recovered, mut store, storage, disk, .. } =
-            load_or_found(&config(root), data, &Given::None).unwrap();
+        let DurableState {
+            started: Started { wal: recovered, mut store, .. }, storage, disk, ..
+        } = load_or_found(&config(root), data, &Given::None).unwrap();
         let mut image = Image::new(None);
         recovered.entries.iter().for_each(|entry| image.push(store.apply(from_ref(entry)).rows));
         Self { recovered, store, storage, disk, image, writes: 0 }
@@ -153,8 +154,8 @@ fn killed(installing: bool) -> (TempDir, u64, Given) {
 /// The state that a start comes to, once all of the log is applied again.
 fn start(root: &Path, others: &Given) -> Result<u64, String> {
     let data = DataDir::open(root, None)?;
-    let DurableState { recovered, mut store, lacks_store, .. } =
-        load_or_found(&config(root), &data, others)?;
+    let Started { wal: recovered, mut store, lacks_store, .. } =
+        load_or_found(&config(root), &data, others)?.started;
     if let Some((_, given)) = others.as_ref().filter(|_| lacks_store) {
         assert!(given.applied().index >= recovered.base.index, "a state that is of no use");
         store = given.clone();
@@ -179,7 +180,7 @@ fn an_added_member_that_its_own_log_does_not_list_asks_the_others() {
     Wal::create(identity, LAYOUT, founding, &mut plan);
     plan.iter().for_each(|op| disk.execute(op).unwrap());
     let state = load_or_found(&config(&root), &data, &given).unwrap();
-    assert_eq!(state.members, store.members());
+    assert_eq!(state.started.members, store.members());
 }
 
 #[derive(Debug)]
@@ -374,7 +375,7 @@ fn a_snapshot_that_cannot_be_read_is_not_given_up_like_one_that_is_cut_short() {
     let file = root.join("member/snap").join(file);
     let lacks_store = || {
         let data = DataDir::open(&root, None)?;
-        load_or_found(&config(&root), &data, &given).map(|state| state.lacks_store)
+        load_or_found(&config(&root), &data, &given).map(|state| state.started.lacks_store)
     };
     fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
     assert!(lacks_store().unwrap_err().contains("nothing was changed"));
@@ -391,7 +392,7 @@ fn a_new_cluster_that_was_forced_earlier_keeps_no_key_space_from_being_replaced(
     let config = Config { force_new_cluster: true, ..*config(&root) };
     let asks_others = || {
         let data = DataDir::open(&root, None)?;
-        load_or_found(&config, &data, &given).map(|state| state.lacks_store)
+        load_or_found(&config, &data, &given).map(|state| state.started.lacks_store)
     };
     assert!(asks_others().unwrap_err().contains("restore a backup"));
     File::create(root.join("member/forced")).unwrap();

@@ -1,0 +1,142 @@
+//! A cluster grown from one member, as kubeadm does it. The first member's `--initial-cluster`
+//! names only itself, so a stale data directory makes it the sole voter again.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::common::cluster::{assert_equal, put_somehow, start_all, started};
+use crate::common::{Server, files, wait};
+use crate::directories::copy_all;
+use crate::membership::{ctl, grow, id_of};
+
+fn first() -> Vec<Server> {
+    let mut members = vec![Server::single()];
+    members[0].run();
+    members
+}
+
+/// Adds two members, and kills the first one once both are voters. Returns its ID.
+async fn grow_and_kill_first(members: &mut Vec<Server>) -> String {
+    grow(members, "b", "");
+    grow(members, "c", "");
+    // Only a voter can become the leader.
+    for at in [1, 2] {
+        let target = u64::from_str_radix(&id_of(&members[at]).await, 16).unwrap();
+        let body = format!("{{\"targetID\":\"{target}\"}}");
+        let transfers =
+            |via: &Server| via.post("/v3/maintenance/transfer-leadership", &body).0 == 200;
+        wait("a leadership transfer", || members.iter().any(transfers).then_some(()));
+    }
+    put_somehow(&members[2].client().await, "balance", "100").await;
+    assert_equal(members).await;
+    let id = id_of(&members[0]).await;
+    members[0].kill();
+    id
+}
+
+fn copy_of(member: &Server) -> PathBuf {
+    let copy = member.data.with_extension("copy");
+    copy_all(&member.data, &copy);
+    copy
+}
+
+fn put_back(copy: &Path, member: &Server) {
+    fs::remove_dir_all(&member.data).and_then(|()| fs::rename(copy, &member.data)).unwrap();
+}
+
+/// The first member exits, its peers keep serving, and it stays rejected without them.
+async fn assert_rejected(members: &mut [Server], id: &str, cause: &str) {
+    let check = |(code, text): (Option<i32>, String)| {
+        assert_eq!(code, Some(1), "{text}");
+        for part in [cause, &format!("member remove {id}"), "member add m0"] {
+            assert!(text.contains(part), "{part} is not in {text}");
+        }
+    };
+    check(members[0].refused());
+    let client = members[1].client().await;
+    put_somehow(&client, "later", "value").await;
+    assert_eq!(client.get("balance").await.unwrap().as_deref(), Some("100"));
+    members[1..].iter_mut().for_each(Server::kill);
+    let before = files(&members[0].data);
+    check(members[0].refused());
+    assert_eq!(files(&members[0].data), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_first_member_is_rejected() {
+    let mut members = first();
+    let id = grow_and_kill_first(&mut members).await;
+    fs::remove_dir_all(&members[0].data).unwrap();
+    assert_rejected(&mut members, &id, "is not the data directory").await;
+    let learned = |peer: &Server| peer.log().contains("is known here with another data directory");
+    assert!(members[1..].iter().any(learned), "{}", members[1].log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_member_that_was_replaced_cannot_bootstrap_with_its_old_flags() {
+    let mut members = first();
+    let id = grow_and_kill_first(&mut members).await;
+    ctl(&members, &format!("member remove {id}"));
+    ctl(&members, &format!("member add m0 --learner --peer-urls={}", members[0].peer_url));
+    fs::remove_dir_all(&members[0].data).unwrap();
+    assert_rejected(&mut members, &id, "--initial-cluster-state existing").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disk_snapshot_from_before_the_growth_is_rejected_until_it_is_forced() {
+    let mut members = first();
+    members[0].client().await.put("balance", "1").await.unwrap();
+    members[0].signal("STOP");
+    let copy = copy_of(&members[0]);
+    members[0].signal("CONT");
+    let id = grow_and_kill_first(&mut members).await;
+    put_back(&copy, &members[0]);
+    assert_rejected(&mut members, &id, "is an older copy").await;
+    let mut last = members.remove(0).with("--force-new-cluster");
+    last.run();
+    assert_eq!(last.client().await.get("balance").await.unwrap().as_deref(), Some("1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stale_member_that_started_alone_exits_when_its_peers_return() {
+    let mut members = first();
+    members[0].kill();
+    let copy = copy_of(&members[0]);
+    members[0].run();
+    let id = grow_and_kill_first(&mut members).await;
+    members[1..].iter_mut().for_each(Server::kill);
+    put_back(&copy, &members[0]);
+    members[0].run();
+    start_all(&mut members[1..]);
+    assert_eq!(members[0].end().code(), Some(1), "{}", members[0].log());
+    assert_rejected(&mut members, &id, "is an older copy").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_of_an_earlier_cluster_with_the_same_ids_stops_no_healthy_member() {
+    let mut members = started(&[]);
+    members.iter_mut().for_each(Server::kill);
+    let copy = copy_of(&members[0]);
+    members.iter().for_each(|member| fs::remove_dir_all(&member.data).unwrap());
+    start_all(&mut members);
+    put_somehow(&members[1].client().await, "balance", "100").await;
+    let id = id_of(&members[0]).await;
+    members[0].kill();
+    put_back(&copy, &members[0]);
+    assert_rejected(&mut members, &id, "is not the data directory").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_cluster_can_be_forced_again_after_a_start_without_the_flag() {
+    let mut members = first();
+    for _ in 0..2 {
+        grow(&mut members, "lost", "");
+        members.iter_mut().for_each(Server::kill);
+        members = vec![members.remove(0).with("--force-new-cluster")];
+        members[0].run();
+        assert_eq!(ctl(&members, "member list").lines().count(), 1);
+        members[0].kill();
+        members = vec![members.remove(0).without("--force-new-cluster")];
+        members[0].run();
+    }
+}
