@@ -141,7 +141,7 @@ impl Server {
 
     /// The same without the flag of this name.
     pub fn without(mut self, name: &str) -> Self {
-        self.flags.retain(|flag| flag.split_once('=').is_none_or(|(other, _)| other != name));
+        self.flags.retain(|flag| flag.split('=').next() != Some(name));
         self
     }
 
