@@ -107,7 +107,9 @@ mod tests {
     fn either_disk_limits_writes_with_or_without_a_quota() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
-        let storage = Recovery::read(&path.join("store")).unwrap().open().unwrap();
+        let backend = path.join("store");
+        std::fs::create_dir(&backend).unwrap();
+        let storage = Recovery::read(&backend).unwrap().open().unwrap();
         let (store, member) = (Store::new(), NodeId(1));
         let empty = DiskRoom { size: 1 << 40, free: 1 << 40, merging: 0 };
         let full = DiskRoom { free: 1 << 20, ..empty };
