@@ -100,7 +100,11 @@ async fn put_all(
 /// "internal error", where others call again by themselves.
 fn has_closed(status: &tonic::Status) -> bool {
     let is_over = format!("{status:?}").contains("GoAway(b\"\", NO_ERROR");
-    is_over || (status.code() == Code::Unknown && status.message().contains("transport"))
+    // hyper cancels a request that it had not yet sent when the connection closed.
+    let is_unsent = format!("{status:?}").contains("hyper::Error(Canceled");
+    is_over
+        || is_unsent
+        || (status.code() == Code::Unknown && status.message().contains("transport"))
 }
 
 /// One member becomes three, each of them is replaced, and then there is one again. Clients write all
