@@ -80,9 +80,10 @@ async fn a_renewed_certificate_cannot_give_a_proxy_a_user() {
     let client = Client::connect(&proxy.url()).await;
     assert_eq!(client.get("k").await.unwrap_err().message(), "etcdserver: user name is empty");
     ca.issue_as("proxy", params("root", &[]));
-    server.kill();
-    server.run();
     wait("the proxy to reject its new certificate", || {
+        // The proxy checks its files only when it connects, and at most once a second.
+        server.kill();
+        server.run();
         let (code, text) = ca.ctl(&QUORATE, &proxy.url(), None, "get k");
         assert_ne!(code, Some(0), "{text}");
         proxy.log().contains("Common Name (root)").then_some(())
