@@ -29,8 +29,13 @@ pub fn is_unanswered(status: &Status) -> bool {
     status.code() == Code::Unavailable || status.source().is_some()
 }
 
-/// Whether the member guarantees that it did not process the request (RFC 9113 §8.7).
+/// Whether the request was never sent, or the member guarantees that it did not process it
+/// (RFC 9113 §8.7).
 pub fn is_unprocessed(status: &Status) -> bool {
+    // `hyper` cancels the requests that are still queued when their connection closes.
+    if cause_of::<hyper::Error>(status).is_some_and(hyper::Error::is_canceled) {
+        return true;
+    }
     cause_of::<h2::Error>(status).is_some_and(|error| match error.reason() {
         Some(h2::Reason::REFUSED_STREAM) => true,
         // `h2` reports a graceful GOAWAY only to the streams that the server did not accept.

@@ -369,10 +369,8 @@ fn trouble(status: &Status) -> Option<Trouble> {
     if has_cause::<TimeoutExpired>(status) {
         return None;
     }
-    let is_unsent = has_cause::<ConnectError>(status)
-        || is_unprocessed(status)
-        || is_of_learner(status)
-        || cause_of::<hyper::Error>(status).is_some_and(hyper::Error::is_canceled);
+    let is_unsent =
+        has_cause::<ConnectError>(status) || is_unprocessed(status) || is_of_learner(status);
     if is_unsent {
         Some(Trouble::Unsent)
     } else if status.source().is_some() {
