@@ -15,7 +15,7 @@ use quorate_core::api::etcdserverpb::{
     HashKvRequest, LeaseKeepAliveRequest, RangeRequest, StatusRequest,
 };
 
-/// Metrics of etcd that are not here, by how they begin: docs/operations.md says why.
+/// Metrics of etcd that are not here, by how they begin: docs/limitations.md lists them.
 const LEFT_OUT: [&str; 11] = [
     "go_",
     "etcd_server_go_version",

@@ -1,4 +1,4 @@
-//! Runs every command of docs/operations.md, in the order of the page.
+//! Runs every command of the operator guides in [`PAGES`], in order, on one cluster.
 //!
 //! ```text
 //!   ```console     $ command   is run, and must succeed; what it shows is an example
@@ -13,7 +13,8 @@ use crate::common::etcd::is_installed;
 use crate::common::ports::free_port;
 use crate::common::{ended, quorate};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations.md");
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
+const PAGES: [&str; 3] = ["operations.md", "membership.md", "backup.md"];
 
 /// What must have happened before the first command that has these words.
 const BEFORE: [(&str, &str); 4] = [
@@ -55,8 +56,8 @@ fn every_command_of_the_page_about_operations_works() {
     if !is_installed("every_command_of_the_page_about_operations_works") {
         return;
     }
-    let page = fs::read_to_string(PAGE).unwrap();
-    let commands = commands(&page);
+    let pages = PAGES.map(|page| fs::read_to_string(format!("{DOCS}/{page}")).unwrap());
+    let commands = commands(&pages.concat());
     assert!(commands.len() > 15, "{commands:?}");
     let mut script =
         String::from("set -eu\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n");
