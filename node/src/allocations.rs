@@ -1,34 +1,29 @@
 //! Counts allocations, for `make counts`. Only builds with debug assertions have it, and what is
 //! released has none.
 //!
-//! The count is on the metrics page (`serve/observe/metrics/process.rs`).
+//! The count is on the metrics page (`node/common/src/metrics/process.rs`).
 
 use std::alloc::{GlobalAlloc, Layout};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use mimalloc::MiMalloc;
+use quorate_common::metrics::process::ALLOCATIONS;
 
 #[global_allocator]
 static ALLOCATOR: Counted = Counted;
-static COUNT: AtomicU64 = AtomicU64::new(0);
 
 /// The allocator of the released server, counted.
 struct Counted;
 
-/// How often the process has taken memory, or changed the size of what it had.
-pub fn count() -> u64 {
-    COUNT.load(Ordering::Relaxed)
-}
-
 // SAFETY: every call goes to mimalloc unchanged. Counting takes no memory.
 unsafe impl GlobalAlloc for Counted {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        COUNT.fetch_add(1, Ordering::Relaxed);
+        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
         unsafe { MiMalloc.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        COUNT.fetch_add(1, Ordering::Relaxed);
+        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
         unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
@@ -37,7 +32,7 @@ unsafe impl GlobalAlloc for Counted {
     }
 
     unsafe fn realloc(&self, place: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        COUNT.fetch_add(1, Ordering::Relaxed);
+        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
         unsafe { MiMalloc.realloc(place, layout, size) }
     }
 }

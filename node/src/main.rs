@@ -1,10 +1,10 @@
 //! `quorate`: one binary, its subcommands, its names.
 //!
 //! ```text
-//! quorate [flags]        one member of a cluster (`serve/`)
-//! quorate ctl ...        the command-line client (`ctl/`), also when called as `etcdctl`
-//! quorate utl ...        tools for backups and stopped members (`utl/`), also when called as `etcdutl`
-//! quorate bench ...      the load generator (`bench/`)
+//! quorate [flags]        one member of a cluster (`server/`)
+//! quorate ctl ...        the command-line client (`cli/`), also when called as `etcdctl`
+//! quorate utl ...        tools for backups and stopped members (`cli/`), also when called as `etcdutl`
+//! quorate bench ...      the load generator (`cli/`)
 //! quorate gateway ...    forwards connections to members (`proxy/`)
 //! quorate grpc-proxy ..  forwards calls, and joins what can be joined (`proxy/`)
 //! ```
@@ -17,59 +17,21 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
 
-#[macro_use]
-mod stderr;
+use quorate_cli::{bench, ctl, utl};
 
-#[cfg(all(debug_assertions, not(test)))]
+#[cfg(debug_assertions)]
 mod allocations;
-mod auth;
-mod authority;
-mod bench;
-mod call;
-mod causes;
-mod codec;
-mod connections;
-mod ctl;
-mod discovery;
-mod executor;
-mod gateway;
-mod handshake;
-mod hosts;
-mod http;
-mod listener;
-mod messages;
-#[cfg(target_env = "gnu")]
-mod nss;
-mod peer;
-mod ports;
-mod procfs;
-mod proxy;
-mod received;
-mod rpc;
 mod serve;
-mod service;
-mod starting;
-mod stream;
-mod text_file;
-mod tls;
-mod utl;
-mod v2;
-mod wire;
 
 /// Requests are many small allocations on one thread that are freed on another. Builds without
 /// optimisation count them (`allocations.rs`).
-#[cfg(not(any(test, debug_assertions)))]
+#[cfg(not(debug_assertions))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Tests count how much a parser takes.
-#[cfg(test)]
-#[global_allocator]
-static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;
-
 fn main() -> ExitCode {
     #[cfg(target_env = "gnu")]
-    nss::disable_modules_if_static();
+    quorate_common::platform::nss::disable_modules_if_static();
     let arguments: Vec<OsString> = std::env::args_os().collect();
     let (program, rest) = match arguments.split_first() {
         Some((program, rest)) => (program.as_os_str(), rest),
@@ -77,7 +39,7 @@ fn main() -> ExitCode {
     };
     match tool(program, rest) {
         Some((run, rest)) => {
-            serve::allocator::allow_huge_pages(true);
+            quorate_server::internal::allow_huge_pages(true);
             run(rest)
         }
         None => serve::run(rest),
@@ -99,8 +61,8 @@ fn tool<'a>(program: &OsStr, line: &'a [OsString]) -> Option<(Run, &'a [OsString
         "ctl" => ctl::run,
         "utl" => utl::run,
         "bench" => bench::run,
-        "gateway" => proxy::gateway,
-        "grpc-proxy" => proxy::grpc_proxy,
+        "gateway" => quorate_proxy::gateway,
+        "grpc-proxy" => quorate_proxy::grpc_proxy,
         _ => return None,
     };
     Some((run, rest))

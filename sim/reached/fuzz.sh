@@ -14,12 +14,12 @@ cd "$(dirname "$0")/../.."
 
 # Each target is named where it is defined.
 defined() { grep -rhoE --include='*.rs' 'Fuzz::new\("[^"]+' "$@" | cut -d'"' -f2 | sort; }
-integration=$(defined core/tests jepsen-like-checks/tests sim/tests) unit=$(defined node/src)
+integration=$(defined core/tests jepsen-like-checks/tests sim/tests) unit=$(defined node/*/src)
 if [ -n "$target" ]; then
   integration=$(grep -xF -- "$target" <<<"$integration" || true)
   unit=$(grep -xF -- "$target" <<<"$unit" || true)
   if [ -z "$integration$unit" ]; then
-    echo "there is no target \"$target\", but: $(defined core/tests jepsen-like-checks/tests sim/tests node/src | xargs)" >&2
+    echo "there is no target \"$target\", but: $(defined core/tests jepsen-like-checks/tests sim/tests node/*/src | xargs)" >&2
     exit 2
   fi
 fi
@@ -30,8 +30,8 @@ fi
 
 export RUSTC_WORKSPACE_WRAPPER=$PWD/sim/reached/rustc.sh CARGO_TARGET_DIR=$PWD/target-reached
 export FUZZ_SECONDS=$time FUZZ_TARGET=$target FUZZ_INPUT=$input
-# The server's targets are in its program, all others in the crates' test programs. These are always
+# The server's targets are unit tests of its libraries, all others in the crates' test programs. These are always
 # built: then cargo selects the same features each time, and nothing is built twice.
 programs=(--test suite --test checks)
-[ -z "$unit" ] || programs+=(--bin quorate)
+[ -z "$unit" ] || programs+=(--lib)
 exec cargo test -q --workspace --no-fail-fast "${programs[@]}" -- fuzz_ --nocapture --test-threads="$(nproc)"

@@ -41,10 +41,7 @@ use etcdserverpb::lease_client::LeaseClient;
 use etcdserverpb::maintenance_client::MaintenanceClient;
 use ports::free_port;
 
-#[allow(missing_docs, unused_qualifications, clippy::all)]
-pub mod etcdserverpb {
-    tonic::include_proto!("etcdserverpb");
-}
+pub use quorate_common::grpc::stubs::etcdserverpb;
 
 /// How long anything may take that should happen soon. Test machines are slow and shared.
 pub const SOON: Duration = Duration::from_secs(30);

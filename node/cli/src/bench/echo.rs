@@ -1,0 +1,57 @@
+//! A gRPC server that answers puts and reads with a fixed answer and stores nothing.
+//!
+//! It uses the libraries of the real server in their usual way, with a task for each request. So a load
+//! against it shows what HTTP/2 and protobuf cost without `node/common/src/net/executor.rs` and `wire.rs`.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use quorate_common::grpc::stubs::etcdserverpb::kv_server::{Kv, KvServer};
+use quorate_core::api::etcdserverpb::{
+    PutRequest, PutResponse, RangeRequest, RangeResponse, ResponseHeader,
+};
+use quorate_core::api::mvccpb::KeyValue;
+use tonic::{Request, Response, Status};
+
+struct Echo {
+    value: Bytes,
+}
+
+/// Serves until the process ends.
+pub async fn serve(listen: SocketAddr, value_size: usize) -> Result<(), String> {
+    let echo = Echo { value: vec![b'v'; value_size].into() };
+    println!("echo server on {listen}, values of {value_size} bytes");
+    tonic::transport::Server::builder()
+        .tcp_nodelay(true)
+        .max_concurrent_streams(u32::MAX)
+        .serve(listen, KvServer::new(echo))
+        .await
+        .map_err(|why| format!("cannot serve on {listen}: {}", crate::bench::with_causes(&why)))
+}
+
+fn header() -> Option<ResponseHeader> {
+    Some(ResponseHeader { cluster_id: 1, member_id: 1, revision: 1_000_000, raft_term: 2 })
+}
+
+#[tonic::async_trait]
+impl Kv for Echo {
+    async fn put(&self, _: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        Ok(Response::new(PutResponse { header: header(), prev_kv: None }))
+    }
+
+    async fn range(
+        &self,
+        request: Request<RangeRequest>,
+    ) -> Result<Response<RangeResponse>, Status> {
+        let pair = KeyValue {
+            key: request.into_inner().key,
+            value: self.value.clone(),
+            create_revision: 1_000_000,
+            mod_revision: 1_000_000,
+            version: 1,
+            lease: 0,
+        };
+        let header = header();
+        Ok(Response::new(RangeResponse { header, kvs: vec![pair], more: false, count: 1 }))
+    }
+}

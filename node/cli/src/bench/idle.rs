@@ -1,0 +1,59 @@
+//! Connections that stay open beside a load and do nothing.
+//!
+//! Each has made one call. So the server has accepted it, and keeps whatever it keeps for a client
+//! that may come back.
+
+use super::access::Access;
+use super::request::{Keys, Kind, Requests};
+use super::wire::Connection;
+
+/// Opens so many, to the endpoints in turn. Dropping them closes them.
+pub async fn open(
+    endpoints: &[String],
+    access: &Access,
+    count: u32,
+) -> Result<Vec<Connection>, String> {
+    let kind = Kind::Range { serializable: true };
+    let read = Requests::new(kind, Keys { size: 1, space: 1, sequential: true }, 0).frame(0);
+    let mut open = Vec::with_capacity(count as usize);
+    for authority in endpoints.iter().cycle().take(count as usize) {
+        let mut connection = Connection::open(authority, kind.path(), access).await?;
+        let answer = connection.call(read.clone()).await;
+        answer.map_err(|why| format!("idle connection {}: {why}", open.len() + 1))?;
+        open.push(connection);
+    }
+    Ok(open)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{SocketAddr, TcpListener};
+
+    use super::*;
+    use crate::bench::echo;
+
+    fn free_address() -> SocketAddr {
+        TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+    }
+
+    #[tokio::test]
+    async fn each_has_made_a_call_and_stays_open() {
+        let address = free_address();
+        let server = tokio::spawn(echo::serve(address, 7));
+        let endpoints = [address.to_string()];
+        let idle = loop {
+            match open(&endpoints, &Access::default(), 3).await {
+                Ok(idle) => break idle,
+                Err(why) => assert!(!server.is_finished(), "{why}"),
+            }
+            tokio::task::yield_now().await;
+        };
+        assert_eq!(idle.len(), 3);
+        let kind = Kind::Range { serializable: true };
+        let read = Requests::new(kind, Keys { size: 1, space: 1, sequential: true }, 0).frame(0);
+        for mut connection in idle {
+            assert!(connection.call(read.clone()).await.is_ok());
+        }
+        server.abort();
+    }
+}

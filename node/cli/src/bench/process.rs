@@ -1,0 +1,52 @@
+//! What a process has used, as the kernel counts it in `/proc`.
+
+use std::fs;
+use std::time::Duration;
+
+use quorate_common::platform::procfs::{cpu, number_behind};
+
+/// CPU time and memory of some processes together.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Usage {
+    /// User and system time since they started.
+    pub cpu: Duration,
+    /// Resident memory, in KiB.
+    pub rss: u64,
+    /// The most that was ever resident, in KiB.
+    pub peak: u64,
+}
+
+impl Usage {
+    /// The sum over these processes.
+    pub fn of(pids: &[u32]) -> Result<Self, String> {
+        let mut sum = Self::default();
+        for pid in pids {
+            let gone = |why| format!("--pid {pid}: cannot read /proc/{pid}: {why}");
+            let stat = fs::read_to_string(format!("/proc/{pid}/stat")).map_err(gone)?;
+            let status = fs::read_to_string(format!("/proc/{pid}/status")).map_err(gone)?;
+            let cpu = cpu(&stat).ok_or_else(|| format!("--pid {pid}: unknown form of stat"))?;
+            sum.cpu += cpu;
+            // A process that has ended but was not waited for has no memory lines.
+            sum.rss += number_behind(&status, "VmRSS:").unwrap_or(0);
+            sum.peak += number_behind(&status, "VmHWM:").unwrap_or(0);
+        }
+        Ok(sum)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn this_process_is_resident() {
+        let usage = Usage::of(&[std::process::id()]).unwrap();
+        assert!(usage.rss > 0 && usage.peak >= usage.rss, "{usage:?}");
+    }
+
+    #[test]
+    fn an_unknown_process_is_an_error_that_names_it() {
+        let error = Usage::of(&[u32::MAX]).unwrap_err();
+        assert!(error.contains("4294967295"), "{error}");
+    }
+}

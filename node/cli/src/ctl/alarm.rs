@@ -1,0 +1,82 @@
+//! `alarm list`, `alarm disarm` and `defrag`: what an operator does when a member has no room.
+
+use std::io::Write;
+use std::time::Instant;
+
+use quorate_client::client::{Client, Repeat};
+use quorate_client::failure::{Exit, Failure};
+use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
+use quorate_common::{go, to_stderr};
+use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
+use quorate_core::api::etcdserverpb::{AlarmRequest, AlarmResponse, DefragmentRequest};
+
+use super::endpoint;
+use super::flags::Flags;
+use super::print::Printer;
+use super::settings::Settings;
+use super::user::texts;
+
+/// `alarm list`
+pub async fn list(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [] = texts(args, "alarm list command accepts no arguments")?;
+    let client = Client::new(settings)?;
+    printer.alarms(&ask(&client, AlarmRequest::default()).await?)
+}
+
+/// `alarm disarm`
+///
+/// Disarms all that are raised, and prints them in one answer, which has no header.
+pub async fn disarm(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [] = texts(args, "alarm disarm command accepts no arguments")?;
+    let client = Client::new(settings)?;
+    let mut disarmed = AlarmResponse::default();
+    for alarm in ask(&client, AlarmRequest::default()).await?.alarms {
+        let action = AlarmAction::Deactivate.into();
+        let request = AlarmRequest { action, member_id: alarm.member_id, alarm: alarm.alarm };
+        disarmed.alarms.extend(ask(&client, request).await?.alarms);
+    }
+    printer.alarms(&disarmed)
+}
+
+async fn ask(client: &Client, request: AlarmRequest) -> Result<AlarmResponse, Failure> {
+    // To disarm an alarm twice changes nothing.
+    let answer = client.call(Repeat::Harmless, |channel| async move {
+        MaintenanceClient::new(channel).alarm(request).await
+    });
+    answer.await
+}
+
+/// `defrag`
+pub async fn defragment(
+    flags: &Flags,
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let mut failed = false;
+    for endpoint in endpoint::endpoints(flags, settings).await? {
+        let begin = Instant::now();
+        let answer = Client::to(std::slice::from_ref(&endpoint), settings)?
+            .call(Repeat::Never, |channel| async move {
+                MaintenanceClient::new(channel).defragment(DefragmentRequest {}).await
+            })
+            .await;
+        let took = go::duration(begin.elapsed());
+        match answer {
+            Ok(_) => printer
+                .line(&format!("Finished defragmenting etcd member[{endpoint}]. took {took}"))?,
+            Err(Failure { text, .. }) => {
+                to_stderr!("Failed to defragment etcd member[{endpoint}]. took {took}. ({text})");
+                failed = true;
+            }
+        }
+    }
+    if failed { Err(Failure::silent(Exit::Error)) } else { Ok(()) }
+}

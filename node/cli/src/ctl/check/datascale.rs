@@ -1,0 +1,94 @@
+//! `check datascale`: how much memory a server takes for so many keys.
+
+use std::io::Write;
+use std::time::Duration;
+
+use quorate_client::failure::{Exit, Failure};
+
+use super::load::Load;
+use super::{Check, error_lines, memory};
+use crate::ctl::flags::{Flag, Flags};
+use crate::ctl::print::Printer;
+use crate::ctl::progress;
+use crate::ctl::settings::Settings;
+
+/// The flags of `check datascale`.
+pub static FLAGS: [Flag; 4] = crate::ctl::check::flags("/etcdctl-check-datascale/");
+
+/// Keys, and the clients that put them, for each load.
+const SIZES: [(u64, usize); 4] =
+    [(10_000, 50), (100_000, 200), (1_000_000, 500), (3_000_000, 1000)];
+
+/// Bytes of a key behind its prefix, and of a value.
+const KEY: usize = 512;
+const VALUE: usize = 512;
+
+/// Enough for the largest load at 1000 puts per second.
+const LONGEST: Duration = Duration::from_secs(3000);
+
+/// `check datascale`
+pub async fn check(
+    flags: &Flags,
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let (total, clients) = SIZES[crate::ctl::check::load_index(flags)?];
+    let check = Check::new(flags, settings, "").await?;
+    let before = measure(settings, "before", printer).await?;
+    printer.line(&format!(
+        "Start data scale check for work load [{total} key-value pairs, {} bytes per key-value, \
+         {clients} concurrent clients].",
+        KEY + VALUE
+    ))?;
+    let load = Load {
+        prefix: flags.text("prefix").to_owned(),
+        key_size: KEY,
+        value_size: VALUE,
+        clients,
+        total,
+        interval: Duration::ZERO,
+        duration: LONGEST,
+        ends_at_error: true,
+    };
+    let bar = progress::bar(total, "{bar:40} {pos}/{len} {per_sec} {eta}");
+    let outcome = load.run(&check.client, |done| bar.set_position(done)).await;
+    bar.finish_and_clear();
+    let after = measure(settings, "after", printer).await;
+    let revision = check.delete_keys().await?;
+    let (tally, after) = (outcome?.tally, after?);
+    check.compact(revision, printer).await?;
+    check.defragment(printer).await?;
+    let errors = error_lines(&tally);
+    for line in &errors {
+        printer.line(line)?;
+    }
+    if !errors.is_empty() {
+        return Err(Failure::silent(Exit::Error));
+    }
+    let done = tally.latencies.len();
+    if done < total {
+        let text = format!("the check has ended early, after {done} of {total} keys");
+        return Err(Failure::new(Exit::Error, text));
+    }
+    let used = (after - before) / f64::from(1 << 20);
+    printer.line(&format!("PASS: Approximate system memory used : {used:.2} MB."))
+}
+
+/// Reads the memory of the first endpoint. `when` says whether the keys are there yet.
+async fn measure(
+    settings: &Settings,
+    when: &str,
+    printer: &mut Printer<impl Write>,
+) -> Result<f64, Failure> {
+    match memory::of(&settings.endpoints[0], settings).await {
+        Ok(bytes) => Ok(bytes),
+        Err(why) => {
+            printer.line(&why)?;
+            printer.line(&format!(
+                "FAIL: Could not read {} {when} the put operations.",
+                memory::METRIC
+            ))?;
+            Err(Failure::silent(Exit::Error))
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! `check`: puts a known load on a cluster, judges how it copes, and removes the keys again.
+//!
+//! Reading order: [`load`] (the puts), [`perf`] and [`datascale`] (the commands), [`memory`].
+//!
+//! A check has an end whatever the cluster does: each request may take [`ANSWER`] only.
+//!
+//! **Departure**: an empty prefix is refused. All keys of the cluster would go with those of the
+//! check.
+
+pub mod datascale;
+mod load;
+mod memory;
+pub mod perf;
+
+use std::io::Write;
+use std::time::Duration;
+
+use quorate_client::client::{Client, Repeat, revision};
+use quorate_client::failure::{Exit, Failure};
+use quorate_common::go;
+use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
+use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
+use quorate_core::api::etcdserverpb::{
+    CompactionRequest, DefragmentRequest, DeleteRangeRequest, RangeRequest,
+};
+
+use super::flags::{Flag, Flags, Kind};
+use super::kv;
+use super::print::Printer;
+use super::settings::Settings;
+use crate::bench::load::Tally;
+
+/// How long one request may take.
+const ANSWER: Duration = Duration::from_secs(30);
+
+/// The names of the loads, from the smallest on.
+const LOADS: [[&str; 2]; 4] = [["s", "small"], ["m", "medium"], ["l", "large"], ["xl", "xLarge"]];
+
+/// The flags of a check that writes its keys below `prefix`.
+const fn flags(prefix: &'static str) -> [Flag; 4] {
+    [
+        Flag::switch("auto-compact", "give up the history afterwards"),
+        Flag::switch("auto-defrag", "give the room of the keys back to the disk afterwards"),
+        Flag::new("load", Kind::Text, "s", "how much: s (small), m (medium), l (large) or xl"),
+        Flag::new(
+            "prefix",
+            Kind::Text,
+            prefix,
+            "the beginning of the keys; there must be none yet",
+        ),
+    ]
+}
+
+/// A check on its cluster.
+struct Check<'a> {
+    client: Client,
+    flags: &'a Flags,
+    settings: &'a Settings,
+}
+
+impl<'a> Check<'a> {
+    /// Makes sure that the keys of the check are nobody else's. If they are, the advice to delete
+    /// them has this mark around it.
+    async fn new(flags: &'a Flags, settings: &'a Settings, mark: &str) -> Result<Self, Failure> {
+        let prefix = flags.text("prefix");
+        if prefix.is_empty() {
+            let text = "--prefix must not be empty: all keys that begin with it are deleted \
+                        afterwards";
+            return Err(Failure::new(Exit::Arguments, text));
+        }
+        let client = Client::new(settings)?;
+        let (key, range_end) = kv::prefix(prefix.as_bytes());
+        let request = RangeRequest { key, range_end, limit: 1, ..RangeRequest::default() };
+        if !kv::range(&client, request).await?.kvs.is_empty() {
+            let quoted = go::quote(prefix.as_bytes());
+            let advice = format!("{mark}etcdctl del --prefix {prefix}{mark}");
+            let text = format!("prefix {quoted} has keys. Delete with {advice} first");
+            return Err(Failure::new(Exit::Input, text));
+        }
+        Ok(Self { client: client.within(ANSWER), flags, settings })
+    }
+
+    /// Deletes the keys. Returns the revision of that.
+    async fn delete_keys(&self) -> Result<i64, Failure> {
+        let (key, range_end) = kv::prefix(self.flags.text("prefix").as_bytes());
+        let request = DeleteRangeRequest { key, range_end, prev_kv: false };
+        let answer = self.client.call(Repeat::Harmless, |channel| {
+            let request = request.clone();
+            async move { KvClient::new(channel).delete_range(request).await }
+        });
+        Ok(revision(answer.await?.header))
+    }
+
+    /// Gives up the history, if the flags ask for that.
+    async fn compact(
+        &self,
+        revision: i64,
+        printer: &mut Printer<impl Write>,
+    ) -> Result<(), Failure> {
+        if !self.flags.bool("auto-compact") {
+            return Ok(());
+        }
+        printer.line(&format!("Compacting with revision {revision}"))?;
+        let request = CompactionRequest { revision, physical: true };
+        let answer = self.client.call(Repeat::Never, |channel| async move {
+            KvClient::new(channel).compact(request).await
+        });
+        answer.await?;
+        printer.line(&format!("Compacted with revision {revision}"))
+    }
+
+    /// Gives the disk of each endpoint its room back, if the flags ask for that.
+    async fn defragment(&self, printer: &mut Printer<impl Write>) -> Result<(), Failure> {
+        if !self.flags.bool("auto-defrag") {
+            return Ok(());
+        }
+        for endpoint in &self.settings.endpoints {
+            let name = go::quote(endpoint.as_bytes());
+            printer.line(&format!("Defragmenting {name}"))?;
+            let client = Client::to(std::slice::from_ref(endpoint), self.settings)?.within(ANSWER);
+            let answer = client.call(Repeat::Never, |channel| async move {
+                MaintenanceClient::new(channel).defragment(DefragmentRequest {}).await
+            });
+            answer.await?;
+            printer.line(&format!("Defragmented {name}"))?;
+        }
+        Ok(())
+    }
+}
+
+/// The place of the load that the flags name, among [`LOADS`].
+fn load_index(flags: &Flags) -> Result<usize, Failure> {
+    let name = flags.text("load");
+    let place = LOADS.iter().position(|names| names.contains(&name));
+    place.ok_or_else(|| Failure::new(Exit::Feature, format!("unknown load option {name}")))
+}
+
+/// The lines about requests that failed; none if all were answered.
+fn error_lines(tally: &Tally) -> Vec<String> {
+    let title = (!tally.errors.is_empty()).then(|| "FAIL: too many errors".to_owned());
+    let errors = tally.errors.iter().map(|(text, count)| format!("FAIL: ERROR({text}) -> {count}"));
+    title.into_iter().chain(errors).collect()
+}

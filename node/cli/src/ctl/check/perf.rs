@@ -1,0 +1,120 @@
+//! `check perf`: a minute of puts at a fixed rate, and whether they were answered in time.
+
+use std::io::Write;
+use std::time::Duration;
+
+use quorate_client::failure::{Exit, Failure};
+
+use super::load::Load;
+use super::{Check, error_lines};
+use crate::bench::load::Outcome;
+use crate::ctl::flags::{Flag, Flags};
+use crate::ctl::print::Printer;
+use crate::ctl::progress;
+use crate::ctl::settings::Settings;
+
+/// The flags of `check perf`.
+pub static FLAGS: [Flag; 4] = crate::ctl::check::flags("/etcdctl-check-perf/");
+
+/// Puts per second, and the clients that make them, for each load.
+const RATES: [(u32, usize); 4] = [(150, 50), (1000, 200), (8000, 500), (15_000, 1000)];
+
+/// How long the load lasts.
+const DURATION: Duration = Duration::from_secs(60);
+
+/// What is good enough: this share of the rate, and these times in seconds.
+const SHARE: f64 = 0.9;
+const SLOWEST: f64 = 0.5;
+const DEVIATION: f64 = 0.1;
+
+/// `check perf`
+pub async fn check(
+    flags: &Flags,
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let (rate, clients) = RATES[crate::ctl::check::load_index(flags)?];
+    let check = Check::new(flags, settings, "'").await?;
+    let load = Load {
+        prefix: flags.text("prefix").to_owned(),
+        key_size: 256,
+        value_size: 1024,
+        clients,
+        total: u64::from(rate) * DURATION.as_secs(),
+        interval: Duration::from_secs(1) / rate,
+        duration: DURATION,
+        ends_at_error: false,
+    };
+    let bar = progress::bar(DURATION.as_secs(), "{bar:40} {pos}/{len} s");
+    let outcome = load.run(&check.client, |_| bar.set_position(bar.elapsed().as_secs())).await;
+    bar.finish_and_clear();
+    match check.delete_keys().await {
+        Ok(revision) => check.compact(revision, printer).await?,
+        Err(Failure { text, .. }) => {
+            printer.line(&format!("FAIL: Cleanup failed during key deletion: ERROR({text})"))?;
+        }
+    }
+    check.defragment(printer).await?;
+    let (lines, is_good) = verdict(&outcome?, rate);
+    for line in lines {
+        printer.line(&line)?;
+    }
+    if is_good { Ok(()) } else { Err(Failure::silent(Exit::Error)) }
+}
+
+/// The lines to be shown, and whether the cluster has passed.
+fn verdict(Outcome { tally, elapsed }: &Outcome, rate: u32) -> (Vec<String>, bool) {
+    let mut lines = error_lines(tally);
+    let throughput = tally.latencies.len() as f64 / elapsed.as_secs_f64();
+    let whole = throughput as u64 + 1;
+    let slowest = tally.latencies.max() as f64 / 1e6;
+    let deviation = tally.latencies.stdev() / 1e6;
+    let is_fast = throughput / f64::from(rate) > SHARE;
+    let is_good = lines.is_empty() && is_fast && slowest <= SLOWEST && deviation <= DEVIATION;
+    lines.push(if is_fast {
+        format!("PASS: Throughput is {whole} writes/s")
+    } else {
+        format!("FAIL: Throughput too low: {whole} writes/s")
+    });
+    lines.push(if slowest <= SLOWEST {
+        format!("PASS: Slowest request took {slowest:.6}s")
+    } else {
+        format!("Slowest request took too long: {slowest:.6}s")
+    });
+    lines.push(if deviation <= DEVIATION {
+        format!("PASS: Stddev is {deviation:.6}s")
+    } else {
+        format!("Stddev too high: {deviation:.6}s")
+    });
+    lines.push(if is_good { "PASS" } else { "FAIL" }.to_owned());
+    (lines, is_good)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bench::load::Tally;
+
+    fn verdict_of(latencies: &[(u64, u64)], error: Option<&str>) -> String {
+        let mut tally = Tally::new();
+        for (count, millis) in latencies {
+            (0..*count).for_each(|_| tally.answered(Duration::from_millis(*millis)));
+        }
+        error.into_iter().for_each(|text| tally.failed(text.to_owned()));
+        verdict(&Outcome { tally, elapsed: Duration::from_secs(10) }, 10).0.join("\n")
+    }
+
+    #[test]
+    fn each_figure_has_its_limit() {
+        assert_eq!(
+            verdict_of(&[(100, 1)], None),
+            "PASS: Throughput is 11 writes/s\nPASS: Slowest request took 0.001000s\n\
+             PASS: Stddev is 0.000000s\nPASS"
+        );
+        let slow = verdict_of(&[(45, 1), (45, 1001)], Some("lost"));
+        let expected = "FAIL: too many errors\nFAIL: ERROR(lost) -> 1\n\
+                        FAIL: Throughput too low: 10 writes/s\nSlowest request took too long: 1.00";
+        assert!(slow.starts_with(expected), "{slow}");
+        assert!(slow.contains("\nStddev too high: 0.5") && slow.ends_with("\nFAIL"), "{slow}");
+    }
+}

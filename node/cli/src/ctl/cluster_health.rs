@@ -1,0 +1,56 @@
+//! `cluster-health`, as the client of etcd's second API had it: old guides and scripts call it.
+//!
+//! ```text
+//!   member 8211f1d0f64f3269 is healthy: got healthy result from http://127.0.0.1:2379
+//!   cluster is healthy | degraded | unavailable
+//! ```
+//! Not here: what is healthy (`endpoint.rs`).
+
+use std::io::Write;
+
+use quorate_client::failure::{Exit, Failure};
+use quorate_core::types::NodeId;
+
+use super::print::Printer;
+use super::settings::Settings;
+use super::{endpoint, member};
+
+/// `cluster-health`
+pub async fn cluster_health(
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    // Without a quorum, too, somebody knows the members.
+    let members = member::ask(settings, false).await?.members;
+    let mut healthy = 0;
+    for member in &members {
+        let id = NodeId(member.id);
+        if member.client_ur_ls.is_empty() {
+            printer
+                .line(&format!("member {id} is unreachable: no available published client urls"))?;
+            continue;
+        }
+        let mut is_healthy = false;
+        for url in &member.client_ur_ls {
+            match endpoint::health_of(url.clone(), settings).await.error {
+                None => {
+                    printer
+                        .line(&format!("member {id} is healthy: got healthy result from {url}"))?;
+                    is_healthy = true;
+                    break;
+                }
+                Some(why) => {
+                    printer.line(&format!("member {id} is unhealthy on {url}: {why}"))?;
+                }
+            }
+        }
+        healthy += usize::from(is_healthy);
+    }
+    let verdict = match healthy {
+        0 => "unavailable",
+        all if all == members.len() => "healthy",
+        _ => "degraded",
+    };
+    printer.line(&format!("cluster is {verdict}"))?;
+    if healthy == members.len() { Ok(()) } else { Err(Failure::silent(Exit::Error)) }
+}

@@ -1,0 +1,203 @@
+//! Who is first under a name: what `lock` and `elect` have in common.
+//!
+//! ```text
+//!   name/694d8a12b   created at revision 4   is first: it holds the lock, or leads
+//!   name/694d8a155   created at revision 6   waits until the one above is deleted
+//!   name/694d8a19c   created at revision 9   waits until the one above is deleted
+//! ```
+//! Each contender has one key, named after its lease. If its process dies, the lease ends, and the
+//! key with it. The client library of etcd has the same keys and the same order, so programs that
+//! use it contend with these commands.
+//!
+//! Invariants:
+//! - C1. A contender is first only when no key under the name was created before its own.
+//! - C2. A contender that has left cannot come back by a late request: its lease is revoked, and a
+//!   put with that lease fails.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_client::client::{Client, Repeat, revision};
+use quorate_client::failure::{Exit, Failure};
+use quorate_client::watchers::Watchers;
+use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
+use quorate_common::grpc::stubs::etcdserverpb::lease_client::LeaseClient;
+use quorate_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use quorate_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use quorate_core::api::etcdserverpb::request_op::Request;
+use quorate_core::api::etcdserverpb::response_op::Response;
+use quorate_core::api::etcdserverpb::{
+    Compare, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest, RangeResponse,
+    RequestOp, ResponseOp, TxnRequest, TxnResponse, WatchCreateRequest,
+};
+use quorate_core::api::mvccpb::event::EventType;
+
+use super::{keep_alive, kv, watch};
+
+/// The error of a command that was interrupted while it waited.
+pub const CANCELED: &str = "context canceled";
+
+/// The refusal for a lease that has ended.
+const NO_LEASE: &str = "etcdserver: requested lease not found";
+
+/// How long to try to revoke a lease that counts as gone.
+const LAST_TRY: Duration = Duration::from_millis(500);
+
+/// Somebody who wants to be first under a name.
+pub struct Contender<'a> {
+    client: &'a Client,
+    lease: i64,
+    ttl: Duration,
+    has_expired: Cell<bool>,
+    /// The name and a slash.
+    prefix: Vec<u8>,
+    /// Its own key.
+    pub key: Bytes,
+}
+
+/// The key that was created first under a name.
+pub fn oldest(prefix: &[u8]) -> RangeRequest {
+    by_creation(prefix, SortOrder::Ascend, 0)
+}
+
+fn by_creation(prefix: &[u8], order: SortOrder, newest: i64) -> RangeRequest {
+    let (key, range_end) = kv::prefix(prefix);
+    RangeRequest {
+        key,
+        range_end,
+        limit: 1,
+        sort_order: order.into(),
+        sort_target: SortTarget::Create.into(),
+        max_create_revision: newest,
+        ..RangeRequest::default()
+    }
+}
+
+/// The beginning of all keys under a name.
+pub fn prefix(name: &[u8]) -> Vec<u8> {
+    [name, b"/"].concat()
+}
+
+impl<'a> Contender<'a> {
+    /// Gets a lease. The key is not there yet.
+    pub async fn new(client: &'a Client, name: &[u8], ttl: i64) -> Result<Self, Failure> {
+        let request = LeaseGrantRequest { ttl, id: 0 };
+        // A lease that was granted twice ends by itself.
+        let granted = client.call(Repeat::Harmless, |channel| async move {
+            LeaseClient::new(channel).lease_grant(request).await
+        });
+        let granted = granted.await?;
+        let prefix = prefix(name);
+        let key = [prefix.as_slice(), format!("{:x}", granted.id).as_bytes()].concat().into();
+        let ttl = Duration::from_secs(granted.ttl.unsigned_abs());
+        Ok(Self { client, lease: granted.id, ttl, has_expired: Cell::new(false), prefix, key })
+    }
+
+    /// Keeps the lease alive. Returns when it is gone.
+    pub async fn expired(&self) {
+        // The only error would be one of the callback.
+        let _ = keep_alive::until_gone(self.client, self.lease, Some(self.ttl), |_| Ok(())).await;
+        self.has_expired.set(true);
+    }
+
+    /// Creates the key and waits until it is first. Returns the revision at which that was seen;
+    /// `None` if somebody has deleted the key meanwhile.
+    pub async fn wait_first(&self, value: &[u8]) -> Result<Option<i64>, Failure> {
+        let answer = self.create(value).await?;
+        let seen = revision(answer.header);
+        let created = first_created(answer.responses.first()).unwrap_or(seen);
+        if first_created(answer.responses.last()).is_none_or(|oldest| oldest == created) {
+            return Ok(Some(seen));
+        }
+        while let Some((key, revision)) = self.predecessor(created).await? {
+            self.wait_deleted(key, revision + 1).await?;
+        }
+        let own = self.pair().await?;
+        Ok((!own.kvs.is_empty()).then_some(revision(own.header)))
+    }
+
+    /// Reads its own key.
+    pub async fn pair(&self) -> Result<RangeResponse, Failure> {
+        kv::range(self.client, RangeRequest { key: self.key.clone(), ..RangeRequest::default() })
+            .await
+    }
+
+    /// Ends the lease, and the key with it. If no member can be reached, it ends by itself.
+    pub async fn leave(&self) -> Result<(), Failure> {
+        let request = LeaseRevokeRequest { id: self.lease };
+        let revoked = self.client.call(Repeat::Harmless, |channel| async move {
+            LeaseClient::new(channel).lease_revoke(request).await
+        });
+        // That this process runs is all that tells others that it is still first.
+        let patience = if self.has_expired.get() { LAST_TRY } else { self.ttl };
+        match tokio::time::timeout(patience, revoked).await {
+            Ok(Err(failure)) if failure.text != NO_LEASE => Err(failure),
+            Ok(Ok(_) | Err(_)) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Creates the key, unless that is done, and reads which one is the oldest.
+    async fn create(&self, value: &[u8]) -> Result<TxnResponse, Failure> {
+        let operation = |request| RequestOp { request: Some(request) };
+        let oldest = operation(Request::RequestRange(oldest(&self.prefix)));
+        let own = RangeRequest { key: self.key.clone(), ..RangeRequest::default() };
+        let put = PutRequest {
+            key: self.key.clone(),
+            value: Bytes::copy_from_slice(value),
+            lease: self.lease,
+            ..PutRequest::default()
+        };
+        let is_new = Compare {
+            result: CompareResult::Equal.into(),
+            target: CompareTarget::Create.into(),
+            key: self.key.clone(),
+            target_union: Some(TargetUnion::CreateRevision(0)),
+            ..Compare::default()
+        };
+        let request = TxnRequest {
+            compare: vec![is_new],
+            success: vec![operation(Request::RequestPut(put)), oldest.clone()],
+            failure: vec![operation(Request::RequestRange(own)), oldest],
+        };
+        let answer = self.client.call(Repeat::Harmless, |channel| {
+            let request = request.clone();
+            async move { KvClient::new(channel).txn(request).await }
+        });
+        answer.await
+    }
+
+    /// The key that was created last before this one, and the revision at which it was read.
+    async fn predecessor(&self, created: i64) -> Result<Option<(Bytes, i64)>, Failure> {
+        let request = by_creation(&self.prefix, SortOrder::Descend, created - 1);
+        let answer = kv::range(self.client, request).await?;
+        let seen = revision(answer.header);
+        Ok(answer.kvs.into_iter().next().map(|pair| (pair.key, seen)))
+    }
+
+    async fn wait_deleted(&self, key: Bytes, start_revision: i64) -> Result<(), Failure> {
+        let request = WatchCreateRequest { key, start_revision, ..WatchCreateRequest::default() };
+        let mut watchers = Watchers::lasting(self.client.clone(), request);
+        loop {
+            let answer = watchers.next().await.answer;
+            let is_deleted = answer.events.iter().any(|event| event.r#type() == EventType::Delete);
+            // After a compaction the caller has to look again.
+            if is_deleted || answer.compact_revision != 0 {
+                return Ok(());
+            }
+            if answer.canceled {
+                return Err(Failure::new(Exit::Error, watch::reason(&answer)));
+            }
+        }
+    }
+}
+
+/// The create revision of the pair in this part of an answer.
+fn first_created(part: Option<&ResponseOp>) -> Option<i64> {
+    match part?.response.as_ref()? {
+        Response::ResponseRange(range) => range.kvs.first().map(|pair| pair.create_revision),
+        Response::ResponsePut(_) | Response::ResponseDeleteRange(_) | Response::ResponseTxn(_) => {
+            None
+        }
+    }
+}

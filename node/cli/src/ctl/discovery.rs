@@ -1,0 +1,50 @@
+//! `--discovery-srv`: the endpoints are in the SRV records of a domain.
+//!
+//! **Departure**: if `--insecure-discovery=false` leaves none of them, etcdctl goes on with those of
+//! `--endpoints`, which is this machine if nobody has said otherwise.
+//!
+//! Not here: the questions to DNS (`node/client/src/dns.rs`).
+
+use quorate_client::dns::{Domain, Record, Whom, server_of};
+use quorate_client::failure::{Exit, Failure};
+use quorate_common::to_stderr;
+
+use super::flags::Flags;
+use super::settings::Settings;
+
+/// The domain that the flags name, if they do.
+pub fn domain(flags: &Flags) -> Result<Option<Domain>, Failure> {
+    let wrong = |why| Failure::new(Exit::Arguments, why);
+    let [name, suffix, server] =
+        ["discovery-srv", "discovery-srv-name", "discovery-dns"].map(|name| flags.text(name));
+    if name.is_empty() {
+        return Ok(None);
+    }
+    let server = (!server.is_empty()).then(|| server_of(server)).transpose().map_err(wrong)?;
+    Domain::new(name, suffix, server).map(Some).map_err(wrong)
+}
+
+/// Puts the endpoints into the settings that their domain names.
+pub async fn find_endpoints(settings: &mut Settings, flags: &Flags) -> Result<(), Failure> {
+    let Some(domain) = domain(flags)? else { return Ok(()) };
+    let failed = |why| Failure::new(Exit::Error, format!("--discovery-srv: {why}"));
+    let records = domain.records(Whom::Clients).await.map_err(failed)?;
+    let (plain, secure): (Vec<Record>, Vec<Record>) =
+        records.into_iter().partition(|record| !record.is_secure);
+    let mut endpoints: Vec<String> = secure.iter().map(Record::url).collect();
+    if flags.bool("insecure-discovery") {
+        endpoints.extend(plain.iter().map(Record::url));
+    } else {
+        for record in &plain {
+            to_stderr!("ignoring discovered insecure endpoint \"{}\"", record.url());
+        }
+    }
+    if endpoints.is_empty() {
+        let services = domain.services(Whom::Clients);
+        let why =
+            format!("{services} name no endpoint with TLS; --insecure-discovery takes the others");
+        return Err(failed(why));
+    }
+    settings.client.endpoints = endpoints;
+    Ok(())
+}

@@ -1,0 +1,154 @@
+//! `elect`: stands for an election and leads until a signal comes, or tells who leads.
+//!
+//! ```text
+//!   elect NAME PROPOSAL   waits until it leads, shows its proposal, resigns after a signal
+//!   elect NAME --listen   shows the proposal of each leader, and each change of it
+//! ```
+//! Not here: who is first, and so leads (`contender.rs`).
+
+use std::io::Write;
+use std::pin::pin;
+
+use bytes::Bytes;
+use quorate_client::client::{Client, revision};
+use quorate_client::failure::{Exit, Failure};
+use quorate_client::watchers::Watchers;
+use quorate_common::runtime::wait_for_signal;
+use quorate_core::api::etcdserverpb::{RangeResponse, WatchCreateRequest, WatchResponse};
+use quorate_core::api::mvccpb::KeyValue;
+use quorate_core::api::mvccpb::event::EventType;
+
+use super::contender::{self, CANCELED, Contender};
+use super::flags::{Flag, Flags};
+use super::kv;
+use super::print::Printer;
+use super::settings::Settings;
+
+/// The flags of `elect`.
+pub static FLAGS: [Flag; 1] =
+    [Flag::switch("listen", "tell who leads, without taking part").short('l')];
+
+/// The TTL of a candidate's lease, in seconds.
+const TTL: i64 = 60;
+
+/// `elect <name> [<proposal>]`
+pub async fn elect(
+    flags: &Flags,
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let bad = |text: &str| Err(Failure::new(Exit::Arguments, text));
+    match (args, flags.bool("listen")) {
+        ([name, proposal], false) => {
+            let client = Client::with_given_timeout(settings)?;
+            let contender = Contender::new(&client, name, TTL).await?;
+            let led = lead(&contender, proposal, printer).await;
+            let left = contender.leave().await;
+            led.and(left)
+        }
+        ([name], true) => {
+            let client = Client::with_given_timeout(settings)?;
+            client.log_in().await?;
+            let prefix = contender::prefix(name);
+            tokio::select! {
+                end = listen(&client, &prefix, printer) => end,
+                _ = wait_for_signal() => Ok(()),
+            }
+        }
+        ([_], false) => bad("no proposal argument but -l not set"),
+        ([_, _], true) => bad("proposal given but -l is set"),
+        _ => bad("elect takes one election name argument and an optional proposal argument"),
+    }
+}
+
+async fn lead(
+    contender: &Contender<'_>,
+    proposal: &[u8],
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let failed = |text: &str| Failure::new(Exit::Error, text);
+    let expired = || failed("elect: session expired");
+    let mut signal = pin!(wait_for_signal());
+    let mut gone = pin!(contender.expired());
+    let win = async {
+        contender.wait_first(proposal).await?.ok_or_else(expired)?;
+        contender.pair().await
+    };
+    let pair = tokio::select! {
+        won = win => won?,
+        _ = &mut signal => return Err(failed(CANCELED)),
+        () = &mut gone => return Err(expired()),
+    };
+    printer.get(&pair, false)?;
+    tokio::select! {
+        _ = &mut signal => Ok(()),
+        () = &mut gone => Err(expired()),
+    }
+}
+
+/// Shows one leader after the other. Only an error ends it.
+async fn listen(
+    client: &Client,
+    prefix: &[u8],
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    loop {
+        let mut leader = kv::range(client, contender::oldest(prefix)).await?;
+        // Clients of etcd are not told how many candidates there are.
+        (leader.count, leader.more) = (0, false);
+        if leader.kvs.is_empty() {
+            leader = first_candidate(client, prefix, revision(leader.header) + 1).await?;
+        }
+        printer.get(&leader, false)?;
+        let key = leader.kvs[0].key.clone();
+        let mut changes = watch(client, (key, Bytes::new()), revision(leader.header) + 1);
+        'leads: loop {
+            let answer = next(&mut changes).await?;
+            for event in &answer.events {
+                match (event.r#type(), &event.kv) {
+                    (EventType::Put, Some(pair)) => printer.get(&shown(&answer, pair), false)?,
+                    (EventType::Delete, _) | (_, None) => break 'leads,
+                }
+            }
+        }
+    }
+}
+
+/// Waits for somebody to lead.
+async fn first_candidate(
+    client: &Client,
+    prefix: &[u8],
+    start: i64,
+) -> Result<RangeResponse, Failure> {
+    let mut candidates = watch(client, kv::prefix(prefix), start);
+    loop {
+        let answer = next(&mut candidates).await?;
+        let mut puts = answer.events.iter().filter(|event| event.r#type() == EventType::Put);
+        if let Some(pair) = puts.find_map(|event| event.kv.as_ref()) {
+            let mut leader = shown(&answer, pair);
+            // Later changes may have come in the same message.
+            leader.header.iter_mut().for_each(|header| header.revision = pair.mod_revision);
+            return Ok(leader);
+        }
+    }
+}
+
+fn watch(client: &Client, (key, range_end): (Bytes, Bytes), start_revision: i64) -> Watchers {
+    let request =
+        WatchCreateRequest { key, range_end, start_revision, ..WatchCreateRequest::default() };
+    Watchers::lasting(client.clone(), request)
+}
+
+async fn next(watchers: &mut Watchers) -> Result<WatchResponse, Failure> {
+    let answer = watchers.next().await.answer;
+    if answer.canceled {
+        return Err(Failure::new(Exit::Error, "elect: observer lost"));
+    }
+    Ok(answer)
+}
+
+/// A change of a pair in the form of a read.
+fn shown(answer: &WatchResponse, pair: &KeyValue) -> RangeResponse {
+    RangeResponse { header: answer.header, kvs: vec![pair.clone()], ..RangeResponse::default() }
+}

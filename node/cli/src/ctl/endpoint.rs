@@ -1,0 +1,233 @@
+//! `endpoint status`, `endpoint health`, `endpoint hashkv`: they ask each member by itself.
+
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use quorate_client::client::{Client, Repeat};
+use quorate_client::failure::{Exit, Failure};
+use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
+use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
+use quorate_common::to_stderr;
+use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
+use quorate_core::api::etcdserverpb::{
+    AlarmRequest, HashKvRequest, HashKvResponse, RangeRequest, StatusRequest, StatusResponse,
+};
+use quorate_core::store::alarm_name;
+use tokio::task::JoinSet;
+
+use super::flags::{Flag, Flags, Kind};
+use super::member;
+use super::print::Printer;
+use super::settings::Settings;
+use crate::output::Format;
+
+/// The flag of all three.
+const CLUSTER: Flag =
+    Flag::switch("cluster", "ask all members of the cluster instead of --endpoints");
+
+/// The flags of `endpoint status` and `endpoint health`.
+pub static FLAGS: [Flag; 1] = [CLUSTER];
+
+/// The flags of `endpoint hashkv`.
+pub static HASH_KV: [Flag; 2] =
+    [CLUSTER, Flag::new("rev", Kind::Int, "0", "leave out what was written later")];
+
+/// The key that is read to see whether there is a quorum. It need not exist.
+const PROBE: &str = "health";
+const DENIED: &str = "etcdserver: permission denied";
+
+/// What one endpoint answered.
+pub struct EndpointStatus {
+    /// As the user wrote it.
+    pub endpoint: String,
+    /// Its answer.
+    pub status: StatusResponse,
+}
+
+/// Whether one endpoint can serve.
+pub struct EndpointHealth {
+    /// As the user wrote it.
+    pub endpoint: String,
+    /// The time until it answered or was given up.
+    pub took: Duration,
+    /// Why it cannot serve.
+    pub error: Option<String>,
+}
+
+/// The hash of all pairs on one endpoint.
+pub struct EndpointHash {
+    /// As the user wrote it.
+    pub endpoint: String,
+    /// Its answer.
+    pub hash: HashKvResponse,
+}
+
+/// `endpoint status`
+pub async fn status(
+    flags: &Flags,
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    log_in(settings).await?;
+    let mut list = Vec::new();
+    let mut failed = false;
+    for endpoint in endpoints(flags, settings).await? {
+        match status_of(&endpoint, settings).await {
+            Ok(status) => list.push(EndpointStatus { endpoint, status }),
+            Err(failure) => {
+                to_stderr!("Failed to get the status of endpoint {endpoint} ({})", failure.text);
+                failed = true;
+            }
+        }
+    }
+    printer.endpoint_status(&list)?;
+    if failed { Err(Failure::silent(Exit::Error)) } else { Ok(()) }
+}
+
+/// `endpoint health`
+pub async fn health(
+    flags: &Flags,
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let endpoints = endpoints(flags, settings).await?;
+    // All at the same time: each one that does not answer takes until the timeout.
+    let mut asked = JoinSet::new();
+    for (place, endpoint) in endpoints.into_iter().enumerate() {
+        let settings = settings.clone();
+        asked.spawn(async move { (place, health_of(endpoint, &settings).await) });
+    }
+    let mut list = asked.join_all().await;
+    list.sort_by_key(|(place, _)| *place);
+    let list: Vec<_> = list.into_iter().map(|(_, health)| health).collect();
+    printer.endpoint_health(&list)?;
+    if settings.format == Format::Simple {
+        for EndpointHealth { endpoint, error, .. } in &list {
+            if let Some(error) = error {
+                to_stderr!("{endpoint} is unhealthy: failed to commit proposal: {error}");
+            }
+        }
+    }
+    if list.iter().any(|health| health.error.is_some()) {
+        return Err(Failure::new(Exit::Error, "unhealthy cluster"));
+    }
+    Ok(())
+}
+
+/// `endpoint hashkv`
+pub async fn hash_kv(
+    flags: &Flags,
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    log_in(settings).await?;
+    let mut list = Vec::new();
+    let mut failed = Ok(());
+    for endpoint in endpoints(flags, settings).await? {
+        match hash_of(&endpoint, flags.int("rev"), settings).await {
+            Ok(hash) => list.push(EndpointHash { endpoint, hash }),
+            Err(failure) => {
+                to_stderr!("Failed to get the hash of endpoint {endpoint} ({})", failure.text);
+                failed = Err(failure);
+            }
+        }
+    }
+    printer.endpoint_hash_kv(&list)?;
+    failed
+}
+
+/// Logs in at any endpoint: a refusal ends the command, instead of being told for each of them.
+async fn log_in(settings: &Settings) -> Result<(), Failure> {
+    if settings.login.is_some() {
+        log_in_at(&settings.endpoints, settings).await?;
+    }
+    Ok(())
+}
+
+async fn log_in_at(endpoints: &[String], settings: &Settings) -> Result<Client, Failure> {
+    let client = Client::to(endpoints, settings)?;
+    client.log_in().await?;
+    Ok(client)
+}
+
+/// The endpoints that a command is for.
+pub async fn endpoints(flags: &Flags, settings: &Settings) -> Result<Vec<String>, Failure> {
+    if !flags.bool("cluster") {
+        return Ok(settings.endpoints.clone());
+    }
+    let answer = member::ask(settings, true).await.map_err(|failure| {
+        let why = failure.text;
+        Failure::new(
+            Exit::Error,
+            format!("failed to fetch endpoints from etcd cluster member list: {why}"),
+        )
+    })?;
+    Ok(answer.members.into_iter().flat_map(|member| member.client_ur_ls).collect())
+}
+
+async fn hash_of(
+    endpoint: &str,
+    revision: i64,
+    settings: &Settings,
+) -> Result<HashKvResponse, Failure> {
+    Client::to(&[endpoint.to_owned()], settings)?
+        .call(Repeat::Harmless, |channel| async move {
+            MaintenanceClient::new(channel).hash_kv(HashKvRequest { revision }).await
+        })
+        .await
+}
+
+/// Asks one endpoint for its status.
+pub async fn status_of(endpoint: &str, settings: &Settings) -> Result<StatusResponse, Failure> {
+    Client::to(&[endpoint.to_owned()], settings)?
+        .call(Repeat::Harmless, |channel| async move {
+            MaintenanceClient::new(channel).status(StatusRequest {}).await
+        })
+        .await
+}
+
+/// Asks one endpoint whether it can serve.
+pub async fn health_of(endpoint: String, settings: &Settings) -> EndpointHealth {
+    let mut start = Instant::now();
+    let error = match log_in_at(std::slice::from_ref(&endpoint), settings).await {
+        Ok(client) => {
+            // Without the login, which takes much longer than the rest.
+            start = Instant::now();
+            check_health(&client).await.err()
+        }
+        Err(failure) => Some(failure.text),
+    };
+    EndpointHealth { endpoint, took: start.elapsed(), error }
+}
+
+/// A member is healthy if it can read through a quorum and no alarm is raised.
+async fn check_health(client: &Client) -> Result<(), String> {
+    let read = client
+        .call(Repeat::Harmless, |channel| async move {
+            let request = RangeRequest { key: PROBE.into(), ..RangeRequest::default() };
+            KvClient::new(channel).range(request).await
+        })
+        .await;
+    match read {
+        Ok(_) => {}
+        // This refusal went through the quorum, too.
+        Err(failure) if failure.text == DENIED => {}
+        Err(failure) => return Err(failure.text),
+    }
+    let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
+    let answer = client
+        .call(Repeat::Harmless, |channel| async move {
+            MaintenanceClient::new(channel).alarm(request).await
+        })
+        .await
+        .map_err(|failure| format!("Unable to fetch the alarm list: {}", failure.text))?;
+    if answer.alarms.is_empty() {
+        return Ok(());
+    }
+    let mut text = "Active Alarm(s): ".to_owned();
+    for alarm in &answer.alarms {
+        text.push_str(alarm_name(alarm.alarm));
+        text.push(' ');
+    }
+    Err(text)
+}

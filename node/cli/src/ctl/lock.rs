@@ -1,0 +1,128 @@
+//! `lock`: holds a lock until a signal comes, or while a program runs.
+//!
+//! ```text
+//!   lease --> key --> first? --yes--> runs the program, or shows the key and waits --> key deleted
+//!                       |no
+//!                       +--> waits until the older keys are gone
+//! ```
+//! SIGINT and SIGTERM give the lock back. While a program runs they are left to it: a lock that
+//! ends before the work that it guards would exclude nobody. Ctrl-C reaches the program by itself.
+//!
+//! Not here: who is first (`contender.rs`).
+
+use std::ffi::OsString;
+use std::io::Write;
+use std::os::unix::ffi::OsStringExt;
+use std::pin::pin;
+use std::process::{Command, Stdio};
+
+use quorate_client::client::Client;
+use quorate_client::failure::{Exit, Failure};
+use quorate_client::log::log;
+use quorate_common::runtime::wait_for_signal;
+use quorate_core::api::etcdserverpb::RangeResponse;
+
+use super::contender::{CANCELED, Contender};
+use super::flags::{Flag, Flags, Kind};
+use super::print::Printer;
+use super::program::{self, Failed};
+use super::settings::Settings;
+
+/// The flags of `lock`.
+pub static FLAGS: [Flag; 1] =
+    [Flag::new("ttl", Kind::Int, "10", "seconds after which the lock of a dead holder ends")];
+
+/// The error when the lease has ended.
+const EXPIRED: &str = "session expired";
+
+/// The TTL in the place of one that is none.
+const DEFAULT_TTL: i64 = 60;
+
+/// `lock <name> [<program> args...]`
+pub async fn lock(
+    flags: &Flags,
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let Some((name, program)) = args.split_first() else {
+        let text = "lock takes a lock name argument and an optional command to execute";
+        return Err(Failure::new(Exit::Arguments, text));
+    };
+    let client = Client::with_given_timeout(settings)?;
+    let contender = Contender::new(&client, name, ttl(flags)).await?;
+    let held = hold(&contender, program, printer).await;
+    let left = contender.leave().await;
+    held.and(left)
+}
+
+fn ttl(flags: &Flags) -> i64 {
+    let ttl = flags.int("ttl");
+    if ttl > 0 {
+        return ttl;
+    }
+    log("warn", &format!("--ttl must be more than 0: it is {DEFAULT_TTL} instead of {ttl}"));
+    DEFAULT_TTL
+}
+
+/// Waits for the lock, and then for the end of what it is for.
+async fn hold(
+    contender: &Contender<'_>,
+    program: &[Vec<u8>],
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let mut signal = pin!(wait_for_signal());
+    let mut expired = pin!(contender.expired());
+    let (revision, pair) = tokio::select! {
+        won = win(contender) => won?,
+        _ = &mut signal => return Err(failed(CANCELED)),
+        () = &mut expired => return Err(failed(EXPIRED)),
+    };
+    if let Some((name, args)) = program.split_first() {
+        let mut program = pin!(program::run(command(name, args, contender, revision)));
+        let end = tokio::select! {
+            end = &mut program => end,
+            () = &mut expired => {
+                log("warn", "the lock has expired while its program runs: others can take it");
+                program.await
+            }
+        };
+        return end.map_err(failure);
+    }
+    printer.get(&pair, false)?;
+    tokio::select! {
+        _ = &mut signal => Ok(()),
+        () = &mut expired => Err(failed(EXPIRED)),
+    }
+}
+
+/// Waits for the lock. Returns the revision at which it was free, and the key as it is then.
+async fn win(contender: &Contender<'_>) -> Result<(i64, RangeResponse), Failure> {
+    let revision = contender.wait_first(b"").await?;
+    let revision = revision.ok_or_else(|| failed("mutex: session is expired"))?;
+    let pair = contender.pair().await?;
+    if pair.kvs.is_empty() {
+        return Err(failed("lock lost on init"));
+    }
+    Ok((revision, pair))
+}
+
+fn failed(text: &str) -> Failure {
+    Failure::new(Exit::Error, text)
+}
+
+fn command(name: &[u8], args: &[Vec<u8>], contender: &Contender<'_>, revision: i64) -> Command {
+    let word = |bytes: &[u8]| OsString::from_vec(bytes.to_vec());
+    let mut command = Command::new(word(name));
+    command
+        .args(args.iter().map(|arg| word(arg)))
+        .stdin(Stdio::null())
+        .env("ETCD_LOCK_KEY", word(&contender.key))
+        .env("ETCD_LOCK_REV", revision.to_string());
+    command
+}
+
+/// The end of the program is that of this one.
+fn failure(Failed { code, why }: Failed) -> Failure {
+    Failure::new(code.map_or(Exit::Error, Exit::Program), why)
+}

@@ -1,0 +1,188 @@
+//! `member ..` and `move-leader`: who belongs to the cluster, and who leads it.
+//!
+//! **Departure**: peer URLs may also stand behind the name or the id, as in the old client. `member add`
+//! then says what it said there.
+
+use std::io::Write;
+
+use quorate_client::client::{Client, Repeat};
+use quorate_client::failure::{Exit, Failure};
+use quorate_common::go;
+use quorate_common::grpc::stubs::etcdserverpb::cluster_client::ClusterClient;
+use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
+use quorate_core::api::etcdserverpb::{
+    MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
+    MemberRemoveRequest, MemberUpdateRequest, MoveLeaderRequest,
+};
+
+use super::flags::{Flag, Flags, Kind};
+use super::print::Printer;
+use super::settings::Settings;
+use super::user::text;
+use super::{endpoint, kv};
+
+/// The flags of `member list`.
+pub static LIST: [Flag; 1] =
+    [Flag::new("consistency", Kind::Text, "l", "linearizable (l) or serializable (s)")];
+
+/// The flags of `member add`.
+pub static ADD: [Flag; 2] = [
+    Flag::new("peer-urls", Kind::List, "", "comma separated peer URLs for the new member"),
+    Flag::switch("learner", "indicates if the new member is raft learner"),
+];
+/// The flags of `member update`.
+pub static UPDATE: [Flag; 1] =
+    [Flag::new("peer-urls", Kind::List, "", "comma separated peer URLs for the updated member")];
+
+/// `member add <name>`
+pub async fn add(
+    flags: &Flags,
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let (name, peer_ur_ls) = named(flags, args, "member name not provided")?;
+    // The server would not say which one it is.
+    let is_url = |url: &&String| {
+        ["http://", "https://", "unix://", "unixs://"].iter().any(|scheme| url.starts_with(scheme))
+    };
+    if let Some(url) = peer_ur_ls.iter().find(|url| !is_url(url)) {
+        let text = format!("URL scheme must be http, https, unix, or unixs: {url}");
+        return Err(Failure::new(Exit::Error, text));
+    }
+    let is_learner = flags.bool("learner");
+    let answer = Client::new(settings)?
+        .call(Repeat::Never, |channel| {
+            let request = MemberAddRequest { peer_ur_ls: peer_ur_ls.clone(), is_learner };
+            async move { ClusterClient::new(channel).member_add(request).await }
+        })
+        .await?;
+    let as_before = flags.list("peer-urls").is_empty();
+    printer.member_add(&name, as_before, &answer)
+}
+
+/// `member remove <memberID>`
+pub async fn remove(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [id] = args else { return Err(bad("member ID is not provided")) };
+    let id = member_id(&text(id)?)?;
+    let answer = Client::new(settings)?
+        .call(Repeat::Never, |channel| async move {
+            ClusterClient::new(channel).member_remove(MemberRemoveRequest { id }).await
+        })
+        .await?;
+    printer.member_changed("removed from", id, answer.header.as_ref(), &answer)
+}
+
+/// `member update <memberID>`
+pub async fn update(
+    flags: &Flags,
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let (id, peer_ur_ls) = named(flags, args, "member ID is not provided")?;
+    let id = member_id(&id)?;
+    let answer = Client::new(settings)?
+        .call(Repeat::Never, |channel| {
+            let request = MemberUpdateRequest { id, peer_ur_ls: peer_ur_ls.clone() };
+            async move { ClusterClient::new(channel).member_update(request).await }
+        })
+        .await?;
+    printer.member_changed("updated in", id, answer.header.as_ref(), &answer)
+}
+
+/// `member promote <memberID>`
+pub async fn promote(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [id] = args else { return Err(bad("member ID is not provided")) };
+    let id = member_id(&text(id)?)?;
+    let answer = Client::new(settings)?
+        .call(Repeat::Never, |channel| async move {
+            ClusterClient::new(channel).member_promote(MemberPromoteRequest { id }).await
+        })
+        .await?;
+    printer.member_changed("promoted in", id, answer.header.as_ref(), &answer)
+}
+
+/// The name or id, and the peer URLs: from the flag, or from the arguments behind it.
+fn named(flags: &Flags, args: &[Vec<u8>], missing: &str) -> Result<(String, Vec<String>), Failure> {
+    let Some((first, others)) = args.split_first() else { return Err(bad(missing)) };
+    let mut urls = flags.list("peer-urls");
+    if let Some(more) = others.first().filter(|_| !urls.is_empty() || others.len() > 1) {
+        return Err(bad(&format!("too many arguments, did you mean --peer-urls={}", text(more)?)));
+    }
+    for other in others {
+        urls.extend(text(other)?.split(',').map(str::to_owned));
+    }
+    urls.retain(|url| !url.is_empty());
+    if urls.is_empty() {
+        return Err(bad("member peer urls not provided"));
+    }
+    Ok((text(first)?, urls))
+}
+
+fn member_id(text: &str) -> Result<u64, Failure> {
+    go::parse_unsigned_hex(text)
+        .map_err(|why| bad(&format!("bad member ID arg ({why}), expecting ID in Hex")))
+}
+
+fn bad(text: &str) -> Failure {
+    Failure::new(Exit::Arguments, text)
+}
+
+/// `member list`
+pub async fn list(
+    flags: &Flags,
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let linearizable = !kv::is_serializable(flags)?;
+    let answer = ask(settings, linearizable).await?;
+    printer.member_list(&answer)
+}
+
+/// Asks the cluster for its members.
+pub async fn ask(settings: &Settings, linearizable: bool) -> Result<MemberListResponse, Failure> {
+    Client::new(settings)?
+        .call(Repeat::of_read(!linearizable), |channel| async move {
+            ClusterClient::new(channel).member_list(MemberListRequest { linearizable }).await
+        })
+        .await
+}
+
+/// `move-leader <id>`
+///
+/// Only the leader can do it, so it must be among the endpoints.
+pub async fn move_leader(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [target] = args else {
+        return Err(bad("move-leader command needs 1 argument"));
+    };
+    let target_id =
+        go::parse_unsigned_hex(&String::from_utf8_lossy(target)).map_err(|why| bad(&why))?;
+    for endpoint in &settings.endpoints {
+        let status = endpoint::status_of(endpoint, settings).await?;
+        let id = status.header.map_or(0, |header| header.member_id);
+        if id != status.leader {
+            continue;
+        }
+        let answer = Client::to(std::slice::from_ref(endpoint), settings)?
+            .call(Repeat::Never, |channel| async move {
+                let request = MoveLeaderRequest { target_id };
+                MaintenanceClient::new(channel).move_leader(request).await
+            })
+            .await?;
+        return printer.move_leader(id, target_id, &answer);
+    }
+    Err(bad(&format!("no leader endpoint given at [{}]", settings.endpoints.join(" "))))
+}

@@ -1,0 +1,295 @@
+//! `make-mirror`: copies keys to another cluster, and then their changes until it is stopped.
+//!
+//! ```text
+//!   source                                             destination
+//!   all keys at revision r, in pages       --------->  puts, many in one transaction
+//!   changes from r + 1 on, by a watch      --------->  one transaction for each revision
+//! ```
+//!
+//! Invariants:
+//! - M1. Changes are written in their order, each when the one before it was answered.
+//! - M2. A write that may have been done is done again: it puts and deletes the same as before. So
+//!   connections to both clusters can break without an effect on the copy, unless the first attempt takes effect late (CO-6).
+//!
+//! If the source compacts changes that were not copied yet, the mirror ends and says so.
+//!
+//! **Departure**: with `--rev`, etcdctl forgets that `--prefix` is also that of the copies.
+
+use std::cell::Cell;
+use std::io::Write;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_client::client::{self, Client, UserChannel};
+use quorate_client::failure::{Exit, Failure};
+use quorate_client::log::log;
+use quorate_client::status::refusal;
+use quorate_client::watchers::Watchers;
+use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
+use quorate_core::api::etcdserverpb::request_op::Request;
+use quorate_core::api::etcdserverpb::{
+    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
+};
+use quorate_core::api::mvccpb::event::EventType;
+use quorate_core::api::mvccpb::{Event, KeyValue};
+
+use super::flags::{Flag, Flags, Kind};
+use super::print::Printer;
+use super::settings::Settings;
+use super::user::texts;
+use super::{kv, watch};
+
+/// The flags of `make-mirror`.
+pub static FLAGS: [Flag; 11] = [
+    Flag::new("dest-cacert", Kind::Text, "", "authorities to check the destination with"),
+    Flag::new("dest-cert", Kind::Text, "", "certificate of this client for the destination"),
+    Flag::new("dest-insecure-transport", Kind::Bool, "true", "connect there without TLS"),
+    Flag::new("dest-key", Kind::Text, "", "private key of that certificate"),
+    Flag::new("dest-password", Kind::Text, "", "password of --dest-user"),
+    Flag::new("dest-prefix", Kind::Bytes, "", "beginning of the copies, in the place of --prefix"),
+    Flag::new("dest-user", Kind::Text, "", "name[:password] to log in with at the destination"),
+    Flag::new("max-txn-ops", Kind::Unsigned, "128", "most operations in one transaction"),
+    Flag::switch("no-dest-prefix", "copy without --prefix at the beginning of the keys"),
+    Flag::new("prefix", Kind::Bytes, "", "copy only keys that begin with this"),
+    Flag::new("rev", Kind::Int, "0", "copy only changes, from this revision on"),
+];
+
+/// How often the count of copied keys is shown.
+const TOLD_EVERY: Duration = Duration::from_secs(30);
+/// How many keys are read at once.
+const PAGE: i64 = 1000;
+/// The most puts in one transaction that every member takes, unless it was told otherwise.
+const PUTS: usize = 128;
+/// How many bytes of keys and values are put in one transaction, if it has more than one of them.
+const MOST_BYTES: usize = 1 << 20;
+
+/// `make-mirror <destination>`
+pub async fn make_mirror(
+    flags: &Flags,
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [endpoint] = texts(args, "make-mirror takes one destination argument")?;
+    let prefix = flags.bytes("prefix");
+    let copies = match (flags.bool("no-dest-prefix"), flags.bytes("dest-prefix")) {
+        (true, []) => &[],
+        (true, _) => {
+            let text = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, \
+                        choose one";
+            return Err(Failure::new(Exit::Arguments, text));
+        }
+        (false, []) => prefix,
+        (false, other) => other,
+    };
+    // The destination first: if both passwords are missing, they are asked for in this order.
+    let destination = settings.of_destination(flags, endpoint)?;
+    let destination = Client::with_given_timeout(&destination)?;
+    let source = Client::with_given_timeout(settings)?;
+    let copied = Cell::new(0);
+    let most_operations = match usize::try_from(flags.int("max-txn-ops")) {
+        Ok(0) | Err(_) => usize::MAX,
+        Ok(most) => most,
+    };
+    let mut mirror = Mirror {
+        source,
+        prefix,
+        destination: Destination { client: destination, channel: None },
+        copies,
+        most_operations,
+        copied: &copied,
+    };
+    tokio::select! {
+        end = mirror.run(flags.int("rev")) => end,
+        end = tell(&copied, printer) => end,
+    }
+}
+
+async fn tell(copied: &Cell<u64>, printer: &mut Printer<impl Write>) -> Result<(), Failure> {
+    loop {
+        tokio::time::sleep(TOLD_EVERY).await;
+        printer.line(&copied.get().to_string())?;
+    }
+}
+
+struct Mirror<'a> {
+    source: Client,
+    /// The beginning of the keys.
+    prefix: &'a [u8],
+    destination: Destination,
+    /// What the copies have in the place of that.
+    copies: &'a [u8],
+    most_operations: usize,
+    /// How many puts and deletes were copied.
+    copied: &'a Cell<u64>,
+}
+
+impl Mirror<'_> {
+    /// Copies until an error comes.
+    async fn run(&mut self, revision: i64) -> Result<(), Failure> {
+        self.source.log_in().await?;
+        self.destination.client.log_in().await?;
+        let first = if revision > 1 { revision } else { self.copy_keys().await? + 1 };
+        self.copy_changes(first).await
+    }
+
+    /// Copies all keys as they are at one revision, which it returns.
+    async fn copy_keys(&mut self) -> Result<i64, Failure> {
+        let (mut key, range_end) = kv::prefix(self.prefix);
+        let mut revision = 0;
+        loop {
+            let range_end = range_end.clone();
+            let request =
+                RangeRequest { key, range_end, limit: PAGE, revision, ..RangeRequest::default() };
+            let page = kv::range(&self.source, request).await?;
+            if revision == 0 {
+                revision = client::revision(page.header);
+            }
+            let mut rest = page.kvs.as_slice();
+            while !rest.is_empty() {
+                let (puts, behind) = rest.split_at(together(rest, self.most_operations));
+                let puts = puts.iter().map(|pair| self.put(pair)).collect();
+                self.write(puts).await?;
+                rest = behind;
+            }
+            match page.kvs.last() {
+                Some(last) if page.more => key = [&last.key, kv::ZERO].concat().into(),
+                Some(_) | None => return Ok(revision),
+            }
+        }
+    }
+
+    async fn copy_changes(&mut self, start_revision: i64) -> Result<(), Failure> {
+        let (key, range_end) = kv::prefix(self.prefix);
+        let request =
+            WatchCreateRequest { key, range_end, start_revision, ..WatchCreateRequest::default() };
+        let mut changes = Watchers::lasting(self.source.clone(), request);
+        loop {
+            let answer = changes.next().await.answer;
+            if answer.canceled {
+                if answer.compact_revision != 0 {
+                    log(
+                        "warn",
+                        "the source has given up changes that were not copied yet: start \
+                         again without --rev to copy all keys first",
+                    );
+                }
+                return Err(Failure::new(Exit::Error, watch::reason(&answer)));
+            }
+            let most = self.most_operations;
+            let revisions = answer.events.chunk_by(|a, b| revision_of(a) == revision_of(b));
+            for events in revisions.flat_map(|events| events.chunks(most)) {
+                let changes = events.iter().filter_map(|event| self.change(event)).collect();
+                self.write(changes).await?;
+            }
+        }
+    }
+
+    async fn write(&mut self, success: Vec<RequestOp>) -> Result<(), Failure> {
+        let count = success.len() as u64;
+        self.destination.write(TxnRequest { success, ..TxnRequest::default() }).await?;
+        self.copied.set(self.copied.get() + count);
+        Ok(())
+    }
+
+    fn change(&self, event: &Event) -> Option<RequestOp> {
+        let pair = event.kv.as_ref()?;
+        Some(match event.r#type() {
+            EventType::Put => self.put(pair),
+            EventType::Delete => {
+                let key = self.key(pair);
+                let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
+                RequestOp { request: Some(Request::RequestDeleteRange(request)) }
+            }
+        })
+    }
+
+    /// Without the lease, which the destination does not have.
+    fn put(&self, pair: &KeyValue) -> RequestOp {
+        let (key, value) = (self.key(pair), pair.value.clone());
+        let request = PutRequest { key, value, ..PutRequest::default() };
+        RequestOp { request: Some(Request::RequestPut(request)) }
+    }
+
+    /// The key of the copy.
+    fn key(&self, pair: &KeyValue) -> Bytes {
+        [self.copies, &pair.key[self.prefix.len()..]].concat().into()
+    }
+}
+
+/// How many of these pairs are put together: at least one.
+fn together(pairs: &[KeyValue], most: usize) -> usize {
+    let mut bytes = 0;
+    let fit = pairs.iter().take_while(|pair| {
+        bytes += pair.key.len() + pair.value.len();
+        bytes <= MOST_BYTES
+    });
+    fit.count().clamp(1, most.min(PUTS))
+}
+
+fn revision_of(event: &Event) -> Option<i64> {
+    event.kv.as_ref().map(|pair| pair.mod_revision)
+}
+
+/// Where the copies go: over one connection, as long as that lasts.
+struct Destination {
+    client: Client,
+    channel: Option<UserChannel>,
+}
+
+impl Destination {
+    async fn write(&mut self, request: TxnRequest) -> Result<(), Failure> {
+        let mut is_refused = false;
+        loop {
+            let channel = match self.channel.take() {
+                Some(channel) => channel,
+                None => {
+                    let connected = self.client.connect(0).await;
+                    connected.map_err(|status| refusal(&status))?.channel
+                }
+            };
+            match KvClient::new(channel.clone()).txn(request.clone()).await {
+                Ok(_) => {
+                    self.channel = Some(channel);
+                    return Ok(());
+                }
+                Err(status) if !is_refused && self.client.drop_refused_token(status.message()) => {
+                    is_refused = true;
+                }
+                // The deadline is that of a member that has had no leader.
+                Err(status)
+                    if self.client.is_transient(&status)
+                        || status.code() == tonic::Code::DeadlineExceeded =>
+                {
+                    tokio::time::sleep(client::PAUSE).await;
+                }
+                Err(status) => return Err(refusal(&status)),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_pairs_go_alone_and_small_ones_together() {
+        let pairs = |sizes: &[usize]| {
+            let pair =
+                |size: &usize| KeyValue { value: vec![0; *size].into(), ..KeyValue::default() };
+            sizes.iter().map(pair).collect::<Vec<_>>()
+        };
+        let half = MOST_BYTES / 2;
+        let table: [(&[usize], usize, usize); 5] = [
+            (&[half, half, half], 99, 2),
+            (&[3 * half, 1], 99, 1),
+            (&[1, 3 * half], 99, 1),
+            (&[1; 200], usize::MAX, PUTS),
+            (&[1; 200], 7, 7),
+        ];
+        for (sizes, most, expected) in table {
+            assert_eq!(together(&pairs(sizes), most), expected, "{most}");
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! `quorate ctl`: the command-line client, with the flags, outputs and exit codes of etcdctl 3.6,
+//! so that it can replace it, also under that name.
+//!
+//! Reading order: [`flags`] (how arguments are read), [`settings`] (the global flags), [`command`]
+//! (the table of commands), [`mod@find`] (how one is found in it), [`client`] (calls and
+//! endpoints) with [`status`], [`connector`], [`login`] with [`password`]; the commands [`kv`], [`compaction`],
+//! [`txn`] with [`mod@line`] (how typed lines are read), [`watch`] with [`watchers`] (how they
+//! survive a broken connection), [`lease`] with [`keep_alive`], [`endpoint`], [`member`], [`user`],
+//! [`role`], [`auth`], [`alarm`], [`downgrade`], [`snapshot`]; [`lock`] and [`elect`] with [`contender`] (who is
+//! first); [`mirror`], [`check`], [`completion`]; [`program`] (programs that commands run),
+//! [`progress`], [`mod@print`] (the output formats), [`go`] (numbers and texts as Go writes them),
+//! [`usage`] (the help).
+
+mod alarm;
+mod auth;
+mod check;
+mod cluster_health;
+mod command;
+mod compaction;
+mod completion;
+mod contender;
+mod discovery;
+mod downgrade;
+mod elect;
+mod endpoint;
+mod find;
+mod flags;
+mod keep_alive;
+mod kv;
+mod lease;
+mod line;
+mod lock;
+mod member;
+mod mirror;
+mod print;
+mod program;
+mod progress;
+mod role;
+mod settings;
+mod snapshot;
+mod txn;
+mod usage;
+mod user;
+mod watch;
+
+use std::ffi::OsString;
+use std::io::Write;
+use std::process::ExitCode;
+
+use quorate_client::failure::{Exit, Failure};
+use quorate_common::{to_stderr, version};
+use quorate_core::api::etcdserverpb::downgrade_request::DowngradeAction;
+
+use self::command::{Action, COMMANDS, Command};
+use self::find::Found;
+use self::flags::{Flags, Refused};
+use self::print::Printer;
+use self::settings::{GLOBAL, Settings};
+use crate::invocation::{called, finish};
+
+/// Runs `quorate ctl` with the arguments after those two words.
+pub fn run(args: &[OsString]) -> ExitCode {
+    let (found, args) = find::find(args);
+    match found {
+        Found::Command(command) => finish(perform(command, &args)),
+        Found::Group(word) => finish(explain(word, &args)),
+        Found::Unknown(word) => {
+            let near = find::near(&word)
+                .map_or(String::new(), |near| format!("\nDid you mean this?\n\t{near}\n\n"));
+            let program = called("etcdctl", "quorate ctl");
+            to_stderr!("Error: unknown command \"{word}\" for \"etcdctl\"");
+            to_stderr!("{near}Run '{program} --help' for usage.");
+            ExitCode::from(Exit::Error.code())
+        }
+    }
+}
+
+/// Prints the help of a group of commands, or of the program, if it is called without a command.
+fn explain(word: Option<&'static str>, args: &[OsString]) -> Result<(), Failure> {
+    let mut flags = Flags::new(find::before_command());
+    let parsed = flags.parse(args);
+    write_stdout(&usage::of_group(word, &COMMANDS));
+    match parsed {
+        Err(Refused::Bad(text)) => Err(Failure::new(Exit::Error, text + "\n")),
+        Ok(_) | Err(Refused::Help) => Ok(()),
+    }
+}
+
+/// Writes to stdout. It is no error if that is closed.
+fn write_stdout(text: &str) {
+    let _ = std::io::stdout().write_all(text.as_bytes());
+}
+
+fn perform(command: &'static Command, args: &[OsString]) -> Result<(), Failure> {
+    let mut flags = Flags::new(GLOBAL.iter().chain(command.flags).collect());
+    let others = match flags.parse(args) {
+        Ok(others) => others,
+        Err(Refused::Help) => {
+            write_stdout(&usage::of_command(command));
+            return Ok(());
+        }
+        Err(Refused::Bad(text)) => {
+            write_stdout(&usage::of_command(command));
+            return Err(Failure::new(Exit::Error, text + "\n"));
+        }
+    };
+    if let Action::Version = command.action {
+        let (version, api) = (version::ETCD, api_version());
+        write_stdout(&format!("etcdctl version: {version}\nAPI version: {api}\n"));
+        return Ok(());
+    }
+    if let Action::Completion = command.action {
+        return completion::completion(command, &others);
+    }
+    let mut settings = Settings::new(&mut flags, std::env::vars_os())?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|why| Failure::new(Exit::Error, why.to_string()))?;
+    runtime.block_on(async {
+        discovery::find_endpoints(&mut settings, &flags).await?;
+        execute(command.action, &flags, &others, &settings).await
+    })
+}
+
+async fn execute(
+    action: Action,
+    flags: &Flags,
+    args: &[Vec<u8>],
+    settings: &Settings,
+) -> Result<(), Failure> {
+    let printer = &mut Printer::new(settings.format, settings.hex, std::io::stdout().lock());
+    match action {
+        Action::AlarmDisarm => alarm::disarm(args, settings, printer).await,
+        Action::AlarmList => alarm::list(args, settings, printer).await,
+        Action::AuthDisable => auth::disable(args, settings, printer).await,
+        Action::AuthEnable => auth::enable(args, settings, printer).await,
+        Action::AuthStatus => auth::status(args, settings, printer).await,
+        Action::CheckDatascale => check::datascale::check(flags, settings, printer).await,
+        Action::CheckPerf => check::perf::check(flags, settings, printer).await,
+        Action::Compaction => compaction::compaction(flags, args, settings, printer).await,
+        Action::Defrag => alarm::defragment(flags, settings, printer).await,
+        Action::Del => kv::del(flags, args, settings, printer).await,
+        Action::DowngradeCancel => {
+            downgrade::downgrade(DowngradeAction::Cancel, args, settings, printer).await
+        }
+        Action::DowngradeEnable => {
+            downgrade::downgrade(DowngradeAction::Enable, args, settings, printer).await
+        }
+        Action::DowngradeValidate => {
+            downgrade::downgrade(DowngradeAction::Validate, args, settings, printer).await
+        }
+        Action::ClusterHealth => cluster_health::cluster_health(settings, printer).await,
+        Action::Elect => elect::elect(flags, args, settings, printer).await,
+        Action::EndpointHashKv => endpoint::hash_kv(flags, settings, printer).await,
+        Action::EndpointHealth => endpoint::health(flags, settings, printer).await,
+        Action::EndpointStatus => endpoint::status(flags, settings, printer).await,
+        Action::Get => kv::get(flags, args, settings, printer).await,
+        Action::LeaseGrant => lease::grant(args, settings, printer).await,
+        Action::LeaseKeepAlive => keep_alive::keep_alive(flags, args, settings, printer).await,
+        Action::LeaseList => lease::list(settings, printer).await,
+        Action::LeaseRevoke => lease::revoke(args, settings, printer).await,
+        Action::LeaseTimeToLive => lease::time_to_live(flags, args, settings, printer).await,
+        Action::Lock => lock::lock(flags, args, settings, printer).await,
+        Action::MakeMirror => mirror::make_mirror(flags, args, settings, printer).await,
+        Action::MemberAdd => member::add(flags, args, settings, printer).await,
+        Action::MemberList => member::list(flags, settings, printer).await,
+        Action::MemberPromote => member::promote(args, settings, printer).await,
+        Action::MemberRemove => member::remove(args, settings, printer).await,
+        Action::MemberUpdate => member::update(flags, args, settings, printer).await,
+        Action::MoveLeader => member::move_leader(args, settings, printer).await,
+        Action::Put => kv::put(flags, args, settings, printer).await,
+        Action::RoleAdd => role::add(args, settings, printer).await,
+        Action::RoleDelete => role::delete(args, settings, printer).await,
+        Action::RoleGet => role::get(args, settings, printer).await,
+        Action::RoleGrantPermission => role::grant_permission(flags, args, settings, printer).await,
+        Action::RoleList => role::list(args, settings, printer).await,
+        Action::RoleRevokePermission => {
+            role::revoke_permission(flags, args, settings, printer).await
+        }
+        Action::SnapshotRestore => snapshot::on_file("restore", flags, args, settings),
+        Action::SnapshotSave => snapshot::save(args, settings, printer).await,
+        Action::SnapshotStatus => snapshot::on_file("status", flags, args, settings),
+        Action::Txn => txn::txn(flags, args, settings, printer).await,
+        Action::UserAdd => user::add(flags, args, settings, printer).await,
+        Action::UserDelete => user::delete(args, settings, printer).await,
+        Action::UserGet => user::get(flags, args, settings, printer).await,
+        Action::UserGrantRole => user::grant_role(args, settings, printer).await,
+        Action::UserList => user::list(args, settings, printer).await,
+        Action::UserPasswd => user::passwd(flags, args, settings, printer).await,
+        Action::UserRevokeRole => user::revoke_role(args, settings, printer).await,
+        Action::Completion | Action::Version => unreachable!("needs no cluster"),
+        Action::Watch => watch::watch(flags, args, settings, printer).await,
+    }
+}
+
+fn api_version() -> &'static str {
+    version::ETCD.rsplit_once('.').map_or(version::ETCD, |(api, _)| api)
+}

@@ -1,0 +1,277 @@
+//! Lines for people, and for the scripts that read them.
+
+use quorate_common::go;
+use quorate_core::api::authpb::Permission;
+use quorate_core::api::authpb::permission::Type;
+use quorate_core::api::etcdserverpb::response_op::Response;
+use quorate_core::api::etcdserverpb::{
+    AlarmMember, AlarmResponse, AuthRoleGetResponse, AuthStatusResponse, AuthUserGetResponse,
+    DeleteRangeResponse, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse,
+    LeaseTimeToLiveResponse, Member, MemberAddResponse, MemberListResponse, PutResponse,
+    RangeResponse, StatusResponse, TxnResponse, WatchResponse,
+};
+use quorate_core::api::mvccpb::KeyValue;
+use quorate_core::store::alarm_name;
+
+use crate::ctl::endpoint::{EndpointHash, EndpointHealth, EndpointStatus};
+use crate::ctl::{kv, role};
+
+pub fn put(answer: &PutResponse, hex: bool) -> Vec<u8> {
+    let mut text = b"OK\n".to_vec();
+    answer.prev_kv.iter().for_each(|pair| push_pair(&mut text, pair, hex));
+    text
+}
+
+pub fn get(answer: &RangeResponse, hex: bool, value_only: bool) -> Vec<u8> {
+    let mut text = Vec::new();
+    for pair in &answer.kvs {
+        if value_only {
+            push_line(&mut text, &pair.value, hex);
+        } else {
+            push_pair(&mut text, pair, hex);
+        }
+    }
+    text
+}
+
+pub fn del(answer: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
+    let mut text = format!("{}\n", answer.deleted).into_bytes();
+    answer.prev_kvs.iter().for_each(|pair| push_pair(&mut text, pair, hex));
+    text
+}
+
+pub fn txn(answer: &TxnResponse, hex: bool) -> Vec<u8> {
+    let verdict = if answer.succeeded { "SUCCESS\n" } else { "FAILURE\n" };
+    let mut text = verdict.as_bytes().to_vec();
+    for operation in &answer.responses {
+        text.push(b'\n');
+        text.extend(match &operation.response {
+            Some(Response::ResponseRange(answer)) => get(answer, hex, false),
+            Some(Response::ResponsePut(answer)) => put(answer, hex),
+            Some(Response::ResponseDeleteRange(answer)) => del(answer, hex),
+            Some(Response::ResponseTxn(answer)) => txn(answer, hex),
+            None => Vec::new(),
+        });
+    }
+    text
+}
+
+pub fn watch(answer: &WatchResponse, hex: bool) -> Vec<u8> {
+    let mut text = Vec::new();
+    for event in &answer.events {
+        text.extend(format!("{}\n", event.r#type().as_str_name()).bytes());
+        event.prev_kv.iter().chain(&event.kv).for_each(|pair| push_pair(&mut text, pair, hex));
+    }
+    text
+}
+
+pub fn lease_grant(answer: &LeaseGrantResponse) -> Vec<u8> {
+    let (id, ttl) = (go::padded_hex(answer.id), answer.ttl);
+    format!("lease {id} granted with TTL({ttl}s)\n").into_bytes()
+}
+
+pub fn lease_revoke(id: i64) -> Vec<u8> {
+    format!("lease {} revoked\n", go::padded_hex(id)).into_bytes()
+}
+
+/// The keys are shown as they are, whatever `--hex` says.
+pub fn lease_time_to_live(answer: &LeaseTimeToLiveResponse, with_keys: bool) -> Vec<u8> {
+    let (id, ttl, granted) = (go::padded_hex(answer.id), answer.ttl, answer.granted_ttl);
+    if granted == 0 {
+        return format!("lease {id} already expired\n").into_bytes();
+    }
+    let mut text = format!("lease {id} granted with TTL({granted}s), remaining({ttl}s)");
+    if !with_keys {
+        return (text + "\n").into_bytes();
+    }
+    text.push_str(", attached keys([");
+    [text.as_bytes(), &answer.keys.join(&b' '), b"])\n"].concat()
+}
+
+pub fn lease_list(answer: &LeaseLeasesResponse) -> Vec<u8> {
+    let mut text = format!("found {} leases\n", answer.leases.len());
+    for lease in &answer.leases {
+        text.push_str(&go::padded_hex(lease.id));
+        text.push('\n');
+    }
+    text.into_bytes()
+}
+
+pub fn lease_keep_alive(answer: &LeaseKeepAliveResponse) -> Vec<u8> {
+    let (id, ttl) = (go::padded_hex(answer.id), answer.ttl);
+    format!("lease {id} keepalived with TTL({ttl})\n").into_bytes()
+}
+
+/// The settings are those of etcd's flags, as variables.
+/// If the command was typed `as_before`, it prints what the old client did. That has no setting which
+/// the flags of old guides set, too: the server refuses to be told anything twice.
+pub fn member_add(name: &str, as_before: bool, answer: &MemberAddResponse) -> Vec<u8> {
+    let added = answer.member.clone().unwrap_or_default();
+    let cluster = answer.header.as_ref().map_or(0, |header| header.cluster_id);
+    let learner = if added.is_learner { " as learner" } else { "" };
+    let named = |member: &Member| {
+        let name = if member.id == added.id { name } else { &member.name }.to_owned();
+        member.peer_ur_ls.iter().map(|url| format!("{name}={url}")).collect::<Vec<_>>()
+    };
+    let all: Vec<String> = answer.members.iter().flat_map(named).collect();
+    let quoted = |text: &str| go::quote(text.as_bytes());
+    let advertised = quoted(&added.peer_ur_ls.join(","));
+    let advertised = format!("ETCD_INITIAL_ADVERTISE_PEER_URLS={advertised}\n");
+    let advertised = if as_before { String::new() } else { advertised };
+    let first = if as_before {
+        format!("Added member named {name} with ID {:x} to cluster", added.id)
+    } else {
+        format!("Member {:>16x} added{learner} to cluster {cluster:>16x}", added.id)
+    };
+    format!(
+        "{first}\n\n\
+         ETCD_NAME={}\n\
+         ETCD_INITIAL_CLUSTER={}\n\
+         {advertised}\
+         ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
+        quoted(name),
+        quoted(&all.join(",")),
+    )
+    .into_bytes()
+}
+
+pub fn member_list(answer: &MemberListResponse) -> Vec<u8> {
+    let lines = answer.members.iter().map(|member| member_cells(member).join(", ") + "\n");
+    lines.collect::<String>().into_bytes()
+}
+
+pub fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
+    let lines = list.iter().map(|entry| status_cells(entry).join(", ") + "\n");
+    lines.collect::<String>().into_bytes()
+}
+
+pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
+    let healthy = list.iter().filter(|entry| entry.error.is_none());
+    let lines = healthy.map(|EndpointHealth { endpoint, took, .. }| {
+        let took = go::duration(*took);
+        format!("{endpoint} is healthy: successfully committed proposal: took = {took}\n")
+    });
+    lines.collect::<String>().into_bytes()
+}
+
+pub fn endpoint_hash_kv(list: &[EndpointHash]) -> Vec<u8> {
+    let lines = list.iter().map(|entry| hash_cells(entry).join(", ") + "\n");
+    lines.collect::<String>().into_bytes()
+}
+
+pub fn user_get(name: &str, answer: &AuthUserGetResponse) -> Vec<u8> {
+    let roles: String = answer.roles.iter().map(|role| format!(" {role}")).collect();
+    format!("User: {name}\nRoles:{roles}\n").into_bytes()
+}
+
+/// One name per line.
+pub fn names(names: &[String]) -> Vec<u8> {
+    names.iter().map(|name| format!("{name}\n")).collect::<String>().into_bytes()
+}
+
+/// The role root may do everything, though it has no permissions.
+pub fn role_get(name: &str, answer: &AuthRoleGetResponse) -> Vec<u8> {
+    let everything = Permission { perm_type: Type::Readwrite.into(), ..Permission::default() };
+    let everything = Permission { range_end: kv::ZERO.into(), ..everything };
+    let permissions = match answer.perm.as_slice() {
+        [] if name == "root" => &[everything],
+        permissions => permissions,
+    };
+    let mut text = format!("Role {name}\n").into_bytes();
+    for (title, kind) in [("KV Read:\n", Type::Read), ("KV Write:\n", Type::Write)] {
+        text.extend(title.bytes());
+        let types = [i32::from(kind), Type::Readwrite.into()];
+        for permission in permissions.iter().filter(|it| types.contains(&it.perm_type)) {
+            push_permission(&mut text, permission);
+        }
+    }
+    text
+}
+
+fn push_permission(text: &mut Vec<u8>, Permission { key, range_end, .. }: &Permission) {
+    text.push(b'\t');
+    if range_end.is_empty() {
+        text.extend_from_slice(key);
+    } else {
+        text.extend(role::range(key, range_end));
+        if !key.is_empty() && kv::prefix(key).1 == *range_end {
+            text.extend([b" (prefix ", &key[..], b")"].concat());
+        }
+    }
+    text.push(b'\n');
+}
+
+pub fn auth_status(answer: &AuthStatusResponse) -> Vec<u8> {
+    let AuthStatusResponse { enabled, auth_revision, .. } = answer;
+    format!("Authentication Status: {enabled}\nAuthRevision: {auth_revision}\n").into_bytes()
+}
+
+/// As Go prints the message, with a blank at the end.
+pub fn alarms(answer: &AlarmResponse) -> Vec<u8> {
+    let line = |AlarmMember { member_id, alarm }: &AlarmMember| {
+        format!("memberID:{member_id} alarm:{} \n", alarm_name(*alarm))
+    };
+    answer.alarms.iter().map(line).collect::<String>().into_bytes()
+}
+
+/// A hash as columns.
+pub fn hash_cells(EndpointHash { endpoint, hash }: &EndpointHash) -> [String; 3] {
+    [endpoint.clone(), hash.hash.to_string(), hash.hash_revision.to_string()]
+}
+
+/// A member as columns. It publishes its name when it starts, so one without a name never has.
+pub fn member_cells(member: &Member) -> [String; 6] {
+    [
+        format!("{:x}", member.id),
+        if member.name.is_empty() { "unstarted" } else { "started" }.to_owned(),
+        member.name.clone(),
+        member.peer_ur_ls.join(","),
+        member.client_ur_ls.join(","),
+        member.is_learner.to_string(),
+    ]
+}
+
+/// A status as columns.
+pub fn status_cells(entry: &EndpointStatus) -> [String; 16] {
+    let status = &entry.status;
+    let size = |bytes: i64| go::size(u64::try_from(bytes).unwrap_or(0));
+    let id = status.header.as_ref().map_or(0, |header| header.member_id);
+    let downgrade = status.downgrade_info.clone().unwrap_or_default();
+    [
+        entry.endpoint.clone(),
+        format!("{id:x}"),
+        status.version.clone(),
+        status.storage_version.clone(),
+        size(status.db_size),
+        size(status.db_size_in_use),
+        percentage_not_in_use(status),
+        size(status.db_size_quota),
+        (status.leader == id).to_string(),
+        status.is_learner.to_string(),
+        status.raft_term.to_string(),
+        status.raft_index.to_string(),
+        status.raft_applied_index.to_string(),
+        status.errors.join(", "),
+        downgrade.target_version,
+        downgrade.enabled.to_string(),
+    ]
+}
+
+fn percentage_not_in_use(status: &StatusResponse) -> String {
+    let used = (status.db_size_in_use * 100).checked_div(status.db_size).unwrap_or(100);
+    format!("{}%", 100 - used)
+}
+
+fn push_pair(text: &mut Vec<u8>, pair: &KeyValue, hex: bool) {
+    push_line(text, &pair.key, hex);
+    push_line(text, &pair.value, hex);
+}
+
+fn push_line(text: &mut Vec<u8>, bytes: &[u8], hex: bool) {
+    if hex {
+        text.extend(bytes.iter().flat_map(|byte| go::escaped(*byte)));
+    } else {
+        text.extend_from_slice(bytes);
+    }
+    text.push(b'\n');
+}

@@ -1,0 +1,69 @@
+//! Tables in a frame of dashes: titles centred, cells to the right, long texts folded.
+
+use quorate_common::go;
+use quorate_core::api::etcdserverpb::MemberListResponse;
+
+use super::simple;
+use crate::ctl::endpoint::{EndpointHash, EndpointHealth, EndpointStatus};
+use crate::output::framed;
+
+pub fn member_list(answer: &MemberListResponse) -> Vec<u8> {
+    let titles = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
+    framed(titles, answer.members.iter().map(simple::member_cells))
+}
+
+pub fn endpoint_status(list: &[EndpointStatus]) -> Vec<u8> {
+    let titles = [
+        "ENDPOINT",
+        "ID",
+        "VERSION",
+        "STORAGE VERSION",
+        "DB SIZE",
+        "IN USE",
+        "PERCENTAGE NOT IN USE",
+        "QUOTA",
+        "IS LEADER",
+        "IS LEARNER",
+        "RAFT TERM",
+        "RAFT INDEX",
+        "RAFT APPLIED INDEX",
+        "ERRORS",
+        "DOWNGRADE TARGET VERSION",
+        "DOWNGRADE ENABLED",
+    ];
+    framed(titles, list.iter().map(simple::status_cells))
+}
+
+pub fn endpoint_health(list: &[EndpointHealth]) -> Vec<u8> {
+    let rows = list.iter().map(|EndpointHealth { endpoint, took, error }| {
+        let healthy = error.is_none().to_string();
+        [endpoint.clone(), healthy, go::duration(*took), error.clone().unwrap_or_default()]
+    });
+    framed(["ENDPOINT", "HEALTH", "TOOK", "ERROR"], rows)
+}
+
+pub fn endpoint_hash_kv(list: &[EndpointHash]) -> Vec<u8> {
+    framed(["ENDPOINT", "HASH", "HASH REVISION"], list.iter().map(simple::hash_cells))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn titles_are_centred_cells_to_the_right_and_long_texts_folded() {
+        let long = "memberID:1 alarm:NOSPACE etcdserver: no leader".to_owned();
+        let rows = [["a".to_owned(), long], ["longer".to_owned(), String::new()]];
+        let expected = "\
++--------+--------------------------+
+| NUMBER |          ERRORS          |
++--------+--------------------------+
+|      a | memberID:1 alarm:NOSPACE |
+|        |    etcdserver: no leader |
+| longer |                          |
++--------+--------------------------+
+";
+        let table = framed(["NUMBER", "ERRORS"], rows.into_iter());
+        assert_eq!(String::from_utf8(table).unwrap(), expected);
+    }
+}

@@ -1,0 +1,100 @@
+//! Programs that a command runs, and how Go tells their ends.
+//!
+//! Not here: what is in their environment (`watch.rs`, `lock.rs`).
+
+use std::ffi::OsStr;
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, ExitStatus};
+
+use quorate_common::go;
+
+/// Why a program has not succeeded.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Failed {
+    /// Its exit code, if it has run; 255 after a signal.
+    pub code: Option<u8>,
+    /// As Go words it.
+    pub why: String,
+}
+
+/// Runs a program to its end; connections are served meanwhile.
+pub async fn run(mut command: Command) -> Result<(), Failed> {
+    let name = command.get_program().to_owned();
+    let status = tokio::task::spawn_blocking(move || command.status()).await;
+    let why = match status {
+        Ok(Ok(status)) if status.success() => return Ok(()),
+        Ok(Ok(status)) => return Err(ended(status)),
+        Ok(Err(why)) => not_started(&name, &why),
+        Err(why) => why.to_string(),
+    };
+    Err(Failed { code: None, why })
+}
+
+fn ended(status: ExitStatus) -> Failed {
+    if let Some(code) = status.code() {
+        // The system keeps the lowest byte only.
+        return Failed { code: u8::try_from(code).ok(), why: format!("exit status {code}") };
+    }
+    let signal = status.signal().unwrap_or_default();
+    let name = signal_name(signal).map_or_else(|| format!("signal {signal}"), str::to_owned);
+    let core = if status.core_dumped() { " (core dumped)" } else { "" };
+    Failed { code: Some(u8::MAX), why: format!("signal: {name}{core}") }
+}
+
+/// The signals that end programs, by their numbers on every Unix.
+fn signal_name(signal: i32) -> Option<&'static str> {
+    Some(match signal {
+        1 => "hangup",
+        2 => "interrupt",
+        3 => "quit",
+        4 => "illegal instruction",
+        6 => "aborted",
+        8 => "floating point exception",
+        9 => "killed",
+        11 => "segmentation fault",
+        13 => "broken pipe",
+        14 => "alarm clock",
+        15 => "terminated",
+        _ => return None,
+    })
+}
+
+fn not_started(name: &OsStr, why: &io::Error) -> String {
+    let is_path = name.as_bytes().contains(&b'/');
+    match why.kind() {
+        ErrorKind::NotFound if !is_path => {
+            format!("exec: {}: executable file not found in $PATH", go::quote(name.as_bytes()))
+        }
+        kind => {
+            let text = match kind {
+                ErrorKind::NotFound => "no such file or directory".to_owned(),
+                ErrorKind::PermissionDenied => "permission denied".to_owned(),
+                _ => why.to_string(),
+            };
+            format!("fork/exec {}: {text}", name.to_string_lossy())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn ends_are_told_as_go_tells_them() {
+        let table = [
+            ("exit 7", Some(7), "exit status 7"),
+            ("kill -TERM $$", Some(255), "signal: terminated"),
+        ];
+        for (script, code, why) in table {
+            let mut command = Command::new("sh");
+            command.args(["-c", script]);
+            let failed = Failed { code, why: why.to_owned() };
+            assert_eq!(run(command).await, Err(failed), "{script}");
+        }
+        let failed = run(Command::new("/no/such")).await.unwrap_err();
+        assert_eq!(failed.why, "fork/exec /no/such: no such file or directory");
+    }
+}

@@ -1,0 +1,244 @@
+//! `role ...`: what the users with a role may read and write.
+//!
+//! A permission is for a key or a range. A range is revoked as it was granted: no part of it, and
+//! nothing beyond it.
+//!
+//! Not here: who has a role (`user.rs`).
+
+use std::io::Write;
+
+use bytes::Bytes;
+use quorate_client::client::{Client, Repeat};
+use quorate_client::failure::{Exit, Failure};
+use quorate_common::grpc::stubs::etcdserverpb::auth_client::AuthClient;
+use quorate_core::api::authpb::Permission;
+use quorate_core::api::authpb::permission::Type;
+use quorate_core::api::etcdserverpb::{
+    AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest, AuthRoleGetResponse,
+    AuthRoleGrantPermissionRequest, AuthRoleListRequest, AuthRoleRevokePermissionRequest,
+};
+
+use super::flags::{Flag, Flags};
+use super::kv;
+use super::print::Printer;
+use super::settings::Settings;
+use super::user::{self, texts};
+
+/// The flags of `role grant-permission` and `role revoke-permission`.
+pub static RANGE: [Flag; 2] = [
+    Flag::switch("from-key", "all keys from this one on"),
+    Flag::switch("prefix", "all keys that begin with this"),
+];
+
+/// `role add <name>`
+pub async fn add(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [name] = texts(args, "role add command requires role name as its argument")?;
+    let answer = Client::with_given_timeout(settings)?
+        .call(Repeat::Never, |channel| {
+            let request = AuthRoleAddRequest { name: name.clone() };
+            async move { AuthClient::new(channel).role_add(request).await }
+        })
+        .await?;
+    printer.changed(format!("Role {name} created").as_bytes(), answer.header.as_ref())
+}
+
+/// `role delete <name>`
+pub async fn delete(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [role] = texts(args, "role delete command requires role name as its argument")?;
+    let answer = Client::with_given_timeout(settings)?
+        .call(Repeat::Never, |channel| {
+            let request = AuthRoleDeleteRequest { role: role.clone() };
+            async move { AuthClient::new(channel).role_delete(request).await }
+        })
+        .await?;
+    printer.changed(format!("Role {role} deleted").as_bytes(), answer.header.as_ref())
+}
+
+/// `role get <name>`
+pub async fn get(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [role] = texts(args, "role get command requires role name as its argument")?;
+    let request = AuthRoleGetRequest { role };
+    let answer = ask(&Client::with_given_timeout(settings)?, &request).await?;
+    printer.role_get(&request.role, &answer)
+}
+
+/// Asks the cluster for the permissions of a role.
+pub async fn ask(
+    client: &Client,
+    request: &AuthRoleGetRequest,
+) -> Result<AuthRoleGetResponse, Failure> {
+    client
+        .call(Repeat::Harmless, |channel| {
+            let request = request.clone();
+            async move {
+                AuthClient::new(channel)
+                    .max_decoding_message_size(usize::MAX)
+                    .role_get(request)
+                    .await
+            }
+        })
+        .await
+}
+
+/// `role list`
+pub async fn list(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [] = texts(args, "role list command requires no arguments")?;
+    let answer = Client::with_given_timeout(settings)?
+        .call(Repeat::Harmless, |channel| async move {
+            AuthClient::new(channel).role_list(AuthRoleListRequest {}).await
+        })
+        .await?;
+    printer.role_list(&answer)
+}
+
+/// `role grant-permission <name> read|write|readwrite <key> [<range_end>]`
+pub async fn grant_permission(
+    flags: &Flags,
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [name, kind, key, ends @ ..] = args else {
+        let text = "role grant command requires role name, permission type, and key [endkey] as \
+                    its argument";
+        return Err(bad(text));
+    };
+    let perm_type = permission_type(&String::from_utf8_lossy(kind))?.into();
+    let (key, range_end) = key_range(flags, key, ends.first())?;
+    let request = AuthRoleGrantPermissionRequest {
+        name: user::text(name)?,
+        perm: Some(Permission { perm_type, key, range_end }),
+    };
+    let answer = Client::with_given_timeout(settings)?
+        .call(Repeat::Never, |channel| {
+            let request = request.clone();
+            async move { AuthClient::new(channel).role_grant_permission(request).await }
+        })
+        .await?;
+    printer.changed(format!("Role {} updated", request.name).as_bytes(), answer.header.as_ref())
+}
+
+/// `role revoke-permission <name> <key> [<range_end>]`
+pub async fn revoke_permission(
+    flags: &Flags,
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [role, typed_key, ends @ ..] = args else {
+        let text =
+            "role revoke-permission command requires role name and key [endkey] as its argument";
+        return Err(bad(text));
+    };
+    let (key, range_end) = key_range(flags, typed_key, ends.first())?;
+    let request = AuthRoleRevokePermissionRequest { role: user::text(role)?, key, range_end };
+    let answer = Client::with_given_timeout(settings)?
+        .call(Repeat::Never, |channel| {
+            let request = request.clone();
+            async move { AuthClient::new(channel).role_revoke_permission(request).await }
+        })
+        .await?;
+    // An empty key is sent as a zero byte, but shown as it was typed.
+    let what = match &*request.range_end {
+        [] => [b"key ", typed_key.as_slice()].concat(),
+        end => [b"range ", range(typed_key, end).as_slice()].concat(),
+    };
+    let role = format!(" is revoked from role {}", request.role);
+    let line = [b"Permission of ", what.as_slice(), role.as_bytes()].concat();
+    printer.changed(&line, answer.header.as_ref())
+}
+
+/// A range as it is shown.
+pub fn range(key: &[u8], end: &[u8]) -> Vec<u8> {
+    match end {
+        kv::ZERO => [b"[", key, b", <open ended>"].concat(),
+        end => [b"[", key, b", ", end, b")"].concat(),
+    }
+}
+
+fn permission_type(text: &str) -> Result<Type, Failure> {
+    Type::from_str_name(&text.to_uppercase())
+        .ok_or_else(|| bad(&format!("invalid permission type: {text}")))
+}
+
+/// Key and range end as the API has them. After an empty key, etcdctl ignores the end.
+fn key_range(flags: &Flags, key: &[u8], end: Option<&Vec<u8>>) -> Result<(Bytes, Bytes), Failure> {
+    let (prefix, from_key) = (flags.bool("prefix"), flags.bool("from-key"));
+    let end = end.filter(|_| !key.is_empty());
+    let range_end = match end {
+        Some(_) if prefix => return Err(bad("unexpected endkey argument with --prefix flag")),
+        Some(_) if from_key => return Err(bad("unexpected endkey argument with --from-key flag")),
+        None if prefix && from_key => {
+            return Err(bad("--from-key and --prefix flags are mutually exclusive"));
+        }
+        None if prefix => return Ok(kv::prefix(key)),
+        None if from_key => kv::ZERO,
+        Some(end) => end,
+        None => &[],
+    };
+    let key = if key.is_empty() { kv::ZERO } else { key };
+    Ok((Bytes::copy_from_slice(key), Bytes::copy_from_slice(range_end)))
+}
+
+fn bad(text: &str) -> Failure {
+    Failure::new(Exit::Arguments, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn range_of(line: &str) -> Result<(Bytes, Bytes), Failure> {
+        let mut flags = Flags::new(RANGE.iter().collect());
+        let args: Vec<_> = line.split(' ').map(std::ffi::OsString::from).collect();
+        let keys = flags.parse(&args).expect("known flags");
+        key_range(&flags, &keys[0], keys.get(1))
+    }
+
+    #[test]
+    fn ranges_on_the_wire() {
+        let table = [
+            ("a", "a", ""),
+            ("a c x", "a", "c"),
+            ("ab --prefix", "ab", "ac"),
+            ("a --from-key", "a", "\0"),
+            ("", "\0", ""),
+            (" c", "\0", ""),
+            (" --prefix", "\0", "\0"),
+            (" --from-key", "\0", "\0"),
+        ];
+        for (line, key, end) in table {
+            assert_eq!(range_of(line), Ok((key.into(), end.into())), "{line}");
+        }
+        for (line, text) in [
+            ("a c --prefix", "unexpected endkey argument with --prefix flag"),
+            ("a c --from-key", "unexpected endkey argument with --from-key flag"),
+            ("a --from-key --prefix", "--from-key and --prefix flags are mutually exclusive"),
+            (" --from-key --prefix", "--from-key and --prefix flags are mutually exclusive"),
+        ] {
+            assert_eq!(range_of(line), Err(bad(text)), "{line}");
+        }
+    }
+
+    #[test]
+    fn types_in_any_case() {
+        assert_eq!(permission_type("ReadWrite"), Ok(Type::Readwrite));
+        assert_eq!(permission_type("rw"), Err(bad("invalid permission type: rw")));
+    }
+}

@@ -1,0 +1,254 @@
+//! The settings of all commands: the global flags, which can also be set in the environment.
+//!
+//! **Departure**: etcdctl ignores an invalid value in the environment; here it is an error.
+//! Otherwise a mistyped timeout would silently be the default.
+
+use std::ffi::OsString;
+use std::ops::Deref;
+use std::path::PathBuf;
+
+use quorate_client::credentials::Login;
+use quorate_client::failure::{Exit, Failure};
+use quorate_client::settings::Settings as ClientSettings;
+use quorate_common::tls::{Options, Pair};
+use quorate_common::to_stderr;
+
+use super::flags::{Flag, Flags, Kind};
+use crate::output::Format;
+
+/// The global flags.
+pub static GLOBAL: [Flag; 21] = [
+    Flag::new("cacert", Kind::Text, "", "authorities to check servers' certificates with"),
+    Flag::new("cert", Kind::Text, "", "certificate of this client"),
+    Flag::new("command-timeout", Kind::Duration, "5s", "time for one short command"),
+    Flag::switch("debug", "print the settings to stderr"),
+    Flag::new(
+        "dial-timeout",
+        Kind::Duration,
+        "2s",
+        "time for one attempt to connect, and for the login",
+    ),
+    Flag::new("discovery-dns", Kind::Text, "", "DNS server to ask, instead of that of the system"),
+    Flag::new("discovery-srv", Kind::Text, "", "domain whose SRV records name the endpoints")
+        .short('d'),
+    Flag::new("discovery-srv-name", Kind::Text, "", "suffix of the SRV service name"),
+    Flag::new("endpoints", Kind::List, "127.0.0.1:2379", "where the cluster listens"),
+    Flag::switch("hex", "write bytes and ids in hex"),
+    Flag::new("insecure-discovery", Kind::Bool, "true", "take plain endpoints from SRV records"),
+    Flag::switch("insecure-skip-tls-verify", "do not check the certificate of a server"),
+    Flag::new("insecure-transport", Kind::Bool, "true", "connect without TLS"),
+    Flag::new("keepalive-time", Kind::Duration, "2s", "idle time before a ping"),
+    Flag::new("keepalive-timeout", Kind::Duration, "6s", "wait for the answer to a ping"),
+    Flag::new("key", Kind::Text, "", "private key of this client"),
+    Flag::new("max-recv-bytes", Kind::Int, "0", "largest answer (not yet)"),
+    Flag::new("max-request-bytes", Kind::Int, "0", "largest request (not yet)"),
+    Flag::new("password", Kind::Text, "", "password of the user; --user is only the name then"),
+    Flag::new(
+        "user",
+        Kind::Text,
+        "",
+        "name[:password] to log in with; a missing password is asked for",
+    ),
+    Flag::new("write-out", Kind::Text, "simple", "fields, json, protobuf, simple or table")
+        .short('w'),
+];
+
+/// Flags of etcdctl that are not supported yet. They are known here so that the error says so.
+const NOT_YET: [&str; 2] = ["max-recv-bytes", "max-request-bytes"];
+
+/// Variables that belong to no flag.
+const OTHER_VARIABLES: [&str; 2] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
+
+/// The values of the global flags.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// How to connect.
+    pub client: ClientSettings,
+    /// Of the output.
+    pub format: Format,
+    /// Bytes and ids in hex.
+    pub hex: bool,
+}
+
+impl Deref for Settings {
+    type Target = ClientSettings;
+
+    fn deref(&self) -> &ClientSettings {
+        &self.client
+    }
+}
+
+impl Settings {
+    /// From the flags and, where they are not given, the variables.
+    pub fn new(
+        flags: &mut Flags,
+        variables: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Result<Self, Failure> {
+        take_variables(flags, variables)?;
+        if flags.bool("debug") {
+            for flag in &GLOBAL {
+                to_stderr!("{}={}", variable(flag.name), shown(flag, flags.text(flag.name)));
+            }
+        }
+        for name in NOT_YET {
+            if flags.is_given(name) {
+                return Err(Failure::new(
+                    Exit::Arguments,
+                    format!("--{name} is not supported yet"),
+                ));
+            }
+        }
+        let (tls, is_secure) = transport(flags, "")?;
+        let Some(format) = Format::named(flags.text("write-out")) else {
+            return Err(Failure::new(Exit::Feature, "unsupported output format"));
+        };
+        let client = ClientSettings {
+            endpoints: flags.list("endpoints"),
+            tls: Options { accepts_any_server: flags.bool("insecure-skip-tls-verify"), ..tls },
+            is_secure,
+            dial_timeout: flags.duration("dial-timeout"),
+            command_timeout: flags.duration("command-timeout"),
+            is_timeout_given: flags.is_given("command-timeout"),
+            keepalive_time: flags.duration("keepalive-time"),
+            keepalive_timeout: flags.duration("keepalive-timeout"),
+            login: Login::new(flags.text("user"), flags.text("password")),
+        };
+        Ok(Self { client, format, hex: flags.bool("hex") })
+    }
+
+    /// The settings for a second cluster, whose flags begin with `--dest-`.
+    pub fn of_destination(&self, flags: &Flags, endpoint: String) -> Result<Self, Failure> {
+        let (tls, is_secure) = transport(flags, "dest-")?;
+        let login = Login::new(flags.text("dest-user"), flags.text("dest-password"));
+        let login = login.map(|login| login.with_prompt("Destination Password: "));
+        let client = ClientSettings {
+            endpoints: vec![endpoint],
+            tls,
+            is_secure,
+            login,
+            ..self.client.clone()
+        };
+        Ok(Self { client, ..*self })
+    }
+}
+
+/// The value of a flag as it may be read by everybody: without the password.
+fn shown<'a>(flag: &Flag, value: &'a str) -> &'a str {
+    match flag.name {
+        "password" if !value.is_empty() => "(hidden)",
+        "user" => value.split(':').next().unwrap_or_default(),
+        _ => value,
+    }
+}
+
+/// The certificates, from flags with this beginning, and whether endpoints without a scheme use
+/// them.
+fn transport(flags: &Flags, beginning: &str) -> Result<(Options, bool), Failure> {
+    let text = |name| flags.text(&format!("{beginning}{name}"));
+    let file = |name| Some(text(name)).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let own = match (file("cert"), file("key")) {
+        (Some(certificate), Some(key)) => Some(Pair { certificate, key }),
+        (None, None) => None,
+        (Some(_), None) | (None, Some(_)) => {
+            let text = format!("--{beginning}cert and --{beginning}key must be given together");
+            return Err(Failure::new(Exit::Error, text));
+        }
+    };
+    let trusted = file("cacert");
+    let is_secure = own.is_some()
+        || trusted.is_some()
+        || !flags.bool(&format!("{beginning}insecure-transport"));
+    Ok((Options { own, trusted, ..Options::default() }, is_secure))
+}
+
+fn variable(flag: &str) -> String {
+    format!("ETCDCTL_{}", flag.to_ascii_uppercase().replace('-', "_"))
+}
+
+fn take_variables(
+    flags: &mut Flags,
+    variables: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<(), Failure> {
+    for (name, value) in variables {
+        let Some(name) = name.to_str().filter(|name| name.starts_with("ETCDCTL_")) else {
+            continue;
+        };
+        let Some(flag) = GLOBAL.iter().find(|flag| variable(flag.name) == name) else {
+            if !OTHER_VARIABLES.contains(&name) {
+                // Without its value: it may be a password whose variable is misspelt.
+                log_variable("warn", "unrecognized environment variable", name);
+            }
+            continue;
+        };
+        let value = value.as_encoded_bytes();
+        if flags.is_given(flag.name) {
+            let text = "conflicting environment variable is shadowed by corresponding \
+                        command-line flag (either unset environment variable or disable flag))";
+            log_variable("fatal", text, name);
+            return Err(Failure::silent(Exit::Error));
+        }
+        if !value.is_empty() {
+            flags.set(flag.name, value).map_err(|why| {
+                Failure::new(
+                    Exit::Arguments,
+                    format!("invalid value {}for {name}: {why}", crate::ctl::flags::quoted(value)),
+                )
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// The same about a variable.
+fn log_variable(level: &str, text: &str, variable: &str) {
+    let variable = serde_json::Value::from(variable);
+    to_stderr!("{{\"level\":\"{level}\",\"msg\":\"{text}\",\"environment-variable\":{variable}}}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(args: &[&str], variables: &[(&str, &str)]) -> Result<Settings, Failure> {
+        let args: Vec<OsString> = args.iter().map(OsString::from).collect();
+        let mut flags = Flags::new(GLOBAL.iter().collect());
+        flags.parse(&args).map_err(|_| Failure::silent(Exit::Error))?;
+        Settings::new(&mut flags, variables.iter().map(|(name, value)| (name.into(), value.into())))
+    }
+
+    #[test]
+    fn a_variable_stands_in_for_a_flag() {
+        let variables = [("ETCDCTL_ENDPOINTS", "a:1,b:2"), ("ETCDCTL_API", "3"), ("OTHER", "x")];
+        let settings = settings(&["-w", "json"], &variables).unwrap();
+        assert_eq!(settings.endpoints, ["a:1", "b:2"]);
+        assert_eq!(settings.format, Format::Json);
+    }
+
+    #[test]
+    fn a_flag_with_its_variable_is_refused_even_when_that_is_empty() {
+        let failure = settings(&["--hex"], &[("ETCDCTL_HEX", "")]).unwrap_err();
+        assert_eq!(failure, Failure::silent(Exit::Error));
+    }
+
+    #[test]
+    fn a_password_is_not_shown() {
+        let variables = [("ETCDCTL_USER", "root"), ("ETCDCTL_PASSWORD", "secret")];
+        let settings = settings(&[], &variables).unwrap();
+        let text = format!("{settings:?}");
+        assert!(text.contains("\"root\"") && !text.contains("secret"), "{text}");
+        let [password, user] = ["password", "user"]
+            .map(|name| GLOBAL.iter().find(|flag| flag.name == name).expect("a global flag"));
+        assert_eq!((shown(password, ""), shown(password, "secret")), ("", "(hidden)"));
+        assert_eq!((shown(user, "root"), shown(user, "root:secret")), ("root", "root"));
+    }
+
+    #[test]
+    fn what_is_not_there_yet_is_said_and_not_ignored() {
+        let failure = settings(&["--max-recv-bytes", "9"], &[]).unwrap_err();
+        assert_eq!(failure, Failure::new(Exit::Arguments, "--max-recv-bytes is not supported yet"));
+        let failure = settings(&["-w", "xml"], &[]).unwrap_err();
+        assert_eq!(failure, Failure::new(Exit::Feature, "unsupported output format"));
+        let failure = settings(&[], &[("ETCDCTL_DIAL_TIMEOUT", "abc")]).unwrap_err();
+        assert_eq!(failure.exit, Exit::Arguments);
+    }
+}

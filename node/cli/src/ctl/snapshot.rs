@@ -1,0 +1,139 @@
+//! `snapshot save`: a backup of the whole cluster in a file.
+//!
+//! ```text
+//!   pieces --> FILE.part --whole, and its checksum right--> synced --> FILE
+//! ```
+//! So a file of that name is never half a backup. Most of it is on the disk when the last piece comes:
+//! a thread syncs what is there while more comes.
+
+use std::ffi::OsString;
+use std::io::Write;
+use std::os::unix::ffi::OsStringExt;
+use std::path::Path;
+
+use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use bytes::Bytes;
+use quorate_client::client::{Client, UserChannel};
+use quorate_client::failure::{Exit, Failure};
+use quorate_client::status::{error_text, refusal};
+use quorate_common::grpc::stubs::etcdserverpb::maintenance_client::MaintenanceClient;
+use quorate_common::runtime::wait_for_signal;
+use quorate_core::api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use tonic::Streaming;
+
+use super::flags::{Flag, Flags, Kind};
+use super::print::Printer;
+use super::progress;
+use super::settings::Settings;
+use super::user::texts;
+use crate::partial_file::Draft;
+use crate::utl;
+
+/// `snapshot save <file>`
+pub async fn save(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [path] = texts(args, "snapshot save expects one argument <filename>")?;
+    if settings.endpoints.len() > 1 {
+        let all = settings.endpoints.join(" ");
+        return Err(Failure::new(
+            Exit::Arguments,
+            format!("snapshot must be requested to one selected node, not multiple [{all}]"),
+        ));
+    }
+    let client = Client::new(settings)?;
+    let mut draft = Draft::create(Path::new(&path))?;
+    let version = tokio::select! {
+        version = receive(&client, settings, &mut draft) => version?,
+        // The codes that a shell shows for these signals. But the draft is removed.
+        Ok(signal) = wait_for_signal() => {
+            return Err(Failure::silent(if signal == "SIGINT" { Exit::CtrlC } else { Exit::Terminated }));
+        }
+    };
+    draft.finish()?;
+    printer.line(&format!("Snapshot saved at {path}"))?;
+    printer.line(&format!("Server version {version}"))
+}
+
+/// Writes the pieces to the file. Returns the version that the server tells.
+async fn receive(
+    client: &Client,
+    settings: &Settings,
+    draft: &mut Draft,
+) -> Result<String, Failure> {
+    let mut member = MaintenanceClient::new(connect(client, &settings.endpoints).await?);
+    let pieces = client.in_time(member.snapshot(SnapshotRequest {})).await?;
+    let mut pieces: Streaming<SnapshotResponse> =
+        pieces.map_err(|status| refusal(&status))?.into_inner();
+    let progress = progress::bar(0, "{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta}");
+    let (mut sum, mut version, mut last) = (Context::new(&SHA256), String::new(), Bytes::new());
+    let ended = |status| Failure::new(Exit::Interrupted, error_text(&status));
+    while let Some(piece) = pieces.message().await.map_err(ended)? {
+        // The last piece is the checksum of those before it.
+        sum.update(&last);
+        last = piece.blob;
+        draft.write(&last)?;
+        progress.inc(last.len() as u64);
+        progress.set_length(progress.position() + piece.remaining_bytes);
+        version = piece.version;
+    }
+    progress.finish_and_clear();
+    if last.len() != SHA256_OUTPUT_LEN || sum.finish().as_ref() != last {
+        return Err(Failure::new(
+            Exit::Interrupted,
+            "the backup does not match its checksum, or is cut off",
+        ));
+    }
+    Ok(version)
+}
+
+/// Connects to the only endpoint. If that fails, the error names it: it may be one that nobody gave.
+async fn connect(client: &Client, endpoints: &[String]) -> Result<UserChannel, Failure> {
+    let why = match client.in_time(client.connect(0)).await {
+        Ok(Ok(connected)) => return Ok(connected.channel),
+        Ok(Err(status)) => error_text(&status),
+        Err(late) => late.into_text(),
+    };
+    Err(Failure::new(Exit::Connection, format!("{}: {why}", endpoints.concat())))
+}
+
+/// The flags of `snapshot restore`, which are those of etcdutl.
+pub static RESTORE: [Flag; 10] = [
+    Flag::new("data-dir", Kind::Text, "", "the new data directory"),
+    Flag::new("wal-dir", Kind::Text, "", "the new directory of the log, if elsewhere"),
+    Flag::new("name", Kind::Text, "default", "name of this member"),
+    Flag::new(
+        "initial-cluster",
+        Kind::Text,
+        "default=http://localhost:2380",
+        "all members of the new cluster",
+    ),
+    Flag::new("initial-cluster-token", Kind::Text, "etcd-cluster", "the new cluster's token"),
+    Flag::new(
+        "initial-advertise-peer-urls",
+        Kind::Text,
+        "http://localhost:2380",
+        "where the other members find this one",
+    ),
+    Flag::switch("skip-hash-check", "take a file without a checksum"),
+    Flag::new("bump-revision", Kind::Int, "0", "raise the revision by so much"),
+    Flag::switch("mark-compacted", "count all revisions of the backup as compacted"),
+    Flag::new("initial-memory-map-size", Kind::Int, "0", "has no effect here"),
+];
+
+/// `snapshot status` and `snapshot restore`: the same as with etcdutl, which has them since etcd 3.5.
+pub fn on_file(
+    word: &str,
+    flags: &Flags,
+    args: &[Vec<u8>],
+    settings: &Settings,
+) -> Result<(), Failure> {
+    let given = RESTORE.iter().filter(|flag| word == "restore" && flags.is_given(flag.name));
+    let given = given.map(|flag| format!("--{}={}", flag.name, flags.text(flag.name)).into());
+    let format = format!("--write-out={}", settings.format.name());
+    let files = args.iter().map(|file| OsString::from_vec(file.clone()));
+    let line = ["snapshot".into(), word.into(), format.into()].into_iter().chain(given);
+    utl::carry_out(line.chain(["--".into()]).chain(files))
+}

@@ -1,0 +1,267 @@
+//! `user ...`: the users of a cluster, their passwords and roles.
+//!
+//! As with etcdctl, these commands have no time limit unless the user gives one.
+//!
+//! Not here: how a password is read (`node/client/src/password.rs`), what a role allows (`role.rs`).
+
+use std::io::Write;
+
+use quorate_client::client::{Client, Repeat};
+use quorate_client::failure::{Exit, Failure};
+use quorate_client::password::{self, Password};
+use quorate_common::grpc::stubs::etcdserverpb::auth_client::AuthClient;
+use quorate_core::api::authpb::UserAddOptions;
+use quorate_core::api::etcdserverpb::{
+    AuthRoleGetRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
+    AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
+};
+
+use super::flags::{Flag, Flags, Kind};
+use super::print::Printer;
+use super::role;
+use super::settings::Settings;
+
+/// Of `user add` and `user passwd`.
+const INTERACTIVE: Flag = Flag::new(
+    "interactive",
+    Kind::Bool,
+    "true",
+    "ask for the password twice; if false, read it from one line of stdin",
+);
+
+/// The flags of `user add`.
+pub static ADD: [Flag; 3] = [
+    INTERACTIVE,
+    Flag::new("new-user-password", Kind::Text, "", "password of the new user"),
+    Flag::switch("no-password", "the user can only log in with a certificate"),
+];
+
+/// The flags of `user get`.
+pub static GET: [Flag; 1] = [Flag::switch("detail", "show what the roles allow, too")];
+
+/// The flags of `user passwd`.
+pub static PASSWD: [Flag; 1] = [INTERACTIVE];
+
+/// `user add <name>[:<password>]`
+pub async fn add(
+    flags: &Flags,
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [name] = texts(args, "user add command requires user name as its argument")?;
+    let request = add_request(flags, &name, |name| new_password(flags, name))?;
+    let answer = Client::with_given_timeout(settings)?
+        .call(Repeat::Never, |channel| {
+            let request = request.clone();
+            async move { AuthClient::new(channel).user_add(request).await }
+        })
+        .await?;
+    let line = format!("User {} created", request.name);
+    printer.changed(line.as_bytes(), answer.header.as_ref())
+}
+
+/// `user delete <name>`
+pub async fn delete(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [name] = texts(args, "user delete command requires user name as its argument")?;
+    let answer = Client::with_given_timeout(settings)?
+        .call(Repeat::Never, |channel| {
+            let request = AuthUserDeleteRequest { name: name.clone() };
+            async move { AuthClient::new(channel).user_delete(request).await }
+        })
+        .await?;
+    printer.changed(format!("User {name} deleted").as_bytes(), answer.header.as_ref())
+}
+
+/// `user get <name>`
+pub async fn get(
+    flags: &Flags,
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [name] = texts(args, "user get command requires user name as its argument")?;
+    let client = Client::with_given_timeout(settings)?;
+    let answer = client
+        .call(Repeat::Harmless, |channel| {
+            let request = AuthUserGetRequest { name: name.clone() };
+            async move { AuthClient::new(channel).user_get(request).await }
+        })
+        .await?;
+    if !flags.bool("detail") {
+        return printer.user_get(&name, &answer);
+    }
+    // These lines are the same in every format, and only the roles have that of the flag.
+    printer.line(&format!("User: {name}"))?;
+    for role in answer.roles {
+        printer.line("")?;
+        let request = AuthRoleGetRequest { role };
+        printer.role_get(&request.role, &role::ask(&client, &request).await?)?;
+    }
+    Ok(())
+}
+
+/// `user list`
+pub async fn list(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [] = texts(args, "user list command requires no arguments")?;
+    let answer = Client::with_given_timeout(settings)?
+        .call(Repeat::Harmless, |channel| async move {
+            AuthClient::new(channel).user_list(AuthUserListRequest {}).await
+        })
+        .await?;
+    printer.user_list(&answer)
+}
+
+/// `user passwd <name>`
+pub async fn passwd(
+    flags: &Flags,
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let [name] = texts(args, "user passwd command requires user name as its argument")?;
+    let password = new_password(flags, &name)?;
+    let answer = Client::with_given_timeout(settings)?
+        .call(Repeat::Never, |channel| {
+            let request = AuthUserChangePasswordRequest {
+                name: name.clone(),
+                password: password.text().to_owned(),
+                hashed_password: String::new(),
+            };
+            async move { AuthClient::new(channel).user_change_password(request).await }
+        })
+        .await?;
+    printer.changed(b"Password updated", answer.header.as_ref())
+}
+
+/// `user grant-role <name> <role>`
+pub async fn grant_role(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let missing = "user grant command requires user name and role name as its argument";
+    let [user, role] = texts(args, missing)?;
+    let answer = Client::with_given_timeout(settings)?
+        .call(Repeat::Never, |channel| {
+            let request = AuthUserGrantRoleRequest { user: user.clone(), role: role.clone() };
+            async move { AuthClient::new(channel).user_grant_role(request).await }
+        })
+        .await?;
+    let line = format!("Role {role} is granted to user {user}");
+    printer.changed(line.as_bytes(), answer.header.as_ref())
+}
+
+/// `user revoke-role <name> <role>`
+pub async fn revoke_role(
+    args: &[Vec<u8>],
+    settings: &Settings,
+    printer: &mut Printer<impl Write>,
+) -> Result<(), Failure> {
+    let missing = "user revoke-role requires user name and role name as its argument";
+    let [name, role] = texts(args, missing)?;
+    let answer = Client::with_given_timeout(settings)?
+        .call(Repeat::Never, |channel| {
+            let request = AuthUserRevokeRoleRequest { name: name.clone(), role: role.clone() };
+            async move { AuthClient::new(channel).user_revoke_role(request).await }
+        })
+        .await?;
+    let line = format!("Role {role} is revoked from user {name}");
+    printer.changed(line.as_bytes(), answer.header.as_ref())
+}
+
+/// The arguments as texts, if there are as many as expected: the API has names as texts.
+pub fn texts<const COUNT: usize>(
+    args: &[Vec<u8>],
+    missing: &str,
+) -> Result<[String; COUNT], Failure> {
+    let texts: Result<Vec<_>, _> = args.iter().map(|arg| text(arg)).collect();
+    texts?.try_into().map_err(|_| bad(missing))
+}
+
+/// An argument as a text.
+pub fn text(arg: &[u8]) -> Result<String, Failure> {
+    String::from_utf8(arg.to_vec()).map_err(|_| bad("a name is not valid UTF-8"))
+}
+
+/// The password comes with the name, from a flag, or from `ask`. Unless it is in the name, a colon is
+/// part of that.
+fn add_request(
+    flags: &Flags,
+    argument: &str,
+    ask: impl FnOnce(&str) -> Result<Password, Failure>,
+) -> Result<AuthUserAddRequest, Failure> {
+    let no_password = flags.bool("no-password");
+    let given = flags.text("new-user-password");
+    let (name, password) = match argument.split_once(':') {
+        _ if no_password => (argument, Password::new("")),
+        _ if !given.is_empty() => (argument, Password::new(given)),
+        Some(("", _)) => return Err(bad("empty user name is not allowed")),
+        Some((name, password)) => (name, Password::new(password)),
+        None => (argument, ask(argument)?),
+    };
+    Ok(AuthUserAddRequest {
+        name: name.to_owned(),
+        password: password.text().to_owned(),
+        options: Some(UserAddOptions { no_password }),
+        hashed_password: String::new(),
+    })
+}
+
+fn new_password(flags: &Flags, user: &str) -> Result<Password, Failure> {
+    if flags.bool("interactive") {
+        password::ask_new(user)
+    } else {
+        password::read(&mut std::io::stdin().lock())
+    }
+}
+
+fn bad(text: &str) -> Failure {
+    Failure::new(Exit::Arguments, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn where_the_password_of_a_new_user_comes_from() {
+        let request = |line: &str| {
+            let mut flags = Flags::new(ADD.iter().collect());
+            let args: Vec<_> = line.split(' ').map(std::ffi::OsString::from).collect();
+            let [name] = texts(&flags.parse(&args).expect("known flags"), "").unwrap();
+            let request = add_request(&flags, &name, |name| Ok(Password::new(&name.repeat(2))))?;
+            let no_password = request.options.is_some_and(|options| options.no_password);
+            Ok((request.name, request.password, no_password))
+        };
+        let table = [
+            ("a", "a", "aa", false),
+            ("a:b:c", "a", "b:c", false),
+            ("a:", "a", "", false),
+            ("a:b --new-user-password c", "a:b", "c", false),
+            ("a:b --no-password", "a:b", "", true),
+            ("a --no-password --new-user-password=c", "a", "", true),
+        ];
+        for (line, name, password, no_password) in table {
+            let expected = (name.to_owned(), password.to_owned(), no_password);
+            assert_eq!(request(line), Ok(expected), "{line}");
+        }
+        assert_eq!(request(":b"), Err(bad("empty user name is not allowed")));
+    }
+
+    #[test]
+    fn names_are_counted_and_must_be_text() {
+        let args = [b"a".to_vec(), b"b".to_vec()];
+        assert_eq!(texts(&args, "two"), Ok(["a".to_owned(), "b".to_owned()]));
+        assert_eq!(texts::<1>(&args, "one"), Err(bad("one")));
+        assert_eq!(texts::<1>(&[b"\xff".to_vec()], "one"), Err(bad("a name is not valid UTF-8")));
+    }
+}

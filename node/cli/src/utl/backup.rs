@@ -1,0 +1,88 @@
+//! The file of a backup: a database, and behind it its SHA-256.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use bytes::Bytes;
+use quorate_client::failure::Failure;
+use quorate_core::store::ReadAt;
+
+use super::failed;
+
+/// A database has whole pages, so a checksum behind it shows in the length of the file.
+const UNIT: u64 = 512;
+/// Bytes that are hashed at once.
+const PIECE: usize = 1 << 20;
+
+/// An open file.
+#[derive(Debug)]
+pub struct BackupFile {
+    file: File,
+    size: u64,
+}
+
+impl BackupFile {
+    /// Opens it.
+    pub fn open(path: &Path) -> Result<Self, Failure> {
+        let wrong = |why: &dyn std::fmt::Display| failed(format!("open {}: {why}", path.display()));
+        let file = File::open(path).map_err(|error| wrong(&error))?;
+        if file.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+            return Err(wrong(&"it is no file; a backup is what `snapshot save` has written"));
+        }
+        Self::new(file).map_err(|error| wrong(&error))
+    }
+
+    /// Reads an open file.
+    pub fn new(file: File) -> io::Result<Self> {
+        let size = file.metadata()?.len();
+        Ok(Self { file, size })
+    }
+
+    /// Compares the database with its checksum, if it has one.
+    pub fn check_if_sealed(&self) -> Result<(), Failure> {
+        if self.size % UNIT == SHA256_OUTPUT_LEN as u64 { self.check() } else { Ok(()) }
+    }
+
+    /// Compares the database with its checksum.
+    pub fn check(&self) -> Result<(), Failure> {
+        let Some(end) = self.size.checked_sub(SHA256_OUTPUT_LEN as u64).filter(|it| it % UNIT == 0)
+        else {
+            return Err(failed(
+                "snapshot missing hash but --skip-hash-check=false: the file is cut off, or a copy of \
+                 a database from a data directory, which --skip-hash-check takes",
+            ));
+        };
+        let (mut sum, mut at) = (Context::new(&SHA256), 0);
+        while at < end {
+            let length = usize::try_from(end - at).unwrap_or(PIECE).min(PIECE);
+            sum.update(&self.read_at(at, length).map_err(failed)?);
+            at += length as u64;
+        }
+        let (expected, got) = (self.read_at(end, SHA256_OUTPUT_LEN).map_err(failed)?, sum.finish());
+        if got.as_ref() != expected {
+            let numbers =
+                |bytes: &[u8]| bytes.iter().map(u8::to_string).collect::<Vec<_>>().join(" ");
+            let (expected, got) = (numbers(&expected), numbers(got.as_ref()));
+            return Err(failed(format!(
+                "expected sha256 [{expected}], got [{got}]: the backup is damaged"
+            )));
+        }
+        Ok(())
+    }
+}
+
+impl ReadAt for BackupFile {
+    fn size(&self) -> u64 {
+        self.size
+    }
+
+    fn read_at(&self, offset: u64, length: usize) -> Result<Bytes, String> {
+        let mut bytes = vec![0; length];
+        let read = self.file.read_exact_at(&mut bytes, offset);
+        read.map_err(|error| format!("cannot read the backup: {error}"))?;
+        Ok(bytes.into())
+    }
+}

@@ -1,0 +1,108 @@
+//! `quorate utl`: works on files of stopped members and on backups, never over the network. It has
+//! the commands, outputs and exit codes of etcdutl, so that it can replace it, also under that name.
+//!
+//! ```text
+//!   flags.rs     the command line           backup.rs   the file of a backup, and its checksum
+//!   restore.rs  a data directory from it   offline.rs  the state of a stopped member
+//!   print.rs    the output formats         etcd/       the same of a stopped etcd
+//!   ownership.rs  the owner of the files that root creates
+//! ```
+//!
+//! Not here: what is in a backup (core's `store/backup`).
+
+mod backup;
+mod etcd;
+mod flags;
+mod offline;
+mod ownership;
+mod print;
+mod restore;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::{CommandFactory, Parser};
+use quorate_client::failure::{Exit, Failure};
+use quorate_common::version;
+use quorate_core::store::{Database, HashStep, Restoration, Store, Summary};
+
+use self::backup::BackupFile;
+use self::flags::{Command, Line, Snapshot};
+use crate::invocation::{called, finish};
+
+/// Records that are hashed in one step.
+const STEP: usize = 100_000;
+
+/// Runs `quorate utl` with the arguments after those two words.
+pub fn run(args: &[OsString]) -> ExitCode {
+    let program = OsString::from(called("etcdutl", "quorate utl"));
+    match Line::try_parse_from(std::iter::once(program).chain(args.iter().cloned())) {
+        Ok(line) => finish(perform(line)),
+        Err(error) => {
+            // It is no error if stdout is closed.
+            let _ = error.print();
+            ExitCode::from(if error.use_stderr() { Exit::Error.code() } else { 0 })
+        }
+    }
+}
+
+/// Its commands and flags, for scripts that complete them.
+pub fn command() -> clap::Command {
+    Line::command()
+}
+
+/// Carries out a command line that was checked already, by the client.
+pub fn carry_out(line: impl IntoIterator<Item = OsString>) -> Result<(), Failure> {
+    let program = OsString::from(called("etcdctl", "quorate ctl"));
+    let line = Line::try_parse_from([program].into_iter().chain(line));
+    line.map_err(|error| Failure::new(Exit::Arguments, error.to_string())).and_then(perform)
+}
+
+fn perform(line: Line) -> Result<(), Failure> {
+    let format = print::format(&line.write_out)?;
+    match line.command {
+        Command::Snapshot(Snapshot::Status { files }) => {
+            let [file] = one(files, "snapshot status requires exactly one argument")?;
+            let database = Database::open(BackupFile::open(&file)?).map_err(failed)?;
+            BackupFile::open(&file)?.check_if_sealed()?;
+            print::status(&Summary::read(&database).map_err(failed)?, format)
+        }
+        Command::Snapshot(Snapshot::Restore(flags)) => restore::restore(flags),
+        Command::Snapshot(Snapshot::Save { data_dir, wal_dir, without_log, files }) => {
+            let [file] = one(files, "snapshot save expects one argument <filename>")?;
+            if without_log {
+                return offline::save_without_log(&data_dir, &file);
+            }
+            offline::save(&data_dir, wal_dir.as_deref(), &file)
+        }
+        Command::Hashkv { file, rev } => {
+            let database = Database::open(BackupFile::open(&file)?).map_err(failed)?;
+            let store = Store::restore(&database, Restoration::default()).map_err(failed)?;
+            let mut cursor = None;
+            loop {
+                let step = store.hash_kv(rev, cursor.take(), STEP);
+                match step.map_err(failed)? {
+                    HashStep::Done(hash) => return print::hash(&hash, format),
+                    HashStep::More(more) => cursor = Some(more),
+                }
+            }
+        }
+        Command::Defrag { data_dir } => offline::defragment(&data_dir),
+        Command::Migrate { data_dir, wal_dir, new_data_dir, initial_cluster_token } => {
+            offline::migrate(&data_dir, wal_dir.as_deref(), new_data_dir, &initial_cluster_token)
+        }
+        Command::Version => {
+            let api = version::ETCD.rsplit_once('.').map_or(version::ETCD, |(api, _)| api);
+            println!("etcdutl version: {}\nAPI version: {api}", version::ETCD);
+            Ok(())
+        }
+    }
+}
+
+fn one<T, const N: usize>(arguments: Vec<T>, wrong: &str) -> Result<[T; N], Failure> {
+    arguments.try_into().map_err(|_| Failure::new(Exit::Arguments, wrong))
+}
+
+fn failed(why: impl std::fmt::Display) -> Failure {
+    Failure::new(Exit::Error, why.to_string())
+}

@@ -1,0 +1,164 @@
+//! What can be done with a member that does not run, alone and without a quorum: one of ours, or of an
+//! etcd.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use aws_lc_rs::digest::{Context, SHA256};
+use quorate_client::failure::Failure;
+use quorate_common::fs::make_directory;
+use quorate_common::to_stderr;
+use quorate_common::url::Url;
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::store::{BackupStep, Database, Restoration, Store};
+use quorate_core::types::LogId;
+use quorate_server::internal::{
+    DRAFT, DataDir, Founders, Target, defragment_stopped, read_stopped, read_without_log,
+};
+
+use super::backup::BackupFile;
+use super::etcd::{self, Etcd};
+use super::failed;
+use super::ownership::write_as_owner_of;
+use crate::partial_file::Draft;
+
+/// Bytes of records that are written at once.
+const STEP: usize = 2 << 20;
+
+/// `snapshot save --data-dir`: a backup of all that the member has.
+pub fn save(data: &Path, wal: Option<&Path>, path: &Path) -> Result<(), Failure> {
+    let (last, store) = read(data, wal).map_err(failed)?;
+    save_store(&store, path)?;
+    // Not the revision: a leader that was cut off has a high one, of writes that nobody was told of.
+    to_stderr!("The log ends in term {}, at index {}", last.term.0, last.index.0);
+    Ok(())
+}
+
+fn read(data: &Path, wal: Option<&Path>) -> Result<(LogId, Store), String> {
+    if etcd::is_here(data)? {
+        return etcd::read(data, wal).map(|etcd| (etcd.last, etcd.store));
+    }
+    let (store, promised) = read_stopped(&open(data, wal)?).map_err(|why| {
+        format!("{why}; if only the log is beyond help, --without-log saves the key space")
+    })?;
+    if let Some(LogId { index, term }) = promised {
+        to_stderr!(
+            "Warning: this member has lost acknowledged entries, up to index {} in term {}; prefer another one",
+            index.0,
+            term.0
+        );
+    }
+    Ok((store.applied(), store))
+}
+
+/// The same with `--without-log`: all but its last seconds.
+pub fn save_without_log(data: &Path, path: &Path) -> Result<(), Failure> {
+    if etcd::is_here(data).map_err(failed)? {
+        return Err(failed(
+            "--without-log is for members of Quorate: of an etcd, restore member/snap/db with --skip-hash-check",
+        ));
+    }
+    let store = open(data, None).and_then(|data| read_without_log(&data)).map_err(failed)?;
+    save_store(&store, path)?;
+    to_stderr!("Warning: whatever was written after revision {} is left out", store.revision());
+    Ok(())
+}
+
+fn save_store(store: &Store, path: &Path) -> Result<(), Failure> {
+    let mut draft = Draft::create(path)?;
+    write(store, &mut draft)?;
+    draft.finish()?;
+    println!("Snapshot saved at {}", path.display());
+    Ok(())
+}
+
+/// `migrate`: the data directory of an etcd without other members becomes one of ours.
+pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Result<(), Failure> {
+    if !etcd::is_here(data).map_err(failed)? {
+        return Err(failed(format!(
+            "{0} is no data directory of an etcd: there is no {0}/member/snap/db",
+            data.display()
+        )));
+    }
+    if new.starts_with(data) {
+        return Err(failed("--new-data-dir is in --data-dir, which must stay as it is"));
+    }
+    let target = Target { data: new, wal: None };
+    target.check().map_err(failed)?;
+    let Etcd { store, members, .. } = etcd::read(data, wal).map_err(failed)?;
+    let members = members.map_err(failed)?;
+    let mut all = members.values();
+    let (Some(member), None) = (all.next(), all.next()) else {
+        return Err(failed(etcd::steps(&members, data, wal, token)));
+    };
+    let name = &member.name;
+    let urls: Result<Vec<Url>, _> = member.peer_urls.iter().map(|url| url.parse()).collect();
+    let urls = urls.map_err(|error| failed(format!("peer URL of member {name}: {error}")))?;
+    let all = BTreeMap::from([(name.clone(), urls.clone())]);
+    let founders = Founders { name, urls: &urls, all: &all, token };
+    write_as_owner_of(if target.data.exists() { &target.data } else { data });
+    let store = begin_anew(&store, founders.members(), &target.data)?;
+    target.make(&founders, &store).map_err(failed)?;
+    to_stderr!(
+        "took over {} keys at revision {} as member {name}: start it with --data-dir {}",
+        store.keys(),
+        store.revision(),
+        target.data.display()
+    );
+    Ok(())
+}
+
+/// The same keys at the beginning of a new cluster: by way of a backup in the new data directory.
+fn begin_anew(store: &Store, members: Vec<Member>, data: &Path) -> Result<Store, Failure> {
+    let unfinished = data.join(DRAFT);
+    let made = make_directory(&unfinished);
+    made.map_err(|error| failed(format!("cannot write {}: {error}", unfinished.display())))?;
+    let mut draft = Draft::create(&unfinished.join("backup"))?;
+    write(store, &mut draft)?;
+    let file = draft.reopen()?;
+    let database = Database::open(BackupFile::new(file).map_err(failed)?).map_err(failed)?;
+    Store::restore(&database, Restoration { members, bump: None }).map_err(failed)
+}
+
+/// Writes a backup, and its checksum.
+fn write(store: &Store, draft: &mut Draft) -> Result<(), Failure> {
+    let (mut backup, mut sum) = (store.back_up(), Context::new(&SHA256));
+    loop {
+        match backup.step(store, STEP) {
+            BackupStep::Counting => {}
+            BackupStep::Part(bytes, _) => {
+                sum.update(&bytes);
+                draft.write(&bytes)?;
+            }
+            BackupStep::Replaced => unreachable!("nobody else has this store"),
+            BackupStep::Done => return draft.write(sum.finish().as_ref()),
+        }
+    }
+}
+
+/// `defrag --data-dir`
+pub fn defragment(data: &Path) -> Result<(), Failure> {
+    write_as_owner_of(&data.join("member/store"));
+    let locked = require_member(data).and_then(|()| DataDir::open(data, None));
+    let merged = locked.and_then(|data| defragment_stopped(&data));
+    merged.map_err(|why| {
+        failed(format!("Failed to defragment etcd data[{}] ({why})", data.display()))
+    })
+}
+
+/// Opens the directory of a member for reading.
+fn open(data: &Path, wal: Option<&Path>) -> Result<DataDir, String> {
+    require_member(data).and_then(|()| DataDir::open_read_only(data, wal))
+}
+
+fn require_member(data: &Path) -> Result<(), String> {
+    let member = data.join("member");
+    let is_there = member.try_exists().map_err(|error| format!("{}: {error}", member.display()))?;
+    if !is_there {
+        return Err(format!(
+            "{} is no data directory of a member: it has no directory \"member\"",
+            data.display()
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,68 @@
+//! What `quorate utl` prints, in the formats of etcdutl.
+
+use std::io::Write;
+
+use quorate_client::failure::{Exit, Failure};
+use quorate_common::go;
+use quorate_core::store::{KvHash, Summary};
+
+use crate::output::{Format, framed};
+
+/// The format of this name.
+pub fn format(name: &str) -> Result<Format, Failure> {
+    Format::named(name).ok_or_else(|| Failure::new(Exit::Feature, "unsupported output format"))
+}
+
+/// What is in a backup.
+pub fn status(summary: &Summary, format: Format) -> Result<(), Failure> {
+    let Summary { hash, revision, keys, size, version } = summary;
+    let (hex, readable) = (format!("{hash:x}"), go::size(*size));
+    let cells = [hex, revision.to_string(), keys.to_string(), readable, version.clone()];
+    let text = match format {
+        Format::Simple => cells.join(", ") + "\n",
+        Format::Json => format!(
+            "{{\"hash\":{hash},\"revision\":{revision},\"totalKey\":{keys},\"totalSize\":{size},\
+             \"version\":\"{version}\"}}\n"
+        ),
+        Format::Fields => format!(
+            "\"Hash\" : {hash}\n\"Revision\" : {revision}\n\"Keys\" : {keys}\n\"Size\" : {size}\n\
+             \"Version\" : {version}\n"
+        ),
+        Format::Table => {
+            let titles = ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"];
+            return write(&framed(titles, std::iter::once(cells)));
+        }
+        Format::Protobuf => return Err(unsupported()),
+    };
+    write(text.as_bytes())
+}
+
+/// The hash of all keys and their history.
+pub fn hash(hash: &KvHash, format: Format) -> Result<(), Failure> {
+    let KvHash { hash, revision, compacted, .. } = hash;
+    let cells = [hash.to_string(), revision.to_string(), compacted.to_string()];
+    let text = match format {
+        Format::Simple => cells.join(", ") + "\n",
+        Format::Json => format!(
+            "{{\"hash\":{hash},\"hashRevision\":{revision},\"compactRevision\":{compacted}}}\n"
+        ),
+        Format::Fields => format!(
+            "\"Hash\" : {hash}\n\"Hash revision\" : {revision}\n\"Compact revision\" : {compacted}\n"
+        ),
+        Format::Table => {
+            let titles = ["HASH", "HASH REVISION", "COMPACT REVISION"];
+            return write(&framed(titles, std::iter::once(cells)));
+        }
+        Format::Protobuf => return Err(unsupported()),
+    };
+    write(text.as_bytes())
+}
+
+fn write(text: &[u8]) -> Result<(), Failure> {
+    let written = std::io::stdout().write_all(text);
+    written.map_err(|why| Failure::new(Exit::Output, format!("cannot write the answer: {why}")))
+}
+
+fn unsupported() -> Failure {
+    Failure::new(Exit::Feature, "protobuf not supported as output format")
+}

@@ -1,0 +1,61 @@
+//! `snapshot restore`: the data directory of one member of a new cluster, from a backup.
+//!
+//! It runs once for each member, with the same file and the same members, and that member's name.
+
+use std::path::PathBuf;
+
+use quorate_client::failure::{Exit, Failure};
+use quorate_common::to_stderr;
+use quorate_common::url::Url;
+use quorate_core::store::{Database, Restoration, Store};
+use quorate_server::internal::{Founders, Target, founders_of};
+
+use super::backup::BackupFile;
+use super::flags::Restore;
+use super::ownership::write_as_owner_of;
+use super::{failed, one};
+
+/// Restores a member.
+pub fn restore(flags: Restore) -> Result<(), Failure> {
+    let [file] = one(flags.files, "snapshot restore requires exactly one argument")?;
+    if flags.mark_compacted != (flags.bump_revision > 0) {
+        return Err(Failure::new(
+            Exit::Arguments,
+            "--mark-compacted required if --bump-revision > 0, and has no effect without it",
+        ));
+    }
+    let urls: Result<Vec<Url>, String> = flags
+        .initial_advertise_peer_urls
+        .iter()
+        .map(|url| url.parse().map_err(|why| format!("--initial-advertise-peer-urls: {why}")))
+        .collect();
+    let (urls, all) = (urls.map_err(failed)?, founders_of(&flags.initial_cluster).map_err(failed)?);
+    let (name, token) = (&flags.name, &flags.initial_cluster_token);
+    let founders = Founders { name, urls: &urls, all: &all, token };
+    founders.check().map_err(failed)?;
+    let data = flags.data_dir.unwrap_or_else(|| PathBuf::from(format!("{name}.etcd")));
+    let target = Target { data, wal: flags.wal_dir };
+    target.check().map_err(failed)?;
+    let wrong = |why| failed(format!("{}: {why}", file.display()));
+    // First: that a file is no database at all says more than that it has no checksum.
+    let database = Database::open(BackupFile::open(&file)?).map_err(wrong)?;
+    if !flags.skip_hash_check {
+        BackupFile::open(&file)?.check()?;
+    }
+    let bump = (flags.bump_revision > 0).then(|| {
+        i64::try_from(flags.bump_revision).map_err(|_| failed("--bump-revision is too large"))
+    });
+    let restoration = Restoration { members: founders.members(), bump: bump.transpose()? };
+    let store = Store::restore(&database, restoration).map_err(wrong)?;
+    write_as_owner_of(&target.data);
+    target.make(&founders, &store).map_err(failed)?;
+    let wal = target.wal.as_ref().map(|wal| format!(" --wal-dir {}", wal.display()));
+    to_stderr!(
+        "restored {} keys at revision {} for member {name}: start it with --data-dir {}{}",
+        store.keys(),
+        store.revision(),
+        target.data.display(),
+        wal.unwrap_or_default()
+    );
+    Ok(())
+}

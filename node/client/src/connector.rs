@@ -1,0 +1,182 @@
+//! Connects to one endpoint: over the network, with or without TLS, or to a socket of this machine.
+//!
+//! ```text
+//!   http://h:p    plain             h:p   as the flags say: with --cacert, --cert or --key, or
+//!   https://h:p   TLS                     --insecure-transport=false, it is TLS
+//!   unix://path   a socket
+//! ```
+//! Not here: which endpoint is tried (`client.rs`).
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use std::{fmt, io};
+
+use hyper_util::rt::TokioIo;
+use quorate_common::causes::innermost;
+use quorate_common::stream::Stream;
+use quorate_common::tls;
+use quorate_common::tls::client::SharedClient;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::Notify;
+use tonic::codegen::Service;
+use tonic::codegen::http::Uri;
+use tonic::transport::{Channel, Endpoint};
+
+/// Connects to one endpoint.
+#[derive(Clone)]
+pub struct Connector {
+    /// Where it is.
+    pub place: Place,
+    /// The last TLS connection that did not come about, and why.
+    pub trouble: Trouble,
+    /// Told when something has come from the server, or its connection has ended.
+    heard: Arc<Notify>,
+}
+
+/// Where an endpoint is.
+#[derive(Clone)]
+pub enum Place {
+    /// Host and port, and TLS if it is used.
+    Network(String, u16, Option<SharedClient>),
+    /// The file of a socket.
+    Unix(String),
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Network(host, port, _) if host.contains(':') => write!(f, "[{host}]:{port}"),
+            Self::Network(host, port, _) => write!(f, "{host}:{port}"),
+            Self::Unix(path) => f.write_str(path),
+        }
+    }
+}
+
+/// Why TLS did not begin. A call only ends when its time is over, and its own error says no more.
+#[derive(Clone, Default)]
+pub struct Trouble(Arc<Mutex<Option<String>>>);
+
+impl Trouble {
+    /// Takes the text out.
+    pub fn take(&self) -> Option<String> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    /// Whether there is a text.
+    pub fn is_set(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
+    /// Notes why a connection was of no use.
+    pub fn set(&self, why: String) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(why);
+    }
+}
+
+/// A connection that notes why the server has ended TLS: after the handshake it may still refuse the
+/// certificate of a client, and the HTTP library does not say so.
+pub struct Watched {
+    stream: Stream,
+    trouble: Trouble,
+    /// None once it is told.
+    heard: Option<Arc<Notify>>,
+}
+
+impl AsyncRead for Watched {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let result = Pin::new(&mut self.stream).poll_read(context, buffer);
+        if let Poll::Ready(Err(error)) = &result
+            && let Some(why) = tls::refusal(error)
+        {
+            self.trouble.set(format!("the TLS connection has ended: {why}"));
+        }
+        if let Some(heard) = self.heard.take_if(|_| result.is_ready()) {
+            heard.notify_one();
+        }
+        result
+    }
+}
+
+impl AsyncWrite for Watched {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+impl Connector {
+    /// One that notes its trouble there.
+    pub fn new(place: Place, trouble: Trouble) -> Self {
+        Self { place, trouble, heard: Arc::default() }
+    }
+
+    /// Connects for gRPC. The kernel accepts connections for a process that hangs: so whoever has other endpoints waits
+    /// for its first bytes, too, with so much `patience`.
+    pub async fn channel(
+        self,
+        endpoint: &Endpoint,
+        patience: Option<Duration>,
+    ) -> Result<Channel, String> {
+        let heard = Arc::clone(&self.heard);
+        let channel = endpoint
+            .connect_with_connector(self)
+            .await
+            .map_err(|error| innermost(&error).to_string())?;
+        if let Some(patience) = patience {
+            let heard = tokio::time::timeout(patience, heard.notified()).await;
+            heard.map_err(|_| "it accepts a connection, and says nothing")?;
+        }
+        Ok(channel)
+    }
+
+    /// Connects, and begins TLS if the place asks for it.
+    pub async fn connect(self) -> io::Result<TokioIo<Watched>> {
+        let stream = match self.place {
+            Place::Unix(path) => Stream::Unix(UnixStream::connect(path).await?),
+            Place::Network(host, port, tls) => {
+                let stream = TcpStream::connect((host.as_str(), port)).await?;
+                stream.set_nodelay(true)?;
+                match tls {
+                    None => Stream::Tcp(stream),
+                    Some(tls) => tls.connect(stream, &host).await.map_err(|why| {
+                        self.trouble.set(format!("{host}:{port}: {why}"));
+                        io::Error::other(why)
+                    })?,
+                }
+            }
+        };
+        Ok(TokioIo::new(Watched { stream, trouble: self.trouble, heard: Some(self.heard) }))
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Watched>;
+    type Error = io::Error;
+    type Future = Pin<Box<dyn Future<Output = io::Result<TokioIo<Watched>>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        Box::pin(self.clone().connect())
+    }
+}

@@ -1,0 +1,222 @@
+//! Requests to one place of the web, straight or through a proxy.
+//!
+//! ```text
+//!   http             connect to the host                       GET /path
+//!   http by proxy    connect to the proxy                      GET http://host/path
+//!   https by proxy   connect to the proxy, CONNECT host:443    TLS, GET /path
+//! ```
+//! Not here: what is requested (`v2_discovery.rs`).
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, HOST, PROXY_AUTHORIZATION};
+use http::request::Builder;
+use http::{Method, Request, StatusCode, Uri};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
+use quorate_common::net::tcp::{describe, open};
+use quorate_common::stream::Stream;
+use quorate_common::tls::Options;
+use quorate_common::tls::client::Client;
+use quorate_common::url::Url;
+
+/// The largest reply.
+const MOST_BYTES: usize = 1 << 20;
+
+/// A place of the web, and the way there.
+#[derive(Clone)]
+pub struct Location {
+    url: String,
+    path: String,
+    server: Url,
+    proxy: Option<Proxy>,
+}
+
+#[derive(Clone)]
+struct Proxy {
+    server: Url,
+    /// What the proxy is told about who asks.
+    login: Option<String>,
+}
+
+/// A reply.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Reply {
+    /// Whether it worked.
+    pub status: StatusCode,
+    /// The index of the store, in etcd's v2 API.
+    pub index: Option<u64>,
+    /// What it says.
+    pub body: Bytes,
+}
+
+impl Location {
+    /// Checks the values of `--discovery` and `--discovery-proxy`.
+    pub fn new(url: &str, proxy: Option<&str>) -> Result<Self, String> {
+        let url = url.trim().trim_end_matches('/');
+        let wrong = |why: &str| format!("--discovery: \"{url}\" {why}");
+        let uri: Uri = url.parse().map_err(|_| wrong("is no URL: write http://host:port/path"))?;
+        if uri.authority().is_some_and(|authority| authority.as_str().contains('@')) {
+            return Err("--discovery: the URL must have no name and password in it".to_owned());
+        }
+        if uri.query().is_some() {
+            return Err(wrong("must end with the token, without a question mark"));
+        }
+        let server = server(&uri).map_err(|why| wrong(&why))?;
+        let proxy = proxy.map(Proxy::new).transpose()?;
+        Ok(Self { url: url.to_owned(), path: uri.path().to_owned(), server, proxy })
+    }
+
+    /// The URL.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Its path.
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Sends a request to a place below the URL. `form` is its body.
+    pub async fn send(
+        &self,
+        method: Method,
+        below: &str,
+        query: &str,
+        form: Option<String>,
+    ) -> Result<Reply, String> {
+        let path = format!("{}{below}?{query}", self.path);
+        let (stream, request) = self.begin(path).await?;
+        let (mut sender, connection) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
+        let connection = Ending(tokio::spawn(connection));
+        let (host, port) = self.server.address();
+        let request = request
+            .method(method)
+            .header(HOST, format!("{}:{port}", bracketed(host)))
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .body(Full::new(Bytes::from(form.unwrap_or_default())));
+        let request = request.map_err(|error| error.to_string())?;
+        let response = sender.send_request(request).await.map_err(|error| describe(&error))?;
+        let status = response.status();
+        let index = response.headers().get("x-etcd-index").and_then(|it| it.to_str().ok());
+        let index = index.and_then(|index| index.parse().ok());
+        let body = Limited::new(response.into_body(), MOST_BYTES).collect().await;
+        drop(connection);
+        let body = body.map_err(|error| format!("its answer ends early: {error}"))?.to_bytes();
+        Ok(Reply { status, index, body })
+    }
+
+    /// Opens the connection for a request, and begins the request with the target that belongs there.
+    async fn begin(&self, path: String) -> Result<(Stream, Builder), String> {
+        // Not earlier: a member that has data asks nobody, and needs no authorities for that.
+        let tls = self.server.is_secure().then(|| Client::new(Options::default(), b""));
+        let tls = tls.transpose()?;
+        let Some(proxy) = &self.proxy else {
+            let stream = open(&self.server, tls.as_ref()).await?;
+            return Ok((stream, Request::builder().uri(path)));
+        };
+        let through = |why: String| format!("through the proxy {}: {why}", proxy.server);
+        let stream = open(&proxy.server, None).await.map_err(through)?;
+        let Some(tls) = tls else {
+            let request = Request::builder().uri(format!("{}{path}", self.server));
+            return Ok((stream, proxy.introduce(request)));
+        };
+        let stream = proxy.connect(stream, &self.server).await.map_err(through)?;
+        let Stream::Tcp(stream) = stream else {
+            return Err(through("the connection is not the one that was made".to_owned()));
+        };
+        let stream = tls.connect(stream, self.server.address().0).await.map_err(through)?;
+        Ok((stream, Request::builder().uri(path)))
+    }
+}
+
+impl Proxy {
+    fn new(text: &str) -> Result<Self, String> {
+        // It may have a password in it, so it is not repeated.
+        let wrong = |why: &str| format!("--discovery-proxy {why}: write http://host:port");
+        let text = text.trim().trim_end_matches('/');
+        let text = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
+        let uri: Uri = text.parse().map_err(|_| wrong("is no URL"))?;
+        let server = server(&uri).map_err(|why| wrong(&why))?;
+        if server.is_secure() {
+            return Err(wrong("must be reached without TLS"));
+        }
+        let authority = uri.authority().map_or("", |authority| authority.as_str());
+        let login = authority.rsplit_once('@').map(|(login, _)| percent_decode_str(login));
+        let login = login.map(|login| BASE64_STANDARD.encode(login.collect::<Vec<u8>>()));
+        Ok(Self { server, login })
+    }
+
+    fn introduce(&self, request: Builder) -> Builder {
+        match &self.login {
+            Some(login) => request.header(PROXY_AUTHORIZATION, format!("Basic {login}")),
+            None => request,
+        }
+    }
+
+    /// Has the proxy connect to a server.
+    async fn connect(&self, stream: Stream, server: &Url) -> Result<Stream, String> {
+        let (mut sender, connection) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
+        tokio::spawn(connection.with_upgrades());
+        let (host, port) = server.address();
+        let target = format!("{}:{port}", bracketed(host));
+        let request = Request::builder().method(Method::CONNECT).uri(&target).header(HOST, &target);
+        let request = self.introduce(request).body(Full::<Bytes>::default());
+        let request = request.map_err(|error| error.to_string())?;
+        let response = sender.send_request(request).await.map_err(|error| describe(&error))?;
+        if !response.status().is_success() {
+            return Err(format!("it does not connect to {target}: {}", response.status()));
+        }
+        let upgraded = hyper::upgrade::on(response).await.map_err(|error| describe(&error))?;
+        let parts = upgraded.downcast::<TokioIo<Stream>>();
+        let parts = parts.map_err(|_| "the connection is not the one that was made".to_owned())?;
+        Ok(parts.io.into_inner())
+    }
+}
+
+impl std::fmt::Debug for Location {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Location").field(&self.url).finish()
+    }
+}
+
+/// Ends the task of a connection when nobody waits for its answer any more.
+struct Ending(tokio::task::JoinHandle<hyper::Result<()>>);
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Where the server of a URL is. Those of the web need no port.
+fn server(uri: &Uri) -> Result<Url, String> {
+    let port = match uri.scheme_str() {
+        Some("http") => 80,
+        Some("https") => 443,
+        _ => return Err("does not begin with http:// or https://".to_owned()),
+    };
+    let host = uri.host().filter(|host| !host.is_empty()).ok_or("has no host")?;
+    let scheme = uri.scheme_str().unwrap_or_default();
+    format!("{scheme}://{host}:{}", uri.port_u16().unwrap_or(port)).parse()
+}
+
+fn bracketed(host: &str) -> String {
+    if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_for_the_proxy_is_written_as_in_a_url() {
+        let proxy = Proxy::new("http://ann:a%2Fb@proxy:3128").unwrap();
+        assert_eq!(proxy.login, Some(BASE64_STANDARD.encode("ann:a/b")));
+    }
+}

@@ -1,0 +1,182 @@
+//! Passwords that are typed, or read from standard input.
+//!
+//! While one is typed, the terminal shows nothing. That must end with the prompt, however it ends.
+//! A program that is killed by Ctrl-C puts nothing back, so that key sends no signal meanwhile: it
+//! ends the line, like Enter, and is its last byte. The terminal is as before when the program then
+//! ends itself by the signal, or by an exit code if that is ignored. After a signal from elsewhere,
+//! `kill` for one, this is left to the shell.
+//!
+//! As with etcdctl, prompts go to stdout, are shown without a terminal too, and blanks around a
+//! password do not count.
+//!
+//! **Departure**: of a line on standard input etcdctl takes the first word only, and an empty one
+//! makes a user with an empty password.
+
+use std::fmt;
+use std::io::{self, BufRead, Read, Stdin, Write};
+
+use quorate_common::text_file::BYTE_ORDER_MARK;
+use rustix::process::{Signal, getpid, kill_process};
+use rustix::termios::{
+    LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr,
+};
+
+use crate::failure::{Exit, Failure};
+
+/// The limit for a line on standard input, in bytes.
+const MAX_LINE: u64 = 64 << 10;
+
+/// A password, which no output shows.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Password(String);
+
+impl Password {
+    /// From a flag.
+    pub fn new(text: &str) -> Self {
+        Self(text.to_owned())
+    }
+
+    /// For a request.
+    pub fn text(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Password(..)")
+    }
+}
+
+/// Asks for the password of a new user, or for a new one, twice.
+pub fn ask_new(user: &str) -> Result<Password, Failure> {
+    let first = ask(&format!("Password of {user}: "))?;
+    check_given(&first)?;
+    let second = ask(&format!("Type password of {user} again for confirmation: "))?;
+    if first != second {
+        return Err(bad("given passwords are different"));
+    }
+    Ok(first)
+}
+
+/// Asks for a password.
+pub fn ask(prompt: &str) -> Result<Password, Failure> {
+    let failed = |why: io::Error| bad(&format!("failed to ask password: {why}"));
+    let terminal = Hidden::new(io::stdin()).map_err(failed)?;
+    let mut stdout = io::stdout();
+    let shown = stdout.write_all(prompt.as_bytes()).and_then(|()| stdout.flush());
+    let line = shown.and_then(|()| match &terminal {
+        Some(terminal) => terminal.read(),
+        None => read_line(&mut io::stdin().lock()),
+    });
+    let is_interrupted = terminal.as_ref().is_some_and(|it| it.is_interrupted(&line));
+    drop(terminal);
+    stdout.write_all(b"\n").map_err(failed)?;
+    if is_interrupted {
+        let _ = kill_process(getpid(), Signal::INT);
+        return Err(Failure::silent(Exit::CtrlC));
+    }
+    password(line.map_err(failed)?)
+}
+
+/// Reads a password from standard input, without a prompt.
+pub fn read(input: &mut impl BufRead) -> Result<Password, Failure> {
+    let line = read_line(input).map_err(|why| bad(&format!("failed to read password: {why}")))?;
+    let password = password(line)?;
+    check_given(&password)?;
+    Ok(password)
+}
+
+fn read_line(input: &mut impl BufRead) -> io::Result<Vec<u8>> {
+    let mut line = Vec::new();
+    input.take(MAX_LINE).read_until(b'\n', &mut line)?;
+    if line.len() as u64 == MAX_LINE {
+        return Err(io::Error::other("the line is too long"));
+    }
+    Ok(line)
+}
+
+fn password(line: Vec<u8>) -> Result<Password, Failure> {
+    let text = String::from_utf8(line).map_err(|_| bad("the password is not valid UTF-8"))?;
+    Ok(Password::new(text.trim_start_matches(BYTE_ORDER_MARK).trim()))
+}
+
+fn check_given(password: &Password) -> Result<(), Failure> {
+    if password.0.is_empty() { Err(bad("empty password")) } else { Ok(()) }
+}
+
+fn bad(text: &str) -> Failure {
+    Failure::new(Exit::Arguments, text)
+}
+
+/// A terminal that does not show what is typed, until this is dropped.
+struct Hidden {
+    terminal: Stdin,
+    before: Termios,
+}
+
+impl Hidden {
+    /// None if standard input is no terminal.
+    fn new(terminal: Stdin) -> io::Result<Option<Self>> {
+        let Ok(before) = tcgetattr(&terminal) else { return Ok(None) };
+        let mut hidden = before.clone();
+        hidden.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
+        let codes = &mut hidden.special_codes;
+        codes[SpecialCodeIndex::VEOL] = codes[SpecialCodeIndex::VINTR];
+        codes[SpecialCodeIndex::VEOL2] = codes[SpecialCodeIndex::VQUIT];
+        tcsetattr(&terminal, OptionalActions::Now, &hidden)?;
+        Ok(Some(Self { terminal, before }))
+    }
+
+    /// Reads what was typed. A terminal hands over one line at a time, whatever it ends with.
+    fn read(&self) -> io::Result<Vec<u8>> {
+        let mut input = self.terminal.lock();
+        let line = input.fill_buf()?.to_vec();
+        input.consume(line.len());
+        Ok(line)
+    }
+
+    /// Whether the line ends with a key that would have ended the program.
+    fn is_interrupted(&self, line: &io::Result<Vec<u8>>) -> bool {
+        let last = line.as_ref().ok().and_then(|line| line.last());
+        let codes = &self.before.special_codes;
+        let keys = [codes[SpecialCodeIndex::VINTR], codes[SpecialCodeIndex::VQUIT]];
+        last.is_some_and(|last| keys.contains(last))
+    }
+}
+
+impl Drop for Hidden {
+    fn drop(&mut self) {
+        let _ = tcsetattr(&self.terminal, OptionalActions::Now, &self.before);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_reached::fuzz::Fuzz;
+
+    use super::*;
+
+    #[test]
+    fn a_line_is_a_password_without_the_blanks_around_it() {
+        let mut input = &b"one two \r\nsecond\nlast"[..];
+        for expected in ["one two", "second", "last"] {
+            assert_eq!(read(&mut input), Ok(Password::new(expected)));
+        }
+        assert_eq!(read(&mut input), Err(bad("empty password")));
+        assert_eq!(read(&mut &b"\n"[..]), Err(bad("empty password")));
+        assert_eq!(read(&mut &b"secret\xff\n"[..]), Err(bad("the password is not valid UTF-8")));
+    }
+
+    #[test]
+    fn fuzz_passwords() {
+        Fuzz::new("password").seeds(["one two\r\n", "\u{feff}secret"]).tried(4000).run(|input| {
+            let _ = read(&mut &input[..]);
+        });
+    }
+
+    #[test]
+    fn a_password_is_not_shown() {
+        assert_eq!(format!("{:?}", Password::new("secret")), "Password(..)");
+    }
+}

@@ -1,0 +1,253 @@
+//! A registry behind a URL of etcd's v2 API: `--discovery`.
+//!
+//! ```text
+//!   URL = http://host:2379/v2/keys/discovery/TOKEN, or https://discovery.etcd.io/TOKEN
+//!   GET URL/_config/size                                    how many members
+//!   GET URL                                                 all entries
+//!   PUT URL/ID?prevExist=false     value=n1=http://..       add this one
+//!   GET URL?wait=true&recursive=true&waitIndex=8            answered with the next change
+//! ```
+//! Not here: when what is asked (core's `discovery/registry.rs`), the way to the server (`http_client.rs`).
+
+use http::{Method, StatusCode};
+use quorate_core::discovery::{Answer, Entry, Question};
+use serde_json::Value;
+
+use crate::http_client::{Location, Reply};
+
+/// Error codes of the v2 API.
+const KEY_NOT_FOUND: i64 = 100;
+const NODE_EXISTS: i64 = 105;
+/// From this one on the server itself has a problem, and may get over it.
+const SERVER_ERRORS: std::ops::Range<i64> = 300..400;
+const INDEX_CLEARED: i64 = 401;
+
+/// The URL of a token, and the way there.
+#[derive(Clone, Debug)]
+pub struct Service(Location);
+
+impl Service {
+    /// Checks the values of `--discovery` and `--discovery-proxy`.
+    pub fn new(url: &str, proxy: Option<&str>) -> Result<Self, String> {
+        let location = Location::new(url, proxy)?;
+        if location.path() == "/" {
+            return Err(format!(
+                "--discovery: \"{url}\" names no token: write \
+                 http://host:2379/v2/keys/discovery/TOKEN, for example"
+            ));
+        }
+        Ok(Self(location))
+    }
+
+    /// The URL as it was given. It is the token of the cluster, too.
+    pub fn url(&self) -> &str {
+        self.0.url()
+    }
+
+    /// Asks one question.
+    pub async fn ask(&self, question: Question) -> Answer {
+        let get = |path, query| self.0.send(Method::GET, path, query, None);
+        let reply = match &question {
+            Question::Size => get("/_config/size", "quorum=true").await,
+            Question::Entries => get("", "quorum=true").await,
+            Question::Register(entry) => {
+                let (path, value) =
+                    (format!("/{}", entry.id), format!("value={}", form(&entry.value)));
+                self.0.send(Method::PUT, &path, "prevExist=false", Some(value)).await
+            }
+            Question::Changes(after) => {
+                let query =
+                    format!("wait=true&recursive=true&waitIndex={}", after.saturating_add(1));
+                get("", &query).await
+            }
+        };
+        match reply {
+            Ok(reply) => read(&question, &reply),
+            Err(why) => Answer::Failed(why),
+        }
+    }
+}
+
+/// What a reply means. What is no JSON of the v2 API comes from something else.
+fn read(question: &Question, reply: &Reply) -> Answer {
+    let Reply { status, index, body } = reply;
+    // A server that stops, or has enough of waiting, ends the reply before there is a change.
+    if matches!(question, Question::Changes(_)) && status.is_success() {
+        return Answer::Changed;
+    }
+    let text = String::from_utf8_lossy(body);
+    let start: String = text.trim().chars().take(200).collect();
+    let is_busy = matches!(*status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
+    if (status.is_server_error() || is_busy) && !text.contains("errorCode") {
+        return Answer::Failed(format!("it answers {status}: {start}"));
+    }
+    let Ok(value) = serde_json::from_slice::<Value>(body) else {
+        return Answer::Refused(not_v2(*status, &start));
+    };
+    if let Some(code) = value["errorCode"].as_i64() {
+        return read_error(question, code, &value, *index);
+    }
+    let node = &value["node"];
+    if !status.is_success() || !node.is_object() {
+        return Answer::Refused(not_v2(*status, &start));
+    }
+    match question {
+        Question::Size => Answer::Size(Some(node["value"].as_str().unwrap_or_default().to_owned())),
+        Question::Entries => {
+            let entries: Vec<Entry> =
+                node["nodes"].as_array().into_iter().flatten().filter_map(entry).collect();
+            let newest = entries.iter().map(|entry| entry.created).max();
+            // A proxy may keep the header to itself.
+            Answer::Entries(entries, index.or(newest).unwrap_or(0))
+        }
+        Question::Register(_) => Answer::Registered,
+        Question::Changes(_) => Answer::Changed,
+    }
+}
+
+fn read_error(question: &Question, code: i64, value: &Value, index: Option<u64>) -> Answer {
+    match (question, code) {
+        (Question::Size, KEY_NOT_FOUND) => Answer::Size(None),
+        (Question::Entries, KEY_NOT_FOUND) => Answer::Entries(Vec::new(), index.unwrap_or(0)),
+        (Question::Register(_), NODE_EXISTS) => Answer::Registered,
+        (Question::Changes(_), INDEX_CLEARED) => Answer::Changed,
+        _ => {
+            let text = |name: &str| value[name].as_str().unwrap_or_default().to_owned();
+            let why = format!("it answers: {} ({})", text("message"), text("cause"));
+            if SERVER_ERRORS.contains(&code) { Answer::Failed(why) } else { Answer::Refused(why) }
+        }
+    }
+}
+
+fn not_v2(status: StatusCode, start: &str) -> String {
+    format!(
+        "it does not speak etcd's v2 API (it answers {status}: {start}); Quorate and etcd 3.4 and 3.5 do \
+         with --enable-v2, and for later ones there are --discovery-endpoints and --discovery-token"
+    )
+}
+
+fn entry(node: &Value) -> Option<Entry> {
+    let id = node["key"].as_str()?.rsplit('/').next()?.to_owned();
+    let value = node["value"].as_str()?.to_owned();
+    Some(Entry { id, value, created: node["createdIndex"].as_u64()? })
+}
+
+/// A value as forms have it.
+fn form(text: &str) -> String {
+    let byte = |byte: u8| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' => {
+            char::from(byte).to_string()
+        }
+        _ => format!("%{byte:02X}"),
+    };
+    text.bytes().map(byte).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_reached::fuzz::Fuzz;
+
+    use super::*;
+
+    fn reply(status: u16, body: &str) -> Reply {
+        let status = StatusCode::from_u16(status).unwrap();
+        Reply { status, index: Some(9), body: body.to_owned().into() }
+    }
+
+    #[test]
+    fn urls_are_taken_as_people_have_them() {
+        for url in [
+            "https://discovery.etcd.io/5de752c0aa47cda470aad2d52ebd7e40",
+            "http://localhost:2379/v2/keys/discovery/6c007a14875d53d9bf0ef5a6fc0257c817f0fb83/",
+        ] {
+            assert_eq!(Service::new(url, None).unwrap().url(), url.trim_end_matches('/'));
+        }
+        for (url, proxy, part) in [
+            ("https://discovery.etcd.io", None, "names no token"),
+            ("discovery.etcd.io/x", None, "is no URL"),
+            ("ftp://discovery.etcd.io/x", None, "does not begin with http:// or https://"),
+            ("http://h/new?size=3", None, "without a question mark"),
+            ("http://me:secret@h/t", None, "no name and password"),
+            ("http://h/t", Some("https://me:secret@h"), "without TLS"),
+        ] {
+            let refusal = Service::new(url, proxy).unwrap_err();
+            assert!(refusal.contains(part) && !refusal.contains("secret"), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn errors_that_pass_are_not_those_that_stay() {
+        let error = |code: i64| format!(r#"{{"errorCode":{code},"message":"m","cause":"c"}}"#);
+        let entry = Entry { id: "1".into(), value: "a=b".into(), created: 0 };
+        let register = Question::Register(entry);
+        for (question, status, body, expected) in [
+            (&Question::Size, 404, error(100), Answer::Size(None)),
+            (&Question::Entries, 404, error(100), Answer::Entries(Vec::new(), 9)),
+            (&register, 412, error(105), Answer::Registered),
+            (&Question::Changes(1), 400, error(401), Answer::Changed),
+            (&register, 500, error(300), Answer::Failed("it answers: m (c)".into())),
+            (
+                &register,
+                429,
+                "x".into(),
+                Answer::Failed("it answers 429 Too Many Requests: x".into()),
+            ),
+            (&register, 401, error(110), Answer::Refused("it answers: m (c)".into())),
+            (
+                &register,
+                502,
+                "no gateway".to_owned(),
+                Answer::Failed("it answers 502 Bad Gateway: no gateway".into()),
+            ),
+        ] {
+            assert_eq!(read(question, &reply(status, &body)), expected, "{body}");
+        }
+        for (status, body) in
+            [(404, "404 page not found"), (200, "<html>"), (200, "{}"), (200, "7")]
+        {
+            let Answer::Refused(why) = read(&Question::Size, &reply(status, body)) else {
+                panic!("{body} was accepted")
+            };
+            assert!(why.contains(body) && why.contains("--enable-v2"), "{why}");
+        }
+    }
+
+    #[test]
+    fn entries_are_read_with_their_age() {
+        let body = r#"{"action":"get","node":{"key":"/discovery/t","dir":true,"nodes":[
+            {"key":"/discovery/t/8e9e","value":"a=http://a:1","modifiedIndex":7,"createdIndex":7},
+            {"key":"/discovery/t/dir","dir":true,"modifiedIndex":8,"createdIndex":8}]}}"#;
+        let entry = Entry { id: "8e9e".into(), value: "a=http://a:1".into(), created: 7 };
+        assert_eq!(read(&Question::Entries, &reply(200, body)), Answer::Entries(vec![entry], 9));
+        assert_eq!(form("a=http://a:1,ü"), "a%3Dhttp%3A%2F%2Fa%3A1%2C%C3%BC");
+    }
+
+    /// The first byte says what was asked, the second one the status.
+    #[test]
+    fn fuzz_discovery_replies() {
+        let seeds = [
+            "1 {\"node\":{\"key\":\"/d/t\",\"nodes\":[{\"key\":\"/d/t/8e\",\"value\":\"a=http://a:1\",\
+             \"createdIndex\":7}]}}",
+            "0 {\"node\":{\"value\":\"3\"}}",
+            "0!{\"errorCode\":100,\"message\":\"m\",\"cause\":\"c\"}",
+        ];
+        Fuzz::new("discovery-replies").seeds(seeds).run(|input| {
+            let [question, status, body @ ..] = input else { return };
+            let entry = Entry { id: "1".into(), value: "a=b".into(), created: 0 };
+            let questions = [
+                Question::Size,
+                Question::Entries,
+                Question::Register(entry),
+                Question::Changes(1),
+            ];
+            let status = [200, 404, 412, 500, 502][usize::from(*status) % 5];
+            let reply = Reply {
+                status: StatusCode::from_u16(status).unwrap(),
+                index: None,
+                body: body.to_vec().into(),
+            };
+            drop(read(&questions[usize::from(*question) % 4], &reply));
+            drop(Service::new(&String::from_utf8_lossy(body), None));
+        });
+    }
+}

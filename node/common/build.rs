@@ -1,0 +1,72 @@
+//! Generates the gRPC services. The messages of etcd's are core's, so nothing is translated on the way.
+
+#[path = "build/schema.rs"]
+mod schema;
+
+use std::path::PathBuf;
+
+use tonic_prost_build::{Builder, FileDescriptorSet};
+
+const PROTO: &str = "../../core/proto";
+
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    println!("cargo::rerun-if-changed={PROTO}");
+    let clients = protox::compile(["rpc.proto"], [PROTO])?;
+    // The client side keeps the library's codec: the tests use it to check ours.
+    messages_of_core().build_server(false).compile_fds(clients)?;
+    let services = protox::compile(["rpc.proto", "lock.proto", "election.proto"], [PROTO])?;
+    let out = PathBuf::from(std::env::var("OUT_DIR")?);
+    println!("cargo::rerun-if-changed=proto");
+    let health = protox::compile(["health.proto"], ["proto"])?;
+    std::fs::write(out.join("methods.rs"), list_methods(&[&services, &health]))?;
+    std::fs::write(out.join("schema.rs"), schema::tables(&[&services])?)?;
+    let server = out.join("server");
+    std::fs::create_dir_all(&server)?;
+    messages_of_core()
+        .out_dir(server)
+        .build_client(false)
+        .codec_path("crate::grpc::codec::Codec")
+        // A method that is not written yet answers Unimplemented.
+        .generate_default_stubs(true)
+        .compile_fds(services)?;
+    tonic_prost_build::configure().build_client(false).compile_fds(health)?;
+    Ok(())
+}
+
+/// The table of all methods for the metrics: `src/grpc/methods.rs` has the type.
+fn list_methods(services: &[&FileDescriptorSet]) -> String {
+    let mut lines = Vec::new();
+    for file in services.iter().flat_map(|files| &files.file) {
+        for service in &file.service {
+            let full = format!("{}.{}", file.package(), service.name());
+            lines.extend(service.method.iter().map(|method| {
+                let name = method.name();
+                let kind = match (method.client_streaming(), method.server_streaming()) {
+                    (false, false) => "unary",
+                    (false, true) => "server_stream",
+                    (true, false) => "client_stream",
+                    (true, true) => "bidi_stream",
+                };
+                format!(
+                    "Method {{ path: \"/{full}/{name}\", service: \"{full}\", name: \"{name}\", \
+                     kind: \"{kind}\" }},\n"
+                )
+            }));
+        }
+    }
+    format!(
+        "/// All methods.\npub static METHODS: [Method; {}] = [\n{}];\n",
+        lines.len(),
+        lines.concat()
+    )
+}
+
+fn messages_of_core() -> Builder {
+    tonic_prost_build::configure()
+        .extern_path(".etcdserverpb", "::quorate_core::api::etcdserverpb")
+        .extern_path(".v3lockpb", "::quorate_core::api::v3lockpb")
+        .extern_path(".v3electionpb", "::quorate_core::api::v3electionpb")
+        .extern_path(".mvccpb", "::quorate_core::api::mvccpb")
+        .extern_path(".authpb", "::quorate_core::api::authpb")
+        .bytes(".")
+}

@@ -1,0 +1,72 @@
+//! Writes the tables by which the JSON gateway reads and writes messages, from the descriptors of the
+//! gRPC services: a new field or method is there by itself. `src/grpc/schema.rs` has their types.
+
+use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
+use tonic_prost_build::FileDescriptorSet;
+
+/// All messages, and all methods with the places of their messages.
+pub fn tables(services: &[&FileDescriptorSet]) -> Result<String, Box<dyn std::error::Error>> {
+    let mut pool = DescriptorPool::new();
+    for files in services {
+        pool.add_file_descriptor_set((*files).clone())?;
+    }
+    let names: Vec<String> =
+        pool.all_messages().map(|message| message.full_name().to_owned()).collect();
+    let place =
+        |name: &str| names.iter().position(|other| other == name).expect("it is in the pool");
+    let messages = pool.all_messages().map(|message| {
+        assert!(message.fields().len() <= 64, "the JSON gateway has a bit for each field");
+        let fields = message.fields().map(|field| describe(&field, place));
+        format!("Message {{ fields: &[{}] }},\n", fields.collect::<String>())
+    });
+    let methods = pool.services().flat_map(|service| service.methods().collect::<Vec<_>>());
+    let methods = methods.map(|method| {
+        format!(
+            "Method {{ path: \"/{}/{}\", request: &MESSAGES[{}], response: &MESSAGES[{}], \
+             takes_stream: {}, is_stream: {} }},\n",
+            method.parent_service().full_name(),
+            method.name(),
+            place(method.input().full_name()),
+            place(method.output().full_name()),
+            method.is_client_streaming(),
+            method.is_server_streaming(),
+        )
+    });
+    let methods: Vec<String> = methods.collect();
+    Ok(format!(
+        "static MESSAGES: [Message; {}] = [\n{}];\nstatic METHODS: [Method; {}] = [\n{}];\n",
+        names.len(),
+        messages.collect::<String>(),
+        methods.len(),
+        methods.concat(),
+    ))
+}
+
+fn describe(field: &FieldDescriptor, place: impl Fn(&str) -> usize) -> String {
+    let kind = match field.kind() {
+        Kind::Message(message) => format!("Message({})", place(message.full_name())),
+        Kind::Enum(values) => {
+            let values =
+                values.values().map(|value| format!("({:?}, {})", value.name(), value.number()));
+            format!("Enum(&[{}])", values.collect::<Vec<_>>().join(", "))
+        }
+        Kind::Bool => "Bool".to_owned(),
+        Kind::Int32 => "Int32".to_owned(),
+        Kind::Int64 => "Int64".to_owned(),
+        Kind::Uint32 => "Uint32".to_owned(),
+        Kind::Uint64 => "Uint64".to_owned(),
+        Kind::String => "String".to_owned(),
+        Kind::Bytes => "Bytes".to_owned(),
+        other => panic!("{}: the JSON gateway does not know {other:?} yet", field.full_name()),
+    };
+    assert!(!field.is_map(), "{}: the JSON gateway does not know maps yet", field.full_name());
+    let choice = field.containing_oneof().map(|choice| choice.full_name().to_owned());
+    format!(
+        "Field {{ number: {}, name: {:?}, json_name: {:?}, kind: Kind::{kind}, is_list: {}, \
+         choice: {choice:?} }}, ",
+        field.number(),
+        field.name(),
+        field.json_name(),
+        field.is_list(),
+    )
+}

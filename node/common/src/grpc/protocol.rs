@@ -1,0 +1,81 @@
+//! Status codes, headers and method classes of etcd's gRPC API.
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use quorate_core::api::{Code, Failure};
+use tonic::metadata::MetadataMap;
+use tonic::{Code as GrpcCode, Status};
+
+/// The refusal of a member that knows no leader.
+pub const NO_LEADER: &str = "etcdserver: no leader";
+
+/// A failure as gRPC sends it.
+pub fn status(failure: impl Into<Failure>) -> Status {
+    let (code, text) = failure.into().status();
+    Status::new(grpc(code), text)
+}
+
+/// Whether a client wants to be refused while there is no leader.
+pub fn asks_for_leader(metadata: &MetadataMap) -> bool {
+    metadata.get("hasleader").is_some_and(|value| value == "true")
+}
+
+/// Converts the core's status code to tonic's.
+pub const fn grpc(code: Code) -> GrpcCode {
+    match code {
+        Code::InvalidArgument => GrpcCode::InvalidArgument,
+        Code::DeadlineExceeded => GrpcCode::DeadlineExceeded,
+        Code::NotFound => GrpcCode::NotFound,
+        Code::Unknown => GrpcCode::Unknown,
+        Code::PermissionDenied => GrpcCode::PermissionDenied,
+        Code::ResourceExhausted => GrpcCode::ResourceExhausted,
+        Code::DataLoss => GrpcCode::DataLoss,
+        Code::Unauthenticated => GrpcCode::Unauthenticated,
+        Code::FailedPrecondition => GrpcCode::FailedPrecondition,
+        Code::OutOfRange => GrpcCode::OutOfRange,
+        Code::Unavailable => GrpcCode::Unavailable,
+        Code::Unimplemented => GrpcCode::Unimplemented,
+    }
+}
+
+/// The header or trailer with the code of a call.
+pub const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+
+/// The code of a call; none if the headers do not say it.
+pub fn status_code(headers: &HeaderMap) -> Option<usize> {
+    headers.get(GRPC_STATUS)?.to_str().ok()?.parse().ok()
+}
+
+/// The calls whose clients send a stream of messages.
+pub const STREAMS: [&str; 2] = ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"];
+
+/// The calls that wait for other clients, so long that they must give the room of large requests back by themselves.
+pub const WAITING: [&str; 3] =
+    ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign", "/v3electionpb.Election/Observe"];
+
+/// Whether a request is a call of gRPC.
+pub fn is_grpc(headers: &HeaderMap) -> bool {
+    let kind = headers.get(http::header::CONTENT_TYPE);
+    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// Corrects the status of a message over the limit of gRPC: `OutOfRange` with the library used
+/// here, `ResourceExhausted` with etcd's. Returns which it is.
+pub fn correct_too_large(headers: &mut HeaderMap, limit: usize) -> GrpcCode {
+    const GRPC_MESSAGE: &str = "grpc-message";
+    let message = headers.get(GRPC_MESSAGE).and_then(|text| text.to_str().ok());
+    let Some(size) = message.and_then(too_large) else { return GrpcCode::OutOfRange };
+    let text =
+        format!("grpc:%20received%20message%20larger%20than%20max%20({size}%20vs.%20{limit})");
+    if let Ok(text) = HeaderValue::try_from(text) {
+        let code = GrpcCode::ResourceExhausted as i32;
+        headers.insert(GRPC_STATUS, HeaderValue::from(code));
+        headers.insert(GRPC_MESSAGE, text);
+    }
+    GrpcCode::ResourceExhausted
+}
+
+fn too_large(message: &str) -> Option<u64> {
+    let rest =
+        message.strip_prefix("Error,%20decoded%20message%20length%20too%20large:%20found%20")?;
+    rest.split('%').next()?.parse().ok()
+}

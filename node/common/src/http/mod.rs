@@ -1,0 +1,6 @@
+//! The HTTP responses and endpoints that members and proxies share.
+
+mod metered;
+pub mod profile;
+pub mod response;
+pub mod websocket;

@@ -1,0 +1,66 @@
+//! Builds HTTP responses and reads query parameters.
+
+use bytes::Bytes;
+use http::header::{
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
+    CONTENT_TYPE,
+};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http_body_util::Full;
+use tonic::body::Body;
+
+/// The type of most pages.
+pub const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+
+/// The type of `/version`.
+pub const JSON: HeaderValue = HeaderValue::from_static("application/json");
+
+/// The type of `/metrics`.
+pub const METRICS: HeaderValue =
+    HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8; escaping=underscores");
+
+/// The body of a response with status 404.
+pub const NOT_FOUND: &str = "404 page not found\n";
+
+/// The values of a query parameter. They are not decoded, since no valid one is encoded.
+pub fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
+    query.split('&').filter_map(move |pair| {
+        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        (key == name && !pair.is_empty()).then_some(value)
+    })
+}
+
+/// A response of plain text.
+pub fn text(status: StatusCode, body: &'static str) -> Response<Body> {
+    with_type(status, TEXT, body)
+}
+
+/// A response of any type, which web sites may read.
+pub fn with_type(status: StatusCode, kind: HeaderValue, body: impl Into<Bytes>) -> Response<Body> {
+    let mut response = json(status, Body::new(Full::new(body.into())));
+    response.headers_mut().insert(CONTENT_TYPE, kind);
+    response
+}
+
+/// A response of JSON, which may come in pieces.
+pub fn json(status: StatusCode, body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, JSON);
+    allow_browsers(response.headers_mut());
+    response
+}
+
+/// Lets scripts on any web page read the responses, as etcd does unless `--cors` names some.
+fn allow_browsers(headers: &mut HeaderMap) {
+    let methods = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE");
+    headers.insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
+    headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
+    let allowed = HeaderValue::from_static("accept, content-type, authorization");
+    headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, allowed);
+}
+
+/// The answer of a member that cannot help yet.
+pub fn unavailable(reason: String) -> Response<Body> {
+    with_type(StatusCode::SERVICE_UNAVAILABLE, TEXT, reason + "\n")
+}

@@ -1,0 +1,189 @@
+//! The gateway over a websocket, for scripts in browsers: they cannot write into a request that is
+//! answered already, as a watcher must who wants to end one of his watches.
+//!
+//! ```text
+//!   message  {"create_request":{..}}  -->  text of the request's body
+//!   message  {"result":{..}}          <--  a line of the response
+//! ```
+//! The token comes in the header `Sec-WebSocket-Protocol: Bearer, TOKEN`, the only one that a script can
+//! set. When the client closes the socket, its call ends.
+//!
+//! Nothing waits in memory for a client that does not read: a long line goes in fragments, and neither the next one of
+//! them is made nor the next ping read until that has left.
+//!
+//! Not here: what is in the messages (`node/server/src/http/gateway/requests.rs`, `node/server/src/http/gateway/responses.rs`), room for large ones (`metered.rs`).
+
+use bytes::Bytes;
+use futures_util::SinkExt;
+use http::header::{
+    AUTHORIZATION, CONNECTION, HeaderMap, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY,
+    SEC_WEBSOCKET_PROTOCOL, UPGRADE,
+};
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Frame, Incoming};
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use tokio::sync::mpsc;
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Error;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame as Fragment;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
+use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
+use tonic::Status;
+use tonic::body::Body;
+
+use super::metered::Metered;
+use crate::grpc::request_body::Share;
+
+const BEARER: &str = "Bearer";
+/// Bytes of a line from which on they are sent,
+const FRAGMENT: usize = 64 << 10;
+/// and how many are read at a time.
+const READ: usize = 16 << 10;
+/// What a ping or a pong of a client has besides its content.
+const HEAD: usize = 6;
+
+type Socket = WebSocketStream<Metered<TokioIo<Upgraded>>>;
+
+/// Whether a client wants one.
+pub fn is_wanted(headers: &HeaderMap) -> bool {
+    let upgrade = headers.get(UPGRADE).and_then(|value| value.to_str().ok());
+    upgrade.is_some_and(|value| value.eq_ignore_ascii_case("websocket"))
+        && headers.contains_key(SEC_WEBSOCKET_KEY)
+}
+
+/// The token of a script, as others send it.
+pub fn read_token(headers: &HeaderMap, metadata: &mut HeaderMap) {
+    let protocol = headers.get(SEC_WEBSOCKET_PROTOCOL).and_then(|value| value.to_str().ok());
+    let token =
+        protocol.and_then(|value| value.strip_prefix(BEARER)?.trim_start().strip_prefix(','));
+    if let Some(token) = token.and_then(|token| HeaderValue::try_from(token.trim()).ok()) {
+        metadata.insert(AUTHORIZATION, token);
+    }
+}
+
+/// Opens a websocket of messages up to `limit` bytes, and has `call` answer what comes.
+pub fn open<F>(
+    mut request: Request<Incoming>,
+    (share, limit): (Share, usize),
+    call: impl FnOnce(Body) -> F + Send + 'static,
+) -> Response<Body>
+where
+    F: Future<Output = Response<Body>> + Send + 'static,
+{
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+    let headers = response.headers_mut();
+    headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+    let key = request.headers().get(SEC_WEBSOCKET_KEY).map(HeaderValue::as_bytes);
+    if let Ok(accept) = HeaderValue::try_from(derive_accept_key(key.unwrap_or_default())) {
+        headers.insert(SEC_WEBSOCKET_ACCEPT, accept);
+    }
+    let protocol = request.headers().get(SEC_WEBSOCKET_PROTOCOL);
+    if protocol.is_some_and(|value| value.as_bytes().starts_with(BEARER.as_bytes())) {
+        headers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(BEARER));
+    }
+    let upgraded = hyper::upgrade::on(&mut request);
+    tokio::spawn(async move {
+        let Ok(stream) = upgraded.await else { return };
+        let limits =
+            WebSocketConfig::default().max_message_size(Some(limit)).max_frame_size(Some(limit));
+        let (stream, limits) =
+            (Metered::new(TokioIo::new(stream), share, limit), limits.read_buffer_size(READ));
+        let socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(limits));
+        // An error: the client has gone.
+        let _ = serve(socket.await, call).await;
+    });
+    response
+}
+
+async fn serve<F>(mut socket: Socket, call: impl FnOnce(Body) -> F) -> Result<(), Error>
+where
+    F: Future<Output = Response<Body>>,
+{
+    let (requests, incoming) = mpsc::channel::<Result<Frame<Bytes>, Status>>(1);
+    let call = call(Body::new(StreamBody::new(ReceiverStream::new(incoming))));
+    let mut call = std::pin::pin!(call);
+    let (mut response, mut line) = (None::<Body>, Line::default());
+    // What the client has said last, until the call takes it.
+    let mut said = None::<Bytes>;
+    // A large message keeps its room until the call has taken it.
+    let mut is_held = false;
+    loop {
+        tokio::select! {
+            answer = &mut call, if response.is_none() => response = Some(answer.into_body()),
+            Some(frame) = next(&mut response) => {
+                let Some(Ok(frame)) = frame else { break };
+                let Some(bytes) = frame.data_ref() else { continue };
+                for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+                    line.add(piece, &mut socket).await?;
+                }
+            }
+            room = requests.reserve(), if said.is_some() || is_held => match (said.take(), room) {
+                (Some(text), Ok(room)) => room.send(Ok(Frame::data(text))),
+                // An error: the call does not want any more, and goes on.
+                (None, _) | (_, Err(_)) => {
+                    is_held = false;
+                    socket.get_mut().end_message();
+                }
+            },
+            message = socket.next(), if said.is_none() && !is_held => match message.transpose()? {
+                Some(message @ (Message::Text(_) | Message::Binary(_))) => {
+                    is_held = socket.get_ref().has_room();
+                    if !is_held {
+                        socket.get_mut().end_message();
+                    }
+                    said = Some(message.into_data());
+                }
+                Some(message @ (Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => {
+                    socket.get_mut().pass_over(HEAD + message.len());
+                    socket.flush().await?;
+                }
+                Some(Message::Close(_)) => return socket.flush().await,
+                None => return Ok(()),
+            },
+        }
+    }
+    if line.is_begun || !line.text.is_empty() {
+        line.send(true, &mut socket).await?;
+    }
+    socket.close(None).await
+}
+
+/// The next part of the response; none, while there is none yet.
+async fn next(response: &mut Option<Body>) -> Option<Option<Result<Frame<Bytes>, Status>>> {
+    Some(response.as_mut()?.frame().await)
+}
+
+/// The line of the response that is the next message.
+#[derive(Default)]
+struct Line {
+    /// What is not sent yet.
+    text: Vec<u8>,
+    /// Whether something is.
+    is_begun: bool,
+}
+
+impl Line {
+    /// Takes more of it, which may end it.
+    async fn add(&mut self, piece: &[u8], socket: &mut Socket) -> Result<(), Error> {
+        self.text.extend_from_slice(piece);
+        let is_whole = self.text.pop_if(|last| *last == b'\n').is_some();
+        // Not in the middle of a letter.
+        let is_long = self.text.len() >= FRAGMENT && self.text.last().is_some_and(u8::is_ascii);
+        if is_whole || is_long { self.send(is_whole, socket).await } else { Ok(()) }
+    }
+
+    async fn send(&mut self, is_whole: bool, socket: &mut Socket) -> Result<(), Error> {
+        let text = String::from_utf8(std::mem::take(&mut self.text));
+        let text = text.unwrap_or_else(|not| String::from_utf8_lossy(not.as_bytes()).into_owned());
+        let was_begun = std::mem::replace(&mut self.is_begun, !is_whole);
+        let kind = OpCode::Data(if was_begun { Data::Continue } else { Data::Text });
+        socket.send(Message::Frame(Fragment::message(text, kind, is_whole))).await
+    }
+}

@@ -1,0 +1,30 @@
+//! Code shared by the server, the proxies and the command-line tools: TLS, URLs, Go formats,
+//! gRPC stubs, listeners, logging and system calls.
+//!
+//! This crate is internal to the workspace and has no stable API.
+
+#![warn(clippy::print_stderr, reason = "it can panic: use `to_stderr!`")]
+
+pub mod causes;
+pub mod clock;
+pub mod descriptors;
+pub mod fs;
+pub mod go;
+pub mod grpc;
+pub mod http;
+pub mod logging;
+pub mod metrics;
+pub mod net;
+pub mod platform;
+pub mod runtime;
+pub mod stream;
+pub mod systemd;
+pub mod text_file;
+pub mod tls;
+pub mod url;
+pub mod version;
+
+/// Lets the fuzz tests measure how much memory a parser allocates.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: quorate_reached::Memory = quorate_reached::Memory::SYSTEM;

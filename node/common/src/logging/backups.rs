@@ -1,0 +1,243 @@
+//! The full files of a log: their names, which of them are kept, and their compression.
+//!
+//! ```text
+//!   server.log  -->  server-2026-01-02T03-04-05.678.log  -->  server-2026-01-02T03-04-05.678.log.gz
+//!                    the name that etcd gives it              by a thread, so that no line waits
+//! ```
+//! A compressed file counts once the plain one is gone: before that, it may be half written.
+//!
+//! Not here: when a file is full (`file.rs`).
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
+use std::{io, thread};
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use time::{OffsetDateTime, UtcOffset};
+
+use super::clock;
+
+/// What compressed files have behind their names.
+const COMPRESSED: &str = ".gz";
+
+/// Which full files are kept, and how.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Kept {
+    /// For how long; none: for ever.
+    pub age: Option<Duration>,
+    /// How many; none: all.
+    pub number: Option<usize>,
+    /// Whether their names have the local time, and not UTC.
+    pub is_local: bool,
+    /// Whether they are compressed.
+    pub is_compressed: bool,
+}
+
+/// The full files of one log.
+pub struct Backups {
+    /// The log.
+    path: PathBuf,
+    kept: Kept,
+    /// Held by the thread that compresses.
+    turn: Arc<Mutex<()>>,
+}
+
+impl Backups {
+    /// Those of the log at this path.
+    pub fn new(path: &Path, kept: Kept) -> Self {
+        Self { path: path.to_owned(), kept, turn: Arc::default() }
+    }
+
+    /// What the log is called when it is full.
+    pub fn next(&self) -> PathBuf {
+        let now = OffsetDateTime::now_utc();
+        let offset = if self.kept.is_local { UtcOffset::local_offset_at(now).ok() } else { None };
+        let (before, after) = affixes(&self.path);
+        let time = clock(offset.map_or(now, |offset| now.to_offset(offset)), '-');
+        self.path.with_file_name(format!("{before}{time}{after}"))
+    }
+
+    /// Removes the files that need not be kept, and has the others compressed, if they shall be.
+    /// Where that fails, a file stays as it is.
+    pub fn tidy(&self) {
+        let mut files = self.list();
+        let is_old = |path: &Path| {
+            let written = fs::metadata(path).and_then(|data| data.modified()).ok();
+            let since = written.and_then(|time| SystemTime::now().duration_since(time).ok());
+            self.kept.age.is_some_and(|age| since.is_some_and(|since| since > age))
+        };
+        let mut nth = 0;
+        files.retain(|path| {
+            nth += 1;
+            let stays = self.kept.number.is_none_or(|most| nth <= most) && !is_old(path);
+            if !stays {
+                let _ = fs::remove_file(path);
+            }
+            stays
+        });
+        files.retain(|path| !is_compressed(path));
+        if self.kept.is_compressed && !files.is_empty() {
+            let turn = Arc::clone(&self.turn);
+            let compress = move || {
+                let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+                files.iter().for_each(|path| drop(compress(path)));
+            };
+            // An error: the next full file is the next occasion.
+            let _ = thread::Builder::new().name("log-files".to_owned()).spawn(compress);
+        }
+    }
+
+    /// The full files, the newest first. One that is being compressed counts once.
+    fn list(&self) -> Vec<PathBuf> {
+        let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty());
+        let Ok(entries) = fs::read_dir(folder.unwrap_or(Path::new("."))) else { return Vec::new() };
+        let (before, after) = affixes(&self.path);
+        let time = |name: &str| {
+            let name = name.strip_suffix(COMPRESSED).unwrap_or(name);
+            let time = name.strip_prefix(&*before)?.strip_suffix(&*after)?;
+            is_clock(time).then(|| time.to_owned())
+        };
+        let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+        let mut names: Vec<_> = names.filter_map(|name| Some((time(&name)?, name))).collect();
+        // Of two with one time, the plain one comes first.
+        names.sort_unstable_by(|(a, one), (b, other)| b.cmp(a).then(one.cmp(other)));
+        names.dedup_by(|(a, _), (b, _)| a == b);
+        names.into_iter().map(|(_, name)| self.path.with_file_name(name)).collect()
+    }
+}
+
+/// Replaces a file by a compressed one with the same permissions.
+fn compress(path: &Path) -> io::Result<()> {
+    let mut plain = File::open(path)?;
+    let target = compressed(path);
+    let mut encoder = GzEncoder::new(File::create(&target)?, Compression::default());
+    let written = io::copy(&mut plain, &mut encoder).and_then(|_| encoder.finish());
+    let finished = written.and_then(|file| {
+        file.set_permissions(plain.metadata()?.permissions())?;
+        file.sync_all()
+    });
+    if finished.is_err() {
+        let _ = fs::remove_file(&target);
+    }
+    finished?;
+    fs::remove_file(path)
+}
+
+fn compressed(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(COMPRESSED);
+    PathBuf::from(name)
+}
+
+fn is_compressed(path: &Path) -> bool {
+    path.as_os_str().as_encoded_bytes().ends_with(COMPRESSED.as_bytes())
+}
+
+/// What stands before and after the time in the names of full files.
+fn affixes(path: &Path) -> (String, String) {
+    let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+    let end = path.extension().map(|end| format!(".{}", end.to_string_lossy()));
+    (format!("{stem}-"), end.unwrap_or_default())
+}
+
+/// Whether it has the form 2026-01-02T03-04-05.678.
+fn is_clock(text: &str) -> bool {
+    let form = b"0000-00-00T00-00-00.000";
+    let fits = |(byte, form): (u8, &u8)| match form {
+        b'0' => byte.is_ascii_digit(),
+        other => byte == *other,
+    };
+    text.len() == form.len() && text.bytes().zip(form).all(fits)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::time::Instant;
+
+    use flate2::read::GzDecoder;
+
+    use super::*;
+    use crate::logging::Rotation;
+    use crate::logging::file::LogFile;
+
+    fn names(folder: &Path) -> Vec<String> {
+        let names = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name());
+        let mut names: Vec<String> = names.map(|name| name.into_string().unwrap()).collect();
+        names.sort_unstable();
+        names
+    }
+
+    fn write(log: &mut LogFile, lines: &[&str]) {
+        for line in lines {
+            log.write_all(line.as_bytes()).unwrap();
+            thread::sleep(Duration::from_millis(2));
+        }
+    }
+
+    #[test]
+    fn a_full_file_gets_the_time_into_its_name_and_old_ones_go() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in
+            ["q-2020-01-01T00-00-00.000.log", "q-2020-01-01T00-00-01.000.log.gz", "q-other.log"]
+        {
+            fs::write(folder.path().join(name), name).unwrap();
+        }
+        let path = folder.path().join("q.log");
+        let kept = Kept { number: Some(1), ..Kept::default() };
+        let mut log = LogFile::open(&path, Some(Rotation { bytes: 10, kept })).unwrap();
+        write(&mut log, &["first\n", "1\n", "second\n", "a line that is too long\n", "last\n"]);
+        assert_eq!(fs::read_to_string(&path).unwrap(), "last\n");
+        let names = names(folder.path());
+        assert_eq!(names.len(), 3, "{names:?}");
+        assert!(names.contains(&"q-other.log".to_owned()), "it is no full file: {names:?}");
+        let backup = names.iter().find(|name| name.len() == "q-2020-01-01T00-00-00.000.log".len());
+        let text = fs::read_to_string(folder.path().join(backup.unwrap())).unwrap();
+        assert_eq!(text, "a line that is too long\n");
+    }
+
+    #[test]
+    fn full_files_go_with_time() {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, days) in [("q-2026-01-01T00-00-00.000", 3), ("q-2026-01-02T00-00-00.000", 1)] {
+            let file = File::create(folder.path().join(name)).unwrap();
+            file.set_modified(SystemTime::now() - Duration::from_secs(days * 86_400)).unwrap();
+        }
+        let kept = Kept { age: Some(Duration::from_secs(2 * 86_400)), ..Kept::default() };
+        Backups::new(&folder.path().join("q"), kept).tidy();
+        assert_eq!(names(folder.path()), ["q-2026-01-02T00-00-00.000"]);
+    }
+
+    #[test]
+    fn full_files_are_compressed_also_those_that_a_crash_has_left_half_done() {
+        let folder = tempfile::tempdir().unwrap();
+        let left = folder.path().join("q-2020-01-01T00-00-00.000.log");
+        fs::write(&left, "left\n").unwrap();
+        fs::write(compressed(&left), "half").unwrap();
+        let path = folder.path().join("q.log");
+        let kept = Kept { is_compressed: true, number: Some(2), ..Kept::default() };
+        let mut log = LogFile::open(&path, Some(Rotation { bytes: 10, kept })).unwrap();
+        write(&mut log, &["first line\n", "second line\n"]);
+        let begin = Instant::now();
+        let done = loop {
+            let names = names(folder.path());
+            if names.len() == 3
+                && names.iter().filter(|name| name.ends_with(".log.gz")).count() == 2
+            {
+                break names;
+            }
+            assert!(begin.elapsed() < Duration::from_secs(20), "{names:?}");
+            thread::sleep(Duration::from_millis(5));
+        };
+        let texts = done[..2].iter().map(|name| {
+            let mut text = String::new();
+            let file = File::open(folder.path().join(name)).unwrap();
+            GzDecoder::new(file).read_to_string(&mut text).unwrap();
+            text
+        });
+        assert_eq!(texts.collect::<Vec<_>>(), ["left\n", "first line\n"]);
+    }
+}

@@ -1,0 +1,154 @@
+//! The log: as text for people or as JSON for machines, to stderr unless the flags say otherwise.
+//!
+//! ```text
+//!   event --filter--> stderr, a terminal     2026-01-02T03:04:05.678901Z  INFO found a leader ..
+//!                \--> server.log             {"level":"info","ts":"2026-01-02T03:04:05.678Z", ..
+//! ```
+//! Not here: what is logged at which level. As a rule: `info` once per event of the member's life,
+//! `warn` for what somebody should look at, `debug` for every input and output of consensus.
+
+mod backups;
+mod credentials;
+mod file;
+mod json;
+mod stderr;
+pub mod throttle;
+
+pub use self::backups::Kept;
+pub use self::credentials::without_credentials;
+pub use self::file::Rotation;
+pub use self::json::JsonLines;
+
+use std::fmt;
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use time::OffsetDateTime;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
+use tracing_subscriber::layer::{Layer, SubscriberExt};
+use tracing_subscriber::util::SubscriberInitExt;
+
+use self::credentials::Hiding;
+use self::file::LogFile;
+use crate::to_stderr;
+
+/// What the log is to be.
+#[derive(Clone, Debug)]
+pub struct LogConfig {
+    /// What it leaves out.
+    pub level: LevelFilter,
+    /// How it looks; if that is not said, text on a terminal and JSON elsewhere.
+    pub format: Option<Format>,
+    /// Where it goes.
+    pub outputs: Vec<Output>,
+    /// When its files are full; none: never.
+    pub rotation: Option<Rotation>,
+}
+
+/// The format of a line.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Format {
+    /// One line of words per event.
+    Text,
+    /// One JSON object per event.
+    Json,
+}
+
+/// Where a log goes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Output {
+    /// From there, systemd takes it into its journal.
+    Stderr,
+    /// Standard output.
+    Stdout,
+    /// A file, opened for appending.
+    File(PathBuf),
+}
+
+/// Libraries of which only warnings are logged.
+const QUIET: [&str; 6] = ["fjall", "lsm_tree", "h2", "hyper", "hyper_util", "tonic"];
+
+/// Whether the log goes to a terminal as stderr, and nowhere else.
+static IS_ON_TERMINAL: AtomicBool = AtomicBool::new(false);
+
+/// Starts logging. A second call changes nothing.
+pub fn start(config: &LogConfig) -> Result<(), String> {
+    let level = config.level;
+    let quiet = QUIET.map(|library| (library, LevelFilter::WARN.min(level)));
+    let filter = Targets::new().with_default(level).with_targets(quiet);
+    let is_on_terminal = config.outputs == [Output::Stderr] && io::stderr().is_terminal();
+    IS_ON_TERMINAL.store(is_on_terminal, Ordering::Relaxed);
+    let mut layers = Vec::with_capacity(config.outputs.len());
+    for output in &config.outputs {
+        let (writer, is_terminal) = output.open(config.rotation.as_ref())?;
+        let lines = tracing_subscriber::fmt::layer().with_writer(Hiding(writer));
+        let usual = if is_terminal { Format::Text } else { Format::Json };
+        layers.push(match config.format.unwrap_or(usual) {
+            Format::Text => lines.with_target(false).with_ansi(false).boxed(),
+            Format::Json => lines.event_format(JsonLines).boxed(),
+        });
+    }
+    // An error: there is a subscriber already.
+    let _ = tracing_subscriber::registry().with(layers).with(filter).try_init();
+    Ok(())
+}
+
+impl Output {
+    /// What writes there, and whether a person reads it at once.
+    fn open(&self, rotation: Option<&Rotation>) -> Result<(BoxMakeWriter, bool), String> {
+        Ok(match self {
+            Self::Stderr => (BoxMakeWriter::new(io::stderr), io::stderr().is_terminal()),
+            Self::Stdout => (BoxMakeWriter::new(io::stdout), io::stdout().is_terminal()),
+            Self::File(path) => {
+                let file = LogFile::open(path, rotation.cloned());
+                let file =
+                    file.map_err(|error| format!("--log-outputs: {}: {error}", path.display()))?;
+                let is_terminal = file.file().is_terminal();
+                (BoxMakeWriter::new(Mutex::new(file)), is_terminal)
+            }
+        })
+    }
+}
+
+/// A time in milliseconds, with `mark` between hours, minutes and seconds.
+pub fn clock(time: OffsetDateTime, mark: char) -> String {
+    let (year, month, day) = time.to_calendar_date();
+    let (hour, minute, second, milli) = time.to_hms_milli();
+    format!(
+        "{year:04}-{:02}-{day:02}T{hour:02}{mark}{minute:02}{mark}{second:02}.{milli:03}",
+        u8::from(month)
+    )
+}
+
+/// Says why this process ends: on stderr, and in the log if a person does not read both at once.
+pub fn say_why(what: impl fmt::Display) {
+    if !IS_ON_TERMINAL.load(Ordering::Relaxed) {
+        tracing::error!("{what}");
+    }
+    to_stderr!("quorate: {what}");
+}
+
+/// Ends the process, because going on could break a promise. There is nothing to clean up: the
+/// files are in order at every moment, and nobody was promised what is not in them.
+pub fn die(what: impl fmt::Display) -> ! {
+    die_after(|| (), what)
+}
+
+/// Ends the process, because there is nothing left for it to do.
+pub fn end(why: impl fmt::Display) -> ! {
+    tracing::info!("{why}");
+    std::process::exit(0)
+}
+
+/// The same after `work`. If that makes another thread fail, too, that one waits here for the end
+/// of the process: only the first reason is printed.
+pub fn die_after(work: impl FnOnce(), what: impl fmt::Display) -> ! {
+    static FIRST: Mutex<()> = Mutex::new(());
+    let _first = FIRST.lock();
+    work();
+    say_why(what);
+    std::process::exit(1)
+}

@@ -1,0 +1,36 @@
+//! Metrics of the connections of clients, and of Prometheus itself.
+//!
+//! Not here: the calls of clients (`node/server/src/metrics/calls.rs`).
+
+use super::exposition::Page;
+use super::values::{Counter, Gauge};
+use crate::metric_group;
+
+/// How often this page was read. It cannot fail.
+#[derive(Debug, Default)]
+pub struct Scrapes(pub Counter);
+
+impl Scrapes {
+    /// Shows them by status, as etcd does.
+    pub fn show(&self, page: &mut Page) {
+        let name = "promhttp_metric_handler_requests_total";
+        page.head(name, "counter", "Answers with this page, by status.");
+        for (status, count) in [(200, self.0.get()), (500, 0), (503, 0)] {
+            page.sample(name, &format!("code=\"{status}\""), count);
+        }
+    }
+}
+
+metric_group! {
+    /// What went over the connections of clients.
+    pub struct Clients {
+        /// Bytes from clients.
+        received: Counter = "etcd_network_client_grpc_received_bytes_total",
+        /// Bytes to clients.
+        sent: Counter = "etcd_network_client_grpc_sent_bytes_total",
+        /// Connections of clients for which there were no files left.
+        refused: Counter = "quorate_network_client_connections_refused_total",
+        /// Answers with this page that are being made.
+        scraping: Gauge = "promhttp_metric_handler_requests_in_flight",
+    }
+}

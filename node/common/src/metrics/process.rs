@@ -1,0 +1,100 @@
+//! Figures of this process from `/proc`. On systems without it, all of them are 0.
+
+use std::fs;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use super::exposition::Page;
+use crate::platform::procfs::{HERTZ, cpu, field, number_behind};
+
+/// The number of allocations, if the binary's allocator counts them.
+pub static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
+
+/// The figures of one moment.
+#[derive(Debug, Default)]
+pub struct Process {
+    /// CPU time of all threads, in the kernel and outside.
+    pub cpu: Duration,
+    /// Resident memory in bytes.
+    pub resident: u64,
+    /// Virtual memory in bytes.
+    pub virtual_memory: u64,
+    /// Limit of virtual memory; none: there is none.
+    pub max_virtual_memory: Option<u64>,
+    /// Open files.
+    pub open_files: u64,
+    /// Limit of open files.
+    pub max_files: u64,
+    /// When it was started, in seconds of Unix time.
+    pub start_seconds: u64,
+    /// Bytes that the network namespace of the process has received and sent.
+    pub network: [u64; 2],
+}
+
+impl Process {
+    /// Reads them.
+    pub fn read() -> Self {
+        let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
+        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
+        Self {
+            cpu: cpu(&stat).unwrap_or_default(),
+            resident: labelled(&status, "VmRSS:") * 1024,
+            virtual_memory: labelled(&status, "VmSize:") * 1024,
+            open_files: fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as u64),
+            max_files: labelled(&limits, "Max open files"),
+            max_virtual_memory: number_behind(&limits, "Max address space"),
+            network: network(),
+            start_seconds: boot_time() + field(&stat, 22).unwrap_or(0) / HERTZ,
+        }
+    }
+
+    /// Adds them to the page.
+    pub fn show(&self, page: &mut Page) {
+        let cpu = self.cpu.as_secs_f64();
+        page.counter("process_cpu_seconds_total", "CPU time of the process.", cpu);
+        page.gauge("process_resident_memory_bytes", "Resident memory.", self.resident);
+        page.gauge("process_virtual_memory_bytes", "Virtual memory.", self.virtual_memory);
+        let most = self.max_virtual_memory.map_or(-1, |most| i64::try_from(most).unwrap_or(-1));
+        let help = "Limit of virtual memory; -1: there is none.";
+        page.gauge("process_virtual_memory_max_bytes", help, most);
+        page.gauge("process_open_fds", "Open files.", self.open_files);
+        page.gauge("process_max_fds", "Limit of open files.", self.max_files);
+        page.gauge("os_fd_used", "Open files.", self.open_files);
+        page.gauge("os_fd_limit", "Limit of open files.", self.max_files);
+        if let count @ 1.. = ALLOCATIONS.load(Ordering::Relaxed) {
+            page.counter("quorate_process_allocations_total", "Allocations.", count);
+        }
+        let help = "Start, in Unix time.";
+        page.gauge("process_start_time_seconds", help, self.start_seconds);
+        let [received, sent] = self.network;
+        let help = "Bytes received by the network namespace of the process.";
+        page.counter("process_network_receive_bytes_total", help, received);
+        let help = "Bytes sent by the network namespace of the process.";
+        page.counter("process_network_transmit_bytes_total", help, sent);
+    }
+}
+
+/// How often the kernel has given the process a page of memory; none without `/proc`.
+pub fn page_faults() -> Option<u64> {
+    field(&fs::read_to_string("/proc/self/stat").ok()?, 10)
+}
+
+fn labelled(text: &str, label: &str) -> u64 {
+    number_behind(text, label).unwrap_or(0)
+}
+
+/// The columns `InOctets` and `OutOctets` of a table whose rows are heads and values in turn.
+fn network() -> [u64; 2] {
+    let table = fs::read_to_string("/proc/self/net/netstat").unwrap_or_default();
+    let mut rows = table.lines().filter_map(|line| line.strip_prefix("IpExt:"));
+    let (heads, values) = (rows.next().unwrap_or_default(), rows.next().unwrap_or_default());
+    ["InOctets", "OutOctets"].map(|name| {
+        let mut pairs = heads.split_whitespace().zip(values.split_whitespace());
+        pairs.find_map(|(head, value)| (head == name).then_some(value)?.parse().ok()).unwrap_or(0)
+    })
+}
+
+fn boot_time() -> u64 {
+    labelled(&fs::read_to_string("/proc/stat").unwrap_or_default(), "btime")
+}

@@ -1,0 +1,145 @@
+//! What etcdctl 3.4.23 and the Go client 3.5.0 send, byte for byte, in pieces of all sizes.
+
+use quorate_reached::fuzz::Fuzz;
+
+use super::{AuthorityFilter, LARGEST, PREFACE, Stage};
+
+/// The header block of `etcdctl --endpoints http://127.0.0.1:31001 endpoint status`.
+const URL: &str = "8386459760a924882d9dcb6571afa066a925a87510ac6e48d36a3f41909d29aee30c044eae05c0b86e\
+    3210003f5f8b1d75d0620d263d4c4d65647a8b9acac8b4c7602bb2caecff40027465864d833505b11f40899acac8b2\
+    4d494f6a7f860befb400bd6f408d25062d495875996ee5b1063d5f03332e34";
+/// That of `get a`, where the authority is 127.0.0.1:31001.
+const HOST: &str = "8386459060a924882d9dcb6571af9b8b1b4754c5418b089d5c0b8170dc6420007f5f8b1d75d0620d\
+    263d4c4d65647a8b9acac8b4c7602bb2caecff40027465864d833505b11f40899acac8b24d494f6a7f860befbcf05f\
+    b7408d25062d495875996ee5b1063d5f03332e34";
+const VALUE: &str = "41909d29aee30c044eae05c0b86e3210003f";
+const BLANKED: &str = "411078787878787878787878787878787878";
+
+fn bytes(hex: &str) -> Vec<u8> {
+    let digit = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+    (0..hex.len()).step_by(2).map(digit).collect()
+}
+
+fn frame(kind: u8, flags: u8, content: &[u8]) -> Vec<u8> {
+    let [.., high, middle, low] = content.len().to_be_bytes();
+    [&[high, middle, low, kind, flags, 0, 0, 0, 1], content].concat()
+}
+
+/// A connection that begins with this request, and goes on with a second one just like it.
+fn connection(block: &str, flags: u8) -> Vec<u8> {
+    let (settings, request) = (frame(4, 0, &[]), frame(1, flags, &bytes(block)));
+    let data = frame(0, 1, b"\0\0\0\0\0");
+    [PREFACE, &settings, &settings, &request, &data, &request].concat()
+}
+
+/// What is let through of a stream that comes in pieces of `size` bytes, and ends.
+fn through(stream: &[u8], size: usize) -> Vec<u8> {
+    let mut filter = AuthorityFilter::default();
+    stream.chunks(size).for_each(|piece| filter.push(piece));
+    filter.push(&[]);
+    assert!(filter.stage == Stage::Over && filter.held.is_empty());
+    filter.ready
+}
+
+/// `#initially=[127.0.0.1:2379]`, the authority of the Go client 3.5.0.
+const INITIALLY: &str = "4196ffa35464987451ea0ffd844eae05c0b86e09975fffe7";
+
+/// Other headers may push the value out of the table, and then it comes again.
+#[test]
+fn what_names_no_host_is_blanked_in_every_request() {
+    let initially = URL.replace(VALUE, INITIALLY);
+    let blanked = format!("4116{}", "78".repeat(22));
+    for (block, expected) in
+        [(URL, URL.replace(VALUE, BLANKED)), (&initially, initially.replace(INITIALLY, &blanked))]
+    {
+        let (stream, expected) = (connection(block, 4), connection(&expected, 4));
+        assert_ne!(stream, expected);
+        for size in 1..=stream.len() {
+            assert_eq!(through(&stream, size), expected, "in pieces of {size}");
+        }
+    }
+}
+
+#[test]
+fn a_host_is_told_from_what_is_none() {
+    let coded = |hex| crate::net::authority::is_huffman_host(&bytes(hex));
+    // 127.0.0.1:31001, etcd.example.com:2379
+    assert!(coded("089d5c0b8170dc6420007f") && coded("2a4922e5f23a6ba0ab90f4dc132ebf"));
+    // http://127.0.0.1:31001, and as above
+    assert!(!coded("9d29aee30c044eae05c0b86e3210003f"));
+    assert!(!coded("ffa35464987451ea0ffd844eae05c0b86e09975fffe7"));
+    let plain = |text: &str| crate::net::authority::is_host(text.as_bytes());
+    assert!(plain("etcd-0.Example_com:2379") && plain("localhost"));
+    assert!(!plain("[::1]:2379") && !plain("a:b:c") && !plain("#initially=[a:2379]"));
+}
+
+/// A client with many endpoints has an authority whose length takes two bytes.
+#[test]
+fn a_long_authority_is_blanked_too() {
+    let length = 300_usize;
+    let block = |first: u8, fill: u8| {
+        let mut block = vec![0x41, first | 0x7f, (length - 127) as u8 | 0x80, 1];
+        block.extend(vec![fill; length]);
+        [PREFACE, &frame(1, 4, &block)].concat()
+    };
+    for (coded, fill) in [(0, b'#'), (0x80, 0xff)] {
+        assert_eq!(through(&block(coded, fill), 50), block(0, b'x'));
+    }
+}
+
+#[test]
+fn all_else_goes_through_as_it_is() {
+    let http1 = b"GET /metrics HTTP/1.1\r\nHost: http://a\r\n\r\n".to_vec();
+    let huge = [PREFACE, &frame(1, 4, &vec![7; LARGEST]), &frame(1, 4, &bytes(URL))].concat();
+    let unfinished = connection(URL, 4)[..60].to_vec();
+    for stream in [
+        connection(HOST, 4),
+        connection(URL, 0),
+        connection(URL, 4 | 8),
+        connection(URL, 4 | 0x20),
+        http1,
+        huge,
+        unfinished,
+        b"P".to_vec(),
+        Vec::new(),
+    ] {
+        for size in [1, 7, 1024] {
+            assert_eq!(through(&stream, size), stream);
+        }
+    }
+}
+
+/// Whatever a block holds, its bytes are as many, and nobody panics.
+#[test]
+fn a_broken_block_is_left_to_the_library() {
+    let block = bytes(URL);
+    for at in 0..block.len() {
+        for value in 0..=u8::MAX {
+            let mut broken = block.clone();
+            broken[at] = value;
+            let stream = [PREFACE, &frame(1, 4, &broken)].concat();
+            assert_eq!(through(&stream, 1024).len(), stream.len());
+        }
+        let cut = [PREFACE, &frame(1, 4, &block[..at])].concat();
+        assert_eq!(through(&cut, 1024).len(), cut.len());
+    }
+}
+
+#[test]
+fn a_url_without_huffmans_code_is_blanked_too() {
+    let plain = [&[0x41, 15][..], b"http://10.0.0.1"].concat();
+    let blanked = [&[0x41, 15][..], b"xxxxxxxxxxxxxxx"].concat();
+    let [stream, expected] = [plain, blanked].map(|block| [PREFACE, &frame(1, 4, &block)].concat());
+    assert_eq!(through(&stream, 3), expected);
+}
+
+#[test]
+fn fuzz_authority() {
+    let initially = URL.replace(VALUE, INITIALLY);
+    let seeds = [URL, HOST, &initially].map(|block| connection(block, 4));
+    Fuzz::new("authority").seeds(seeds).run(|stream| {
+        let whole = through(stream, stream.len().max(1));
+        assert_eq!(whole.len(), stream.len(), "O1");
+        assert_eq!(through(stream, 7), whole, "O1");
+    });
+}

@@ -1,0 +1,129 @@
+//! The first bytes of a connection: they must be those of TLS where the URL says `https`, and must
+//! not be where it says `http`.
+//!
+//! Who mixes the two up is told so: a browser or curl in its own protocol, everybody in the log.
+//!
+//! Not here: how TLS begins (`tls/server.rs`), HTTP (`listener.rs`).
+
+use std::io;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::logging::throttle::Throttle;
+use crate::stream::Stream;
+use crate::tls::server::SharedServer;
+
+/// How long TLS may take to begin.
+const TIME: Duration = Duration::from_secs(10);
+/// The first byte of TLS: a record with a handshake.
+const TLS: u8 = 0x16;
+
+const ANSWER: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\n\
+                        Client sent an HTTP request to an HTTPS server.\n";
+
+/// Begins the connections of a port.
+pub struct Handshake {
+    accepts: Accepts,
+    tls: Option<SharedServer>,
+    log: Throttle,
+}
+
+/// What the URLs of a port ask for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Accepts {
+    /// No TLS.
+    Plain,
+    /// TLS.
+    Tls,
+    /// Either.
+    Both,
+}
+
+impl Accepts {
+    /// What two URLs of one port ask for.
+    pub fn and(self, other: Self) -> Self {
+        if self == other { self } else { Self::Both }
+    }
+}
+
+/// Why a connection does not come about.
+enum Refused {
+    /// It was closed before anything came: so check those who only want to see whether the port is
+    /// open.
+    Closed,
+    /// What is wrong with it.
+    Wrong(String),
+}
+
+impl Handshake {
+    /// For a port whose URLs ask for this.
+    pub fn new(accepts: Accepts, tls: Option<SharedServer>) -> Self {
+        Self { accepts, tls, log: Throttle::default() }
+    }
+
+    /// Waits for the first bytes, and begins TLS if the URL says so. None: the connection is closed,
+    /// and the log says why.
+    pub async fn begin(&self, stream: TcpStream) -> Option<Stream> {
+        let from = stream.peer_addr().map_or_else(|_| "?".to_owned(), |from| from.to_string());
+        match self.try_begin(stream).await {
+            Ok(stream) => Some(stream),
+            Err(Refused::Closed) => None,
+            Err(Refused::Wrong(why)) => {
+                self.log(&from, &why);
+                None
+            }
+        }
+    }
+
+    async fn try_begin(&self, stream: TcpStream) -> Result<Stream, Refused> {
+        if self.accepts != Accepts::Tls {
+            let first = first_byte(&stream).await?;
+            if first != TLS {
+                return Ok(Stream::Tcp(stream));
+            }
+        }
+        let Some(tls) = self.tls.as_ref().filter(|_| self.accepts != Accepts::Plain) else {
+            return Err(Refused::Wrong("it speaks TLS, but the URL here is http://".to_owned()));
+        };
+        let work = async {
+            let first = first_byte(&stream).await?;
+            if first == TLS {
+                return tls.accept(stream).await.map_err(Refused::Wrong);
+            }
+            if !first.is_ascii_alphabetic() {
+                return Err(Refused::Wrong("it speaks neither TLS nor HTTP".to_owned()));
+            }
+            answer(&stream).await;
+            Err(Refused::Wrong("it speaks plain HTTP, but the URL here is https://".to_owned()))
+        };
+        let late = |_| Refused::Wrong(format!("no TLS connection within {TIME:?}"));
+        timeout(TIME, work).await.map_err(late)?
+    }
+
+    fn log(&self, from: &str, why: &str) {
+        if let Some(others) = self.log.line() {
+            tracing::warn!(remote_addr = from, "refused a connection: {why}{others}");
+        }
+    }
+}
+
+/// The first byte, which stays to be read.
+async fn first_byte(stream: &TcpStream) -> Result<u8, Refused> {
+    let mut first = [0];
+    match stream.peek(&mut first).await {
+        Ok(1) => Ok(first[0]),
+        Ok(_) | Err(_) => Err(Refused::Closed),
+    }
+}
+
+/// Answers a plain request, as servers in Go do. What cannot be written is not.
+async fn answer(stream: &TcpStream) {
+    // Unread bytes would make the system take the answer back when the connection is closed.
+    let mut request = [0; 4096];
+    let read = stream.try_read(&mut request);
+    if read.is_ok() && stream.writable().await.is_ok() {
+        let _: io::Result<usize> = stream.try_write(ANSWER);
+    }
+}

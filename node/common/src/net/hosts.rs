@@ -1,0 +1,107 @@
+//! The host names by which browsers and scripts may call this server (`--host-whitelist`).
+//!
+//! ```text
+//!   a page of evil.example  --DNS says: 127.0.0.1-->  this server, as Host: evil.example
+//! ```
+//! A web site can make its own name lead to this machine and so have a browser read what only this
+//! machine may read (DNS rebinding). The name that the browser sends gives it away. As in etcd, only
+//! HTTP/1 over connections without TLS is checked: a certificate proves the name, and no browser
+//! speaks gRPC.
+//!
+//! Not here: web sites whose scripts may read the pages (`node/server/src/http/mod.rs`, `--cors`).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, HOST};
+use http::{HeaderValue, Request, Response, StatusCode, Version};
+use http_body_util::Full;
+use tonic::body::Body;
+
+use crate::logging::throttle::Throttle;
+
+/// The names that are accepted; if there are none, all.
+#[derive(Clone, Default, Debug)]
+pub struct Hosts(Arc<[String]>, Arc<Throttle>);
+
+impl Hosts {
+    /// Accepts these names; `*`: all.
+    pub fn new(names: Vec<String>) -> Self {
+        let names = names.into_iter().map(|name| name.trim().to_owned());
+        let names: Vec<String> = names.filter(|name| !name.is_empty()).collect();
+        if names.iter().any(|name| name == "*") {
+            Self::default()
+        } else {
+            Self(names.into(), Arc::default())
+        }
+    }
+
+    /// The response to a request for another host, in etcd's words. Boxed, since there is hardly
+    /// ever one.
+    pub fn refusal<B>(&self, request: &Request<B>) -> Option<Box<Response<Body>>> {
+        if self.0.is_empty() || request.version() == Version::HTTP_2 {
+            return None;
+        }
+        let header = request.headers().get(HOST).map(HeaderValue::as_bytes).unwrap_or_default();
+        let header = String::from_utf8_lossy(header);
+        let host = without_port(request.uri().authority().map_or(&*header, |it| it.as_str()));
+        if self.0.iter().any(|name| name == host) {
+            return None;
+        }
+        // No name in DNS is longer.
+        let host = &host[..host.floor_char_boundary(255)];
+        if let Some(others) = self.1.line() {
+            tracing::warn!(
+                host,
+                "refused an HTTP request for a host that is not in --host-whitelist{others}"
+            );
+        }
+        let text = format!(
+            "\netcd received your request, but the Host header was unrecognized.\n\n\
+             To fix this, choose one of the following options:\n\
+             - Enable TLS, then any HTTPS request will be allowed.\n\
+             - Add the hostname you want to use to the whitelist in settings.\n  \
+               - e.g. etcd --host-whitelist {host:?}\n\n\
+             This requirement has been added to help prevent \"DNS Rebinding\" attacks \
+             (CVE-2018-5702).\n\n"
+        );
+        let mut response = Response::new(Body::new(Full::new(Bytes::from(text))));
+        *response.status_mut() = StatusCode::MISDIRECTED_REQUEST;
+        let kind = HeaderValue::from_static("text/plain; charset=utf-8");
+        response.headers_mut().insert(CONTENT_TYPE, kind);
+        Some(Box::new(response))
+    }
+}
+
+fn without_port(text: &str) -> &str {
+    match text.rsplit_once(':') {
+        Some((host, _)) if host.ends_with(']') => host.trim_matches(['[', ']']),
+        Some((host, _)) if !host.contains(':') => host,
+        Some(_) | None => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_refused(names: &[&str], host: &str, version: Version) -> bool {
+        let names = names.iter().map(|name| (*name).to_owned()).collect();
+        let request = Request::builder().version(version).header(HOST, host).body(()).unwrap();
+        Hosts::new(names).refusal(&request).is_some()
+    }
+
+    #[test]
+    fn only_listed_hosts_are_served() {
+        let names = ["a.example", "::1"];
+        for host in ["a.example", "a.example:2379", "[::1]:2379"] {
+            assert!(!is_refused(&names, host, Version::HTTP_11), "{host}");
+        }
+        for host in ["b.example", "", "a.example.evil:1", "::1:2"] {
+            assert!(is_refused(&names, host, Version::HTTP_11), "{host}");
+        }
+        assert!(!is_refused(&names, "b.example", Version::HTTP_2));
+        assert!(!is_refused(&["a.example", "*"], "b.example", Version::HTTP_11));
+        assert!(!is_refused(&[""], "b.example", Version::HTTP_11));
+    }
+}

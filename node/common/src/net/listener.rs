@@ -1,0 +1,387 @@
+//! Listens: one socket for each URL, with both HTTP/2 and HTTP/1 on it.
+//!
+//! ```text
+//!   accept --> handshake.rs --> wire.rs --> HTTP/2 or HTTP/1 --> path --> gRPC service
+//!              TLS, or not                  by the first bytes          |--> node/server/src/http/mod.rs
+//!                                                                       \--> node/server/src/peer/
+//! ```
+//! Not here: the responses (`node/server/src/transport/mod.rs`), the task of a connection (`executor.rs`),
+//! how many connections there may be (`connections.rs`).
+
+use std::convert::Infallible;
+use std::net::{Ipv6Addr, SocketAddr};
+use std::os::unix::fs::FileTypeExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+
+use http::{Request, Response};
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use hyper_util::server::graceful::{GracefulShutdown, Watcher};
+use quorate_core::actors::{RECEIVING_BYTES, REQUEST_WINDOW, UNREAD_BYTES};
+use rustix::io::Errno;
+use socket2::{Domain, SockAddr, SockRef, TcpKeepalive, Type};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
+use tokio::sync::watch;
+use tonic::body::Body;
+
+use super::connections::{Connections, Slot};
+use super::executor::{self, InConnection};
+use super::handshake::{Accepts, Handshake};
+use super::hosts::Hosts;
+use super::remote::Remote;
+use super::wire::Wire;
+use crate::metrics::clients::Clients;
+use crate::stream::Stream;
+use crate::tls::server::SharedServer;
+use crate::url::{Place, Url};
+
+/// Connections that may wait to be accepted.
+const BACKLOG: u32 = 1024;
+/// Bytes that a client may send on a stream before the server has read them.
+const STREAM_WINDOW: u32 = REQUEST_WINDOW as u32;
+/// The same for a whole connection. The HTTP/2 library counts each unread frame as 256 bytes, and
+/// closes the connection with all its streams when they come to half of this window. It is so large
+/// that a single stream cannot cause that, even if its window is full of the smallest gRPC
+/// messages, which have 5 bytes. Nor can large requests that wait for room use it up (receiving V3).
+const CONNECTION_WINDOW: u32 = 256 << 20;
+const _: () = assert!(CONNECTION_WINDOW as usize > UNREAD_BYTES + RECEIVING_BYTES);
+const _: () = assert!(CONNECTION_WINDOW / 2 >= STREAM_WINDOW / 5 * 256);
+/// Requests that a client may cancel at once before the library takes it for an attack and closes
+/// the connection. Clients of etcd cancel many at once when a context ends.
+const CANCELLED: usize = 65_536;
+/// The same for frames of streams that are over, in all the life of a connection. Clients cannot help these: they
+/// are under way when a request is refused before its end. But each takes memory until its client reads the answer.
+const LATE_FRAMES: usize = 65_536;
+/// The keep-alive interval of TCP, as etcd has it.
+pub const KEEPALIVE: Duration = Duration::from_secs(30);
+
+/// Handles the requests on a port.
+pub trait Handler: Clone + Send + Sync + 'static {
+    /// The response to come. It should be small, for it is moved several times.
+    type Future: Future<Output = Result<Response<Body>, Infallible>> + Send;
+    /// Handles one request of this client.
+    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future;
+}
+
+/// How a port serves.
+#[derive(Clone)]
+pub struct Settings {
+    /// Where the bytes of clients are counted.
+    pub metrics: Option<Arc<Clients>>,
+    /// For the URLs that ask for it.
+    pub tls: Option<SharedServer>,
+    /// What a connection may do.
+    pub http2: Http2,
+    /// The hosts that a request without TLS may be for.
+    pub hosts: Hosts,
+}
+
+/// The limits of an HTTP/2 connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Http2 {
+    /// How many requests and streams may be open.
+    pub streams: u32,
+    /// The time until a silent client is pinged; none: it never is.
+    pub ping: Option<Duration>,
+    /// How long it has to answer.
+    pub patience: Duration,
+}
+
+/// In the extensions of a response: HTTP/2 says instead that the request was not processed. Libraries of
+/// gRPC then ask another server, whatever the request was.
+#[derive(Clone, Copy, Debug)]
+struct Unprocessed;
+
+/// What makes HTTP/2 say so.
+pub fn unprocessed() -> Response<Body> {
+    let mut response = Response::new(Body::empty());
+    response.extensions_mut().insert(Unprocessed);
+    response
+}
+
+/// Listening sockets. No connection is accepted before [`Port::serve`]. Clones share them, so that one
+/// handler can follow another.
+#[derive(Clone)]
+pub struct Port {
+    listeners: Vec<Listener>,
+}
+
+/// The socket of one URL, or of two that differ in their scheme only.
+#[derive(Clone)]
+struct Listener {
+    place: Place,
+    socket: Arc<Socket>,
+    accepts: Accepts,
+}
+
+enum Socket {
+    Tcp(TcpListener),
+    Unix(UnixListener),
+}
+
+/// A connection that was just accepted.
+enum Accepted {
+    Tcp(TcpStream),
+    Unix(UnixStream),
+}
+
+impl Port {
+    /// Binds the addresses of all URLs. An error names `flag`, from which the URLs are.
+    pub fn bind(urls: &[Url], flag: &str) -> Result<Self, String> {
+        let mut listeners: Vec<Listener> = Vec::with_capacity(urls.len());
+        for url in urls {
+            let place = url.listen_place().map_err(|error| format!("{flag}: {error}"))?;
+            let accepts = if url.is_secure() { Accepts::Tls } else { Accepts::Plain };
+            if let Some(other) = listeners.iter_mut().find(|other| other.place == place) {
+                other.accepts = other.accepts.and(accepts);
+                continue;
+            }
+            let socket = match &place {
+                Place::Address(address) => bind(*address).map(Socket::Tcp),
+                Place::File(path) => bind_file(path).map(Socket::Unix),
+            };
+            let socket = socket.map_err(|error| explain(url, &place, flag, &error))?;
+            listeners.push(Listener { place, socket: Arc::new(socket), accepts });
+        }
+        // An error: the machine has no IPv6, or another URL has that port there.
+        let twins: Vec<Listener> = listeners.iter().filter_map(|it| it.twin().ok()?).collect();
+        listeners.extend(twins);
+        Ok(Self { listeners })
+    }
+
+    /// Accepts connections until `stop` becomes true. Then they have `patience` to finish.
+    pub async fn serve(
+        self,
+        handler: impl Handler,
+        connections: Arc<Connections>,
+        settings: Settings,
+        (stop, patience): (watch::Receiver<bool>, Duration),
+    ) {
+        let ports = self.listeners.into_iter().map(|Listener { socket, accepts, .. }| {
+            let end = (stop.clone(), patience);
+            let handshake = Arc::new(Handshake::new(accepts, settings.tls.clone()));
+            let entrance = (socket, Arc::clone(&connections), handshake);
+            tokio::spawn(accept(entrance, handler.clone(), settings.clone(), end))
+        });
+        for port in ports.collect::<Vec<_>>() {
+            // A task that panicked has ended the process.
+            let _ = port.await;
+        }
+    }
+}
+
+impl Listener {
+    /// `0.0.0.0` stands for the addresses of IPv6 as well, as in etcd. This listens at those.
+    fn twin(&self) -> io::Result<Option<Self>> {
+        let Place::Address(SocketAddr::V4(address)) = self.place else { return Ok(None) };
+        if !address.ip().is_unspecified() {
+            return Ok(None);
+        }
+        let (socket, address) =
+            (TcpSocket::new_v6()?, (Ipv6Addr::UNSPECIFIED, address.port()).into());
+        SockRef::from(&socket).set_only_v6(true)?;
+        let socket = Arc::new(Socket::Tcp(listen(socket, address)?));
+        Ok(Some(Self { place: Place::Address(address), socket, accepts: self.accepts }))
+    }
+}
+
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    listen(if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? }, address)
+}
+
+fn listen(socket: TcpSocket, address: SocketAddr) -> io::Result<TcpListener> {
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+/// Takes the place of a socket that a process has left there, unless that still listens.
+fn bind_file(path: &Path) -> io::Result<UnixListener> {
+    let is_socket = fs::symlink_metadata(path).is_ok_and(|data| data.file_type().is_socket());
+    if is_socket && is_deserted(path)? {
+        fs::remove_file(path)?;
+    }
+    UnixListener::bind(path)
+}
+
+/// Whether it is certain that nobody takes connections there. One who is too busy, or whom this user may not ask, does.
+fn is_deserted(path: &Path) -> io::Result<bool> {
+    let socket = socket2::Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
+    let refusal = socket.connect(&SockAddr::unix(path)?).err();
+    let refusal = refusal.as_ref().and_then(Errno::from_io_error);
+    Ok(matches!(refusal, Some(Errno::CONNREFUSED | Errno::PROTOTYPE)))
+}
+
+fn explain(url: &Url, place: &Place, flag: &str, error: &io::Error) -> String {
+    let remedy = match error.kind() {
+        io::ErrorKind::AddrInUse => "another process listens there; stop it or take another port",
+        io::ErrorKind::AddrNotAvailable => "this machine has no such address",
+        io::ErrorKind::PermissionDenied => "ports below 1024 need a privilege",
+        io::ErrorKind::NotFound => "the directory of that file does not exist",
+        _ => "the system says no more",
+    };
+    format!("{flag}: cannot listen on {url} ({place}): {error}; {remedy}")
+}
+
+impl Socket {
+    async fn accept(&self) -> io::Result<Accepted> {
+        Ok(match self {
+            Self::Tcp(listener) => Accepted::Tcp(listener.accept().await?.0),
+            Self::Unix(listener) => Accepted::Unix(listener.accept().await?.0),
+        })
+    }
+}
+
+async fn accept(
+    (listener, connections, handshake): (Arc<Socket>, Arc<Connections>, Arc<Handshake>),
+    handler: impl Handler,
+    settings: Settings,
+    (mut stop, patience): (watch::Receiver<bool>, Duration),
+) {
+    let open = GracefulShutdown::new();
+    loop {
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            _ = stop.wait_for(|stop| *stop) => break,
+        };
+        match accepted {
+            Ok(stream) => match connections.enter() {
+                Some(slot) => {
+                    let number = slot.number();
+                    let (handler, settings) = (handler.clone(), settings.clone());
+                    let (handshake, watcher) = (Arc::clone(&handshake), open.watcher());
+                    let serve = async move {
+                        if let Some(stream) = begin(stream, &handshake).await {
+                            connection((stream, slot), handler, settings, watcher).await;
+                        }
+                    };
+                    connections.serve(number, || tokio::spawn(serve).abort_handle());
+                }
+                // Closed at once, so that the client can try another member.
+                None => {
+                    settings.metrics.iter().for_each(|metrics| metrics.refused.add(1));
+                    drop(stream);
+                }
+            },
+            Err(error) => {
+                // The next attempt is likely to fail as well: without a pause this would be a busy
+                // loop.
+                tracing::warn!("cannot accept a connection: {error}");
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        }
+    }
+    drop(listener);
+    // Connections that are still open then are closed when the process ends.
+    let _ = tokio::time::timeout(patience, open.shutdown()).await;
+}
+
+async fn begin(stream: Accepted, handshake: &Handshake) -> Option<Stream> {
+    let stream = match stream {
+        Accepted::Tcp(stream) => stream,
+        Accepted::Unix(stream) => return Some(Stream::Unix(stream)),
+    };
+    // Responses are small, and a client waits for each of them.
+    let _ = stream.set_nodelay(true);
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
+    let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
+    handshake.begin(stream).await
+}
+
+async fn connection(
+    (stream, slot): (Stream, Slot),
+    handler: impl Handler,
+    Settings { metrics, http2, hosts, .. }: Settings,
+    watcher: Watcher,
+) {
+    let hosts = if stream.is_encrypted() { Hosts::default() } else { hosts };
+    let remote = Arc::new(Remote::new(&stream, slot.number()));
+    let io = TokioIo::new(Wire::new((stream, slot), metrics));
+    let service = hyper::service::service_fn(move |request| {
+        let response = match hosts.refusal(&request) {
+            None => Ok(handler.handle(request, &remote)),
+            Some(refusal) => Err(refusal),
+        };
+        async move {
+            let response = match response {
+                Ok(response) => response.await.unwrap_or_else(|never| match never {}),
+                Err(refusal) => *refusal,
+            };
+            if response.extensions().get::<Unprocessed>().is_some() {
+                return Err(h2::Error::from(h2::Reason::REFUSED_STREAM));
+            }
+            Ok(response)
+        }
+    });
+    let connection = builder(http2).serve_connection_with_upgrades(io, service).into_owned();
+    if let Err(error) = executor::run(watcher.watch(connection)).await {
+        tracing::debug!("a connection ended: {error}");
+    }
+}
+
+fn builder(limits: Http2) -> auto::Builder<InConnection> {
+    let mut builder = auto::Builder::new(InConnection);
+    // For scripts that search the headers for the usual spelling.
+    builder.http1().title_case_headers(true);
+    // It would also end idle connections, and lose the request of a client that polls at that very interval.
+    builder.http1().header_read_timeout(None);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        // No gRPC client reads the date, and it would be in every response.
+        .auto_date_header(false)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_concurrent_streams(limits.streams)
+        .max_pending_accept_reset_streams(CANCELLED)
+        .max_local_error_reset_streams(LATE_FRAMES)
+        .keep_alive_interval(limits.ping)
+        .keep_alive_timeout(limits.patience);
+    builder
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::thread::{UnshareFlags, unshare_unsafe};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_socket_file_is_taken_over_only_when_nobody_listens() {
+        let directory = tempfile::tempdir().unwrap();
+        let (live, left) = (directory.path().join("live"), directory.path().join("left"));
+        let _listener = bind_file(&live).unwrap();
+        assert_eq!(bind_file(&live).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        let _takes_no_connections = std::os::unix::net::UnixDatagram::bind(&left).unwrap();
+        bind_file(&left).unwrap();
+    }
+
+    /// The thread gets a network of its own, so that nobody else can reach these ports.
+    #[tokio::test]
+    async fn all_addresses_of_ipv4_are_those_of_ipv6_too() {
+        // SAFETY: only the table of files is unsafe to unshare.
+        let is_alone = unsafe { unshare_unsafe(UnshareFlags::NEWNET) }.is_ok();
+        if !is_alone || TcpSocket::new_v6().is_err() {
+            return crate::to_stderr!("SKIPPED: no network of its own with IPv6");
+        }
+        let port = Port::bind(&["http://0.0.0.0:2379".parse().unwrap()], "").unwrap();
+        let places: Vec<String> = port.listeners.iter().map(|it| it.place.to_string()).collect();
+        assert_eq!(places, ["0.0.0.0:2379", "[::]:2379"]);
+    }
+
+    #[tokio::test]
+    async fn a_listener_that_is_too_busy_keeps_its_socket_file_and_is_not_waited_for() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("busy");
+        let busy = socket2::Socket::new(Domain::UNIX, Type::STREAM, None).unwrap();
+        busy.bind(&SockAddr::unix(&path).unwrap()).unwrap();
+        busy.listen(0).unwrap();
+        let _fills_the_backlog = UnixStream::connect(&path).await.unwrap();
+        assert_eq!(bind_file(&path).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+    }
+}

@@ -1,0 +1,11 @@
+//! Listeners and connections, for HTTP/1 and HTTP/2 with or without TLS.
+
+mod authority;
+pub mod connections;
+pub mod executor;
+mod handshake;
+pub mod hosts;
+pub mod listener;
+pub mod remote;
+pub mod tcp;
+pub mod wire;

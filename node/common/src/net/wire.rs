@@ -1,0 +1,188 @@
+//! The socket of an accepted connection, which sends several responses with one system call.
+//!
+//! ```text
+//!   HTTP/2 --write, flush, write, flush ..--> gathered --at the end of the task's turn, or when full--> socket
+//! ```
+//! The library flushes behind each frame of more than 256 bytes, and a system call costs more than a small
+//! request. What HTTP/1 writes is not gathered: it has one response at a time, and may give the socket away.
+//!
+//! The gRPC client of Go sends a ping behind nearly each response, to size its windows. Acknowledged at once, these would
+//! double the system calls that send. So while pings come often, an acknowledgement waits for the next response, as those of
+//! TCP do.
+//!
+//! Invariants:
+//! - Whichever call the library makes next, it sends what was gathered, or has the connection polled again.
+//! - Less than `FULL` bytes and one write of the library are gathered. An idle connection has no buffer.
+//!
+//! Not here: when a turn ends (`executor.rs`); TLS, which lies below (`stream.rs`); the filter for malformed
+//! hosts in requests (`authority.rs`).
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, Sleep, sleep};
+
+use super::authority::AuthorityFilter;
+use super::connections::Slot;
+use super::executor::defer_write;
+use crate::metrics::clients::Clients;
+use crate::stream::Stream;
+
+/// So many bytes are sent before more are gathered.
+const FULL: usize = 48 << 10;
+/// The room with which a buffer begins.
+const FIRST: usize = 4 << 10;
+
+/// The head of a frame that acknowledges a ping. Eight bytes follow.
+const PING_ACK: &[u8] = &[0, 0, 8, 6, 1, 0, 0, 0, 0];
+/// Such a frame waits at most so long, and only if there was another one within that time.
+const ACK_DELAY: Duration = Duration::from_millis(40);
+
+/// The socket of a client or another member.
+pub struct Wire {
+    stream: Stream,
+    filter: AuthorityFilter,
+    metrics: Option<Arc<Clients>>,
+    gathered: BytesMut,
+    delayed_ack: DelayedAck,
+    /// Released when the socket is closed, or when another member has greeted on it.
+    _slot: Slot,
+}
+
+impl Wire {
+    /// Wraps a socket. Its bytes are counted in `metrics`, if there are any.
+    pub fn new((stream, slot): (Stream, Slot), metrics: Option<Arc<Clients>>) -> Self {
+        let (filter, gathered) = (AuthorityFilter::default(), BytesMut::new());
+        Self { stream, filter, metrics, gathered, delayed_ack: DelayedAck::default(), _slot: slot }
+    }
+
+    /// The socket, and the bytes that were read from it and not handed out.
+    pub fn into_stream(self) -> (Stream, Vec<u8>) {
+        (self.stream, self.filter.into_rest())
+    }
+
+    /// Sends all that was gathered.
+    fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.gathered.is_empty() {
+            match ready!(Pin::new(&mut self.stream).poll_write(context, &self.gathered))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                sent => self.gathered.advance(self.count_sent(sent)),
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn count_sent(&self, bytes: usize) -> usize {
+        self.metrics.iter().for_each(|metrics| metrics.sent.add(bytes as u64));
+        bytes
+    }
+}
+
+fn is_ping_ack(bytes: &[u8]) -> bool {
+    bytes.len() == PING_ACK.len() + 8 && bytes.starts_with(PING_ACK)
+}
+
+/// Decides whether the acknowledgement of a ping waits.
+#[derive(Default)]
+struct DelayedAck {
+    /// When one was last sent alone.
+    last: Option<Instant>,
+    /// It serves all that wait until it ends: a timer for each would cost what is saved.
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl DelayedAck {
+    /// If it does, the connection is polled again within `ACK_DELAY`.
+    fn waits(&mut self, context: &mut Context<'_>) -> bool {
+        if self.timer.is_none() && self.last.is_some_and(|last| last.elapsed() < ACK_DELAY) {
+            self.timer = Some(Box::pin(sleep(ACK_DELAY)));
+        }
+        self.timer.take_if(|timer| timer.as_mut().poll(context).is_ready());
+        if self.timer.is_none() {
+            self.last = Some(Instant::now());
+        }
+        self.timer.is_some()
+    }
+}
+
+impl AsyncRead for Wire {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if !self.gathered.is_empty() {
+            // A full socket does not keep from reading.
+            let _: Poll<()> = self.as_mut().poll_flush(context)?;
+        }
+        let before = buffer.filled().len();
+        let Self { stream, filter, .. } = &mut *self;
+        let result = filter.poll_read(Pin::new(stream), context, buffer);
+        let read = buffer.filled().len() - before;
+        if let Some(metrics) = self.metrics.as_ref().filter(|_| read > 0) {
+            metrics.received.add(read as u64);
+        }
+        result
+    }
+}
+
+impl AsyncWrite for Wire {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
+        let is_gathered = self.filter.is_http2() && bytes < FULL;
+        if !is_gathered || self.gathered.len() >= FULL {
+            ready!(self.poll_send(context))?;
+        }
+        if !is_gathered {
+            let sent = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+            return sent.map_ok(|sent| self.count_sent(sent));
+        }
+        let room = if self.gathered.is_empty() { bytes.max(FIRST) } else { bytes };
+        self.gathered.reserve(room);
+        slices.iter().for_each(|slice| self.gathered.extend_from_slice(slice));
+        Poll::Ready(Ok(bytes))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !self.gathered.is_empty() {
+            if defer_write() {
+                return Poll::Ready(Ok(()));
+            }
+            if is_ping_ack(&self.gathered) && self.delayed_ack.waits(context) {
+                return Pin::new(&mut self.stream).poll_flush(context);
+            }
+            ready!(self.poll_send(context))?;
+        }
+        self.gathered = BytesMut::new();
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_send(context))?;
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests;

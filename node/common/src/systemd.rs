@@ -1,0 +1,50 @@
+//! Tells systemd how the process is (`sd_notify`): starting, ready, alive, stopping.
+//!
+//! ```text
+//!   NOTIFY_SOCKET=/run/systemd/notify     EXTEND_TIMEOUT_USEC=..  READY=1  WATCHDOG=1 ..  STOPPING=1
+//! ```
+//! Without that variable nobody asks, and nothing is sent.
+
+use std::ffi::OsString;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
+use std::{env, io};
+
+/// The member serves clients.
+pub const READY: &str = "READY=1";
+/// The process is about to end.
+pub const STOPPING: &str = "STOPPING=1";
+const ALIVE: &str = "WATCHDOG=1";
+
+/// Sends a message. If that fails, systemd will act as if nothing had been said, and the log says
+/// why.
+pub fn notify(message: &str) {
+    let Some(socket) = env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else {
+        return;
+    };
+    if let Err(error) = send(&socket, message) {
+        tracing::warn!("cannot tell systemd {message}: {error}");
+    }
+}
+
+fn send(socket: &OsString, message: &str) -> io::Result<()> {
+    let address = match socket.as_bytes() {
+        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        _ => SocketAddr::from_pathname(socket)?,
+    };
+    UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address).map(drop)
+}
+
+/// Tells systemd that the process is alive, as often as its unit file asks for it (`WatchdogSec=`).
+pub async fn watchdog() {
+    let limit = env::var("WATCHDOG_USEC").ok().and_then(|limit| limit.parse().ok());
+    let for_us = env::var("WATCHDOG_PID").map_or(true, |id| id == std::process::id().to_string());
+    let Some(limit) = limit.filter(|limit| *limit > 0 && for_us) else { return };
+    let mut clock = tokio::time::interval(Duration::from_micros(limit) / 2);
+    loop {
+        clock.tick().await;
+        notify(ALIVE);
+    }
+}

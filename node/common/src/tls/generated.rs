@@ -1,0 +1,58 @@
+//! Certificates that a member makes for itself (`--auto-tls`, `--peer-auto-tls`).
+//!
+//! They hide what is sent, but show nobody who sends it: whoever connects must accept any
+//! certificate. As with etcd, they are kept below the data directory, and used again.
+
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair};
+
+use super::{Pair, files, names};
+use crate::fs::make_directory;
+
+const DAY: u64 = 24 * 60 * 60;
+
+/// The certificate in `directory`. If there is none, or it has expired, it is made: for `hosts`, and
+/// for so many years.
+pub fn load_or_make(directory: &Path, hosts: &[String], years: u32) -> Result<Pair, String> {
+    let pair = Pair { certificate: directory.join("cert.pem"), key: directory.join("key.pem") };
+    let usable = files::certificates(&pair.certificate)
+        .is_ok_and(|found| names::not_valid(&found[0]).is_none())
+        && files::key(&pair.key).is_ok();
+    if !usable {
+        let (certificate, key) = make(hosts, years).map_err(|error| {
+            format!("cannot make a certificate for {}: {error}", hosts.join(", "))
+        })?;
+        let cannot = |error| format!("cannot write to {}: {error}", directory.display());
+        make_directory(directory).map_err(cannot)?;
+        write(&pair.key, &key).map_err(cannot)?;
+        write(&pair.certificate, &certificate).map_err(cannot)?;
+    }
+    Ok(pair)
+}
+
+fn make(hosts: &[String], years: u32) -> Result<(String, String), rcgen::Error> {
+    let mut wanted = CertificateParams::new(hosts)?;
+    wanted.distinguished_name = DistinguishedName::new();
+    wanted.distinguished_name.push(DnType::OrganizationName, "quorate");
+    let (now, day) = (SystemTime::now(), Duration::from_secs(DAY));
+    // Clocks of others may be behind.
+    wanted.not_before = (now - day).into();
+    wanted.not_after = (now + day * 365 * years.clamp(1, 100)).into();
+    wanted.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    let key = KeyPair::generate()?;
+    Ok((wanted.self_signed(&key)?.pem(), key.serialize_pem()))
+}
+
+/// Only the owner may read it.
+fn write(path: &Path, text: &str) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    let mut file = options.create(true).write(true).truncate(true).mode(0o600).open(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}

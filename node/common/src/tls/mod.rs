@@ -1,0 +1,163 @@
+//! TLS: the certificates that this program shows, and those that it accepts.
+//!
+//! ```text
+//!   flags --> Options --files.rs--> ServerConfig --> connections that are accepted   server.rs
+//!                |                  ClientConfig --> connections that are made       client.rs
+//!                |                       ^
+//!                |                       +-- made anew when a file has changed       reload.rs
+//!                +--> trust.rs: the chain (chain.rs), revocation, allowed names (names.rs)
+//! ```
+//! Each option has the same meaning as in etcd.
+//!
+//! Not here: which URLs ask for TLS (`node/server/src/config/`), who a certificate logs in.
+
+mod addresses;
+mod aws_lc;
+mod chain;
+pub mod client;
+mod der;
+mod explain;
+pub mod files;
+pub mod flags;
+pub mod generated;
+pub mod names;
+mod reload;
+pub mod server;
+pub mod signatures;
+mod trust;
+
+pub use self::explain::{explain, refusal};
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
+use tokio_rustls::rustls::{SupportedProtocolVersion, version};
+
+/// What one port, or one client, is told about TLS.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Options {
+    /// Certificate and key that clients of this port see.
+    pub own: Option<Pair>,
+    /// Those for the connections that this program makes; if none, the ones above.
+    pub outgoing: Option<Pair>,
+    /// The certificates of the authorities that are trusted; if none, those of the system.
+    pub trusted: Option<PathBuf>,
+    /// Whether clients must show a certificate of such an authority.
+    pub asks_clients: bool,
+    /// Certificates that their authorities have revoked.
+    pub revoked: Option<PathBuf>,
+    /// The other side must have one of these names.
+    pub allowed: Allowed,
+    /// Whether the certificate of whoever connects must fit the address that it comes from.
+    pub checks_address: bool,
+    /// Whether any certificate of a server is accepted.
+    pub accepts_any_server: bool,
+    /// If set, the certificate for outgoing connections must have no common name, because a proxy
+    /// would lend that user to its clients. The value is the flag that lifts the restriction.
+    pub anonymous_unless: Option<&'static str>,
+    /// The versions of TLS that may be spoken.
+    pub versions: Versions,
+    /// Names of the cipher suites that may be used with TLS 1.2; if there are none, all safe ones.
+    pub suites: Vec<String>,
+}
+
+/// The files of a certificate and its key.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Pair {
+    /// The certificate, and those of the authorities between it and a trusted one.
+    pub certificate: PathBuf,
+    /// The private key.
+    pub key: PathBuf,
+}
+
+/// Names that the certificate of the other side may have. If there are none, any name will do.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Allowed {
+    /// One of them must be its common name.
+    pub common_names: Vec<String>,
+    /// It must be valid for one of them.
+    pub hosts: Vec<String>,
+}
+
+/// Versions of TLS.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Versions {
+    /// 1.2 and 1.3.
+    #[default]
+    All,
+    /// 1.2 only.
+    Only12,
+    /// 1.3 only.
+    Only13,
+}
+
+impl Versions {
+    fn list(self) -> Vec<&'static SupportedProtocolVersion> {
+        match self {
+            Self::All => vec![&version::TLS13, &version::TLS12],
+            Self::Only12 => vec![&version::TLS12],
+            Self::Only13 => vec![&version::TLS13],
+        }
+    }
+}
+
+/// Whether a cipher suite of this name can be used with TLS 1.2.
+pub fn is_suite(name: &str) -> bool {
+    let all = aws_lc_rs::default_provider().cipher_suites;
+    all.iter().any(|suite| suite.tls13().is_none() && format!("{:?}", suite.suite()) == name)
+}
+
+/// Why others will not accept the own certificate, though this program can use it: it is not for
+/// one of these hosts.
+pub fn problems_of<'a>(options: &Options, hosts: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let Some(pair) = &options.own else { return Vec::new() };
+    let Ok(Some(certificate)) =
+        files::certificates(&pair.certificate).map(|all| all.into_iter().next())
+    else {
+        return Vec::new();
+    };
+    let file = pair.certificate.display();
+    let missing = hosts.filter(|host| !names::is_for_host(&certificate, host));
+    let missing = missing.map(|host| {
+        let names = names::names_in(&certificate).to_string();
+        format!("the certificate in {file} is for {names}, not for {host}, which is told to others")
+    });
+    missing.collect()
+}
+
+/// What may be wrong with the revocation list: it is of an authority that is not trusted, and so it
+/// revokes nothing, unless that authority stands between a certificate and a trusted one.
+pub fn doubts_about_revoked(options: &Options) -> Vec<String> {
+    let (Some(path), Some(trusted)) = (&options.revoked, &options.trusted) else {
+        return Vec::new();
+    };
+    let strange = files::strange_revokers(path, trusted).unwrap_or_default();
+    let doubt = |issuer| {
+        let (path, trusted) = (path.display(), trusted.display());
+        format!(
+            "{path} revokes certificates of \"{issuer}\", which is not in {trusted}: is it the right list?"
+        )
+    };
+    strange.into_iter().map(doubt).collect()
+}
+
+impl Options {
+    /// The algorithms, without the suites that are not wanted.
+    fn provider(&self) -> Arc<CryptoProvider> {
+        let mut provider = aws_lc_rs::default_provider();
+        if !self.suites.is_empty() {
+            provider.cipher_suites.retain(|suite| {
+                suite.tls13().is_some() || self.suites.contains(&format!("{:?}", suite.suite()))
+            });
+        }
+        Arc::new(provider)
+    }
+
+    /// All files that the options name.
+    fn files(&self) -> Vec<PathBuf> {
+        let pairs = self.own.iter().chain(&self.outgoing);
+        let pairs = pairs.flat_map(|pair| [pair.certificate.clone(), pair.key.clone()]);
+        pairs.chain(self.trusted.clone()).chain(self.revoked.clone()).collect()
+    }
+}

@@ -1,0 +1,263 @@
+//! The URLs in flags: where to listen, and what to tell others.
+//!
+//! They are taken as people write them: with spaces around them, a slash behind the port, or capital
+//! letters in the scheme. A URL that this server cannot serve is refused, and the refusal says what
+//! to write instead. A user and a password before the host are passed on with the URL, and not used.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::path::PathBuf;
+use std::str::FromStr;
+
+/// `http://host:port`, `https://host:port` or `unix://path`, checked. Prints as it was written, but
+/// for what makes no difference.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Url {
+    text: String,
+    scheme: Scheme,
+    /// Of a unix socket: the path of its file.
+    host: String,
+    port: u16,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Scheme {
+    Http,
+    Https,
+    Unix,
+}
+
+/// Where a server listens.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Place {
+    /// In the network.
+    Address(SocketAddr),
+    /// On this machine, at this file.
+    File(PathBuf),
+}
+
+impl FromStr for Url {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        Self::read(text).map_err(|why| without_password(&why, text))
+    }
+}
+
+impl Url {
+    fn read(text: &str) -> Result<Self, String> {
+        if text.contains(" #") {
+            return Err(format!("\"{text}\": a comment needs a line of its own"));
+        }
+        let Some((scheme, rest)) = text.split_once("://") else {
+            return Err(format!("\"{text}\" is no URL: write http://host:port"));
+        };
+        let (name, scheme) = match scheme.to_ascii_lowercase().as_str() {
+            "http" => ("http", Scheme::Http),
+            "https" => ("https", Scheme::Https),
+            "unix" => return Self::of_file(text, rest),
+            "unixs" => {
+                return Err(format!(
+                    "\"{text}\": TLS on a unix socket is not supported; nobody can read along \
+                     there: use unix://"
+                ));
+            }
+            other => {
+                return Err(format!("\"{text}\": unknown scheme {other}; use http:// or https://"));
+            }
+        };
+        let (credentials, rest) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
+        // The log could not tell where they end, nor could any other reader.
+        if credentials.contains(['/', '"', ' ']) {
+            return Err(format!(
+                "\"{text}\": before the @, write / as %2F, \" as %22 and a space as %20"
+            ));
+        }
+        let rest = rest.strip_suffix('/').unwrap_or(rest);
+        let Some((host, port)) = rest.rsplit_once(':') else {
+            return Err(format!("\"{text}\" has no port: write {name}://{rest}:2379, for example"));
+        };
+        if host.parse::<Ipv6Addr>().is_ok() || rest.parse::<Ipv6Addr>().is_ok() {
+            return Err(format!(
+                "\"{text}\": an IPv6 address needs brackets: write {name}://[{host}]:{port}"
+            ));
+        }
+        let port = port
+            .parse()
+            .map_err(|_| format!("\"{text}\": \"{port}\" is no port; nothing may follow it"))?;
+        let plain = host.trim_start_matches('[').trim_end_matches(']');
+        if plain.is_empty() {
+            return Err(format!("\"{text}\" has no host: write {name}://0.0.0.0:{port} for all"));
+        }
+        let text = format!("{name}://{credentials}{host}:{port}");
+        Ok(Self { text, scheme, host: plain.to_owned(), port })
+    }
+
+    fn of_file(text: &str, path: &str) -> Result<Self, String> {
+        if path.is_empty() {
+            return Err(format!("\"{text}\" has no path: write unix:///run/quorate.sock"));
+        }
+        Ok(Self { text: text.to_owned(), scheme: Scheme::Unix, host: path.to_owned(), port: 0 })
+    }
+
+    /// Whether it asks for TLS.
+    pub fn is_secure(&self) -> bool {
+        self.scheme == Scheme::Https
+    }
+
+    /// Whether it is a socket of this machine alone.
+    pub fn is_file(&self) -> bool {
+        self.scheme == Scheme::Unix
+    }
+
+    /// Where to listen. A name other than localhost could resolve to somebody else.
+    pub fn listen_place(&self) -> Result<Place, String> {
+        if self.scheme == Scheme::Unix {
+            return Ok(Place::File(PathBuf::from(&self.host)));
+        }
+        if self.host != "localhost" && self.host.parse::<IpAddr>().is_err() {
+            return Err(format!("\"{self}\": listen on an IP address or localhost, not on a name"));
+        }
+        let found = self.resolve();
+        // As etcd does: where localhost is both, the older protocol is what clients try.
+        let v4 = found.iter().find(|address| address.is_ipv4());
+        v4.or(found.first())
+            .copied()
+            .map(Place::Address)
+            .ok_or_else(|| format!("\"{self}\": the host does not resolve"))
+    }
+
+    /// Host and port, as the resolver wants them.
+    pub fn address(&self) -> (&str, u16) {
+        (&self.host, self.port)
+    }
+
+    /// All addresses behind it, sorted; none if the name is unknown.
+    pub fn resolve(&self) -> Vec<SocketAddr> {
+        if self.scheme == Scheme::Unix {
+            return Vec::new();
+        }
+        let found = self.address().to_socket_addrs();
+        let mut found: Vec<SocketAddr> = found.map(Iterator::collect).unwrap_or_default();
+        found.sort_unstable();
+        found.dedup();
+        found
+    }
+}
+
+/// The refusal of a value, without what may be a password in that. The log could not tell where it is in what is no URL.
+pub fn without_password(refusal: &str, value: &str) -> String {
+    let Some((before, _)) = value.rsplit_once('@') else { return refusal.to_owned() };
+    let is_scheme = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let shown = match before.split_once("://") {
+        Some((scheme, _)) if is_scheme(scheme) => format!("{scheme}://***@"),
+        _ if before.contains(':') => "***@".to_owned(),
+        _ => return refusal.to_owned(),
+    };
+    refusal.replace(&format!("{before}@"), &shown)
+}
+
+/// Whether two lists name the same places, if need be after asking the resolver (BO-2).
+pub fn same_places(a: &[Url], b: &[Url]) -> bool {
+    let sorted = |urls: &[Url]| {
+        let mut texts: Vec<String> = urls.iter().map(Url::to_string).collect();
+        texts.sort_unstable();
+        texts
+    };
+    let resolved = |urls: &[Url]| {
+        let places = |url: &Url| {
+            let scheme = url.scheme;
+            url.resolve().into_iter().map(move |place| (scheme, place)).collect::<Vec<_>>()
+        };
+        let mut found: Vec<(Scheme, SocketAddr)> = urls.iter().flat_map(places).collect();
+        found.sort_unstable();
+        found
+    };
+    let (left, right) = (sorted(a), sorted(b));
+    left == right || (a.len() == b.len() && !resolved(a).is_empty() && resolved(a) == resolved(b))
+}
+
+impl fmt::Display for Url {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(address) => write!(f, "{address}"),
+            Self::File(path) => write!(f, "{}", path.display()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::logging::without_credentials;
+
+    #[test]
+    fn a_refused_url_says_what_would_be_right() {
+        for (text, part) in [
+            ("localhost:2379", "http://host:port"),
+            ("unixs:///tmp/x", "use unix://"),
+            ("unix://", "has no path"),
+            ("ftp://h:1", "unknown scheme"),
+            ("http://localhost", "no port"),
+            ("https://localhost", "write https://localhost:2379"),
+            ("http://localhost:2379/v3", "nothing may follow"),
+            ("http://:2379", "no host"),
+            ("http://h:1 # all", "a line of its own"),
+            ("http://::1:2379", "write http://[::1]:2379"),
+        ] {
+            let refusal = text.parse::<Url>().unwrap_err();
+            assert!(refusal.contains(part), "{text}: {refusal}");
+        }
+    }
+
+    #[test]
+    fn a_password_is_no_part_of_the_host_and_no_refusal_has_it_where_the_log_would_show_it() {
+        let url: Url = "https://ann:s@cret@h:1".parse().unwrap();
+        assert_eq!((url.address(), &*url.to_string()), (("h", 1), "https://ann:s@cret@h:1"));
+        for text in [
+            "http://ann:secret@h",
+            "http://ann:secret@::1:1",
+            "http://ann:se/cret@h:1",
+            "ann:secret@h:1",
+            "ftp://ann:se/cret@h:1",
+            "http://ann:se cret@h:1 # all",
+            "http://se/cret@h:1",
+        ] {
+            let refusal = text.parse::<Url>().unwrap_err();
+            assert!(!without_credentials(&refusal).contains("cret"), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn what_makes_no_difference_is_left_out() {
+        for text in [" http://h:1 ", "HTTP://h:1", "http://h:1/"] {
+            assert_eq!(text.parse::<Url>().unwrap().to_string(), "http://h:1", "{text}");
+        }
+        let secure: Url = "https://[::1]:1/".parse().unwrap();
+        assert!(secure.is_secure() && secure.address() == ("::1", 1));
+    }
+
+    #[test]
+    fn places_are_the_same_whatever_their_names_but_not_with_another_scheme() {
+        let urls = |text: &str| vec![text.parse::<Url>().unwrap()];
+        assert!(same_places(&urls("http://localhost:1"), &urls("http://127.0.0.1:1")));
+        assert!(!same_places(&urls("http://127.0.0.1:1"), &urls("https://127.0.0.1:1")));
+    }
+
+    #[test]
+    fn listening_takes_an_address_or_localhost() {
+        let place = |text: &str| text.parse::<Url>().unwrap().listen_place();
+        let at = |text: &str| Ok(Place::Address(text.parse().unwrap()));
+        assert_eq!(place("http://[::1]:23"), at("[::1]:23"));
+        assert_eq!(place("http://localhost:24"), at("127.0.0.1:24"));
+        assert!(place("http://example.com:24").unwrap_err().contains("not on a name"));
+        assert_eq!(place("unix:///run/q.sock"), Ok(Place::File("/run/q.sock".into())));
+    }
+}

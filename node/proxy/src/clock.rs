@@ -1,0 +1,25 @@
+//! The proxies' clock, in ticks.
+
+use std::time::Instant;
+
+use quorate_common::clock::TICK;
+use quorate_core::types::Ticks;
+
+/// The clock of core's decisions.
+#[derive(Clone, Copy, Debug)]
+pub struct Clock(Instant);
+
+impl Clock {
+    pub fn start() -> Self {
+        Self(Instant::now())
+    }
+
+    pub fn now(self) -> Ticks {
+        ticks(self.0.elapsed())
+    }
+}
+
+/// A time in core's unit.
+pub fn ticks(time: std::time::Duration) -> Ticks {
+    Ticks(u64::try_from(time.as_nanos() / TICK.as_nanos()).unwrap_or(u64::MAX))
+}

@@ -1,0 +1,94 @@
+//! `--discovery-srv`: the members are in the SRV records of a domain, those for clients.
+//!
+//! Without `--insecure-discovery` only members with TLS count. A member whose certificate is not to be
+//! trusted is left out; one that is not there now may come back.
+//!
+//! **Departure**: if nothing is left, etcd goes on with `--endpoints`, which is this machine if nobody has
+//! said otherwise.
+//!
+//! Not here: the questions to DNS (`node/client/src/dns.rs`).
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_client::dns::{Domain, Record, Whom, server_of};
+use quorate_common::runtime::runtime;
+use quorate_common::tls::Options;
+use quorate_common::tls::client::Client;
+use quorate_core::proxy::Endpoint;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::flags::DiscoveryFlags;
+
+/// How long a member may take to show its certificate.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The members, if the flags name a domain. `trusted` are the authorities of their certificates.
+pub fn find(
+    flags: &DiscoveryFlags,
+    trusted: Option<PathBuf>,
+) -> Result<Option<Vec<Endpoint>>, String> {
+    let DiscoveryFlags { discovery_srv, discovery_srv_name, discovery_dns, .. } = flags;
+    if discovery_srv.is_empty() {
+        return Ok(None);
+    }
+    let server = Some(discovery_dns).filter(|server| !server.is_empty());
+    let server = server.map(|server| server_of(server)).transpose()?;
+    let domain = Domain::new(discovery_srv, discovery_srv_name, server)?;
+    let runtime = runtime("discovery", 1)?;
+    let found = runtime.block_on(search(&domain, flags, trusted));
+    runtime.shutdown_background();
+    found.map(Some).map_err(|why| format!("--discovery-srv: {why}"))
+}
+
+async fn search(
+    domain: &Domain,
+    flags: &DiscoveryFlags,
+    trusted: Option<PathBuf>,
+) -> Result<Vec<Endpoint>, String> {
+    let records = domain.records(Whom::Clients).await?;
+    let mut found = Vec::with_capacity(records.len());
+    let options = Options { trusted, ..Options::default() };
+    let client = Client::new(options, b"h2")?;
+    for record in records {
+        let refusal = match (flags.insecure_discovery, record.is_secure) {
+            (true, _) => None,
+            (false, false) => {
+                Some("it has no TLS, and --insecure-discovery is not given".to_owned())
+            }
+            (false, true) => distrust(&client, &record, &flags.discovery_srv).await,
+        };
+        match refusal {
+            Some(why) => tracing::warn!("{} is left out: {why}", record.url()),
+            None => found.push(Endpoint {
+                address: Arc::from(record.url()),
+                priority: record.priority,
+                weight: record.weight,
+            }),
+        }
+    }
+    if found.is_empty() {
+        let services = domain.services(Whom::Clients);
+        return Err(format!(
+            "no member that {services} name can be trusted; --insecure-discovery accepts them all"
+        ));
+    }
+    tracing::info!("DNS names {} members", found.len());
+    Ok(found)
+}
+
+/// Why a member is not to be trusted. Its certificate may be for its own host or for the whole domain.
+async fn distrust(client: &Client, record: &Record, domain: &str) -> Option<String> {
+    let mut refusal = None;
+    for name in [&*record.host, domain] {
+        let connected = TcpStream::connect((record.host.as_str(), record.port));
+        let Ok(Ok(stream)) = timeout(PATIENCE, connected).await else { return None };
+        match timeout(PATIENCE, client.connect(stream, name)).await {
+            Ok(Ok(_)) | Err(_) => return None,
+            Ok(Err(why)) => refusal = Some(why),
+        }
+    }
+    refusal
+}

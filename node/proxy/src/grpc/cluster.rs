@@ -1,0 +1,260 @@
+//! Who the members are, for the proxy; and who the proxies are, for its clients.
+//!
+//! ```text
+//!   MemberList of a client --> the proxies below --resolver-prefix, or this one alone
+//!   MemberList of members  --> endpoints that are used when none of --endpoints answers
+//! ```
+//! If clients were told the members, their libraries would go there and pass the proxy by.
+//!
+//! Not here: when the registration is renewed (core's `Registration`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::uri::PathAndQuery;
+use prost::Message;
+use quorate_common::clock::TICK;
+use quorate_core::api::etcdserverpb::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, Member, MemberListRequest,
+    MemberListResponse, PutRequest, RangeRequest, RangeResponse,
+};
+use quorate_core::proxy::{Endpoint, Registration, Step};
+use quorate_core::types::LeaseId;
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+use tonic::metadata::MetadataMap;
+use tonic::{Response, Status};
+
+use super::Proxy;
+use super::kv::{Call, decoded};
+use super::lease::renew;
+use crate::clock::ticks;
+
+static RANGE: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Range");
+static PUT: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Put");
+static GRANT: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseGrant");
+static REVOKE: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseRevoke");
+static MEMBERS: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.Cluster/MemberList");
+/// Time between two looks at who the members are, if it is not given.
+const USUAL_LOOK: Duration = Duration::from_secs(30);
+/// How long a call of the proxy itself may take.
+const CALL: Duration = Duration::from_secs(5);
+
+/// How the proxy makes itself known.
+#[derive(Clone, Debug, Default)]
+pub struct Registered {
+    /// Where clients find it; if that is empty, they are told the members.
+    pub address: String,
+    /// Where the proxies are listed; empty: nowhere.
+    pub prefix: String,
+    /// Seconds for which its entry outlives it.
+    pub ttl: i64,
+}
+
+/// The entry of a proxy, as etcd writes it.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Entry {
+    #[serde(default)]
+    op: u8,
+    addr: String,
+    /// Another JSON object, as text.
+    #[serde(default)]
+    metadata: String,
+}
+
+#[derive(Serialize, Deserialize, Default)]
+struct Metadata {
+    name: String,
+}
+
+impl Call<'_> {
+    /// The list of members, for a client.
+    pub async fn members(&self, message: Bytes) -> Result<Response<Bytes>, Status> {
+        let Registered { address, prefix, .. } = &self.proxy.registered;
+        if address.is_empty() {
+            return self.ask(message).await;
+        }
+        let mut members = Vec::new();
+        if !prefix.is_empty() {
+            members = self.registered(prefix).await?;
+        }
+        if members.is_empty() {
+            members.push(listed(host_name(), address.clone()));
+        }
+        let response = MemberListResponse { members, ..MemberListResponse::default() };
+        Ok(Response::new(response.encode_to_vec().into()))
+    }
+
+    async fn registered(&self, prefix: &str) -> Result<Vec<Member>, Status> {
+        let (key, range_end) = (format!("{prefix}/").into(), format!("{prefix}0").into());
+        let range = RangeRequest { key, range_end, serializable: true, ..RangeRequest::default() };
+        let range = self.proxy.namespace.inside(range).encode_to_vec().into();
+        let found = self.proxy.upstream.unary(&RANGE, self.metadata, range, true).await?;
+        let found: RangeResponse = decoded(found.into_inner())?;
+        let read = |value: &Bytes| {
+            let entry: Entry = serde_json::from_slice(value).ok()?;
+            let metadata: Metadata = serde_json::from_str(&entry.metadata).unwrap_or_default();
+            Some(listed(metadata.name, entry.addr))
+        };
+        Ok(found.kvs.iter().filter_map(|pair| read(&pair.value)).collect())
+    }
+}
+
+fn listed(name: String, address: String) -> Member {
+    Member { name, client_ur_ls: vec![address], ..Member::default() }
+}
+
+fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// Keeps up with who the members are, for as long as the proxy runs. `every`: their addresses replace
+/// those that were given; else they are only used when none of these answers.
+pub async fn follow(proxy: Arc<Proxy>, every: Option<Duration>) {
+    let given = proxy.upstream.endpoints();
+    loop {
+        if let Some(members) = members(&proxy).await {
+            let urls = members.iter().filter(|member| !member.is_learner);
+            let urls = urls.flat_map(|member| &member.client_ur_ls);
+            let endpoints = known(&given, urls.map(String::as_str), every.is_some());
+            if !endpoints.is_empty() {
+                proxy.upstream.follow(endpoints);
+            }
+        }
+        sleep(every.unwrap_or(USUAL_LOOK)).await;
+    }
+}
+
+async fn members(proxy: &Proxy) -> Option<Vec<Member>> {
+    let request = MemberListRequest::default().encode_to_vec().into();
+    let metadata = MetadataMap::new();
+    let answer = timeout(CALL, proxy.upstream.unary(&MEMBERS, &metadata, request, true)).await;
+    let answer = answer.ok()?.ok()?.into_inner();
+    decoded::<MemberListResponse>(answer).ok().map(|answer| answer.members)
+}
+
+/// The endpoints that follow from those that were given and the members' own URLs. A member that stands
+/// in both lists keeps the form that was given.
+fn known<'a>(
+    given: &[Endpoint],
+    urls: impl Iterator<Item = &'a str>,
+    replaces: bool,
+) -> Vec<Endpoint> {
+    let bare = |text: &str| text.split("://").last().unwrap_or_default().to_owned();
+    let mut endpoints = if replaces { Vec::new() } else { given.to_vec() };
+    for url in urls {
+        match given.iter().find(|endpoint| bare(&endpoint.address) == bare(url)) {
+            Some(known) if replaces => endpoints.push(known.clone()),
+            Some(_) => {}
+            None => {
+                let priority = if replaces { 0 } else { u16::MAX };
+                endpoints.push(Endpoint { priority, ..Endpoint::new(url) });
+            }
+        }
+    }
+    endpoints
+}
+
+/// Keeps the proxy's entry alive until the proxy stops, and takes it away then.
+pub async fn register(proxy: Arc<Proxy>) {
+    if proxy.registered.prefix.is_empty() {
+        return;
+    }
+    let life = Duration::from_secs(proxy.registered.ttl.unsigned_abs());
+    let mut registration = Registration::new(ticks(life), proxy.clock.now());
+    let mut stopped = proxy.stopped.clone();
+    loop {
+        let (step, at) = registration.next();
+        let pause = at.0.saturating_sub(proxy.clock.now().0);
+        let pause = sleep(TICK * u32::try_from(pause).unwrap_or(u32::MAX));
+        let is_over = tokio::select! {
+            () = pause => false,
+            ended = stopped.wait_for(|stopped| *stopped) => ended.is_ok_and(|ended| *ended),
+        };
+        if is_over {
+            if let Step::Put(lease) | Step::Renew(lease) = step {
+                // If that fails, the entry goes with its lease.
+                let _ = call(&proxy, &REVOKE, &LeaseRevokeRequest { id: lease.0 }).await;
+            }
+            return;
+        }
+        let asked = proxy.clock.now();
+        let done = take(&proxy, step).await;
+        match done {
+            Ok(Done::Granted(lease)) => registration.granted(lease, asked),
+            Ok(Done::Worked) => registration.worked(asked),
+            Ok(Done::Lost) => registration.lost(proxy.clock.now()),
+            Err(why) => {
+                tracing::warn!("cannot register this proxy: {}", why.message());
+                registration.failed(proxy.clock.now());
+            }
+        }
+    }
+}
+
+enum Done {
+    Granted(LeaseId),
+    Worked,
+    Lost,
+}
+
+async fn take(proxy: &Arc<Proxy>, step: Step) -> Result<Done, Status> {
+    let Registered { address, prefix, ttl } = &proxy.registered;
+    match step {
+        Step::Grant => {
+            let granted = call(proxy, &GRANT, &LeaseGrantRequest { ttl: *ttl, id: 0 }).await?;
+            Ok(Done::Granted(LeaseId(decoded::<LeaseGrantResponse>(granted)?.id)))
+        }
+        Step::Put(lease) => {
+            let metadata = serde_json::json!({ "name": host_name() }).to_string();
+            let entry = Entry { op: 0, addr: address.clone(), metadata };
+            let value =
+                serde_json::to_vec(&entry).map_err(|why| Status::internal(why.to_string()))?;
+            let key = format!("{prefix}/{address}").into();
+            let put =
+                PutRequest { key, value: value.into(), lease: lease.0, ..PutRequest::default() };
+            call(proxy, &PUT, &proxy.namespace.inside(put)).await?;
+            tracing::info!(addr = address, "registered session with lease");
+            Ok(Done::Worked)
+        }
+        Step::Renew(lease) => {
+            let answer = timeout(CALL, renew(proxy, &MetadataMap::new(), lease)).await;
+            let answer = answer.map_err(|_| Status::deadline_exceeded("no answer"))?;
+            let answer = answer.map_err(|_| Status::unavailable("the proxy stops"))??;
+            Ok(if answer.ttl > 0 { Done::Worked } else { Done::Lost })
+        }
+    }
+}
+
+/// A call of the proxy itself.
+async fn call(proxy: &Proxy, path: &PathAndQuery, message: &impl Message) -> Result<Bytes, Status> {
+    let metadata = MetadataMap::new();
+    let call = proxy.upstream.unary(path, &metadata, message.encode_to_vec().into(), false);
+    let late = |_| Err(Status::deadline_exceeded("no answer"));
+    Ok(timeout(CALL, call).await.unwrap_or_else(late)?.into_inner())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_help_out_or_replace_what_was_given() {
+        let given = [Endpoint::new("127.0.0.1:1"), Endpoint::new("http://127.0.0.1:9")];
+        let urls = || ["http://127.0.0.1:1", "http://127.0.0.1:2"].into_iter();
+        let shown = |endpoints: Vec<Endpoint>| -> Vec<(String, u16)> {
+            endpoints.iter().map(|it| (it.address.to_string(), it.priority)).collect()
+        };
+        let pair = |address: &str, priority| (address.to_owned(), priority);
+        let more = [
+            pair("127.0.0.1:1", 0),
+            pair("http://127.0.0.1:9", 0),
+            pair("http://127.0.0.1:2", u16::MAX),
+        ];
+        assert_eq!(shown(known(&given, urls(), false)), more);
+        let instead = [pair("127.0.0.1:1", 0), pair("http://127.0.0.1:2", 0)];
+        assert_eq!(shown(known(&given, urls(), true)), instead);
+    }
+}

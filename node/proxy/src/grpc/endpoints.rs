@@ -1,0 +1,165 @@
+//! The pages of the proxy, over HTTP/1.
+//!
+//! ```text
+//!   /health          whether a key can be read from the cluster
+//!   /proxy/health    the same, and whether a watch can be made
+//!   /metrics         those of the member that calls go to
+//!   /proxy/metrics   those of the proxy
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{CONNECTION, HOST, TRANSFER_ENCODING};
+use http::uri::PathAndQuery;
+use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::body::{Body as HttpBody, Incoming};
+use hyper::client::conn::http1;
+use prost::Message;
+use quorate_common::http::profile::{PROFILE, profile};
+use quorate_common::http::response::{METRICS, NOT_FOUND, TEXT, text, with_type};
+use quorate_common::http::websocket;
+use quorate_core::api::etcdserverpb::RangeRequest;
+use tokio::time::timeout;
+use tonic::body::Body;
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Status};
+
+use super::{Proxy, watch};
+
+/// The key that is read: it need not exist.
+const KEY: &str = "a";
+static RANGE: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Range");
+/// How long a read, and the beginning of a watch, may take.
+const READ: Duration = Duration::from_secs(1);
+const WATCH: Duration = Duration::from_secs(3);
+/// Headers about one connection alone.
+const OF_CONNECTION: [HeaderName; 2] = [CONNECTION, TRANSFER_ENCODING];
+/// The largest page of a member, and how long it may take.
+const MOST_BYTES: usize = 32 << 20;
+const PAGE: Duration = Duration::from_secs(10);
+
+/// The pages.
+pub struct Pages {
+    pub proxy: Arc<Proxy>,
+    /// Whether profiles are served.
+    pub profiles: bool,
+    /// Whether a member answers instead.
+    pub forwards: bool,
+}
+
+impl Pages {
+    /// The response to a request.
+    pub async fn answer(&self, request: &Request<()>) -> Response<Body> {
+        let is_get = request.method() == Method::GET;
+        match request.uri().path() {
+            "/health" | "/proxy/health" if !is_get => {
+                text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n")
+            }
+            "/health" => health(self.read().await),
+            "/proxy/health" => health(match self.read().await {
+                Ok(()) => self.watch().await,
+                unread => unread,
+            }),
+            "/metrics" => match timeout(PAGE, self.member_metrics()).await {
+                Ok(Ok(page)) => with_type(StatusCode::OK, METRICS, page),
+                Ok(Err(_)) | Err(_) => {
+                    text(StatusCode::INTERNAL_SERVER_ERROR, "Internal server error\n")
+                }
+            },
+            "/proxy/metrics" => {
+                self.proxy.metrics.cached.set(self.proxy.cache().len() as u64);
+                with_type(StatusCode::OK, METRICS, self.proxy.metrics.page())
+            }
+            PROFILE if self.profiles => profile(request.uri().query().unwrap_or_default()).await,
+            _ => text(StatusCode::NOT_FOUND, NOT_FOUND),
+        }
+    }
+
+    async fn read(&self) -> Result<(), String> {
+        let range = RangeRequest { key: KEY.into(), limit: 1, ..RangeRequest::default() };
+        let range = range.encode_to_vec().into();
+        let metadata = MetadataMap::new();
+        let read = self.proxy.upstream.unary(&RANGE, &metadata, range, true);
+        let late = |_| Err(Status::deadline_exceeded("context deadline exceeded"));
+        match timeout(READ, read).await.unwrap_or_else(late) {
+            Ok(_) => Ok(()),
+            // The cluster works: it only asks who reads.
+            Err(status) if status.code() == Code::PermissionDenied => Ok(()),
+            Err(status) if status.message() == "etcdserver: user name is empty" => Ok(()),
+            Err(status) => Err(format!("GET ERROR:{}", status.message())),
+        }
+    }
+
+    async fn watch(&self) -> Result<(), String> {
+        let begun = timeout(WATCH, watch::can_watch(&self.proxy, KEY)).await;
+        if begun == Ok(true) { Ok(()) } else { Err("WATCH TIMEOUT".to_owned()) }
+    }
+
+    /// The page of the member that calls go to.
+    async fn member_metrics(&self) -> Result<Bytes, String> {
+        let request = Request::get("/metrics").body(Empty::<Bytes>::new());
+        let response = self.send(request.map_err(|error| error.to_string())?).await?;
+        let page = Limited::new(response.into_body(), MOST_BYTES).collect().await;
+        Ok(page.map_err(|error| error.to_string())?.to_bytes())
+    }
+
+    /// Lets a member answer.
+    pub async fn forward(&self, request: Request<Incoming>) -> Response<Body> {
+        let is_reading = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
+            || request.uri().path() == "/v3/kv/range";
+        if self.proxy.is_readonly && !is_reading {
+            let why = "this proxy is for reading only (--proxy=readonly)\n";
+            return text(StatusCode::NOT_IMPLEMENTED, why);
+        }
+        if websocket::is_wanted(request.headers()) {
+            return text(StatusCode::NOT_IMPLEMENTED, "a proxy has no websockets: ask a member\n");
+        }
+        let may_change_permissions = !is_reading && request.uri().path().contains("/auth/");
+        let result = self.send(request).await;
+        if may_change_permissions {
+            self.proxy.cache().invalidate(self.proxy.clock.now());
+        }
+        match result {
+            Ok(mut response) => {
+                OF_CONNECTION.iter().for_each(|name| drop(response.headers_mut().remove(name)));
+                response.map(Body::new)
+            }
+            Err(why) => {
+                tracing::debug!("cannot pass on a request: {why}");
+                text(StatusCode::BAD_GATEWAY, "no member of the cluster can be reached\n")
+            }
+        }
+    }
+
+    /// Sends a request over HTTP/1 to the member that calls go to.
+    async fn send<B>(&self, mut request: Request<B>) -> Result<Response<Incoming>, String>
+    where
+        B: HttpBody + Send + 'static,
+        B::Data: Send,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let (address, stream) = self.proxy.upstream.connect_for_page().await?;
+        let (mut sender, connection) =
+            http1::handshake(stream).await.map_err(|error| error.to_string())?;
+        // It ends when the response is read, or given up.
+        tokio::spawn(connection);
+        let host = address.rsplit('/').next().unwrap_or_default();
+        let host = HeaderValue::try_from(host).map_err(|error| error.to_string())?;
+        OF_CONNECTION.iter().for_each(|name| drop(request.headers_mut().remove(name)));
+        request.headers_mut().insert(HOST, host);
+        *request.version_mut() = Version::HTTP_11;
+        sender.send_request(request).await.map_err(|error| error.to_string())
+    }
+}
+
+fn health(checked: Result<(), String>) -> Response<Body> {
+    let (status, health, reason) = match checked {
+        Ok(()) => (StatusCode::OK, "true", String::new()),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, "false", reason),
+    };
+    let reason = serde_json::Value::from(reason);
+    with_type(status, TEXT, format!("{{\"health\":\"{health}\",\"reason\":{reason}}}"))
+}

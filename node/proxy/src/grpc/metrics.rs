@@ -1,0 +1,34 @@
+//! The metrics of the gRPC proxy, under etcd's names.
+//!
+//! Not here: what is counted (`grpc/`).
+
+use quorate_common::metric_group;
+use quorate_common::metrics::exposition::Page;
+use quorate_common::metrics::process::Process;
+use quorate_common::metrics::values::{Counter, Gauge, Total};
+
+metric_group! {
+    /// How much the proxy spares the members.
+    pub struct GrpcProxy {
+        /// Total number of current watchers coalescing
+        watchers: Gauge = "etcd_grpc_proxy_watchers_coalescing_total",
+        /// Total number of events coalescing
+        events: Counter = "etcd_grpc_proxy_events_coalescing_total",
+        /// Total number of keys/ranges cached
+        cached: Gauge = "etcd_grpc_proxy_cache_keys_total",
+        /// Total number of cache hits
+        hits: Total = "etcd_grpc_proxy_cache_hits_total",
+        /// Total number of cache misses
+        misses: Total = "etcd_grpc_proxy_cache_misses_total",
+    }
+}
+
+impl GrpcProxy {
+    /// The whole page of a proxy.
+    pub fn page(&self) -> String {
+        let mut page = Page::default();
+        self.show(&mut page);
+        Process::read().show(&mut page);
+        page.into_text()
+    }
+}

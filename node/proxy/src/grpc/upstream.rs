@@ -1,0 +1,409 @@
+//! The proxy as a client of the cluster: all calls go to one member, as long as that works.
+//!
+//! ```text
+//!   call --> Endpoints::stay --> connected? --> call --> answer, or: again with another member
+//!                                   | no
+//!                                   +--> dial, one at a time: thousands may wait for it
+//! ```
+//! Not here: which member is next, and what may be repeated (core's `Endpoints` and `Trouble`).
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::uri::PathAndQuery;
+use hyper_util::rt::TokioIo;
+use quorate_client::client::{endpoint, place};
+use quorate_client::connector::{Connector, Trouble as Reason, Watched};
+use quorate_client::failure::Failure;
+use quorate_client::settings::Settings;
+use quorate_client::status::{is_of_learner, is_unprocessed};
+use quorate_common::causes::cause_of;
+use quorate_core::proxy::{Endpoint, Endpoints, Trouble};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+use tokio_stream::Stream;
+use tonic::client::Grpc;
+use tonic::metadata::MetadataMap;
+use tonic::transport::Channel;
+use tonic::{Code, ConnectError, Extensions, Request, Response, Status, Streaming, TimeoutExpired};
+
+use super::bytes::Whole;
+use crate::clock::{Clock, ticks};
+
+/// Headers that are about the connection of the client, and not about its call.
+const OF_CONNECTION: [&str; 7] = [
+    "te",
+    "host",
+    "connection",
+    "content-type",
+    "content-length",
+    "grpc-encoding",
+    "grpc-accept-encoding",
+];
+
+/// The most that HTTP/2 allows. All clients share the connection, and each one that does not read takes the window of its
+/// stream out of this one.
+const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
+
+/// The members, and the connections to them.
+pub struct Upstream {
+    endpoints: Mutex<Endpoints>,
+    channels: Mutex<BTreeMap<Arc<str>, Channel>>,
+    /// Held by whoever waits for a dial.
+    dialling: tokio::sync::Mutex<Dials>,
+    settings: Settings,
+    limits: MessageLimits,
+    clock: Clock,
+}
+
+/// Bytes that a message may have.
+#[derive(Clone, Copy, Debug)]
+pub struct MessageLimits {
+    /// To a member.
+    pub send: usize,
+    /// From a member.
+    pub receive: usize,
+}
+
+#[derive(Default)]
+struct Dials {
+    /// When each member was last dialled in vain.
+    in_vain: BTreeMap<Arc<str>, Instant>,
+    /// The present one, and when it has ended. It outlives its caller: else a member that says nothing would never be
+    /// given up, if no client waits as long as a dial does.
+    under_way: Option<(Arc<str>, Dial)>,
+}
+
+type Dial = JoinHandle<(Dialled, Instant)>;
+type Dialled = Result<Channel, String>;
+
+/// A member that is connected.
+struct Reached {
+    address: Arc<str>,
+    channel: Channel,
+}
+
+impl Upstream {
+    /// A client of the endpoints in `settings`. A member that has failed is as good as any other after a
+    /// `pause`.
+    pub fn new(
+        settings: Settings,
+        limits: MessageLimits,
+        pause: Duration,
+        clock: Clock,
+    ) -> Result<Self, String> {
+        for address in &settings.endpoints {
+            place(address, &settings, b"h2")
+                .map_err(|why| format!("--endpoints: {}", why.into_text()))?;
+        }
+        let endpoints = settings.endpoints.iter().map(|address| Endpoint::new(address)).collect();
+        let endpoints = Endpoints::new(endpoints, ticks(pause), u64::from(std::process::id()));
+        Ok(Self {
+            endpoints: Mutex::new(endpoints),
+            channels: Mutex::default(),
+            dialling: tokio::sync::Mutex::default(),
+            settings,
+            limits,
+            clock,
+        })
+    }
+
+    /// The endpoints, in the order of the list.
+    pub fn endpoints(&self) -> Vec<Endpoint> {
+        lock(&self.endpoints).iter().cloned().collect()
+    }
+
+    /// A connection for HTTP/1 to the member that calls go to, or to the next one that accepts it.
+    pub async fn connect_for_page(&self) -> Result<(Arc<str>, TokioIo<Watched>), String> {
+        let (mut tried, mut why) = (Vec::new(), "there is no member".to_owned());
+        loop {
+            let Some(address) = lock(&self.endpoints).stay(&tried) else { return Err(why) };
+            let place = place(&address, &self.settings, b"http/1.1").map_err(Failure::into_text)?;
+            let connector = Connector::new(place, Reason::default());
+            why = match timeout(self.settings.dial_timeout, connector.connect()).await {
+                Ok(Ok(stream)) => return Ok((address, stream)),
+                Ok(Err(error)) => error.to_string(),
+                Err(late) => late.to_string(),
+            };
+            self.note(&address, Some(Trouble::Unsent));
+            tried.push(address);
+        }
+    }
+
+    /// Takes over another list of endpoints. Connections to others end with their last call.
+    pub fn follow(&self, endpoints: Vec<Endpoint>) {
+        lock(&self.channels).retain(|address, _| endpoints.iter().any(|it| it.address == *address));
+        lock(&self.endpoints).replace(endpoints);
+    }
+
+    /// Refuses a message that is larger than `most`, or too large to be sent, as etcd's library says it.
+    pub fn check_size(&self, bytes: usize, most: usize) -> Result<(), Status> {
+        let most = most.min(self.limits.send);
+        let why = || format!("trying to send message larger than max ({bytes} vs. {most})");
+        if bytes > most { Err(Status::resource_exhausted(why())) } else { Ok(()) }
+    }
+
+    /// Makes a call. `is_harmless`: it may be made twice.
+    pub async fn unary(
+        &self,
+        path: &PathAndQuery,
+        metadata: &MetadataMap,
+        message: Bytes,
+        is_harmless: bool,
+    ) -> Result<Response<Bytes>, Status> {
+        self.check_size(message.len(), usize::MAX)?;
+        self.call((path, metadata, message), is_harmless, |mut member, request, path| async move {
+            member.unary(request, path, Whole).await
+        })
+        .await
+    }
+
+    /// Makes a call that is answered with a stream.
+    pub async fn server_streaming(
+        &self,
+        path: &PathAndQuery,
+        metadata: &MetadataMap,
+        message: Bytes,
+    ) -> Result<Response<Streaming<Bytes>>, Status> {
+        self.call((path, metadata, message), true, |mut member, request, path| async move {
+            member.server_streaming(request, path, Whole).await
+        })
+        .await
+    }
+
+    /// Opens a stream in both directions, at one member. The next one is tried by whoever calls again.
+    pub async fn streaming(
+        &self,
+        path: &PathAndQuery,
+        metadata: &MetadataMap,
+        messages: impl Stream<Item = Bytes> + Send + 'static,
+    ) -> Result<(Arc<str>, Streaming<Bytes>), Status> {
+        let reached = self.reach(&mut Vec::new()).await.ok_or_else(unreachable)?;
+        let mut member = self.client(reached.channel.clone());
+        let opened = async {
+            ready(&mut member).await?;
+            member.streaming(request(metadata, messages), path.clone(), Whole).await
+        };
+        match opened.await {
+            Ok(response) => Ok((reached.address, response.into_inner())),
+            Err(status) => {
+                self.note(&reached.address, trouble(&status));
+                Err(status)
+            }
+        }
+    }
+
+    /// A member's stream has ended like this; perhaps the next one should go to another member.
+    pub fn stream_ended(&self, address: &Arc<str>, status: &Status) {
+        self.note(address, trouble(status));
+    }
+
+    /// Has `ask` send a message to one member after the other, until one has answered.
+    async fn call<Answer, Waiting>(
+        &self,
+        (path, metadata, message): (&PathAndQuery, &MetadataMap, Bytes),
+        is_harmless: bool,
+        ask: impl Fn(Grpc<Channel>, Request<Bytes>, PathAndQuery) -> Waiting,
+    ) -> Result<Answer, Status>
+    where
+        Waiting: Future<Output = Result<Answer, Status>>,
+    {
+        let attempt = async |channel| {
+            let mut member = self.client(channel);
+            ready(&mut member).await?;
+            ask(member, request(metadata, message.clone()), path.clone()).await
+        };
+        self.attempt(is_harmless, attempt).await
+    }
+
+    async fn attempt<Answer, Waiting>(
+        &self,
+        is_harmless: bool,
+        call: impl Fn(Channel) -> Waiting,
+    ) -> Result<Answer, Status>
+    where
+        Waiting: Future<Output = Result<Answer, Status>>,
+    {
+        let (mut tried, mut last, mut insists) = (Vec::new(), None, false);
+        loop {
+            let Some(Reached { address, channel }) = self.reach(&mut tried).await else {
+                let status: Status = last.unwrap_or_else(unreachable);
+                // A member that starts tells only those why who have no other one, and ask again.
+                if is_unprocessed(&status) && !std::mem::replace(&mut insists, true) {
+                    tried.clear();
+                    last = Some(status);
+                    continue;
+                }
+                return Err(told(status));
+            };
+            let status = match call(channel).await {
+                Ok(answer) => return Ok(answer),
+                Err(status) => status,
+            };
+            let trouble = trouble(&status);
+            self.note(&address, trouble);
+            if !trouble.is_some_and(|trouble| trouble.allows_repeat(is_harmless)) {
+                return Err(told(status));
+            }
+            tried.push(address);
+            // Clients do not ask again after a learner's refusal, and another endpoint may be back soon.
+            if !is_of_learner(&status) || self.endpoints().len() == 1 {
+                last = Some(status);
+            }
+        }
+    }
+
+    fn note(&self, address: &Arc<str>, trouble: Option<Trouble>) {
+        let Some(trouble) = trouble else { return };
+        if trouble != Trouble::Unserved {
+            lock(&self.channels).remove(address);
+        }
+        if lock(&self.endpoints).failed(address, self.clock.now()) {
+            tracing::info!(address = &**address, "calls go to another member: {trouble:?}");
+        }
+    }
+
+    /// The connection for the next call of somebody who has `tried` these; none if no member can be
+    /// reached.
+    async fn reach(&self, tried: &mut Vec<Arc<str>>) -> Option<Reached> {
+        let since = Instant::now();
+        self.recover();
+        if let Some(reached) = self.connected(tried) {
+            return Some(reached);
+        }
+        let mut dials = self.dialling.lock().await;
+        loop {
+            if let Some((address, dial)) = &mut dials.under_way {
+                let (ended, address) = (dial.await, Arc::clone(address));
+                dials.under_way = None;
+                // An error: the process ends.
+                self.note_dial(address, ended.ok()?, &mut dials.in_vain);
+            }
+            // What others have found meanwhile holds for this call, too. That a member has refused their calls does not.
+            let down = dials.in_vain.iter().filter(|(it, at)| **at >= since && !tried.contains(it));
+            let down: Vec<_> = down.map(|(address, _)| Arc::clone(address)).collect();
+            tried.extend(down);
+            if let Some(reached) = self.connected(tried) {
+                return Some(reached);
+            }
+            let address = lock(&self.endpoints).stay(tried)?;
+            let dial = self.dial(&address);
+            let dial = tokio::spawn(async move { (dial.await, Instant::now()) });
+            dials.under_way = Some((address, dial));
+        }
+    }
+
+    fn note_dial(
+        &self,
+        address: Arc<str>,
+        (dialled, at): (Dialled, Instant),
+        in_vain: &mut BTreeMap<Arc<str>, Instant>,
+    ) {
+        match dialled {
+            Ok(channel) => {
+                lock(&self.channels).insert(Arc::clone(&address), channel);
+                if lock(&self.endpoints).worked(&address) {
+                    tracing::info!(address = &*address, "reached a member again");
+                }
+            }
+            Err(why) => {
+                if lock(&self.endpoints).failed(&address, self.clock.now()) {
+                    tracing::warn!(address = &*address, "cannot reach a member: {why}");
+                }
+                let listed = self.endpoints();
+                in_vain.retain(|known, _| listed.iter().any(|it| it.address == *known));
+                in_vain.insert(address, at);
+            }
+        }
+    }
+
+    /// Those whose pause is over count again.
+    fn recover(&self) {
+        let mut endpoints = lock(&self.endpoints);
+        for address in endpoints.due(self.clock.now()) {
+            endpoints.worked(&address);
+        }
+    }
+
+    fn connected(&self, tried: &[Arc<str>]) -> Option<Reached> {
+        let address = lock(&self.endpoints).stay(tried)?;
+        let channel = lock(&self.channels).get(&address)?.clone();
+        Some(Reached { address, channel })
+    }
+
+    fn dial(&self, address: &str) -> impl Future<Output = Dialled> + use<> {
+        let ends = place(address, &self.settings, b"h2")
+            .and_then(|place| Ok((endpoint(address, &place, &self.settings)?, place)));
+        let patience = (self.endpoints().len() > 1).then_some(self.settings.dial_timeout);
+        async move {
+            let (endpoint, place) = ends.map_err(Failure::into_text)?;
+            let endpoint = endpoint.initial_connection_window_size(CONNECTION_WINDOW);
+            let reason = Reason::default();
+            let connector = Connector::new(place, reason.clone());
+            connector.channel(&endpoint, patience).await.map_err(|why| reason.take().unwrap_or(why))
+        }
+    }
+
+    fn client(&self, channel: Channel) -> Grpc<Channel> {
+        let MessageLimits { send, receive } = self.limits;
+        Grpc::new(channel).max_encoding_message_size(send).max_decoding_message_size(receive)
+    }
+}
+
+async fn ready(member: &mut Grpc<Channel>) -> Result<(), Status> {
+    member.ready().await.map_err(|error| Status::from_error(Box::new(error)))
+}
+
+/// The call of a client as the proxy makes it.
+fn request<Message>(metadata: &MetadataMap, message: Message) -> Request<Message> {
+    let mut headers = metadata.clone().into_headers();
+    OF_CONNECTION.iter().for_each(|name| drop(headers.remove(*name)));
+    Request::from_parts(MetadataMap::from_headers(headers), Extensions::default(), message)
+}
+
+/// What is wrong with the connection or the member; none if the member has answered.
+fn trouble(status: &Status) -> Option<Trouble> {
+    if has_cause::<TimeoutExpired>(status) {
+        return None;
+    }
+    let is_unsent =
+        has_cause::<ConnectError>(status) || is_unprocessed(status) || is_of_learner(status);
+    if is_unsent {
+        Some(Trouble::Unsent)
+    } else if status.source().is_some() {
+        Some(Trouble::Broken)
+    } else {
+        (status.code() == Code::Unavailable).then_some(Trouble::Unserved)
+    }
+}
+
+/// The status for the client: the library's own words for a lost connection mean nothing to it.
+fn told(status: Status) -> Status {
+    if has_cause::<TimeoutExpired>(&status) {
+        return Status::deadline_exceeded("context deadline exceeded");
+    }
+    match trouble(&status) {
+        Some(Trouble::Broken) => Status::unavailable(format!(
+            "the connection to the member broke, and the request may have been carried out: {}",
+            status.message()
+        )),
+        Some(Trouble::Unsent) if !is_of_learner(&status) => unreachable(),
+        Some(Trouble::Unsent | Trouble::Unserved) | None => status,
+    }
+}
+
+/// The answer when no member can be reached. Clients of etcd know these words: nothing was sent.
+pub fn unreachable() -> Status {
+    Status::unavailable("there is no connection available: no member of the cluster can be reached")
+}
+
+fn has_cause<E: Error + 'static>(status: &Status) -> bool {
+    cause_of::<E>(status).is_some()
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

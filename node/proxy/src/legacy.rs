@@ -1,0 +1,99 @@
+//! `--proxy`: the gRPC proxy, for a command line that names where members reach each other.
+//!
+//! ```text
+//!   --initial-cluster --> a member's peer port: who is there? --> their URLs for clients --> grpc/
+//! ```
+//! Requests over plain HTTP go to a member as they are: so did all of them with etcd's old proxy.
+//!
+//! Not here: the flags (`node/server/src/config/proxy.rs`).
+
+use std::time::Duration;
+
+use quorate_client::settings::Settings;
+use quorate_common::logging;
+use quorate_common::net::listener::Http2;
+use quorate_common::runtime::{runtime, wait_for_signal};
+use quorate_common::tls::client::Client;
+use quorate_server::internal::{ProxyConfig, fetch_members};
+use tokio::time::sleep;
+
+use crate::grpc::{self, Config};
+
+/// The pause after which all members are asked again.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The longest time for a connection, if the flag says that there is no limit.
+const NO_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
+/// Bytes of a message: the most that a member can be told to take, and what comes with it.
+const MESSAGE: usize = 33 << 20;
+
+/// Runs until a signal comes.
+pub fn run(config: &ProxyConfig) -> Result<(), String> {
+    logging::start(&config.log)?;
+    config.remarks.iter().for_each(|remark| tracing::info!("{}", remark.text));
+    let mut peer_tls = config.peer_tls.complete(&config.data_dir, "peer")?;
+    peer_tls.anonymous_unless =
+        (!config.allows_common_name).then_some("--proxy-allow-cert-common-name");
+    let runtime = runtime("search", 1)?;
+    let found = runtime.block_on(async {
+        tokio::select! {
+            found = members(config) => found.map(Some),
+            signal = wait_for_signal() => signal.map(|_| None),
+        }
+    })?;
+    runtime.shutdown_background();
+    let Some(endpoints) = found else { return Ok(()) };
+    let client_tls = &config.client_tls;
+    let tls = client_tls.is_used.then(|| client_tls.complete(&config.data_dir, "client"));
+    let dial = if config.dial.is_zero() { NO_LIMIT } else { config.dial };
+    let members = Settings {
+        endpoints,
+        tls: peer_tls,
+        is_secure: false,
+        dial_timeout: dial,
+        command_timeout: dial,
+        is_timeout_given: false,
+        keepalive_time: grpc::PING,
+        keepalive_timeout: grpc::PATIENCE_OF_PING,
+        login: None,
+    };
+    let limits = Http2 {
+        streams: u32::MAX,
+        ping: Some(Duration::from_secs(2 * 60 * 60)),
+        patience: grpc::PATIENCE_OF_PING,
+    };
+    let listen = config.listen.clone();
+    grpc::run(Config {
+        pause: config.failure_wait,
+        follow: Some(config.refresh.max(PAUSE)),
+        is_readonly: config.is_readonly,
+        forwards_pages: true,
+        ..Config::plain(listen, tls.transpose()?, members, (limits, MESSAGE))
+    })
+}
+
+/// Where clients find the members, as soon as one of them says so.
+async fn members(config: &ProxyConfig) -> Result<Vec<String>, String> {
+    let is_secure = config.peers.iter().any(quorate_common::url::Url::is_secure);
+    let options = config.peer_tls.options.clone();
+    let tls = is_secure.then(|| Client::new(options, b"")).transpose()?;
+    let mut is_told = false;
+    loop {
+        for peer in &config.peers {
+            match fetch_members(peer, tls.as_ref()).await {
+                Ok((cluster, _)) => {
+                    let urls = cluster.members.into_iter().flat_map(|member| member.client_ur_ls);
+                    let urls: Vec<String> = urls.collect();
+                    if !urls.is_empty() {
+                        return Ok(urls);
+                    }
+                }
+                Err(why) if !is_told => {
+                    tracing::warn!("{peer} does not say who the members are: {why}");
+                }
+                Err(_) => {}
+            }
+        }
+        is_told = true;
+        sleep(PAUSE).await;
+    }
+}

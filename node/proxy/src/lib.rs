@@ -1,0 +1,86 @@
+//! What stands between clients and a cluster: `quorate gateway` and `quorate grpc-proxy`.
+//!
+//! ```text
+//!   gateway start      connections, as they are, to members that work        tcp.rs
+//!   grpc-proxy start   calls, of which many are joined or answered here      grpc/
+//!   --proxy on         the same, for command lines of old guides             legacy.rs
+//! ```
+//! Flags, outputs and exit codes are those of etcd's programs of that name.
+//!
+//! Not here: every decision (core's `proxy/`).
+
+#![warn(clippy::print_stderr, reason = "it can panic: use `to_stderr!`")]
+
+mod clock;
+mod discovery;
+mod flags;
+mod grpc;
+pub mod legacy;
+mod tcp;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::{CommandFactory, Parser};
+use quorate_common::logging::{self, LogConfig, Output};
+use quorate_common::to_stderr;
+use tracing_subscriber::filter::LevelFilter;
+
+use self::flags::{GatewayCommand, GatewayLine, GrpcProxyCommand, GrpcProxyLine};
+
+/// Runs `quorate gateway` with the arguments after those two words.
+pub fn gateway(arguments: &[OsString]) -> ExitCode {
+    match parsed::<GatewayLine>("quorate gateway", arguments) {
+        Ok(GatewayLine { command: Some(GatewayCommand::Start(flags)) }) => {
+            finish(log_from(LevelFilter::INFO).and_then(|()| tcp::run(&flags)))
+        }
+        Ok(GatewayLine { command: None }) => help::<GatewayLine>("quorate gateway"),
+        Err(code) => code,
+    }
+}
+
+/// Runs `quorate grpc-proxy` with the arguments after those two words.
+pub fn grpc_proxy(arguments: &[OsString]) -> ExitCode {
+    match parsed::<GrpcProxyLine>("quorate grpc-proxy", arguments) {
+        Ok(GrpcProxyLine { command: Some(GrpcProxyCommand::Start(flags)) }) => {
+            let started = log_from(flags.log_level()).and_then(|()| flags.check());
+            finish(started.and_then(grpc::run))
+        }
+        Ok(GrpcProxyLine { command: None }) => help::<GrpcProxyLine>("quorate grpc-proxy"),
+        Err(code) => code,
+    }
+}
+
+/// Reads a command line, or says what is wrong with it.
+fn parsed<Line: Parser>(program: &str, arguments: &[OsString]) -> Result<Line, ExitCode> {
+    let words = std::iter::once(OsString::from(program)).chain(arguments.iter().cloned());
+    Line::try_parse_from(words).map_err(|error| {
+        if error.use_stderr() {
+            to_stderr!("{}", error.to_string().trim_end());
+            return ExitCode::FAILURE;
+        }
+        // It is no error if stdout is closed.
+        let _ = error.print();
+        ExitCode::SUCCESS
+    })
+}
+
+fn help<Line: CommandFactory>(program: &'static str) -> ExitCode {
+    print!("{}", Line::command().bin_name(program).render_help());
+    ExitCode::SUCCESS
+}
+
+fn finish(served: Result<(), String>) -> ExitCode {
+    match served {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(why) => {
+            logging::say_why(why);
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn log_from(level: LevelFilter) -> Result<(), String> {
+    let outputs = vec![Output::Stderr];
+    logging::start(&LogConfig { level, format: None, outputs, rotation: None })
+}

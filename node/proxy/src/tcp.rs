@@ -1,0 +1,185 @@
+//! The gateway: bytes of clients' connections go to a member and back, whatever they are.
+//!
+//! ```text
+//!   client ---> accept ---> connect: a failed, b failed, c works ---> bytes both ways
+//!                              |                                      until both are done
+//!                              +--> failed ones are tried again in the background
+//! ```
+//! TLS goes through it untouched: members see the certificates of clients, and clients theirs.
+//!
+//! Not here: which member is next (core's `Endpoints`).
+
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_common::net::listener::KEEPALIVE;
+use quorate_common::runtime::{runtime, wait_for_signal};
+use quorate_common::{descriptors, systemd};
+use quorate_core::proxy::{Endpoint, Endpoints};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{interval, sleep, timeout};
+
+use crate::clock::{Clock, ticks};
+use crate::discovery;
+use crate::flags::GatewayFlags;
+
+/// How long a member may take to accept a connection.
+const DIAL: Duration = Duration::from_secs(5);
+/// The pause between two tries if the flag says 0, as in etcd.
+const USUAL_PAUSE: Duration = Duration::from_secs(5 * 60);
+/// The longest time between two looks at whose pause is over.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// What all connections share.
+struct Gateway {
+    endpoints: Mutex<Endpoints>,
+    clock: Clock,
+    pause: Duration,
+}
+
+/// Runs until a signal comes.
+pub fn run(flags: &GatewayFlags) -> Result<(), String> {
+    let own = resolve(&flags.listen_addr, "--listen-addr")?;
+    let found = discovery::find(&flags.discovery, flags.trusted_ca_file.clone())?;
+    let given = || flags.endpoints.iter().map(|address| Endpoint::new(address)).collect();
+    let mut endpoints: Vec<Endpoint> = found.unwrap_or_else(given);
+    for endpoint in &mut endpoints {
+        endpoint.address = Arc::from(without_scheme(&endpoint.address));
+        let address = &endpoint.address;
+        if resolve(address, "--endpoints")?.iter().any(|found| own.contains(found)) {
+            return Err(format!(
+                "--endpoints: {address} is where the gateway itself listens; name the members"
+            ));
+        }
+    }
+    descriptors::raise()?;
+    let pause = if flags.retry_delay.is_zero() { USUAL_PAUSE } else { flags.retry_delay };
+    let addresses: Vec<String> = endpoints.iter().map(|it| it.address.to_string()).collect();
+    let endpoints = Endpoints::new(endpoints, ticks(pause), u64::from(std::process::id()));
+    let gateway = Gateway { endpoints: Mutex::new(endpoints), clock: Clock::start(), pause };
+    let runtime = runtime("gateway", 2)?;
+    let served = runtime.block_on(serve(Arc::new(gateway), own, &addresses.join(",")));
+    // Connections that are open end with the process.
+    runtime.shutdown_background();
+    served
+}
+
+async fn serve(gateway: Arc<Gateway>, own: Vec<SocketAddr>, shown: &str) -> Result<(), String> {
+    let listener = TcpListener::bind(&own[..]).await;
+    let listener =
+        listener.map_err(|error| format!("--listen-addr: cannot listen on {}: {error}", own[0]))?;
+    tracing::info!(endpoints = shown, "ready to proxy client requests");
+    systemd::notify(systemd::READY);
+    tokio::spawn(systemd::watchdog());
+    tokio::spawn(Arc::clone(&gateway).try_failed());
+    tokio::select! {
+        signal = wait_for_signal() => tracing::info!("stopping after {}", signal?),
+        () = accept(&listener, &gateway) => {}
+    }
+    systemd::notify(systemd::STOPPING);
+    Ok(())
+}
+
+async fn accept(listener: &TcpListener, gateway: &Arc<Gateway>) {
+    loop {
+        match listener.accept().await {
+            Ok((client, _)) => drop(tokio::spawn(Arc::clone(gateway).forward(client))),
+            Err(error) => {
+                // The next attempt is likely to fail as well: without a pause this would be a busy
+                // loop.
+                tracing::warn!("cannot accept a connection: {error}");
+                sleep(Duration::from_millis(50)).await;
+            }
+        }
+    }
+}
+
+impl Gateway {
+    async fn forward(self: Arc<Self>, mut client: TcpStream) {
+        // A client for whom there is no member finds a closed connection.
+        let Some(mut member) = self.connect().await else { return };
+        for stream in [&client, &member] {
+            let _ = stream.set_nodelay(true);
+            let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
+            let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
+        }
+        if let Err(error) = copy_bidirectional(&mut client, &mut member).await {
+            tracing::debug!("a connection ended: {error}");
+        }
+    }
+
+    async fn connect(&self) -> Option<TcpStream> {
+        let mut tried = Vec::new();
+        loop {
+            let address = self.endpoints().next(&tried)?;
+            match dial(&address).await {
+                Ok(stream) => {
+                    self.worked(&address);
+                    return Some(stream);
+                }
+                Err(error) => {
+                    if self.endpoints().failed(&address, self.clock.now()) {
+                        let pause = self.pause;
+                        tracing::warn!(
+                            address = &*address,
+                            "deactivated endpoint; it is tried again in {pause:?}: {error}"
+                        );
+                    }
+                    tried.push(address);
+                }
+            }
+        }
+    }
+
+    /// Sees from time to time whether failed endpoints are back.
+    async fn try_failed(self: Arc<Self>) {
+        let mut clock = interval(self.pause.min(LOOK));
+        loop {
+            clock.tick().await;
+            let due = self.endpoints().due(self.clock.now());
+            for address in due {
+                let gateway = Arc::clone(&self);
+                tokio::spawn(async move {
+                    match dial(&address).await {
+                        Ok(_) => gateway.worked(&address),
+                        Err(error) => tracing::debug!("{address} is still not there: {error}"),
+                    }
+                });
+            }
+        }
+    }
+
+    fn worked(&self, address: &str) {
+        if self.endpoints().worked(address) {
+            tracing::info!(address, "activated");
+        }
+    }
+
+    fn endpoints(&self) -> MutexGuard<'_, Endpoints> {
+        self.endpoints.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn dial(address: &str) -> io::Result<TcpStream> {
+    timeout(DIAL, TcpStream::connect(address)).await?
+}
+
+fn resolve(address: &str, flag: &str) -> Result<Vec<SocketAddr>, String> {
+    let found = address.to_socket_addrs().map(Iterator::collect);
+    let found: Vec<SocketAddr> = found.map_err(|error| {
+        format!("{flag}: \"{address}\" is no address: {error}; write HOST:PORT")
+    })?;
+    if found.is_empty() {
+        return Err(format!("{flag}: \"{address}\" does not resolve"));
+    }
+    Ok(found)
+}
+
+fn without_scheme(text: &str) -> &str {
+    let address = text.split_once("://").map_or(text, |(_, address)| address);
+    address.trim_end_matches('/')
+}

@@ -1,0 +1,170 @@
+//! Who a client is: tokens, certificates and passwords, as core needs them.
+//!
+//! ```text
+//!   header `token`, `authorization`  --+
+//!   certificate of the connection    --+--> Credentials --> core's router
+//!   name and password  --passwords.rs--> a token: simple, or signed (jwt.rs)
+//! ```
+//! Not here: who may do what (core's `store/auth`), how long a simple token counts (core's
+//! `tokens`).
+
+mod jwt;
+mod passwords;
+
+use std::fmt::Write as _;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::rand;
+use http::{Extensions, HeaderMap};
+use quorate_common::clock::passed;
+use quorate_common::net::remote::Remote;
+use quorate_core::api::{Credentials, Login, Refusal, TokenId};
+use quorate_core::store::Store;
+use quorate_core::tokens::Tokens;
+use quorate_core::types::{ClusterId, Index, Ticks};
+
+pub use self::jwt::{Jwt, JwtOptions};
+pub use self::passwords::{PasswordCheck, Passwords};
+
+/// Letters in a simple token, before the dot and the index of its entry.
+const LETTERS: usize = 16;
+
+/// How users log in.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// How tokens are signed; none: they are simple ones.
+    pub jwt: Option<JwtOptions>,
+    /// How long a simple token counts after its last use.
+    pub ttl: Duration,
+    /// The work factor of bcrypt.
+    pub cost: u32,
+    /// Whether a client's certificate stands for a user.
+    pub takes_certificates: bool,
+}
+
+/// Recognises clients, and lets them log in.
+pub struct Authenticator {
+    jwt: Option<Jwt>,
+    tokens: Mutex<(Tokens, Instant)>,
+    /// Checks and hashes passwords.
+    pub passwords: Passwords,
+    /// Whether users are checked, as far as this member has applied.
+    enabled: AtomicBool,
+    takes_certificates: bool,
+}
+
+/// A simple token that a client will get when its log-in is applied.
+pub struct SimpleToken(String);
+
+impl Authenticator {
+    /// Reads the keys that the options name.
+    pub fn new(options: &Options, cluster: ClusterId) -> Result<Self, String> {
+        let ttl = u64::try_from(options.ttl.as_millis()).unwrap_or(u64::MAX / 2);
+        Ok(Self {
+            jwt: options.jwt.as_ref().map(|jwt| Jwt::new(jwt, cluster)).transpose()?,
+            tokens: Mutex::new((Tokens::new(Ticks::from_millis(ttl)), Instant::now())),
+            passwords: Passwords::new(options.cost),
+            enabled: AtomicBool::new(false),
+            takes_certificates: options.takes_certificates,
+        })
+    }
+
+    /// Notes whether the store says that users are checked.
+    pub fn note(&self, store: &Store) {
+        let is_enabled = store.auth().is_enabled();
+        let was_enabled = self.enabled.swap(is_enabled, Ordering::Relaxed);
+        if is_enabled && !was_enabled && self.jwt.is_none() {
+            tracing::warn!(
+                "simple token is not cryptographically signed: see --auth-token for signed ones"
+            );
+        }
+    }
+
+    /// Whether users are checked, as far as this member knows.
+    pub fn is_enabled(&self) -> bool {
+        self.enabled.load(Ordering::Relaxed)
+    }
+
+    /// Notes tokens that were given out.
+    pub fn learn(&self, log_ins: Vec<(TokenId, Login)>) {
+        if !log_ins.is_empty() {
+            self.with_tokens(|tokens| tokens.learn(log_ins));
+        }
+    }
+
+    /// The user who has this simple token.
+    pub fn find(&self, token: &TokenId) -> Option<Login> {
+        self.with_tokens(|tokens| tokens.find(token))
+    }
+
+    /// What a request shows about its client. A token comes before a certificate.
+    pub fn credentials(&self, headers: &HeaderMap, extensions: &Extensions) -> Credentials {
+        if let Some(token) = headers.get("token").or_else(|| headers.get("authorization")) {
+            let token = token.to_str().unwrap_or_default();
+            return self.read(token.strip_prefix("Bearer ").unwrap_or(token));
+        }
+        let remote = extensions.get::<Arc<Remote>>().filter(|_| self.takes_certificates);
+        let name = remote.and_then(|remote| remote.certificate.clone());
+        name.map_or(Credentials::None, Credentials::Certificate)
+    }
+
+    /// A token for a new log-in, and its hash; none if tokens are signed.
+    pub fn new_token(&self) -> Result<Option<(SimpleToken, TokenId)>, String> {
+        if self.jwt.is_some() {
+            return Ok(None);
+        }
+        let mut letters = String::with_capacity(LETTERS);
+        while letters.len() < LETTERS {
+            let mut bytes = [0; LETTERS];
+            rand::fill(&mut bytes).map_err(|_| "the system gives no random numbers".to_owned())?;
+            // Each letter is as likely as any other: 208 is four times 52.
+            let fair = bytes.into_iter().filter(|byte| *byte < 208).map(|byte| byte % 52);
+            let letter = |at| char::from(if at < 26 { b'a' + at } else { b'A' + at - 26 });
+            letters.extend(fair.take(LETTERS - letters.len()).map(letter));
+        }
+        let id = id_of(&letters);
+        Ok(Some((SimpleToken(letters), id)))
+    }
+
+    /// A signed token for a user who has logged in.
+    pub fn sign(&self, login: &Login) -> Result<String, Refusal> {
+        self.jwt.as_ref().and_then(|jwt| jwt.sign(login)).ok_or(Refusal::VerifyOnly)
+    }
+
+    fn read(&self, token: &str) -> Credentials {
+        if let Some(jwt) = &self.jwt {
+            return jwt.verify(token).map_or(Credentials::Invalid, Credentials::Signed);
+        }
+        match token.split_once('.') {
+            Some((letters, index)) if letters.len() == LETTERS && index.parse::<u64>().is_ok() => {
+                Credentials::Token(id_of(letters))
+            }
+            _ => Credentials::Invalid,
+        }
+    }
+
+    fn with_tokens<T>(&self, work: impl FnOnce(&mut Tokens) -> T) -> T {
+        let mut guard = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        let (tokens, clock) = &mut *guard;
+        tokens.tick(passed(clock));
+        work(tokens)
+    }
+}
+
+impl SimpleToken {
+    /// As the client gets it, with the index of the entry of its log-in.
+    pub fn text(mut self, index: Index) -> String {
+        // Writing to a string does not fail.
+        let _ = write!(self.0, ".{index}");
+        self.0
+    }
+}
+
+fn id_of(letters: &str) -> TokenId {
+    let mut id = [0; 32];
+    id.copy_from_slice(digest(&SHA256, letters.as_bytes()).as_ref());
+    TokenId(id)
+}

@@ -1,0 +1,208 @@
+//! Checks and hashes passwords, on threads of their own and in the order that core decides.
+//!
+//! Not here: the order, and who waits after a wrong password (core's `LogIns`).
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use quorate_common::clock::{TICK, passed};
+use quorate_common::logging::throttle::Throttle;
+use quorate_core::actors::{Attempt, LogIns, Source};
+use quorate_core::api::Unavailable;
+use quorate_core::store::PasswordHash;
+use tokio::sync::oneshot;
+use tonic::Status;
+use tracing::field::display;
+
+/// The longest password that bcrypt can tell from a longer one.
+const LONGEST: usize = 72;
+
+/// The queue of log-ins.
+#[derive(Clone)]
+pub struct Passwords(Arc<Shared>);
+
+struct Shared {
+    queue: Mutex<Queue>,
+    cost: u32,
+    /// The lines about wrong passwords.
+    wrong: Throttle,
+}
+
+struct Queue {
+    order: LogIns,
+    clock: Instant,
+    turns: BTreeMap<Attempt, oneshot::Sender<()>>,
+    last: u64,
+    /// When somebody will look whether a pause has ended.
+    timer: Option<Instant>,
+}
+
+/// A password that a client has sent.
+pub struct PasswordCheck {
+    /// Where the client is.
+    pub from: Option<IpAddr>,
+    /// The name of the user.
+    pub user: String,
+    /// The password.
+    pub password: String,
+}
+
+/// An attempt that waits for its turn. Dropped, it waits no longer, and passes on a turn that it has not used.
+struct Turn<'a> {
+    passwords: &'a Passwords,
+    attempt: Attempt,
+    is_used: bool,
+}
+
+impl Passwords {
+    /// With this work factor for new hashes.
+    pub fn new(cost: u32) -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let queue = Queue {
+            order: LogIns::new(cores / 2),
+            clock: Instant::now(),
+            turns: BTreeMap::new(),
+            last: 0,
+            timer: None,
+        };
+        Self(Arc::new(Shared { queue: Mutex::new(queue), cost, wrong: Throttle::default() }))
+    }
+
+    /// The hash of a new password.
+    pub async fn hash(&self, password: String) -> Result<String, Status> {
+        if password.len() > LONGEST {
+            return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
+        }
+        let cost = self.0.cost;
+        let hash = tokio::task::spawn_blocking(move || bcrypt::hash(password, cost)).await;
+        let hash = hash.map_err(|error| Status::unavailable(error.to_string()))?;
+        hash.map_err(|error| Status::invalid_argument(format!("not a password: {error}")))
+    }
+
+    /// Whether a password has this hash. Without one it takes as long, and the answer is no.
+    pub async fn check(
+        &self,
+        check: &PasswordCheck,
+        hash: Option<&PasswordHash>,
+    ) -> Result<bool, Unavailable> {
+        let (mut turn, begin) = self.enter(check)?;
+        self.begin_due();
+        begin.await.map_err(|_| Unavailable::Stopped)?;
+        let hash = hash.filter(|hash| !hash.0.is_empty());
+        // The name of nobody may be a password in the wrong field.
+        let (user, from) = (hash.map(|_| check.user.clone()), check.from.map(display));
+        let hash = hash.and_then(|hash| String::from_utf8(hash.0.to_vec()).ok());
+        let (password, cost) = (check.password.clone(), self.0.cost);
+        let passwords = self.clone();
+        let attempt = turn.attempt;
+        turn.is_used = true;
+        // It goes on when the client has gone: so a wrong password counts in any case.
+        let checked = tokio::task::spawn_blocking(move || {
+            let right = match hash {
+                Some(hash) => bcrypt::verify(password, &hash).unwrap_or(false),
+                None => bcrypt::hash(password, cost).is_err(),
+            };
+            if !right && let Some(others) = passwords.0.wrong.line() {
+                tracing::warn!(user, from, "invalid password{others}");
+            }
+            passwords.with(|queue| queue.order.finish(attempt, right));
+            passwords.begin_due();
+            right
+        });
+        checked.await.map_err(|_| Unavailable::Stopped)
+    }
+
+    fn enter(
+        &self,
+        check: &PasswordCheck,
+    ) -> Result<(Turn<'_>, oneshot::Receiver<()>), Unavailable> {
+        let (sender, begin) = oneshot::channel();
+        let attempt = self.with(|queue| {
+            queue.last += 1;
+            let attempt = Attempt(queue.last);
+            let arrived = queue.order.arrive(attempt, source(check.from), &check.user);
+            arrived.map_err(|_| Unavailable::TooManyRequests)?;
+            queue.turns.insert(attempt, sender);
+            Ok(attempt)
+        })?;
+        Ok((Turn { passwords: self, attempt, is_used: false }, begin))
+    }
+
+    /// Lets those begin whose turn it is, and comes back when a pause ends.
+    fn begin_due(&self) {
+        let due = self.with(|queue| {
+            while let Some(attempt) = queue.order.begin() {
+                let begun = queue.turns.remove(&attempt).map(|turn| turn.send(()));
+                if !matches!(begun, Some(Ok(()))) {
+                    queue.order.skip(attempt); // The client has gone in the meantime.
+                }
+            }
+            let rest = u32::try_from(queue.order.rest()?.0 + 1).unwrap_or(u32::MAX);
+            let due = Instant::now() + TICK * rest;
+            let is_sooner = queue.timer.is_none_or(|timer| due < timer);
+            is_sooner.then(|| *queue.timer.insert(due))
+        });
+        if let Some(due) = due {
+            let passwords = self.clone();
+            tokio::spawn(async move {
+                tokio::time::sleep_until(due.into()).await;
+                passwords.with(|queue| queue.timer.take_if(|timer| *timer <= due));
+                passwords.begin_due();
+            });
+        }
+    }
+
+    fn with<T>(&self, work: impl FnOnce(&mut Queue) -> T) -> T {
+        let mut queue = self.0.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let ticks = passed(&mut queue.clock);
+        queue.order.tick(ticks);
+        work(&mut queue)
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        if self.is_used {
+            return;
+        }
+        self.passwords.with(|queue| {
+            queue.turns.remove(&self.attempt);
+            queue.order.leave(self.attempt);
+            queue.order.skip(self.attempt);
+        });
+        self.passwords.begin_due();
+    }
+}
+
+/// One address, or one network of IPv6: a client there can choose among its addresses.
+fn source(from: Option<IpAddr>) -> Source {
+    Source(match from.map(|from| from.to_canonical()) {
+        None => 0,
+        Some(IpAddr::V4(address)) => u64::from(address.to_bits()) + 1,
+        Some(IpAddr::V6(address)) => (address.to_bits() >> 64) as u64 | 1 << 63,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_client_that_goes_at_its_turn_passes_it_on() {
+        let passwords = Passwords::new(4);
+        let hash = PasswordHash(passwords.hash("right".to_owned()).await.unwrap().into());
+        let asked = PasswordCheck { from: None, user: "ann".into(), password: "right".into() };
+        let (first, _begin) = passwords.enter(&asked).unwrap();
+        passwords.begin_due();
+        let mut second = Box::pin(passwords.check(&asked, Some(&hash)));
+        assert_eq!(second.as_mut().now_or_never(), None);
+        drop(first);
+        assert_eq!(tokio::time::timeout(Duration::from_secs(60), second).await, Ok(Ok(true)));
+    }
+}

@@ -1,0 +1,267 @@
+//! Compares fjall's tables, and the lists of them, with their checksums before fjall opens them.
+//!
+//! ```text
+//!   store/version                  the format
+//!         keyspaces/1/current      which list counts, and its checksum
+//!                     v7           the list: which tables there are, and their checksums
+//!                     tables/12    rows in order
+//! ```
+//! fjall trusts a damaged list: it removes every table that is not on it. And if it cannot read a
+//! table, its error does not say which one. An error from here names the file, so that it can be
+//! restored.
+//!
+//! Not here: the journals (`journal.rs`).
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use quorate_common::fs::{remove_all_if_there, remove_if_there, sync_directory};
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
+
+use super::error::StorageError;
+use super::reader::TableReader;
+use super::{KEYSPACE, journal, stray};
+
+const VERSION: &str = "version";
+pub const KEYSPACES: &str = "keyspaces";
+/// The name of `keyspaces` while it is being removed.
+const TRASH: &str = "keyspaces.removing";
+const CURRENT: &str = "current";
+pub const TABLES: &str = "tables";
+/// The keyspace in which fjall records the names and IDs of the others.
+pub const CATALOG: u64 = 0;
+
+/// The content of the file `version`.
+const FORMAT: [u8; 4] = *b"FJL\x03";
+/// The only kind of checksum that there is.
+const XXH3: u8 = 0;
+
+/// A table as the manifest lists it.
+pub struct ListedTable {
+    number: u64,
+    pub checksum: u128,
+    /// Added to the sequence number of every row.
+    pub sequence_offset: u64,
+}
+
+impl ListedTable {
+    /// Its file below the directory of its keyspace.
+    pub fn path(&self, keyspace: &Path) -> PathBuf {
+        keyspace.join(TABLES).join(self.number.to_string())
+    }
+}
+
+/// Tables with disjoint key ranges, in key order.
+pub type Run = Vec<ListedTable>;
+
+/// The result of [`check`].
+pub enum Checked {
+    /// This file or directory is missing: a crash interrupted the creation of the backend, or its
+    /// data is lost.
+    Missing(PathBuf),
+    /// fjall has not created our keyspace yet.
+    Empty,
+    /// Our keyspace, with all checksums verified.
+    Keyspace { id: u64, directory: PathBuf, runs: Vec<Run> },
+}
+
+/// Verifies the checksums of the manifests and tables in use, and ignores all other files.
+pub fn check(store: &Path) -> Result<Checked, StorageError> {
+    let keyspaces = store.join(KEYSPACES);
+    if !exists(&keyspaces)? || list(&keyspaces)?.is_empty() {
+        return Ok(Checked::Missing(keyspaces));
+    }
+    check_format(&store.join(VERSION))?;
+    let catalog = check_keyspace(&keyspaces, CATALOG)?;
+    let Checked::Keyspace { directory, runs, .. } = &catalog else { return Ok(catalog) };
+    // The catalog maps `n` and a big-endian ID to the name of a keyspace.
+    for row in TableReader::open(directory, runs)?.range(b"n", b"o") {
+        let (key, name) = row?;
+        if let Some(id) = key.last_chunk().filter(|_| *name == *KEYSPACE.as_bytes()) {
+            return check_keyspace(&keyspaces, u64::from_be_bytes(*id));
+        }
+    }
+    Ok(Checked::Empty)
+}
+
+/// Whether a directory contains any part of a backend, rather than nothing or only stray files.
+pub fn has_backend(store: &Path) -> io::Result<bool> {
+    let has = |name| store.join(name).try_exists();
+    Ok(has(VERSION)? || has(KEYSPACES)? || store.exists() && !journal::list(store)?.is_empty())
+}
+
+/// Removes the rest of a store that holds nothing. fjall creates a new one only where there is no
+/// file.
+pub fn clear(store: &Path) -> io::Result<()> {
+    stray::move_aside(store, None)?;
+    remove_tables(store)?;
+    let mut files = journal::list(store)?.into_iter().chain([store.join(VERSION)]);
+    files.try_for_each(|file| remove_if_there(&file))
+}
+
+/// Removes all tables, after one rename: a crash never leaves a store with some of them.
+pub fn remove_tables(store: &Path) -> io::Result<()> {
+    let (keyspaces, trash) = (store.join(KEYSPACES), store.join(TRASH));
+    remove_leftovers(store);
+    if keyspaces.exists() {
+        fs::rename(keyspaces, &trash)?;
+    }
+    remove_all_if_there(&trash)
+}
+
+/// Removes the temporary directories of a killed process. Earlier releases used `store.check`, which
+/// belongs to root if `utl` created it.
+pub fn remove_leftovers(store: &Path) {
+    for directory in [store.join(TRASH), store.with_extension("check")] {
+        if let Err(error) = remove_all_if_there(&directory) {
+            tracing::warn!("cannot remove the unused {}: {error}", directory.display());
+        }
+    }
+}
+
+fn check_format(version: &Path) -> Result<(), StorageError> {
+    let (named, what) = (read(version)?, "it does not name the format that this release reads");
+    if named.starts_with(&FORMAT[..3]) && named.get(3) > FORMAT.last() {
+        // Not damage: a later release may have written all of it.
+        return Err(StorageError::Failed(format!("{}: {what}", version.display())));
+    }
+    if named == FORMAT { Ok(()) } else { Err(damaged(version, what)) }
+}
+
+/// Removes the tables that are on no list, as fjall does when it opens the store. A merge that fails leaves them.
+pub fn remove_unlisted(store: &Path) -> Result<(), StorageError> {
+    let Checked::Keyspace { directory, runs, .. } = check(store)? else { return Ok(()) };
+    sync_directory(&directory)?; // An earlier list may name them, and must not come back.
+    let listed: BTreeSet<_> = runs.iter().flatten().map(|table| table.path(&directory)).collect();
+    let mut unlisted = table_files(&directory)?.into_iter().filter(|file| !listed.contains(file));
+    Ok(unlisted.try_for_each(fs::remove_file)?)
+}
+
+/// The file with the list that counts.
+fn current_list(keyspace: &Path) -> Result<PathBuf, StorageError> {
+    let current = &keyspace.join(CURRENT);
+    let named = read(current)?;
+    let parts = named.split_first_chunk::<8>();
+    let parts = parts.and_then(|(number, rest)| Some((number, rest.split_first_chunk::<16>()?)));
+    let Some((number, (sum, [XXH3]))) = parts else {
+        return Err(damaged(current, "it does not name a list of tables"));
+    };
+    let list_file = keyspace.join(format!("v{}", u64::from_le_bytes(*number)));
+    if !exists(&list_file)? {
+        let what = format!("it is missing, and {} names it", current.display());
+        return Err(damaged(&list_file, &what));
+    }
+    if xxh3_128(&read(&list_file)?) != u128::from_le_bytes(*sum) {
+        let what = format!("it does not match its checksum in {}", current.display());
+        return Err(damaged(&list_file, &what));
+    }
+    Ok(list_file)
+}
+
+fn check_keyspace(keyspaces: &Path, id: u64) -> Result<Checked, StorageError> {
+    let directory = keyspaces.join(id.to_string());
+    let current = directory.join(CURRENT);
+    if !exists(&current)? && table_files(&directory)?.is_empty() {
+        return Ok(Checked::Missing(current));
+    }
+    let list_file = current_list(&directory)?;
+    let runs = listed(&list_file)?;
+    for table in runs.iter().flatten() {
+        let file = table.path(&directory);
+        if checksum(&file).map_err(|error| failed(&file, &error))? != table.checksum {
+            let what = format!("it does not match its checksum in {}", list_file.display());
+            return Err(damaged(&file, &what));
+        }
+    }
+    Ok(Checked::Keyspace { id, directory, runs })
+}
+
+/// The table files of a keyspace, listed in its manifest or not.
+fn table_files(keyspace: &Path) -> Result<Vec<PathBuf>, StorageError> {
+    let tables = keyspace.join(TABLES);
+    let mut files = if exists(&tables)? { list(&tables)? } else { Vec::new() };
+    let number = |file: &Path| parse_number(file.file_name()?.to_str()?);
+    files.retain(|file| number(file).is_some() && !file.is_dir());
+    Ok(files)
+}
+
+/// Reads a manifest.
+fn listed(list: &Path) -> Result<Vec<Run>, StorageError> {
+    let malformed = || damaged(list, "it holds no list of tables that this release reads");
+    let archive = sfa::Reader::new(list).map_err(|_| malformed())?;
+    let section = archive.toc().section(TABLES.as_bytes()).ok_or_else(malformed)?;
+    let mut bytes = Vec::new();
+    section.buf_reader(list)?.read_to_end(&mut bytes)?;
+    read_list(&mut &bytes[..]).ok_or_else(malformed)
+}
+
+/// Levels of runs of tables.
+pub(super) fn read_list(rest: &mut &[u8]) -> Option<Vec<Run>> {
+    let mut runs = Vec::new();
+    for _level in 0..take::<1>(rest)?[0] {
+        for _run in 0..take::<1>(rest)?[0] {
+            let mut run = Run::new();
+            for _table in 0..u32::from_le_bytes(take(rest)?) {
+                let number = u64::from_le_bytes(take(rest)?);
+                let [XXH3] = take(rest)? else { return None };
+                let checksum = u128::from_le_bytes(take(rest)?);
+                let sequence_offset = u64::from_le_bytes(take(rest)?);
+                run.push(ListedTable { number, checksum, sequence_offset });
+            }
+            runs.push(run);
+        }
+    }
+    Some(runs)
+}
+
+fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
+    let (taken, left) = rest.split_first_chunk()?;
+    *rest = left;
+    Some(*taken)
+}
+
+fn checksum(path: &Path) -> io::Result<u128> {
+    let (mut file, mut sum, mut block) = (File::open(path)?, Xxh3::new(), vec![0; 1 << 20]);
+    loop {
+        match file.read(&mut block)? {
+            0 => return Ok(sum.digest128()),
+            read => sum.update(&block[..read]),
+        }
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, StorageError> {
+    fs::read(path).map_err(|error| failed(path, &error))
+}
+
+fn list(directory: &Path) -> Result<Vec<PathBuf>, StorageError> {
+    let entries = fs::read_dir(directory).map_err(|error| failed(directory, &error))?;
+    Ok(entries.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?)
+}
+
+/// Unlike `Path::exists`, does not mistake an inaccessible file for a lost one.
+fn exists(path: &Path) -> Result<bool, StorageError> {
+    path.try_exists().map_err(|error| failed(path, &error))
+}
+
+/// Parses a number as fjall writes it in file names: without a sign or leading zeros.
+pub fn parse_number(digits: &str) -> Option<u64> {
+    digits.parse().ok().filter(|number: &u64| number.to_string() == digits)
+}
+
+fn failed(path: &Path, error: &io::Error) -> StorageError {
+    match error.kind() {
+        io::ErrorKind::NotFound => damaged(path, "it is missing"),
+        io::ErrorKind::PermissionDenied => StorageError::Failed(format!(
+            "{}: {error}; the whole data directory must belong to the member's user (chown -R)",
+            path.display()
+        )),
+        _ => StorageError::Failed(format!("{}: {error}", path.display())),
+    }
+}
+
+fn damaged(file: &Path, what: &str) -> StorageError {
+    StorageError::damage(format!("{}: {what}", file.display()))
+}

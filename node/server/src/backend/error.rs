@@ -1,0 +1,90 @@
+//! Errors of the key space's files: damaged data, or a system that refuses something.
+//!
+//! The two are told apart because an operator who reads "damaged" may throw the data away. A full
+//! disk, a missing right or a failing device is no reason to do so.
+
+use std::path::Path;
+use std::{fmt, fs, io};
+
+use quorate_common::logging::die;
+use quorate_core::store::Damage;
+
+/// Why the key space cannot be used.
+#[derive(Debug)]
+pub enum StorageError {
+    /// Files hold what was never written to them, or lack what was.
+    Damage(String),
+    /// The system refused something, or the storage engine stopped because of that.
+    Failed(String),
+}
+
+impl StorageError {
+    /// Damage, with its description.
+    pub fn damage(what: impl fmt::Display) -> Self {
+        Self::Damage(what.to_string())
+    }
+}
+
+impl From<io::Error> for StorageError {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            // So fjall reports a file that is too short, or missing.
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData | io::ErrorKind::NotFound => {
+                Self::Damage(error.to_string())
+            }
+            _ => Self::Failed(error.to_string()),
+        }
+    }
+}
+
+impl From<fjall::Error> for StorageError {
+    fn from(error: fjall::Error) -> Self {
+        match error {
+            fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => {
+                error.into()
+            }
+            fjall::Error::Poisoned => Self::Failed("the storage engine stopped".to_owned()),
+            fjall::Error::Locked => Self::Failed("another process uses it".to_owned()),
+            other => Self::Damage(other.to_string()),
+        }
+    }
+}
+
+impl From<Damage> for StorageError {
+    fn from(damage: Damage) -> Self {
+        Self::damage(damage)
+    }
+}
+
+impl fmt::Display for StorageError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Damage(what) | Self::Failed(what) => f.write_str(what),
+        }
+    }
+}
+
+/// A disk without room for so many bytes counts as full.
+const PROBE: usize = 1 << 20;
+
+/// Ends the process, because the durable copy cannot be written.
+pub fn give_up(path: &Path, error: &StorageError) -> ! {
+    // If its worker has ended, fjall does not tell why: a full disk is found by writing to it.
+    let error = error.to_string();
+    let reason = probe(path).err().map(|error| error.to_string());
+    let reason = reason.filter(|reason| !error.contains(reason.as_str()));
+    let full = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
+    die(format_args!(
+        "cannot write the key space in {}: {error}{full}; this member stops before its copy goes \
+         wrong; what it has promised is in the log, and it can start again once the disk is well",
+        path.display()
+    ))
+}
+
+/// Writes a file and removes it, to see whether the disk is full.
+fn probe(path: &Path) -> io::Result<()> {
+    let probe = path.with_extension("probe");
+    let written = fs::write(&probe, vec![1; PROBE]);
+    let removed = fs::remove_file(&probe);
+    written.and(removed)
+}

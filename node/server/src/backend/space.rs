@@ -1,0 +1,197 @@
+//! How much room the member's store takes, and has left.
+//!
+//! Clients' commands are compared with what is noted here, so that a put does not wait for the store's
+//! lock. It is noted anew whenever something may have changed: entries were applied, history was
+//! removed, tables were written or merged, or a second has passed.
+//!
+//! Not here: what follows from it (core's `router/room.rs` and `actors/reclaim.rs`).
+
+mod disks;
+
+use std::ops::Deref;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_core::actors::Sizes;
+use quorate_core::api::etcdserverpb::AlarmMember;
+use quorate_core::router::Room;
+use quorate_core::snap::{SnapshotRoom, room_for_tables};
+use quorate_core::store::{Store, alarm_name};
+use quorate_core::types::NodeId;
+use tokio::sync::watch;
+
+use self::disks::{Disks, Look};
+use super::{StorageError, Tables};
+use crate::allocator;
+use crate::metrics::Metrics;
+
+pub use self::disks::{Directories, measure};
+
+/// After so long the disks are looked at again, if something was written.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// The room of one member.
+pub struct Space {
+    member: NodeId,
+    quota: Option<u64>,
+    tables: Tables,
+    /// Their bytes at the last look.
+    files: AtomicU64,
+    disks: Disks,
+    room: Mutex<Room>,
+    /// How many defragmentations are under way.
+    pub defragmenting: watch::Sender<u64>,
+    /// Whether clients are told to go elsewhere meanwhile.
+    pub stops_for_defragmentation: bool,
+}
+
+impl Space {
+    /// That of a member which has just read its store, and writes into these directories.
+    pub fn new(
+        member: NodeId,
+        quota: Option<u64>,
+        stops_for_defragmentation: bool,
+        tables: Tables,
+        store: &Store,
+        directories: Directories,
+    ) -> Self {
+        allocator::choose_pages(store.size_in_use());
+        let disks = Disks::new(directories, &tables);
+        let (room, files) = (Mutex::new(Room::ENDLESS), AtomicU64::new(tables.bytes()));
+        let space = Self {
+            member,
+            quota,
+            tables,
+            files,
+            disks,
+            room,
+            defragmenting: watch::Sender::new(0),
+            stops_for_defragmentation,
+        };
+        space.note(store);
+        space
+    }
+
+    /// The quota in bytes, as etcd shows it; below 0: there is none.
+    pub fn quota(&self) -> i64 {
+        self.quota.map_or(-1, |quota| i64::try_from(quota).unwrap_or(i64::MAX))
+    }
+
+    /// Bytes that the key space takes: those of its tables, or of the records if these are more,
+    /// because tables are written late.
+    pub fn size(&self, store: &Store) -> u64 {
+        self.files.load(Ordering::Relaxed).max(store.size_in_use())
+    }
+
+    /// The room for what clients write.
+    pub fn room(&self) -> Room {
+        *self.lock()
+    }
+
+    /// The free bytes of the fullest disk that the member writes to, at the last look.
+    pub fn free_on_disk(&self) -> u64 {
+        let Look { data, log, .. } = self.disks.look(&self.tables, LOOK);
+        data.free.min(log.free)
+    }
+
+    /// What there is for a snapshot at this moment.
+    pub fn room_for_snapshot(&self) -> SnapshotRoom {
+        SnapshotRoom { free: self.disks.free_for_data(), store: self.files.load(Ordering::Relaxed) }
+    }
+
+    /// Notes what is left now.
+    pub fn note(&self, store: &Store) {
+        let Look { data, log, .. } = self.disks.look(&self.tables, LOOK);
+        *self.lock() = Room::with_disks(self.quota, store, self.member, data, log);
+    }
+
+    /// The same after alarms were raised or disarmed: somebody may have made room on the disk.
+    pub fn note_alarms(&self, store: &Store) {
+        self.disks.look(&self.tables, Duration::ZERO);
+        self.note(store);
+    }
+
+    /// The same after tables were written. The store is locked last: to ask for their size may wait for a sync of fjall.
+    pub fn note_tables<S: Deref<Target = Store>>(&self, store: impl FnOnce() -> S) {
+        self.files.store(self.tables.bytes(), Ordering::Relaxed);
+        self.disks.look(&self.tables, Duration::ZERO);
+        let store = store();
+        self.note(&store);
+        allocator::choose_pages(store.size_in_use());
+    }
+
+    /// Gives room back to the file system, for a store of so many bytes.
+    pub fn defragment(&self, in_use: u64, metrics: &Metrics) -> Result<(), StorageError> {
+        // After a compaction one may run by itself. It takes room, and then gives more back.
+        self.tables.wait_for_merge();
+        let free = self.disks.look(&self.tables, Duration::ZERO).data.free;
+        check_room_for_merge(in_use.min(self.tables.bytes()), free)
+            .map_err(StorageError::Failed)?;
+        let begin = Instant::now();
+        self.defragmenting.send_modify(|count| *count += 1);
+        let merged = self.tables.merge();
+        self.defragmenting.send_modify(|count| *count -= 1);
+        let (before, after) = merged?;
+        metrics.disk.defragmentations.observe(begin.elapsed());
+        let seconds = begin.elapsed().as_secs_f32();
+        tracing::info!(before, after, seconds, "defragmented: bytes of the tables");
+        Ok(())
+    }
+
+    /// The same without being asked, if that is worth it for a store of so many bytes.
+    pub fn reclaim(&self, in_use: u64) -> Result<(), StorageError> {
+        let disk_left = self.disks.look(&self.tables, LOOK).data.usable();
+        let sizes = Sizes { in_use, files: self.tables.bytes(), quota: self.quota, disk_left };
+        if sizes.is_worth_merging() {
+            let begin = Instant::now();
+            let (before, after) = self.tables.merge()?;
+            let seconds = begin.elapsed().as_secs_f32();
+            tracing::info!(before, after, seconds, "gave back the room of compacted history");
+        }
+        Ok(())
+    }
+
+    /// Waits for a merge that runs, and refuses later ones.
+    pub fn close(&self) {
+        self.tables.close();
+    }
+
+    /// Whether clients should go to other members for now.
+    pub fn keeps_clients_away(&self) -> bool {
+        self.stops_for_defragmentation && *self.defragmenting.borrow() > 0
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Room> {
+        self.room.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Refuses a defragmentation of so many bytes of records that would fill the disk.
+pub fn check_room_for_merge(records: u64, free: u64) -> Result<(), String> {
+    let needed = room_for_tables(records);
+    if free >= needed {
+        return Ok(());
+    }
+    Err(format!(
+        "defragmentation needs {} MiB of free disk, and there are {}: delete keys and compact, or \
+         make room on the disk",
+        needed.div_ceil(1 << 20),
+        free >> 20
+    ))
+}
+
+/// Says in the log which alarms are raised now.
+pub fn log_alarms(alarms: &[AlarmMember]) {
+    if alarms.is_empty() {
+        tracing::info!("no alarm is raised any more");
+    }
+    for alarm in alarms {
+        let member = NodeId(alarm.member_id);
+        tracing::warn!(
+            %member,
+            alarm = alarm_name(alarm.alarm),
+            "an alarm is raised: clients cannot write until it is disarmed (docs/operations.md)"
+        );
+    }
+}

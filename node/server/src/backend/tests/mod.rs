@@ -1,0 +1,262 @@
+//! The real engine, killed and cut off from power, held against what the simulator assumes of it
+//! (`sim/src/durable_store.rs`): the copy comes back as it was after some batch. After a kill that is the
+//! last one, after a power cut none before the last sync, whichever of the pages that were not
+//! synced are lost.
+//!
+//! ```text
+//!   writer (a process of its own)   batches, syncs, snapshots, and a kill in the middle
+//!        |                                          |
+//!        v                                          v
+//!   store/, synced/ (the journal at its last sync) --lose pages--> Recovery --> equal to the model
+//! ```
+//! Entries follow from a seed, so every store that ever was can be made again.
+
+mod engine;
+mod foreign;
+pub mod writer;
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use quorate_core::random::Random;
+use quorate_core::store::{RefillStep, Row};
+use quorate_core::types::Index;
+use tempfile::TempDir;
+
+use self::writer::{Progress, Writer, store_at};
+use super::{Recovery, Storage, journal};
+
+const PAGE: usize = 4096;
+
+/// A directory for a test. What a crash takes is decided here and not by a disk, so none is waited
+/// for.
+pub fn scratch() -> TempDir {
+    let memory = Path::new("/dev/shm");
+    if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.unwrap()
+}
+
+/// Bytes up to the zeros at the end, which may be many.
+pub fn written(bytes: &[u8]) -> usize {
+    let Some(last) = bytes.chunks(PAGE).rposition(|page| page != &[0; PAGE][..page.len()]) else {
+        return 0;
+    };
+    let page = &bytes[last * PAGE..][..PAGE.min(bytes.len() - last * PAGE)];
+    last * PAGE + page.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1)
+}
+
+/// Every file with its content.
+pub fn files(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for entry in fs::read_dir(root).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            found.extend(files(&path));
+        } else {
+            found.insert(path.clone(), fs::read(path).unwrap());
+        }
+    }
+    found
+}
+
+/// Of the pages of the newest journal that were written since its last sync, some are lost.
+fn lose_pages(writer: &Writer, random: &mut Random) -> usize {
+    let path = journal::list(&writer.store()).unwrap().pop().unwrap();
+    let written = fs::read(&path).unwrap();
+    let synced = fs::read(writer.synced().join(path.file_name().unwrap())).unwrap_or_default();
+    let (mut left, mut end, mut lost) = (written.clone(), synced.len(), 0);
+    let rate = 1 + random.below(8);
+    for (at, page) in written.chunks(PAGE).enumerate().map(|(n, page)| (n * PAGE, page)) {
+        let mut before = [0; PAGE];
+        let known = synced.get(at..).unwrap_or_default();
+        let known = &known[..known.len().min(page.len())];
+        before[..known.len()].copy_from_slice(known);
+        let before = &before[..page.len()];
+        if before != page && random.below(8) < rate {
+            left[at..at + page.len()].copy_from_slice(before);
+            lost += 1;
+        } else if before != page {
+            end = end.max(at + page.len());
+        }
+    }
+    // A file may have grown on the disk before its pages came, or not at all.
+    if random.below(2) == 0 {
+        left.truncate(end.max(1));
+    }
+    fs::write(path, left).unwrap();
+    lost
+}
+
+/// What must hold after every crash.
+fn check(writer: &Writer, progress: Progress, power: bool) {
+    let what = || format!("{writer:?} {progress:?} power={power}");
+    let before = files(&writer.store());
+    let found =
+        Recovery::read(&writer.store()).unwrap_or_else(|error| panic!("{error}: {}", what()));
+    let position = found.position().unwrap_or_else(|error| panic!("{error}: {}", what()));
+    match position {
+        None => assert!(progress.refills || progress.oldest(power) == 0, "lost: {}", what()),
+        Some(position) => {
+            let Index(at) = position.index;
+            let span = progress.oldest(power)..=progress.newest;
+            assert!(span.contains(&at), "came back at {at}: {}", what());
+            let store = found.load().unwrap_or_else(|error| panic!("{error}: {}", what()));
+            assert_eq!(store.full_hash(), store_at(writer.seed, at).full_hash(), "{}", what());
+        }
+    }
+    drop(found);
+    assert_eq!(before, files(&writer.store()), "looking changed a file: {}", what());
+}
+
+#[test]
+fn a_crash_takes_the_newest_batches_and_nothing_synced() {
+    let (mut lost, mut lives) = (0, 0);
+    for seed in 0..10 {
+        let writer = Writer::new(seed);
+        let mut random = Random::new(seed);
+        for life in 0..5 {
+            let progress = writer.live(life);
+            let power = random.below(3) > 0;
+            lost += if power { lose_pages(&writer, &mut random) } else { 0 };
+            check(&writer, progress, power);
+            lives += usize::from(progress.newest > 0);
+        }
+    }
+    assert!(lost > 20 && lives > 20, "only {lost} pages were lost in {lives} lives");
+}
+
+/// A store at rest, whose newest journal has what no table has.
+fn at_rest() -> Writer {
+    let writer = Writer::new(100);
+    for life in 0.. {
+        writer.live(life);
+        if life >= 2 && ends_in_journal(&writer.store()) {
+            break;
+        }
+    }
+    writer
+}
+
+/// Whether the store ends earlier without its newest journal. The kill may have come when that had just begun,
+/// when all of it was in tables, or while a snapshot replaced everything.
+fn ends_in_journal(store: &Path) -> bool {
+    let end = || Recovery::read(store).and_then(|found| found.position()).unwrap();
+    let newest = journal::list(store).unwrap().pop().unwrap();
+    let mut first = [0];
+    let journal = File::options().read(true).write(true).open(newest).unwrap();
+    journal.read_exact_at(&mut first, 0).unwrap();
+    let whole = end();
+    journal.write_all_at(&[0], 0).unwrap();
+    let shorter = end();
+    journal.write_all_at(&first, 0).unwrap();
+    shorter.zip(whole).is_some_and(|(shorter, whole)| shorter.index < whole.index)
+}
+
+#[test]
+fn a_store_that_is_refused_is_left_as_it_is() {
+    let writer = at_rest();
+    let store = writer.store();
+    let whole = Recovery::read(&store).unwrap().load().unwrap();
+    let (mut refused, mut shorter) = (0, 0);
+    for (path, bytes) in files(&store) {
+        let used = written(&bytes);
+        for at in
+            [0, used / 3, used / 2, used.saturating_sub(1)].into_iter().filter(|at| *at < used)
+        {
+            let file = File::options().write(true).open(&path).unwrap();
+            file.write_all_at(&[bytes[at] ^ 0x10], at as u64).unwrap();
+            let damaged = files(&store);
+            match Recovery::read(&store).and_then(|found| found.load()) {
+                Err(_) => refused += 1,
+                // The log has what a journal lost.
+                Ok(found) if found.applied() != whole.applied() => shorter += 1,
+                Ok(found) => assert_eq!(found.full_hash(), whole.full_hash(), "{path:?} at {at}"),
+            }
+            assert_eq!(damaged, files(&store), "{path:?} at {at}: looking changed a file");
+            file.write_all_at(&[bytes[at]], at as u64).unwrap();
+        }
+    }
+    assert!(refused > 5 && shorter > 0, "{refused} refused, {shorter} shorter");
+    let again = Recovery::read(&store).unwrap().load().unwrap();
+    assert_eq!((again.applied(), again.full_hash()), (whole.applied(), whole.full_hash()));
+}
+
+#[test]
+fn the_newest_journal_is_written_anew() {
+    let writer = at_rest();
+    let path = journal::list(&writer.store()).unwrap().pop().unwrap();
+    let (before, long_ago) =
+        (fs::read(&path).unwrap(), SystemTime::now() - Duration::from_hours(1));
+    File::options().write(true).open(&path).unwrap().set_modified(long_ago).unwrap();
+    journal::rewrite_newest(&writer.store()).unwrap();
+    assert_eq!(before, fs::read(&path).unwrap());
+    assert!(path.metadata().unwrap().modified().unwrap() > long_ago, "nothing was written");
+}
+
+#[test]
+fn a_row_leaves_the_memory_once_it_is_in_a_table() {
+    let directory = scratch();
+    let storage = Storage::open(directory.path()).unwrap();
+    let value = Bytes::from(vec![1; 1000]);
+    storage.write(vec![Row { key: "key".into(), value: Some(value.clone()) }]).unwrap();
+    assert!(!value.is_unique());
+    storage.rows.rotate_memtable_and_wait().unwrap();
+    // fjall's worker may still hold it for a moment.
+    let is_freed = (0..1000).any(|_| {
+        std::thread::sleep(Duration::from_millis(10));
+        storage.tables().release_former().unwrap();
+        value.is_unique()
+    });
+    assert!(is_freed);
+    assert_eq!(storage.rows.get("key").unwrap().as_deref(), Some(&*value));
+}
+
+#[test]
+fn the_tables_that_a_snapshot_replaces_leave_the_disk() {
+    let directory = scratch();
+    let mut storage = Storage::open(directory.path()).unwrap();
+    let row = Row { key: "key".into(), value: Some("value".into()) };
+    storage.write_table(vec![row]).unwrap();
+    let tables = storage.rows.path().join("tables");
+    assert_eq!(fs::read_dir(&tables).unwrap().count(), 1);
+    storage.step(RefillStep::Clear).unwrap();
+    storage.tables().release_former().unwrap();
+    assert_eq!(fs::read_dir(&tables).unwrap().count(), 0);
+}
+
+/// Without fjall's worker, which ends with the database, a merge would wait for ever.
+#[test]
+fn tables_that_are_closed_are_not_merged() {
+    let directory = scratch();
+    let storage = Storage::open(directory.path()).unwrap();
+    let tables = storage.tables();
+    tables.merge().unwrap();
+    tables.close();
+    assert!(tables.merge().unwrap_err().to_string().contains("the member stops"));
+}
+
+/// If a process is killed while it creates the database, the next one starts with an empty one. Nor
+/// do the temporary files of a killed start do any harm.
+#[test]
+fn a_database_that_was_never_made_whole_is_made_anew() {
+    let made = ["lock", "0.jnl", "version", "keyspaces/0/v0", "keyspaces/1/v0"];
+    for (count, litter) in (0..=made.len()).flat_map(|count| [(count, false), (count, true)]) {
+        let directory = scratch();
+        let store = directory.path().join("store");
+        let aside = if litter { "store.check/0/v0" } else { "store/lock" };
+        let files = made[..count].iter().map(|name| store.join(name));
+        for path in files.chain([directory.path().join(aside)]) {
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(&path, if path.ends_with("version") { "FJL\x03" } else { "" }).unwrap();
+        }
+        fs::create_dir_all(&store).unwrap();
+        let what = || format!("{:?} litter={litter}", &made[..count]);
+        let found = Recovery::read(&store).unwrap_or_else(|error| panic!("{}: {error}", what()));
+        assert_eq!(found.position().unwrap(), None);
+        found.open().unwrap_or_else(|error| panic!("{}: {error}", what()));
+        assert!(!directory.path().join("store.check").exists(), "{}", what());
+    }
+}

@@ -1,0 +1,292 @@
+//! A process that writes to a store until it is killed, by itself.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Command as Process;
+use std::time::Duration;
+use std::{env, fmt, thread};
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_core::api::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
+use quorate_core::api::wire::Command;
+use quorate_core::api::wire::command::Action;
+use quorate_core::raft::Entry;
+use quorate_core::random::Random;
+use quorate_core::snap::file_name;
+use quorate_core::store::{Image, Loader, Row, Store};
+use quorate_core::types::{ClusterId, Index, LogId, Term};
+
+use super::{scratch, written};
+use crate::backend::{Recovery, Storage, journal, read_snapshot};
+
+const ROOT: &str = "QUORATE_TEST_STORE";
+const SEED: &str = "QUORATE_TEST_SEED";
+const LIFE: &str = "QUORATE_TEST_LIFE";
+const CLUSTER: ClusterId = ClusterId(7);
+
+/// Where it writes, and what.
+pub struct Writer {
+    root: tempfile::TempDir,
+    pub seed: u64,
+}
+
+/// How far it came, by indexes of the log.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Progress {
+    /// Synced for certain, written for certain, and begun to be written.
+    pub synced: u64,
+    pub written: u64,
+    pub newest: u64,
+    /// Whether a snapshot was taking the place of everything.
+    pub refills: bool,
+}
+
+impl Progress {
+    /// The oldest state that may come back.
+    pub fn oldest(&self, power: bool) -> u64 {
+        if power { self.synced } else { self.written }
+    }
+}
+
+impl Writer {
+    pub fn new(seed: u64) -> Self {
+        let root = scratch();
+        for name in ["store", "synced", "snap"] {
+            fs::create_dir(root.path().join(name)).unwrap();
+        }
+        Self { root, seed }
+    }
+
+    pub fn store(&self) -> PathBuf {
+        self.root.path().join("store")
+    }
+
+    /// The newest journal as of its last sync.
+    pub fn synced(&self) -> PathBuf {
+        self.root.path().join("synced")
+    }
+
+    /// One life of the process.
+    pub fn live(&self, life: u64) -> Progress {
+        let mut process = Process::new(env::current_exe().unwrap());
+        process.args(["backend::tests::writer::live", "--exact", "--ignored", "--nocapture"]);
+        process.env(ROOT, self.root.path()).env(SEED, self.seed.to_string());
+        let output = process.env(LIFE, life.to_string()).output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(KILLED), "{self:?} life {life}: {errors}");
+        self.progress()
+    }
+
+    fn progress(&self) -> Progress {
+        let mut progress = Progress::default();
+        let notes = fs::read_to_string(self.root.path().join("notes")).unwrap_or_default();
+        for (what, at) in notes.lines().filter_map(|line| line.split_once(' ')) {
+            let at = at.parse().unwrap();
+            match what {
+                "back" => {
+                    progress =
+                        Progress { synced: progress.synced, written: at, newest: at, ..progress }
+                }
+                "begin" => progress.newest = at,
+                "written" => progress.written = at,
+                "synced" => (progress.synced, progress.refills) = (at, false),
+                "refill" => (progress.newest, progress.refills) = (at, true),
+                other => panic!("{other}"),
+            }
+        }
+        progress
+    }
+}
+
+impl fmt::Debug for Writer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "seed {}", self.seed)
+    }
+}
+
+/// The store after an entry.
+pub fn store_at(seed: u64, index: u64) -> Store {
+    let mut store = Store::new();
+    (1..=index).for_each(|index| drop(store.apply(&[entry(seed, index, &store)])));
+    store
+}
+
+/// An entry, which follows from the seed and those before it.
+pub fn entry(seed: u64, index: u64, store: &Store) -> Entry {
+    let mut random = Random::new(seed << 32 | index);
+    let key = Bytes::from(format!("key {}", random.below(40)));
+    let action = match random.below(12) {
+        0 => Action::DeleteRange(DeleteRangeRequest { key, ..Default::default() }),
+        1 if store.revision() > 30 => {
+            Action::Compact(CompactionRequest { revision: store.revision() - 20, physical: false })
+        }
+        _ => {
+            let len = if random.below(5) == 0 { random.below(20_000) } else { random.below(300) };
+            let value = (0..len).map(|at| (at * index) as u8 | 1).collect::<Vec<_>>().into();
+            Action::Put(PutRequest { key, value, ..Default::default() })
+        }
+    };
+    let command = Command { member: 1, boot: 1, n: index, caller: None, action: Some(action) };
+    let command = Bytes::from(command.encode_to_vec());
+    Entry { index: Index(index), term: Term(1), command }
+}
+
+/// How a process ends that ends itself at once, without any destructor.
+const KILLED: i32 = 137;
+
+#[test]
+#[ignore = "a process that other tests start"]
+fn live() {
+    let Some(root) = env::var_os(ROOT) else { return };
+    let number = |name| env::var(name).unwrap().parse().unwrap();
+    let life = Life::begin(Path::new(&root), number(SEED), number(LIFE));
+    life.run();
+    std::process::exit(KILLED);
+}
+
+struct Life {
+    root: PathBuf,
+    seed: u64,
+    random: Random,
+    notes: File,
+    storage: Storage,
+    store: Store,
+    image: Image,
+}
+
+impl Life {
+    fn begin(root: &Path, seed: u64, life: u64) -> Self {
+        let mut random = Random::new(seed << 8 | life);
+        let mut notes =
+            OpenOptions::new().create(true).append(true).open(root.join("notes")).unwrap();
+        let found = Recovery::read(&root.join("store")).unwrap();
+        let store = found.position().unwrap().map(|_| found.load().unwrap());
+        let mut storage = found.open().unwrap();
+        let store = store.unwrap_or_else(|| resume(root, &mut storage));
+        assert_eq!(
+            load(&storage).full_hash(),
+            store.full_hash(),
+            "fjall comes back with another store"
+        );
+        writeln!(notes, "back {}", store.applied().index.0).unwrap();
+        fs::read_dir(root.join("snap"))
+            .unwrap()
+            .for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
+        // Half of them end wherever they are.
+        if random.below(2) == 0 {
+            let after = Duration::from_micros(random.below(60_000));
+            thread::spawn(move || {
+                thread::sleep(after);
+                std::process::exit(KILLED);
+            });
+        }
+        let image = Image::new(None);
+        let mut life = Self { root: root.to_owned(), seed, random, notes, storage, store, image };
+        journal::rewrite_newest(&life.storage.path).unwrap();
+        life.sync();
+        life
+    }
+
+    fn run(mut self) {
+        // Behind a snapshot, tables are not written past the journal for a long time.
+        let refills = self.seed.is_multiple_of(2);
+        for _ in 0..self.random.below(60) {
+            match self.random.below(20) {
+                0 if refills => self.refill(),
+                1..4 => self.sync(),
+                4..7 => self.write_table(),
+                _ => self.write(),
+            }
+        }
+    }
+
+    fn note(&mut self, what: &str) {
+        let at = self.store.applied().index.0;
+        // At once and whole, or not at all.
+        self.notes.write_all(format!("{what} {at}\n").as_bytes()).unwrap();
+    }
+
+    fn apply(&mut self, entries: u64) {
+        for _ in 0..entries {
+            let entry = entry(self.seed, self.store.applied().index.0 + 1, &self.store);
+            self.image.push(self.store.apply(&[entry]).rows);
+        }
+    }
+
+    fn write(&mut self) {
+        let rows = self.next_rows();
+        self.storage.write(rows).unwrap();
+        self.note("written");
+    }
+
+    fn write_table(&mut self) {
+        let rows = self.next_rows();
+        self.storage.write_table(rows).unwrap();
+        self.note("written");
+    }
+
+    fn next_rows(&mut self) -> Vec<Row> {
+        let entries = 1 + self.random.below(5);
+        self.apply(entries);
+        self.image.push(self.store.sweep(5).rows);
+        self.note("begin");
+        self.image.take(&self.store).into_iter().flat_map(|batch| batch.rows).collect()
+    }
+
+    fn sync(&mut self) {
+        self.storage.sync().unwrap();
+        let journal = journal::list(&self.storage.path).unwrap().pop().unwrap();
+        let synced = self.root.join("synced");
+        // Renamed, so that a kill leaves the copy whole. The engine keeps 64 MiB of zeros behind
+        // it.
+        let bytes = fs::read(&journal).unwrap();
+        fs::write(synced.join("draft"), &bytes[..written(&bytes)]).unwrap();
+        fs::rename(synced.join("draft"), synced.join(journal.file_name().unwrap())).unwrap();
+        self.note("synced");
+    }
+
+    /// A snapshot of a later state takes the place of everything.
+    fn refill(&mut self) {
+        self.apply(30);
+        self.image.clear();
+        let mut capture = self.store.capture(CLUSTER);
+        let file = self.root.join("snap").join(file_name(capture.id()));
+        let mut bytes = Vec::new();
+        while {
+            let chunk = capture.next(&self.store, 4096);
+            bytes.extend(&chunk.bytes);
+            !chunk.last
+        } {}
+        fs::write(&file, bytes).unwrap();
+        self.note("refill");
+        self.storage.refill(CLUSTER, &file).unwrap();
+        self.store = read_snapshot(CLUSTER, &file, self.store.applied()).unwrap();
+        self.note("written");
+        self.sync();
+        fs::remove_file(file).unwrap();
+    }
+}
+
+/// What a start does with a store that was being replaced: the snapshot is still there.
+fn resume(root: &Path, storage: &mut Storage) -> Store {
+    let Some(file) = fs::read_dir(root.join("snap")).unwrap().next() else { return Store::new() };
+    let file = file.unwrap().path();
+    let index =
+        u64::from_str_radix(&file.file_stem().unwrap().to_string_lossy()[..16], 16).unwrap();
+    let store =
+        read_snapshot(CLUSTER, &file, LogId { index: Index(index), term: Term(1) }).unwrap();
+    storage.refill(CLUSTER, &file).unwrap();
+    store
+}
+
+/// The rows as fjall itself shows them.
+fn load(storage: &Storage) -> Store {
+    let mut loader = Loader::new();
+    for guard in storage.rows.range::<&[u8], _>(..) {
+        let (key, value) = guard.into_inner().unwrap();
+        loader.row(&key, &value).unwrap();
+    }
+    loader.finish().unwrap()
+}

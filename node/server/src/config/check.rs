@@ -1,0 +1,218 @@
+//! Checks the flags, and makes the configuration of them.
+//!
+//! Not here: the flags themselves (`mod.rs`), those about one subject (`tls.rs`, `auth.rs` ..).
+
+use std::collections::BTreeMap;
+use std::num::NonZero;
+use std::path::PathBuf;
+use std::thread;
+use std::time::Duration;
+
+use quorate_common::net::hosts::Hosts;
+use quorate_common::net::listener::Http2;
+use quorate_common::url::Url;
+use quorate_core::request::{LARGEST_REQUEST_BYTES, RequestLimits};
+use quorate_core::types::Ticks;
+
+use super::features::Features;
+use super::{Config, Flags, Remark};
+
+/// More causes a warning, as in etcd.
+const RECOMMENDED_REQUEST_BYTES: usize = 10 << 20;
+
+/// Five of the shortest heartbeats. With fewer ticks, members would depose each other for ever.
+const SHORTEST_ELECTION: Ticks = Ticks(5);
+
+/// What the flags come to.
+pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
+    let (heartbeat, election) = (flags.heartbeat_interval, flags.election_timeout);
+    check_times(heartbeat, election)?;
+    remarks.extend(check_request_bytes(flags.max_request_bytes)?);
+    let advertise_peer = flags.initial_advertise_peer_urls;
+    let founders_given = flags.initial_cluster.is_some();
+    let founders = match &flags.initial_cluster {
+        Some(text) => founders_of(text)?,
+        None => BTreeMap::from([(flags.name.clone(), advertise_peer.clone())]),
+    };
+    let mut listen_client = flags.listen_client_urls;
+    listen_client.extend(flags.listen_client_http_urls);
+    let listen_client = without_repetition(listen_client);
+    check_apart("--listen-metrics-urls", &flags.listen_metrics_urls, &listen_client)?;
+    let all = [&listen_client[..], &flags.listen_metrics_urls].concat();
+    check_apart("--listen-peer-urls", &flags.listen_peer_urls, &all)?;
+    let takes_certificates = flags.tls.client_cert_auth;
+    let (client_tls, peer_tls) = flags.tls.check(&all, &flags.listen_peer_urls)?;
+    if let Some(url) =
+        flags.listen_peer_urls.iter().chain(&advertise_peer).find(|url| url.is_file())
+    {
+        return Err(format!("{url}: members speak over the network: use http:// or https://"));
+    }
+    let discovery = flags.discovery.check(founders_given, &mut remarks)?;
+    let features = Features::read(&flags.feature_gates, &mut remarks)?;
+    Ok(Config {
+        data_dir: flags.data_dir.unwrap_or_else(|| PathBuf::from(format!("{}.etcd", flags.name))),
+        wal_dir: flags.wal_dir,
+        listen_client,
+        listen_metrics: flags.listen_metrics_urls,
+        extensive_metrics: flags.metrics == "extensive",
+        profiles: flags.enable_pprof,
+        gateway: flags.enable_grpc_gateway,
+        v2: flags.enable_v2,
+        client_tls,
+        peer_tls,
+        auth: flags.auth.check(takes_certificates, &mut remarks)?,
+        member_changes: flags.membership.check()?,
+        force_new_cluster: flags.membership.force_new_cluster,
+        space: flags.space.check(features, &mut remarks)?,
+        compared: flags.comparisons.check(features)?,
+        remarks,
+        advertise_client: flags.advertise_client_urls,
+        listen_peer: without_repetition(flags.listen_peer_urls),
+        advertise_peer,
+        founders,
+        listed_as: flags.name.clone(),
+        founders_given,
+        discovery,
+        may_found: flags.initial_cluster_state == "new",
+        token: flags.initial_cluster_token,
+        heartbeat: Ticks::from_millis(heartbeat),
+        election: Ticks::from_millis(election).max(SHORTEST_ELECTION),
+        snapshot_count: flags.snapshot_count,
+        watch_progress: progress(
+            flags
+                .experimental_watch_progress_notify_interval
+                .unwrap_or(flags.watch_progress_notify_interval),
+        ),
+        catchup_entries: flags
+            .experimental_snapshot_catchup_entries
+            .unwrap_or(flags.snapshot_catchup_entries),
+        requests: RequestLimits { bytes: flags.max_request_bytes, txn_ops: flags.max_txn_ops },
+        http2: Http2 {
+            streams: NonZero::new(flags.max_concurrent_streams).map_or(u32::MAX, NonZero::get),
+            ping: Some(flags.grpc_keepalive_interval).filter(|ping| !ping.is_zero()),
+            patience: flags.grpc_keepalive_timeout.max(Duration::from_secs(1)),
+        },
+        workers: flags.workers.map_or_else(processors, usize::from),
+        hosts: Hosts::new(flags.host_whitelist),
+        origins: flags.cors.into_iter().filter(|origin| origin != "*").collect(),
+        slow: flags.log.thresholds(),
+        log: flags.log.check()?,
+        name: flags.name,
+    })
+}
+
+/// Those that this process may use, and 2 at least: a connection that is busy must not keep others waiting.
+fn processors() -> usize {
+    thread::available_parallelism().map_or(2, usize::from).max(2)
+}
+
+/// Whether flags that were given, and not only have their defaults, go together.
+pub fn check_given(is_given: impl Fn(&str) -> bool) -> Result<(), String> {
+    if is_given("listen_client_urls") && !is_given("advertise_client_urls") {
+        return Err("--advertise-client-urls is required when --listen-client-urls is set \
+                    explicitly"
+            .to_owned());
+    }
+    for name in [
+        "snapshot-catchup-entries",
+        "watch-progress-notify-interval",
+        "warning-apply-duration",
+        "warning-unary-request-duration",
+        "corrupt-check-time",
+        "compact-hash-check-time",
+        "peer-skip-client-san-verification",
+    ] {
+        let id = name.replace('-', "_");
+        if is_given(&id) && is_given(&format!("experimental_{id}")) {
+            return Err(format!(
+                "cannot set --experimental-{name} and --{name} at the same time, please use \
+                 --{name} only"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn check_times(heartbeat: u64, election: u64) -> Result<(), String> {
+    if heartbeat == 0 {
+        return Err("--heartbeat-interval must be >0 (set to 0ms)".to_owned());
+    }
+    if election < heartbeat.saturating_mul(5) {
+        return Err(format!(
+            "--election-timeout[{election}ms] should be at least as 5 times as \
+             --heartbeat-interval[{heartbeat}ms]"
+        ));
+    }
+    if election > 50_000 {
+        return Err(format!(
+            "--election-timeout[{election}ms] is too long, and should be set less than 50000ms"
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses what the connections between members have no room for. As in etcd, large values cause a
+/// warning.
+fn check_request_bytes(bytes: usize) -> Result<Option<Remark>, String> {
+    if bytes > LARGEST_REQUEST_BYTES {
+        return Err(format!(
+            "--max-request-bytes={bytes} is too large: {LARGEST_REQUEST_BYTES} (32 MiB) is the most"
+        ));
+    }
+    let text = format!(
+        "--max-request-bytes={bytes} is more than the recommended {RECOMMENDED_REQUEST_BYTES}: large \
+         requests delay all others, and each takes several times its size of memory"
+    );
+    Ok((bytes > RECOMMENDED_REQUEST_BYTES).then_some(Remark { is_warning: true, text }))
+}
+
+/// Otherwise the port would seem to be taken by another process.
+fn check_apart(flag: &str, urls: &[Url], taken: &[Url]) -> Result<(), String> {
+    match urls.iter().find(|url| taken.contains(url)) {
+        Some(url) => Err(format!("{flag}: {url} is where clients are served: take another port")),
+        None => Ok(()),
+    }
+}
+
+/// No more often than every 100 ms. 0 stands for the default.
+fn progress(interval: Duration) -> Ticks {
+    let interval = if interval.is_zero() { Duration::from_mins(10) } else { interval };
+    let interval = interval.max(Duration::from_millis(100));
+    Ticks::from_millis(u64::try_from(interval.as_millis()).unwrap_or(u64::MAX / 2))
+}
+
+/// The founding members by name, from the value of `--initial-cluster`.
+pub fn founders_of(text: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
+    named_founders(text, "--initial-cluster")
+}
+
+/// The same from another source.
+pub fn named_founders(text: &str, source: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
+    let mut founders: BTreeMap<String, Vec<Url>> = BTreeMap::new();
+    for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
+        let Some((name, url)) = pair.split_once('=') else {
+            return Err(format!("{source}: \"{pair}\" is not of the form name=url"));
+        };
+        let url: Url = url.parse().map_err(|error| format!("{source}: {error}"))?;
+        if let Some(taken) = owner(&founders, &url) {
+            return Err(format!("{source}: {url} is listed for {taken} and for {name}"));
+        }
+        founders.entry(name.to_owned()).or_default().push(url);
+    }
+    Ok(founders)
+}
+
+fn owner<'a>(founders: &'a BTreeMap<String, Vec<Url>>, url: &Url) -> Option<&'a str> {
+    let mut with = founders.iter().filter(|(_, urls)| urls.contains(url));
+    with.next().map(|(name, _)| name.as_str())
+}
+
+fn without_repetition(urls: Vec<Url>) -> Vec<Url> {
+    let mut once: Vec<Url> = Vec::with_capacity(urls.len());
+    for url in urls {
+        if !once.contains(&url) {
+            once.push(url);
+        }
+    }
+    once
+}

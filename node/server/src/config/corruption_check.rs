@@ -1,0 +1,73 @@
+//! The flags about comparing members with each other.
+//!
+//! Not here: when members are compared, and who is wrong (core's `Comparison`).
+
+use std::time::Duration;
+
+use clap::Args;
+use quorate_common::go::parse_duration;
+use quorate_core::actors::Comparisons;
+use quorate_core::types::Ticks;
+
+use super::bool_of;
+use super::features::{Feature, Features};
+
+/// The flags about comparing members.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Comparing members")]
+pub struct ComparisonFlags {
+    /// Time between two comparisons of all members' keys, by the leader; 0: none
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "0s")]
+    corrupt_check_time: Duration,
+    /// Time between two looks at whether history was compacted, with CompactHashCheck
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "1m")]
+    compact_hash_check_time: Duration,
+    /// The old name of --corrupt-check-time
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
+    experimental_corrupt_check_time: Option<Duration>,
+    /// The old name of --compact-hash-check-time
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
+    experimental_compact_hash_check_time: Option<Duration>,
+    /// The old form of CompactHashCheck
+    #[arg(long, value_name = "BOOL", value_parser = bool_of, num_args = 0..=1,
+        require_equals = true, default_missing_value = "true", hide = true)]
+    experimental_compact_hash_check_enabled: Option<bool>,
+    /// The old form of InitialCorruptCheck
+    #[arg(long, value_name = "BOOL", value_parser = bool_of, num_args = 0..=1,
+        require_equals = true, default_missing_value = "true", hide = true)]
+    experimental_initial_corrupt_check: Option<bool>,
+}
+
+/// Which comparisons there are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Compared {
+    /// Before this member takes part.
+    pub at_start: bool,
+    /// While it leads.
+    pub while_leading: Comparisons,
+}
+
+impl ComparisonFlags {
+    /// What the flags mean.
+    pub fn check(self, features: Features) -> Result<Compared, String> {
+        let at_start = features
+            .is_on(Feature::InitialCorruptCheck, self.experimental_initial_corrupt_check)?;
+        let compactions = features
+            .is_on(Feature::CompactHashCheck, self.experimental_compact_hash_check_enabled)?;
+        let regular = self.experimental_corrupt_check_time.unwrap_or(self.corrupt_check_time);
+        let looks =
+            self.experimental_compact_hash_check_time.unwrap_or(self.compact_hash_check_time);
+        if looks.is_zero() {
+            return Err("--compact-hash-check-time must be >0 (set to 0s)".to_owned());
+        }
+        let while_leading = Comparisons {
+            regular: (!regular.is_zero()).then(|| ticks(regular)),
+            compactions: compactions.then(|| ticks(looks)),
+        };
+        Ok(Compared { at_start, while_leading })
+    }
+}
+
+fn ticks(time: Duration) -> Ticks {
+    Ticks::from_millis(u64::try_from(time.as_millis()).unwrap_or(u64::MAX / 2))
+}

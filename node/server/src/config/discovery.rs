@@ -1,0 +1,201 @@
+//! The flags with which founding members find each other, instead of being named in
+//! `--initial-cluster`.
+//!
+//! ```text
+//!   --discovery-srv example.com                       DNS
+//!   --discovery-endpoints URLS --discovery-token T    a registry in a running cluster (v3 API)
+//!   --discovery http://host:2379/v2/keys/..           the same over etcd's v2 API
+//! ```
+//! Not here: how they find each other (`discovery/`).
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use quorate_client::credentials::Login;
+use quorate_client::dns::{Domain, server_of};
+use quorate_client::settings::Settings;
+use quorate_client::v2_discovery::Service;
+use quorate_common::go::parse_duration;
+use quorate_common::tls::{Options, Pair};
+
+use super::{Remark, bool_of};
+
+/// The flags about discovery.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Finding the founding members")]
+pub struct DiscoveryFlags {
+    /// Domain whose SRV records name all founding members
+    #[arg(long, value_name = "DOMAIN")]
+    discovery_srv: Option<String>,
+    /// Suffix of the service in these records: NAME for _etcd-server-NAME._tcp
+    #[arg(long, value_name = "NAME")]
+    discovery_srv_name: Option<String>,
+    /// The DNS server that is asked for them [default: that of the system]
+    #[arg(long, value_name = "IP:PORT", value_parser = server_of)]
+    discovery_dns: Option<SocketAddr>,
+    /// Token under which the founding members register in another cluster
+    #[arg(long, value_name = "TOKEN")]
+    discovery_token: Option<String>,
+    /// Client URLs of that cluster
+    #[arg(long, value_name = "URLS")]
+    discovery_endpoints: Option<String>,
+    /// Time for one attempt to connect to it
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = parse_duration)]
+    discovery_dial_timeout: Duration,
+    /// Time for one request to it
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_duration)]
+    discovery_request_timeout: Duration,
+    /// Idle time until it is pinged
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = parse_duration)]
+    discovery_keepalive_time: Duration,
+    /// Time that it has to answer a ping
+    #[arg(long, value_name = "DURATION", default_value = "6s", value_parser = parse_duration)]
+    discovery_keepalive_timeout: Duration,
+    /// Whether endpoints without a scheme are reached without TLS
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "true", default_missing_value = "true", value_parser = bool_of)]
+    discovery_insecure_transport: bool,
+    /// Accept any certificate of that cluster
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+    discovery_insecure_skip_tls_verify: bool,
+    /// Certificate that is shown to it
+    #[arg(long, value_name = "FILE")]
+    discovery_cert: Option<PathBuf>,
+    /// The key of that certificate
+    #[arg(long, value_name = "FILE")]
+    discovery_key: Option<PathBuf>,
+    /// Authorities to check its certificate with
+    #[arg(long, value_name = "FILE")]
+    discovery_cacert: Option<PathBuf>,
+    /// The user to log in as there
+    #[arg(long, value_name = "NAME[:PASSWORD]")]
+    discovery_user: Option<String>,
+    /// The password of that user
+    #[arg(long, value_name = "PASSWORD")]
+    discovery_password: Option<String>,
+    /// The URL of a cluster's token, in etcd's v2 API
+    #[arg(long, value_name = "URL")]
+    discovery: Option<String>,
+    /// The HTTP proxy on the way to that URL
+    #[arg(long, value_name = "URL")]
+    discovery_proxy: Option<String>,
+    /// What to do if the cluster is full; whatever it says, the member ends
+    #[arg(long, value_name = "WHAT", default_value = "exit",
+        value_parser = PossibleValuesParser::new(["exit", "proxy"]))]
+    discovery_fallback: String,
+}
+
+/// Where the founding members are found.
+#[derive(Clone, Debug)]
+pub enum Discovery {
+    /// In DNS.
+    Domain(Domain),
+    /// In the key space of another cluster.
+    Registry(Box<Registry>),
+    /// At a URL of the v2 API.
+    Service(Service),
+}
+
+/// A registry in the key space of another cluster.
+#[derive(Clone, Debug)]
+pub struct Registry {
+    /// The name of the cluster that is founded.
+    pub token: String,
+    /// How to reach the other one.
+    pub client: Settings,
+}
+
+impl DiscoveryFlags {
+    /// What the flags mean; none if the members are not to be found. Adds remarks about those that
+    /// have no effect.
+    pub fn check(
+        self,
+        is_listed: bool,
+        remarks: &mut Vec<Remark>,
+    ) -> Result<Option<Discovery>, String> {
+        let endpoints = self.discovery_endpoints.as_deref().unwrap_or_default();
+        let ways = [
+            is_listed,
+            self.discovery.is_some(),
+            !endpoints.is_empty(),
+            self.discovery_srv.is_some(),
+        ];
+        if ways.into_iter().filter(|is_given| *is_given).count() > 1 {
+            return Err("multiple discovery or bootstrap flags are set. Choose one of \
+                        \"initial-cluster\", \"discovery\", \"discovery-endpoints\" or \
+                        \"discovery-srv\""
+                .to_owned());
+        }
+        if self.discovery_token.is_some() == endpoints.is_empty() {
+            return Err("both --discovery-token and --discovery-endpoints must be set".to_owned());
+        }
+        let lonely = [
+            ("discovery-srv-name", self.discovery_srv_name.is_some(), "discovery-srv", ways[3]),
+            ("discovery-dns", self.discovery_dns.is_some(), "discovery-srv", ways[3]),
+            ("discovery-proxy", self.discovery_proxy.is_some(), "discovery", ways[1]),
+        ];
+        for (flag, _, needed, _) in lonely.into_iter().filter(|it| it.1 && !it.3) {
+            let text = format!("--{flag} has no effect without --{needed}");
+            remarks.push(Remark { is_warning: true, text });
+        }
+        if let Some(url) = self.discovery {
+            let service = Service::new(&url, self.discovery_proxy.as_deref())?;
+            return Ok(Some(Discovery::Service(service)));
+        }
+        if let Some(domain) = self.discovery_srv {
+            let suffix = self.discovery_srv_name.unwrap_or_default();
+            let domain = Domain::new(&domain, &suffix, self.discovery_dns)?;
+            return Ok(Some(Discovery::Domain(domain)));
+        }
+        let Some(token) = self.discovery_token.clone() else { return Ok(None) };
+        self.registry(token).map(|registry| Some(Discovery::Registry(Box::new(registry))))
+    }
+
+    fn registry(self, token: String) -> Result<Registry, String> {
+        if token.split('/').any(|part| matches!(part, "" | "." | "..")) {
+            return Err(format!(
+                "--discovery-token: \"{token}\" is part of a key, and must have no empty part between \
+                 slashes, nor . or .."
+            ));
+        }
+        let endpoints = self.discovery_endpoints.unwrap_or_default();
+        let endpoints: Vec<String> = endpoints.split(',').map(|it| it.trim().to_owned()).collect();
+        if endpoints.iter().any(String::is_empty) {
+            return Err("--discovery-endpoints must not contain empty endpoints".to_owned());
+        }
+        let own = match (self.discovery_cert, self.discovery_key) {
+            (Some(certificate), Some(key)) => Some(Pair { certificate, key }),
+            (None, None) => None,
+            (Some(_), None) | (None, Some(_)) => {
+                return Err(
+                    "--discovery-cert and --discovery-key must be given together".to_owned()
+                );
+            }
+        };
+        let (user, password) = (self.discovery_user, self.discovery_password.unwrap_or_default());
+        let user = user.unwrap_or_default();
+        // A server cannot ask for it.
+        if !user.is_empty() && !user.contains(':') && password.is_empty() {
+            return Err(format!("--discovery-user={user} needs a --discovery-password"));
+        }
+        let trusted = self.discovery_cacert;
+        let is_secure = own.is_some() || trusted.is_some() || !self.discovery_insecure_transport;
+        let accepts_any_server = self.discovery_insecure_skip_tls_verify;
+        let client = Settings {
+            endpoints,
+            tls: Options { own, trusted, accepts_any_server, ..Options::default() },
+            is_secure,
+            dial_timeout: self.discovery_dial_timeout,
+            command_timeout: self.discovery_request_timeout,
+            is_timeout_given: false,
+            keepalive_time: self.discovery_keepalive_time,
+            keepalive_timeout: self.discovery_keepalive_timeout,
+            login: Login::new(&user, &password),
+        };
+        Ok(Registry { token, client })
+    }
+}

@@ -1,0 +1,362 @@
+//! The configuration file (`--config-file`): YAML, with the keys of etcd.
+//!
+//! ```text
+//!   name: n1                          --> --name=n1
+//!   client-transport-security:
+//!     cert-file: /etc/n1.crt          --> --cert-file=/etc/n1.crt
+//! ```
+//! As with etcd, a file stands alone: all other flags and variables are ignored. An unknown key is
+//! ignored, too, and the log names it. Files are read as editors save them: with a mark at the
+//! beginning, in UTF-16, with the line ends of Windows, indented with tabs.
+//!
+//! Not here: what the values mean (`mod.rs`).
+
+use std::any::TypeId;
+use std::ffi::OsString;
+use std::path::Path;
+
+use clap::{Arg, Command};
+use quorate_common::text_file::{self, decoded};
+
+use super::flags::{did_you_mean, nearest};
+use super::unused::Remark;
+use super::yaml::{self, Node};
+
+/// A section: its name, what stands before a key's name to make it that of a flag, and keys for
+/// which that rule does not hold.
+type Section = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
+
+const SECTIONS: [Section; 7] = [
+    (
+        "client-transport-security",
+        "",
+        &[
+            ("allowed-cn", "client-cert-allowed-cn"),
+            ("allowed-hostname", "client-cert-allowed-hostname"),
+        ],
+    ),
+    (
+        "peer-transport-security",
+        "peer-",
+        &[
+            ("allowed-cn", "peer-cert-allowed-cn"),
+            ("allowed-hostname", "peer-cert-allowed-hostname"),
+        ],
+    ),
+    ("socket-options", "socket-", &[]),
+    ("discovery-config", "discovery-", &[]),
+    // Only these are inside of others.
+    ("discovery-config.client", "discovery-", &[]),
+    ("discovery-config.client.secure", "discovery-", &[]),
+    ("discovery-config.client.auth", "discovery-", &[("username", "discovery-user")]),
+];
+
+/// A key with its value, as text, and where it stands.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Entry {
+    section: Option<String>,
+    key: String,
+    /// None if it is neither a single value nor a list of such.
+    value: Option<String>,
+    line: usize,
+}
+
+/// Reads a file into the words of a command line. `command` has the flags that there are.
+pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<Remark>), String> {
+    let shown = path.display();
+    let bytes = text_file::read(path)?;
+    let entries = parse(&text_of(&bytes)).map_err(|why| format!("{shown}: {why}"))?;
+    let (mut words, mut remarks) = (Vec::new(), Vec::new());
+    for entry in entries {
+        let name = entry.flag().to_lowercase();
+        if entry.value.as_ref().is_some_and(String::is_empty)
+            && is_section(&entry.path().to_lowercase())
+        {
+            continue; // Everything below it is a comment.
+        }
+        // Tools put the version of their own format there.
+        let is_it = |flag: &&Arg| flag.get_long() == Some(&*name) && name != "version";
+        let Some(flag) = command.get_arguments().find(is_it) else {
+            let names: Vec<&str> = command
+                .get_arguments()
+                .filter_map(Arg::get_long)
+                .filter(|it| *it != name)
+                .collect();
+            let hint = did_you_mean(entry.nearest(&names));
+            let (line, key) = (entry.line, without_value(&entry.path()));
+            let text = format!("{shown}, line {line}: the key {key} is not known{hint}");
+            remarks.push(Remark { is_warning: true, text });
+            continue;
+        };
+        let Entry { key, value, line, .. } = entry;
+        let nested = || format!("{shown}: line {line}: {key} must have a single value or a list");
+        let value = value.ok_or_else(nested)?;
+        if !value.is_empty() {
+            words.push(format!("--{name}={}", for_flag(flag, value)).into());
+        }
+    }
+    Ok((words, remarks))
+}
+
+/// A value as a flag takes it. YAML has more ways to write a switch or a number.
+fn for_flag(flag: &Arg, value: String) -> String {
+    let takes =
+        |kind: &'static str| flag.get_value_names().is_some_and(|it| it.contains(&kind.into()));
+    let counts =
+        [TypeId::of::<i64>(), TypeId::of::<u64>(), TypeId::of::<u32>(), TypeId::of::<usize>()];
+    let is_count = counts.iter().any(|kind| flag.get_value_parser().type_id() == *kind);
+    match (yaml::integer(&value), value.to_lowercase().as_str()) {
+        // A number is in nanoseconds where a flag takes a duration.
+        (Some(number), _) if takes("DURATION") => format!("{number}ns"),
+        (Some(number), _) if is_count => number.to_string(),
+        (_, "y" | "yes" | "on") if takes("BOOL") => "true".to_owned(),
+        (_, "n" | "no" | "off") if takes("BOOL") => "false".to_owned(),
+        _ => value,
+    }
+}
+
+/// A key for messages. Without a space after the colon, YAML reads `password:secret` as one key.
+fn without_value(key: &str) -> String {
+    key.split_once([':', '=', ' ']).map_or(key.to_owned(), |(name, _)| format!("{name}***"))
+}
+
+fn is_section(path: &str) -> bool {
+    SECTIONS.iter().any(|(section, ..)| *section == path)
+}
+
+impl Entry {
+    fn section(&self) -> Option<&'static Section> {
+        SECTIONS.iter().find(|(name, ..)| Some(*name) == self.section.as_deref())
+    }
+
+    /// The name of the flag with the same meaning.
+    fn flag(&self) -> String {
+        let Some((_, before, others)) = self.section() else { return self.path() };
+        let other = others.iter().find(|(key, _)| *key == self.key);
+        other.map_or_else(|| format!("{before}{}", self.key), |(_, flag)| (*flag).to_owned())
+    }
+
+    /// The key that is likely meant. `flags` are the names of those that exist.
+    fn nearest<'a>(&self, flags: &[&'a str]) -> Option<String> {
+        let (flags, sections) = (flags.iter().copied(), SECTIONS.iter().map(|(name, ..)| *name));
+        let near = match (&self.section, self.section()) {
+            (None, _) => nearest(&self.key, flags.chain(sections)),
+            (Some(section), None) => nearest(section, sections),
+            (Some(_), Some((section, before, others))) => {
+                let key = |flag: &'a str| match others.iter().find(|(_, other)| *other == flag) {
+                    Some((key, _)) => Some(*key),
+                    None => flag.strip_prefix(before),
+                };
+                let near = nearest(&self.key, flags.filter_map(key))?;
+                return Some(format!("{section}.{near}"));
+            }
+        };
+        near.map(str::to_owned)
+    }
+
+    fn path(&self) -> String {
+        let section = self.section.iter().map(|section| format!("{section}."));
+        section.chain([self.key.clone()]).collect()
+    }
+}
+
+/// The text of a file. Indentation with tabs, which YAML does not allow, counts as two spaces for
+/// each.
+fn text_of(bytes: &[u8]) -> String {
+    let unix = decoded(bytes).replace("\r\n", "\n").replace('\r', "\n");
+    let lines = unix.lines().map(|line| {
+        let text = line.trim_start_matches(['\t', ' ']);
+        let indent = line[..line.len() - text.len()].replace('\t', "  ");
+        format!("{indent}{}\n", text.replace('\t', " "))
+    });
+    lines.collect()
+}
+
+/// All keys with a value or without one, in order. As in etcd, only the first document counts.
+fn parse(text: &str) -> Result<Vec<Entry>, String> {
+    let mut entries = Vec::new();
+    match yaml::parse(text)? {
+        None => {}
+        Some((Node::Map(keys), _)) => add_keys(keys, None, &mut entries)?,
+        // The text is not quoted: this may be a key file or an environment file with a password.
+        Some((Node::Text(_) | Node::List(_), line)) => {
+            return Err(format!("line {line}: a key is expected here: write key: value"));
+        }
+    }
+    Ok(entries)
+}
+
+fn add_keys(
+    keys: Vec<(String, usize, Node)>,
+    section: Option<&str>,
+    entries: &mut Vec<Entry>,
+) -> Result<(), String> {
+    for (key, line, node) in keys {
+        let mut entry = Entry { section: section.map(str::to_owned), key, value: None, line };
+        let path = entry.path();
+        match node {
+            Node::Text(text) => entry.value = Some(text),
+            Node::List(_) if is_section(&path) => {
+                return Err(format!(
+                    "line {line}: {path} must have keys, without a dash before them"
+                ));
+            }
+            Node::List(items) => entry.value = joined(&entry, items)?,
+            Node::Map(keys) if section.is_none() || is_section(&path) => {
+                add_keys(keys, Some(&path), entries)?;
+                continue;
+            }
+            Node::Map(_) => {}
+        }
+        if let Some(other) = entries.iter().find(|other| other.path() == path) {
+            let (first, path) = (other.line, without_value(&path));
+            return Err(format!("line {line}: {path} stands in line {first} already: remove one"));
+        }
+        entries.push(entry);
+    }
+    Ok(())
+}
+
+/// A list as a flag takes it; none if it has more than single values.
+fn joined(Entry { key, line, .. }: &Entry, items: Vec<Node>) -> Result<Option<String>, String> {
+    let text = |item| if let Node::Text(text) = item { Some(text) } else { None };
+    let values: Option<Vec<String>> = items.into_iter().map(text).collect();
+    if key.ends_with("allowed-cn") && values.iter().flatten().any(|name| name.contains(',')) {
+        return Err(format!(
+            "line {line}: a name in {key} has a comma, and would count as two: use certificates \
+             whose names have none, or allowed-hostname"
+        ));
+    }
+    Ok(values.map(|values| values.join(",")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CLEAN: &str = "# comment\nname: 'n1'\nheartbeat-interval: 100 # ms\ndata-dir:\n\
+                         log-outputs: [stderr, /var/log/q]\n\nclient-transport-security:\n  \
+                         cert-file: a.crt\n  client-cert-auth: true\npeer-transport-security:\n  \
+                         cert-file: \"p.crt\"\n  allowed-cn: m\n";
+
+    fn flags(text: &str) -> Vec<(String, String)> {
+        let entries = parse(text).unwrap();
+        entries.into_iter().map(|entry| (entry.flag(), entry.value.unwrap())).collect()
+    }
+
+    #[test]
+    fn keys_become_flags() {
+        let expected = [
+            ("name", "n1"),
+            ("heartbeat-interval", "100"),
+            ("data-dir", ""),
+            ("log-outputs", "stderr,/var/log/q"),
+            ("cert-file", "a.crt"),
+            ("client-cert-auth", "true"),
+            ("peer-cert-file", "p.crt"),
+            ("peer-cert-allowed-cn", "m"),
+        ];
+        let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        assert_eq!(flags(CLEAN), expected);
+    }
+
+    #[test]
+    fn sections_may_be_inside_of_others_where_etcd_has_them() {
+        let text = "discovery-config:\n  token: t\n  client:\n    endpoints: [a, b]\n    auth:\n      \
+                    username: u\n    secure:\n      cacert: c\n    dial-timeout: 5\nname: n\n";
+        let expected = [
+            ("discovery-token", "t"),
+            ("discovery-endpoints", "a,b"),
+            ("discovery-user", "u"),
+            ("discovery-cacert", "c"),
+            ("discovery-dial-timeout", "5"),
+            ("name", "n"),
+        ];
+        let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        assert_eq!(flags(text), expected);
+    }
+
+    #[test]
+    fn a_file_means_the_same_however_an_editor_saves_it() {
+        let wide = |text: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
+            "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(bytes).collect()
+        };
+        let old_page = CLEAN.replace("comment", "Schl\u{fc}ssel");
+        let old_page: Vec<u8> = old_page.chars().map(|letter| letter as u8).collect();
+        for bytes in [
+            CLEAN.as_bytes().to_vec(),
+            format!("\u{feff}{CLEAN}").into_bytes(),
+            CLEAN.replace('\n', "\r\n").into_bytes(),
+            CLEAN.replace("\n  ", "\n\t").into_bytes(),
+            CLEAN.replace(": ", ":\t").into_bytes(),
+            wide(CLEAN, u16::to_le_bytes),
+            wide(CLEAN, u16::to_be_bytes),
+            old_page,
+        ] {
+            assert_eq!(flags(&text_of(&bytes)), flags(CLEAN));
+        }
+    }
+
+    #[test]
+    fn a_mistyped_key_is_known_again() {
+        let names =
+            ["name", "initial-cluster", "cert-file", "peer-cert-file", "peer-cert-allowed-cn"];
+        let meant = |text| parse(text).unwrap()[0].nearest(&names);
+        for (text, key) in [
+            ("inital-cluster: a", "initial-cluster"),
+            ("--name: a", "name"),
+            ("client-transport-securty:\n  cert-file: a", "client-transport-security"),
+            ("peer-transport-security:\n  certfile: a", "peer-transport-security.cert-file"),
+            ("peer-transport-security:\n  allow-cn: a", "peer-transport-security.allowed-cn"),
+        ] {
+            assert_eq!(meant(text).as_deref(), Some(key), "{text}");
+        }
+        assert_eq!(meant("colour: red"), None);
+    }
+
+    fn words(text: &str) -> Result<(Vec<OsString>, usize), String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        read(file.path(), &super::super::command()).map(|(words, remarks)| (words, remarks.len()))
+    }
+
+    #[test]
+    fn a_file_may_be_written_as_tools_write_yaml() {
+        for (text, expected, unknown) in [
+            ("name: &n a\ndata-dir: *n", "--name=a --data-dir=a", 0),
+            ("name: a\n<<: {name: b, data-dir: c}", "--name=a --data-dir=c", 0),
+            ("quota-backend-bytes: 8.589934592e+09", "--quota-backend-bytes=8589934592", 0),
+            ("snapshot-count: 1_000\nname: 1_000", "--snapshot-count=1000 --name=1_000", 0),
+            ("max-txn-ops: 0x10\nenable-pprof: y", "--max-txn-ops=16 --enable-pprof=true", 0),
+            ("version: 3\nx: [{a: 1}]\ny: {a: {b: c}}\nname: a", "--name=a", 3),
+        ] {
+            let expected = expected.split(' ').map(OsString::from).collect();
+            assert_eq!(words(text), Ok((expected, unknown)), "{text}");
+        }
+        assert!(
+            words("name: [[a]]").unwrap_err().contains("line 1: name must have a single value")
+        );
+        let doubled = (1..40).map(|n| format!("k{n}: &a{n} [*a{0}, *a{0}]\n", n - 1));
+        let doubled = format!("k0: &a0 x\n{}", doubled.collect::<String>());
+        assert!(words(&doubled).unwrap_err().contains("too large"));
+    }
+
+    #[test]
+    fn an_error_names_its_line() {
+        for (text, part) in [
+            ("name: a\nname: b\n", "line 2: name stands in line 1 already"),
+            ("name: 'a'  // n1\n", "line 1"),
+            ("just words\n", "line 1: a key is expected"),
+            (
+                "peer-transport-security:\n- auto-tls: true\n",
+                "line 1: peer-transport-security must",
+            ),
+            ("a: b\n<<: c\n", "line 2: << must"),
+            ("a: &a [*a]\n", "line 1: an alias is inside"),
+            (&"- ".repeat(99), "line 1: this is nested too deeply"),
+        ] {
+            let refusal = parse(text).unwrap_err();
+            assert!(refusal.contains(part), "{text}: {refusal}");
+        }
+    }
+}

@@ -1,0 +1,279 @@
+//! Translates a command line in etcd's form into one that clap reads.
+//!
+//! ```text
+//!   -name n1, --name n1, --name=n1     one dash or two
+//!   ETCD_NAME=n1                       the same from the environment; both at once is an error
+//! ```
+//!
+//! Not here: what the flags mean (`mod.rs`).
+
+use std::ffi::{OsStr, OsString};
+use std::fmt;
+use std::os::unix::ffi::OsStrExt;
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use quorate_common::url::without_password;
+
+use super::unused::{self, Remark};
+
+/// An invalid command line: what to print, and the exit code of the process.
+#[derive(Debug)]
+pub struct Misuse {
+    /// The whole explanation.
+    pub text: String,
+    /// 2 for a flag that does not exist, as etcd has it; 1 for everything else.
+    pub code: u8,
+}
+
+impl Misuse {
+    /// Any misuse but an unknown flag.
+    pub fn new(text: impl fmt::Display) -> Self {
+        Self { text: text.to_string(), code: 1 }
+    }
+}
+
+impl Misuse {
+    /// The same, where the settings are from a file: its name comes first.
+    pub fn within(mut self, file: &str) -> Self {
+        self.text.insert_str(0, file);
+        self
+    }
+}
+
+/// A command line with two dashes before every flag.
+pub fn dashed(line: &[OsString]) -> Vec<OsString> {
+    line.iter().map(|word| two_dashes(word)).collect()
+}
+
+/// Puts a second dash before every flag, and adds flags for the variables in `environment`. `names`
+/// are the flags that exist.
+pub fn normalize(
+    line: &[OsString],
+    environment: impl Fn(&str) -> Option<OsString>,
+    names: &[String],
+) -> Result<Vec<OsString>, Misuse> {
+    let mut arguments = without_empty(dashed(line));
+    for name in names {
+        let variable = variable(name);
+        let Some(value) = environment(&variable).filter(|value| !value.is_empty()) else {
+            continue;
+        };
+        if arguments.iter().any(|word| is_flag(word, name)) {
+            return Err(Misuse::new(format_args!(
+                "conflicting environment variable \"{variable}\" is shadowed by corresponding \
+                 command-line flag --{name} (either unset environment variable or disable flag)"
+            )));
+        }
+        let mut word = OsString::from(format!("--{name}="));
+        word.push(unquoted(&value));
+        arguments.push(word);
+    }
+    Ok(arguments)
+}
+
+/// As in etcd, an empty value is the same as none, behind a blank, too. The first release took `true` and
+/// `false` there for each switch that has no effect.
+fn without_empty(line: Vec<OsString>) -> Vec<OsString> {
+    let mut arguments: Vec<OsString> = Vec::with_capacity(line.len());
+    for word in line {
+        let bytes = word.as_encoded_bytes();
+        let open = arguments.last().filter(|last| {
+            let last = last.as_encoded_bytes();
+            last.starts_with(b"--") && !last.contains(&b'=')
+        });
+        let name = bytes.strip_suffix(b"=").filter(|name| !name.contains(&b'='));
+        if name.is_some_and(|name| name.starts_with(b"--")) {
+            continue;
+        }
+        if bytes.is_empty() && open.is_some_and(|last| !stands_alone(last)) {
+            arguments.pop();
+        } else if (word == "true" || word == "false")
+            && open.and_then(|last| last.to_str()).is_some_and(unused::is_switch)
+        {
+            arguments.last_mut().into_iter().for_each(|last| {
+                last.push("=");
+                last.push(&word);
+            });
+        } else {
+            arguments.push(word);
+        }
+    }
+    arguments
+}
+
+/// Whether a flag takes no value behind a blank.
+fn stands_alone(word: &OsStr) -> bool {
+    let command = crate::config::command();
+    let switches = command.get_arguments().filter(|flag| flag.is_require_equals_set());
+    let mut names = switches
+        .flat_map(|flag| flag.get_all_aliases().into_iter().flatten().chain(flag.get_long()));
+    names.any(|name| is_flag(word, name))
+}
+
+/// The last value that was given for a flag, if that is not empty.
+pub fn value_of(arguments: &[OsString], name: &str) -> Option<OsString> {
+    let at = arguments.iter().rposition(|word| is_flag(word, name))?;
+    let (head, word) = (format!("--{name}="), arguments[at].as_encoded_bytes());
+    let value = match word.strip_prefix(head.as_bytes()) {
+        Some(value) => OsStr::from_bytes(value).to_owned(),
+        None => arguments.get(at + 1)?.clone(),
+    };
+    (!value.is_empty()).then_some(value)
+}
+
+/// The environment variable of a flag.
+pub fn variable(name: &str) -> String {
+    format!("ETCD_{}", name.replace('-', "_").to_uppercase())
+}
+
+/// What is odd about a variable that is set: that it belongs to no flag, or has a comment in its
+/// value, for environment files of systemd and of containers have none behind a value.
+pub fn odd_variable(name: &str, value: &str, names: &[String]) -> Option<Remark> {
+    // Without the beginning, which makes all of them alike.
+    let flag = name.strip_prefix("ETCD_")?.replace('_', "-").to_lowercase();
+    let text = if !names.iter().any(|known| variable(known) == name) {
+        let hint = did_you_mean(nearest(&flag, names.iter().map(String::as_str)).map(variable));
+        format!("the environment variable {name} is not known and has no effect{hint}")
+    } else if value.contains(" #") {
+        format!("{name} has \" #\" in its value: a comment needs a line of its own")
+    } else {
+        return None;
+    };
+    Some(Remark { is_warning: true, text })
+}
+
+/// The name that is likely meant by a mistyped one.
+pub fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let word = word.trim_start_matches('-');
+    let rated = names.map(|name| (strsim::normalized_damerau_levenshtein(word, name), name));
+    let best = rated.max_by(|(a, _), (b, _)| a.total_cmp(b))?;
+    (best.0 > 0.7).then_some(best.1)
+}
+
+/// The end of a message about a mistyped name.
+pub fn did_you_mean(name: Option<impl fmt::Display>) -> String {
+    name.map_or(String::new(), |name| format!(": did you mean {name}?"))
+}
+
+/// An error of clap, in etcd's words where scripts rely on them. `names` are the flags that exist.
+pub fn misuse(error: &clap::Error, names: &[String]) -> Misuse {
+    if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) {
+        return Misuse::new(without_password(&error.to_string(), value));
+    }
+    if error.kind() != ErrorKind::UnknownArgument {
+        return Misuse::new(error);
+    }
+    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidArg) else {
+        return Misuse { text: error.to_string(), code: 2 };
+    };
+    let Some(flag) = word.strip_prefix("--") else {
+        return Misuse::new(format_args!("\"{word}\" is not a valid flag; see quorate --help"));
+    };
+    let near = nearest(flag, names.iter().map(String::as_str)).map(|name| format!("--{name}"));
+    let text = format!(
+        "flag provided but not defined: -{flag}{}\nquorate --help lists the flags there are",
+        did_you_mean(near)
+    );
+    Misuse { text, code: 2 }
+}
+
+/// A value without the quotes that stay around it where an environment file is not read by a shell.
+pub fn unquoted(value: &OsStr) -> &OsStr {
+    let bytes = value.as_encoded_bytes();
+    match bytes {
+        [first @ (b'"' | b'\''), inside @ .., last] if first == last => OsStr::from_bytes(inside),
+        _ => value,
+    }
+}
+
+/// Makes `-name` `--name`, and leaves `-h` and words that are no flags as they are.
+fn two_dashes(word: &OsStr) -> OsString {
+    let bytes = word.as_encoded_bytes();
+    let single = bytes.len() > 2 && bytes[0] == b'-' && bytes[1].is_ascii_alphabetic();
+    let mut out = OsString::from(if single { "-" } else { "" });
+    out.push(word);
+    out
+}
+
+fn is_flag(word: &OsStr, name: &str) -> bool {
+    let Some(flag) = word.as_encoded_bytes().strip_prefix(b"--") else { return false };
+    flag.strip_prefix(name.as_bytes()).is_some_and(|rest| matches!(rest.first(), None | Some(b'=')))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(words: &[&str]) -> Vec<OsString> {
+        words.iter().map(OsString::from).collect()
+    }
+
+    #[test]
+    fn one_dash_is_as_good_as_two() {
+        let names = ["name".to_owned(), "data-dir".to_owned()];
+        let normal = normalize(&line(&["-name", "a", "--data-dir=-x", "-h"]), |_| None, &names);
+        assert_eq!(normal.unwrap(), line(&["--name", "a", "--data-dir=-x", "-h"]));
+    }
+
+    #[test]
+    fn an_empty_value_is_none_and_a_switch_takes_no_other_words() {
+        let normal = |words: &[&str]| normalize(&line(words), |_| None, &[]).unwrap();
+        let given = ["-wal-dir", "", "--cert-file=", "--name", "a", "--enable-v2", "--debug"];
+        assert_eq!(normal(&given), line(&["--name", "a", "--enable-v2", "--debug"]));
+        let given = ["--enable-v2", "true", "--experimental-pre-vote", "false", "--name", "true"];
+        let expected = ["--enable-v2=true", "--experimental-pre-vote=false", "--name", "true"];
+        assert_eq!(normal(&given), line(&expected));
+    }
+
+    #[test]
+    fn no_flag_is_lost_with_what_only_looks_like_an_empty_value() {
+        for given in [
+            &["--initial-cluster-token=YQ=="][..],
+            &["--client-cert-auth", ""],
+            &["--experimental-enable-v2", ""],
+        ] {
+            assert_eq!(normalize(&line(given), |_| None, &[]).unwrap(), line(given));
+        }
+    }
+
+    #[test]
+    fn a_mistyped_name_is_known_again_and_a_strange_one_is_not() {
+        let names = ["name", "data-dir", "listen-client-urls", "listen-client-http-urls", "proxy"];
+        for (word, meant) in [
+            ("isten-client-urls", Some("listen-client-urls")),
+            ("listen-client-url", Some("listen-client-urls")),
+            ("data-dri", Some("data-dir")),
+            ("port", None),
+            ("service-host", None),
+        ] {
+            assert_eq!(nearest(word, names.into_iter()), meant, "{word}");
+        }
+    }
+
+    #[test]
+    fn odd_variables_are_named() {
+        let names = ["initial-cluster".to_owned(), "cors".to_owned()];
+        let odd = |name, value| odd_variable(name, value, &names).map(|remark| remark.text);
+        for (name, value, part) in [
+            ("ETCD_INITAL_CLUSTER", "a", "did you mean ETCD_INITIAL_CLUSTER?"),
+            ("ETCD_PORT", "a", "has no effect"),
+            ("ETCD_INITIAL_CLUSTER", "a # all of them", "a line of its own"),
+        ] {
+            assert!(odd(name, value).is_some_and(|text| text.ends_with(part)), "{name}");
+        }
+        assert_eq!(odd("ETCD_INITIAL_CLUSTER", "a"), None);
+        assert!(!odd("ETCD_CORS", "secret # x").unwrap().contains("secret"));
+        assert_eq!(odd("HOME", "a # b"), None);
+    }
+
+    #[test]
+    fn the_environment_stands_in_for_a_flag_but_never_against_it() {
+        let names = ["name".to_owned(), "data-dir".to_owned()];
+        let set = |name: &str| (name == "ETCD_DATA_DIR").then(|| OsString::from("/d"));
+        let normal = normalize(&line(&["--name=a"]), set, &names).unwrap();
+        assert_eq!(normal, line(&["--name=a", "--data-dir=/d"]));
+        let clash = normalize(&line(&["-data-dir", "x"]), set, &names).unwrap_err();
+        assert!(clash.text.contains("ETCD_DATA_DIR"), "{}", clash.text);
+        assert_eq!(clash.code, 1);
+    }
+}

@@ -1,0 +1,76 @@
+//! The founding members of a cluster as flags name them, and the ids that follow from that.
+//!
+//! Not here: how the flags are read (`config/`), how ids are computed (`ids.rs`).
+
+use std::collections::BTreeMap;
+
+use quorate_common::url::{Url, same_places};
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::types::NodeId;
+use quorate_core::wal::Identity;
+
+use super::ids::{cluster_id, member_id};
+use super::texts;
+
+/// What the flags say.
+#[derive(Clone, Copy, Debug)]
+pub struct Founders<'a> {
+    /// The name of this member.
+    pub name: &'a str,
+    /// Where others reach this member.
+    pub urls: &'a [Url],
+    /// All of them by name.
+    pub all: &'a BTreeMap<String, Vec<Url>>,
+    /// The cluster's token.
+    pub token: &'a str,
+}
+
+impl Founders<'_> {
+    /// Whether they include this member, under exactly its own URLs (BO-2). It only matters when a
+    /// cluster is founded: an existing member reads all of this from its disk.
+    pub fn check(&self) -> Result<(), String> {
+        let Some(listed) = self.all.get(self.name) else {
+            return Err(format!(
+                "couldn't find local name \"{}\" in the initial cluster configuration; \
+                 --initial-cluster names {}",
+                self.name,
+                self.all.keys().cloned().collect::<Vec<_>>().join(", ")
+            ));
+        };
+        if same_places(listed, self.urls) {
+            return Ok(());
+        }
+        Err(format!(
+            "--initial-cluster has {} for member {}, but --initial-advertise-peer-urls is {}; the \
+             two must be the same",
+            texts(listed).join(","),
+            self.name,
+            texts(self.urls).join(","),
+        ))
+    }
+
+    /// The members. The result must be equal on all of them: so it is sorted, and holds nothing
+    /// that only one of them knows, as its client URLs.
+    pub fn members(&self) -> Vec<Member> {
+        let mut members: Vec<Member> =
+            self.all.iter().map(|(name, urls)| founder(name, urls, self.token)).collect();
+        members.sort_unstable_by_key(|member| member.id);
+        members
+    }
+
+    /// The ids of this member and its cluster.
+    pub fn identity(&self, members: &[Member]) -> Identity {
+        let ids: Vec<NodeId> = members.iter().map(|member| NodeId(member.id)).collect();
+        let own = members.iter().find(|member| member.name == self.name);
+        let member =
+            own.map_or_else(|| member_id(&texts(self.urls), self.token), |own| NodeId(own.id));
+        Identity { cluster: cluster_id(&ids), member }
+    }
+}
+
+fn founder(name: &str, urls: &[Url], token: &str) -> Member {
+    let mut peer_ur_ls = texts(urls);
+    peer_ur_ls.sort_unstable();
+    let id = member_id(&peer_ur_ls, token).0;
+    Member { id, name: name.to_owned(), peer_ur_ls, client_ur_ls: Vec::new(), is_learner: false }
+}

@@ -1,0 +1,196 @@
+//! The flags about the log.
+//!
+//! Not here: how it is written (`node/common/src/logging/`).
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::builder::PossibleValuesParser;
+use clap::{ArgAction, Args};
+use quorate_common::go::parse_duration;
+use quorate_common::logging::{Format, Kept, LogConfig, Output, Rotation};
+use serde::Deserialize;
+use tracing_subscriber::filter::LevelFilter;
+
+use super::bool_of;
+use crate::diagnostics::slow::Thresholds;
+
+/// The flags about the log.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Logging")]
+pub struct LogFlags {
+    /// What is logged. The last three: nothing
+    #[arg(long, default_value = "info", value_name = "LEVEL", ignore_case = true,
+        value_parser = PossibleValuesParser::new(
+            ["debug", "info", "warn", "error", "dpanic", "panic", "fatal"]))]
+    log_level: String,
+    /// text (also called console) or json; if not given, text on a terminal and json elsewhere
+    #[arg(long, value_name = "FORMAT", hide_possible_values = true,
+        value_parser = PossibleValuesParser::new(["text", "console", "json"]))]
+    log_format: Option<String>,
+    /// text or json, if --log-format is not given; zap and capnslog, which are etcd's, say neither
+    #[arg(long, default_value = "zap", value_name = "FORMAT", hide_possible_values = true,
+        value_parser = PossibleValuesParser::new(["zap", "capnslog", "text", "json"]))]
+    logger: String,
+    /// Where the log goes: stderr, stdout, or files
+    #[arg(long, value_name = "OUTPUTS", value_delimiter = ',', action = ArgAction::Set,
+        default_value = "stderr", value_parser = output)]
+    log_outputs: Vec<Output>,
+    /// Begin a new file when the one in --log-outputs is full
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+    enable_log_rotation: bool,
+    /// When it is full (maxsize, in MiB), which full ones are kept (maxage, in days, and maxbackups;
+    /// 0: all), and whether they are compressed (compress)
+    #[arg(long, value_name = "JSON", default_value = r#"{"maxsize":100}"#)]
+    log_rotation_config_json: String,
+    /// Log the entries and reads that take longer
+    #[arg(long, value_name = "DURATION", default_value = "100ms", value_parser = parse_duration)]
+    warning_apply_duration: Duration,
+    /// The old name of --warning-apply-duration
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
+    experimental_warning_apply_duration: Option<Duration>,
+    /// Log the requests that take longer
+    #[arg(long, value_name = "DURATION", default_value = USUAL_REQUEST, value_parser = parse_duration)]
+    warning_unary_request_duration: Duration,
+    /// The old name of --warning-unary-request-duration
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
+    experimental_warning_unary_request_duration: Option<Duration>,
+}
+
+/// The keys of `--log-rotation-config-json`, which etcd reads whatever their case.
+#[derive(Deserialize, Default)]
+#[serde(default, deny_unknown_fields)]
+struct RotationKeys {
+    maxsize: u64,
+    maxage: u64,
+    maxbackups: usize,
+    localtime: bool,
+    compress: bool,
+}
+
+/// As in etcd, 0 stands for the default of `--warning-unary-request-duration`.
+const USUAL_REQUEST: &str = "300ms";
+/// The size of a file if it is not said, in MiB.
+const USUAL_SIZE: u64 = 100;
+const MEBIBYTE: u64 = 1 << 20;
+const DAY: u64 = 24 * 60 * 60;
+
+impl LogFlags {
+    /// What takes too long.
+    pub fn thresholds(&self) -> Thresholds {
+        let apply = self.experimental_warning_apply_duration;
+        let request = self.experimental_warning_unary_request_duration;
+        let request = request.unwrap_or(self.warning_unary_request_duration);
+        let usual = || parse_duration(USUAL_REQUEST).expect("the default is a duration");
+        Thresholds {
+            apply: apply.unwrap_or(self.warning_apply_duration),
+            request: if request.is_zero() { usual() } else { request },
+        }
+    }
+
+    /// What the log is to be.
+    pub fn check(self) -> Result<LogConfig, String> {
+        let mut outputs: Vec<Output> = Vec::with_capacity(self.log_outputs.len());
+        for output in self.log_outputs {
+            if !outputs.contains(&output) {
+                outputs.push(output);
+            }
+        }
+        let files = outputs.iter().filter(|output| matches!(output, Output::File(_))).count();
+        if self.enable_log_rotation && files != 1 {
+            return Err(format!(
+                "--enable-log-rotation needs one file among --log-outputs, and there are {files}"
+            ));
+        }
+        let rotation = self.enable_log_rotation.then(|| rotation(&self.log_rotation_config_json));
+        Ok(LogConfig {
+            level: level(&self.log_level.to_lowercase()),
+            format: format(self.log_format.as_deref().unwrap_or(&self.logger)),
+            outputs,
+            rotation: rotation.transpose()?,
+        })
+    }
+}
+
+fn output(text: &str) -> Result<Output, String> {
+    Ok(match text.trim() {
+        "" => return Err("a file without a name".to_owned()),
+        "default" | "stderr" | "systemd/journal" => Output::Stderr,
+        "stdout" => Output::Stdout,
+        path => Output::File(PathBuf::from(path.strip_prefix("file://").unwrap_or(path))),
+    })
+}
+
+fn rotation(text: &str) -> Result<Rotation, String> {
+    let refused = |why| format!("--log-rotation-config-json: {why}");
+    let read = serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(text);
+    let keys = read.map_err(|error| refused(error.to_string()))?;
+    let keys = keys.into_iter().map(|(key, value)| (key.to_lowercase(), value)).collect();
+    let keys: RotationKeys = serde_json::from_value(serde_json::Value::Object(keys))
+        .map_err(|error| refused(error.to_string()))?;
+    let size = if keys.maxsize == 0 { USUAL_SIZE } else { keys.maxsize };
+    Ok(Rotation {
+        bytes: size.saturating_mul(MEBIBYTE),
+        kept: Kept {
+            age: (keys.maxage > 0).then(|| Duration::from_secs(keys.maxage.saturating_mul(DAY))),
+            number: (keys.maxbackups > 0).then_some(keys.maxbackups),
+            is_local: keys.localtime,
+            is_compressed: keys.compress,
+        },
+    })
+}
+
+fn format(name: &str) -> Option<Format> {
+    match name {
+        "json" => Some(Format::Json),
+        "text" | "console" => Some(Format::Text),
+        _ => None,
+    }
+}
+
+fn level(name: &str) -> LevelFilter {
+    match name {
+        "debug" => LevelFilter::DEBUG,
+        "warn" => LevelFilter::WARN,
+        "error" => LevelFilter::ERROR,
+        "dpanic" | "panic" | "fatal" => LevelFilter::OFF,
+        _ => LevelFilter::INFO,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_of_the_rotation_are_those_of_etcd() {
+        let all =
+            r#"{"MaxSize": 2, "maxage": 1, "maxbackups": 3, "localtime": true, "compress": true}"#;
+        let kept = Kept {
+            age: Some(Duration::from_secs(86_400)),
+            number: Some(3),
+            is_local: true,
+            is_compressed: true,
+        };
+        assert_eq!(rotation(all).unwrap(), Rotation { bytes: 2 << 20, kept });
+        assert_eq!(rotation("{}").unwrap().bytes, 100 << 20);
+    }
+
+    #[test]
+    fn a_file_may_be_named_by_its_url() {
+        assert_eq!(output("file:///var/log/q"), Ok(Output::File("/var/log/q".into())));
+    }
+
+    #[test]
+    fn what_cannot_be_done_is_refused_with_the_reason() {
+        for (text, part) in [
+            (r#"{"maxsizes": 1}"#, "`maxsize`"),
+            (r#"{"maxsize": "1"}"#, "invalid type"),
+            ("{", "EOF"),
+        ] {
+            let refusal = rotation(text).unwrap_err();
+            assert!(refusal.contains(part), "{text}: {refusal}");
+        }
+    }
+}

@@ -1,0 +1,403 @@
+//! The configuration of a member, from flags, environment or a file: checked and complete.
+//!
+//! ```text
+//!   command line, ETCD_NAME=..   flags.rs --+--> Flags --check--> Config
+//!   --config-file                file.rs  --+      \   check.rs
+//!                                                  +--> proxy.rs: if it is to be no member
+//!                                                  +--> unused.rs: flags that set nothing here
+//! ```
+//! Not here: which ids follow (`ids.rs`), and what an existing data directory makes of
+//! it (`startup/load.rs`).
+
+mod auth;
+mod check;
+mod corruption_check;
+pub mod discovery;
+mod features;
+mod file;
+mod flags;
+pub mod ids;
+pub mod initial_cluster;
+mod logging;
+pub mod membership;
+mod proxy;
+mod space;
+#[cfg(test)]
+mod tests;
+pub mod tls;
+mod unused;
+mod yaml;
+
+pub use self::check::{founders_of, named_founders};
+pub use self::corruption_check::Compared;
+pub use self::features::Feature;
+pub use self::proxy::ProxyConfig;
+pub use self::space::Space;
+pub use self::tls::PortTls;
+pub use self::unused::Remark;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::builder::PossibleValuesParser;
+use clap::parser::ValueSource;
+use clap::{ArgAction, Command, CommandFactory, FromArgMatches, Parser};
+use quorate_common::go::parse_duration;
+use quorate_common::logging::LogConfig;
+use quorate_common::net::hosts::Hosts;
+use quorate_common::net::listener::Http2;
+use quorate_common::url::Url;
+use quorate_core::request::{MAX_REQUEST_BYTES, MAX_TXN_OPS, RequestLimits};
+use quorate_core::types::Ticks;
+
+use self::auth::AuthFlags;
+use self::corruption_check::ComparisonFlags;
+use self::discovery::{Discovery, DiscoveryFlags};
+use self::flags::Misuse;
+use self::initial_cluster::Founders;
+use self::logging::LogFlags;
+use self::membership::{MemberChanges, MembershipFlags};
+use self::space::SpaceFlags;
+use self::tls::TlsFlags;
+use crate::auth::Options;
+use crate::diagnostics::slow::Thresholds;
+
+const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
+const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+
+/// Flags in `--help` that stand above all groups.
+const NO_HEADING: Option<&str> = None;
+const CLUSTERING: &str = "Clustering";
+const SECURITY: &str = "Security";
+const USAGE: &str = "quorate [FLAGS]        be a member
+       quorate ctl ..         the client, as etcdctl
+       quorate utl ..         backups and stopped members, as etcdutl
+       quorate bench ..       the load generator
+       quorate gateway ..     forwards connections to members, as etcd gateway
+       quorate grpc-proxy ..  joins the calls of many clients, as etcd grpc-proxy";
+const VARIABLES: &str = "\
+Each flag has a variable: that of --data-dir is ETCD_DATA_DIR. Both at once are refused.
+Flags of etcd that are not listed are accepted as well, and the log says why they have no effect.";
+
+/// One member of a Quorate cluster, with the flags of etcd.
+#[derive(Parser, Debug)]
+#[command(name = "quorate", args_override_self = true, disable_version_flag = true)]
+#[command(override_usage = USAGE, after_help = VARIABLES, next_line_help = true)]
+#[command(next_help_heading = "Member")]
+struct Flags {
+    /// A YAML file with the settings; all other flags and variables are then ignored
+    #[arg(long, value_name = "FILE", help_heading = NO_HEADING)]
+    config_file: Option<PathBuf>,
+    /// Print the version and leave
+    #[arg(long, help_heading = NO_HEADING)]
+    version: bool,
+    /// Human name of the member; its own key in --initial-cluster
+    #[arg(long, default_value = "default")]
+    name: String,
+    /// Directory with the data [default: $QUORATE_DEFAULT_DATA_DIR, or NAME.etcd from --name]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Directory for the write-ahead log, perhaps on a disk of its own [default: in --data-dir]
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+    /// Where to listen for clients (gRPC and HTTP)
+    #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS", default_value = DEFAULT_CLIENT_URL)]
+    listen_client_urls: Vec<Url>,
+    /// Where clients find this member; needed as soon as --listen-client-urls is given
+    #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS", default_value = DEFAULT_CLIENT_URL, help_heading = CLUSTERING)]
+    advertise_client_urls: Vec<Url>,
+    /// Where to listen for clients as well
+    #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS")]
+    listen_client_http_urls: Vec<Url>,
+    /// Where to serve only /metrics and the pages about health
+    #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS")]
+    listen_metrics_urls: Vec<Url>,
+    /// Which metrics there are: extensive has the times of gRPC calls, too
+    #[arg(long, default_value = "basic", value_name = "SET",
+        value_parser = PossibleValuesParser::new(["basic", "extensive"]))]
+    metrics: String,
+    /// Serve profiles of the processor's time at /debug/pprof/profile, to whoever reaches the
+    /// client port
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+    enable_pprof: bool,
+    /// Serve the JSON gateway under /v3/ on the ports of clients
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "true", default_missing_value = "true", value_parser = bool_of)]
+    enable_grpc_gateway: bool,
+    /// Serve version 2 of the API under /v2/ on the ports of clients
+    #[arg(long, alias = "experimental-enable-v2", value_name = "BOOL", num_args = 0..=1,
+        require_equals = true, default_value = "false", default_missing_value = "true",
+        value_parser = bool_of)]
+    enable_v2: bool,
+    /// Where to listen for other members
+    #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS", default_value = DEFAULT_PEER_URL)]
+    listen_peer_urls: Vec<Url>,
+    /// Where other members find this one
+    #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS", default_value = DEFAULT_PEER_URL, help_heading = CLUSTERING)]
+    initial_advertise_peer_urls: Vec<Url>,
+    /// All founding members, separated by commas; a name may repeat [default: this one alone]
+    #[arg(long, value_name = "NAME=URL,..", help_heading = CLUSTERING)]
+    initial_cluster: Option<String>,
+    /// new: found the cluster; existing: join it, as a member that was added
+    #[arg(long, default_value = "new", value_name = "STATE", help_heading = CLUSTERING,
+        value_parser = PossibleValuesParser::new(["new", "existing"]))]
+    initial_cluster_state: String,
+    /// Keeps clusters apart that are founded with the same URLs
+    #[arg(long, default_value = "etcd-cluster", value_name = "TOKEN", help_heading = CLUSTERING)]
+    initial_cluster_token: String,
+    /// Milliseconds between two heartbeats of a leader
+    #[arg(long, default_value_t = 100, value_name = "MS", value_parser = millis)]
+    heartbeat_interval: u64,
+    /// Milliseconds without a leader before an election; at least 5 heartbeats
+    #[arg(long, default_value_t = 1000, value_name = "MS", value_parser = millis)]
+    election_timeout: u64,
+    /// Applied entries between two times that the log is shortened
+    #[arg(long, default_value_t = 10_000, value_name = "ENTRIES")]
+    snapshot_count: u64,
+    /// Time between two messages that tell a watcher that nothing has changed, if it asked for them
+    #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = parse_duration)]
+    watch_progress_notify_interval: Duration,
+    /// The old name of --watch-progress-notify-interval
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
+    experimental_watch_progress_notify_interval: Option<Duration>,
+    /// Log entries that are kept for members that are behind
+    #[arg(long, value_name = "ENTRIES", default_value_t = 5000)]
+    snapshot_catchup_entries: u64,
+    /// The old name of --snapshot-catchup-entries
+    #[arg(long, value_name = "ENTRIES", hide = true)]
+    experimental_snapshot_catchup_entries: Option<u64>,
+    /// Bytes of a request; 32 MiB at most
+    #[arg(long, value_name = "BYTES", default_value_t = MAX_REQUEST_BYTES)]
+    max_request_bytes: usize,
+    /// Compares of a transaction, and operations in each of its lists
+    #[arg(long, value_name = "OPERATIONS", default_value_t = MAX_TXN_OPS)]
+    max_txn_ops: usize,
+    /// Requests and streams that a client may have open on one connection
+    #[arg(long, value_name = "STREAMS", default_value_t = u32::MAX)]
+    max_concurrent_streams: u32,
+    /// Threads that serve clients' connections [default: one for each processor, and 2 at least]
+    #[arg(long, value_name = "THREADS", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    workers: Option<u16>,
+    /// Time until a silent client is pinged; 0: never
+    #[arg(long, default_value = "2h", value_name = "DURATION", value_parser = parse_duration)]
+    grpc_keepalive_interval: Duration,
+    /// Time that it has to answer
+    #[arg(long, default_value = "20s", value_name = "DURATION", value_parser = parse_duration)]
+    grpc_keepalive_timeout: Duration,
+    /// Web sites whose scripts may read the pages about the member and use the JSON gateway; *: all
+    #[arg(long, value_name = "ORIGINS", value_delimiter = ',', action = ArgAction::Set,
+        default_value = "*", help_heading = SECURITY)]
+    cors: Vec<String>,
+    /// Names of this server that a request over plain HTTP may have in its Host header; *: all
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', action = ArgAction::Set,
+        default_value = "*", help_heading = SECURITY)]
+    host_whitelist: Vec<String>,
+    /// Features of etcd: InitialCorruptCheck, CompactHashCheck, StopGRPCServiceOnDefrag
+    #[arg(long, value_name = "NAME=BOOL,..", value_delimiter = ',', action = ArgAction::Set)]
+    feature_gates: Vec<String>,
+    #[command(flatten)]
+    membership: MembershipFlags,
+    #[command(flatten)]
+    discovery: DiscoveryFlags,
+    #[command(flatten)]
+    space: SpaceFlags,
+    #[command(flatten)]
+    comparisons: ComparisonFlags,
+    #[command(flatten)]
+    tls: TlsFlags,
+    #[command(flatten)]
+    auth: AuthFlags,
+    #[command(flatten)]
+    log: LogFlags,
+}
+
+/// What the command line asks for.
+#[derive(Debug)]
+pub enum Task {
+    /// Print this and leave.
+    Print(String),
+    /// Be a member.
+    Serve(Box<Config>),
+    /// Be a proxy of the members.
+    Proxy(Box<ProxyConfig>),
+}
+
+/// Everything a member needs to know to start.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// Its human name.
+    pub name: String,
+    /// Where its data is.
+    pub data_dir: PathBuf,
+    /// Where its log is, if not there.
+    pub wal_dir: Option<PathBuf>,
+    /// Where clients reach it.
+    pub listen_client: Vec<Url>,
+    /// What clients are told.
+    pub advertise_client: Vec<Url>,
+    /// Where only the pages about the member are.
+    pub listen_metrics: Vec<Url>,
+    /// Whether the times of gRPC calls are counted.
+    pub extensive_metrics: bool,
+    /// Whether profiles are served.
+    pub profiles: bool,
+    /// Whether there is a JSON gateway.
+    pub gateway: bool,
+    /// Whether there is version 2 of the API.
+    pub v2: bool,
+    /// How clients are served over TLS.
+    pub client_tls: PortTls,
+    /// How members speak over TLS.
+    pub peer_tls: PortTls,
+    /// How users log in.
+    pub auth: Options,
+    /// What the log should say about the flags.
+    pub remarks: Vec<Remark>,
+    /// Where members reach it.
+    pub listen_peer: Vec<Url>,
+    /// What members are told.
+    pub advertise_peer: Vec<Url>,
+    /// The founding members by name, with their URLs.
+    pub founders: BTreeMap<String, Vec<Url>>,
+    /// Under which name this member is among them.
+    pub listed_as: String,
+    /// Whether `founders` was given, and does not follow from other flags.
+    pub founders_given: bool,
+    /// Where they are found, if the flags do not name them.
+    pub discovery: Option<Discovery>,
+    /// Whether a cluster may be founded.
+    pub may_found: bool,
+    /// The cluster's token.
+    pub token: String,
+    /// Time between heartbeats.
+    pub heartbeat: Ticks,
+    /// Time without leader before an election.
+    pub election: Ticks,
+    /// Entries between two times that the log is shortened.
+    pub snapshot_count: u64,
+    /// Time between two progress messages to a watcher.
+    pub watch_progress: Ticks,
+    /// Entries that the log keeps for members that are behind.
+    pub catchup_entries: u64,
+    /// What it makes of changes of the members.
+    pub member_changes: MemberChanges,
+    /// Whether this member is to go on without the others.
+    pub force_new_cluster: bool,
+    /// How much is stored, and for how long.
+    pub space: Space,
+    /// Which members are compared, and when.
+    pub compared: Compared,
+    /// How large the commands of clients may be.
+    pub requests: RequestLimits,
+    /// What the connection of a client may do.
+    pub http2: Http2,
+    /// How many threads serve these connections.
+    pub workers: usize,
+    /// The web sites whose scripts may read the pages; if there are none, all.
+    pub origins: Vec<String>,
+    /// The hosts that a request over plain HTTP may be for.
+    pub hosts: Hosts,
+    /// What is logged, where, and how it looks.
+    pub log: LogConfig,
+    /// What is logged because it takes too long.
+    pub slow: Thresholds,
+}
+
+/// Reads the command line and the environment.
+pub fn read(line: &[OsString]) -> Result<Task, Misuse> {
+    let environment = |name: &str| std::env::var_os(name);
+    let words = flags::dashed(line);
+    let only_asks =
+        words.iter().any(|word| word == "--version" || word == "--help" || word == "-h");
+    let variable = environment("ETCD_CONFIG_FILE").map(|path| flags::unquoted(&path).to_owned());
+    let path = flags::value_of(&words, "config-file").or(variable);
+    let path = path.filter(|path| !path.is_empty() && !only_asks);
+    let (arguments, mut remarks) = match &path {
+        Some(path) => {
+            let text =
+                format!("all settings are from {}, and no flag or variable counts", path.display());
+            let read = file::read(Path::new(path), &command());
+            let (arguments, mut remarks) = read.map_err(Misuse::new)?;
+            remarks.push(Remark { is_warning: false, text });
+            (arguments, remarks)
+        }
+        None => {
+            let names = flag_names();
+            let set = std::env::vars_os().map(|(name, value)| [name, value]);
+            let set = set.map(|texts| texts.map(|text| text.to_string_lossy().into_owned()));
+            let odd = set.filter_map(|[name, value]| flags::odd_variable(&name, &value, &names));
+            (flags::normalize(line, environment, &names)?, odd.collect())
+        }
+    };
+    let from = path.as_ref().map_or(String::new(), |path| format!("{}: ", path.display()));
+    let program = OsString::from("quorate");
+    let matches = command().try_get_matches_from(std::iter::once(program).chain(arguments));
+    let flags = matches.and_then(|matches| Ok((Flags::from_arg_matches(&matches)?, matches)));
+    let (mut flags, matches) = match flags {
+        Ok(flags) => flags,
+        Err(error) if !error.use_stderr() => return Ok(Task::Print(error.to_string())),
+        Err(error) => return Err(flags::misuse(&error, &flag_names()).within(&from)),
+    };
+    if flags.version {
+        return Ok(Task::Print(quorate_common::version::banner()));
+    }
+    // The container image sets this variable, because ETCD_DATA_DIR would conflict with --data-dir.
+    // An empty ETCD_DATA_DIR still selects NAME.etcd, where existing containers have their data.
+    if path.is_none() && environment("ETCD_DATA_DIR").is_none() {
+        let default = environment("QUORATE_DEFAULT_DATA_DIR").filter(|path| !path.is_empty());
+        flags.data_dir = flags.data_dir.or(default.map(PathBuf::from));
+    }
+    let refused = |why: String| Misuse::new(why).within(&from);
+    if proxy::is_asked_for(&matches) {
+        remarks.extend(unused::check(&matches).map_err(refused)?);
+        let config = proxy::check(flags, &matches, remarks).map_err(refused)?;
+        return Ok(Task::Proxy(Box::new(config)));
+    }
+    check::check_given(|id| matches.value_source(id) == Some(ValueSource::CommandLine))
+        .map_err(refused)?;
+    remarks.extend(unused::check(&matches).map_err(refused)?);
+    let config = check::check(flags, remarks).map_err(refused)?;
+    Ok(Task::Serve(Box::new(config)))
+}
+
+/// All flags, also those that set nothing here.
+pub fn command() -> Command {
+    unused::add_to(Flags::command())
+}
+
+/// The value of a switch, as Go reads it.
+pub fn bool_of(text: &str) -> Result<bool, String> {
+    match text {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
+        _ => Err("it must be true or false".to_owned()),
+    }
+}
+
+/// The flags that an environment variable can stand for.
+fn flag_names() -> Vec<String> {
+    let command = command();
+    let long = command.get_arguments().filter_map(|argument| argument.get_long());
+    long.filter(|name| *name != "version").map(str::to_owned).collect()
+}
+
+impl Config {
+    /// What the flags say of the founding members.
+    pub fn founders(&self) -> Founders<'_> {
+        let Self { listed_as, advertise_peer, founders, token, .. } = self;
+        Founders { name: listed_as, urls: advertise_peer, all: founders, token }
+    }
+}
+
+/// A number of milliseconds.
+fn millis(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| "it is a number of milliseconds, such as 1000".to_owned())
+}
+
+/// URLs as they were written.
+pub fn texts(urls: &[Url]) -> Vec<String> {
+    urls.iter().map(Url::to_string).collect()
+}

@@ -1,0 +1,132 @@
+//! The flags about room and history.
+//!
+//! Not here: what a full member does (core's `router/room.rs`), when history is compacted (core's
+//! `AutoCompaction`).
+
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use quorate_common::go::parse_duration;
+use quorate_core::actors::{REVISION_INTERVAL, Retention};
+use quorate_core::types::Ticks;
+
+use super::features::{Feature, Features};
+use super::{Remark, bool_of};
+
+/// More causes a warning, as in etcd.
+const RECOMMENDED_QUOTA: i64 = 8 << 30;
+const HOUR: u64 = 3600;
+
+/// The flags about room and history.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Room and history")]
+pub struct SpaceFlags {
+    /// Bytes that may be stored before an alarm keeps clients from writing; 0: 2 GiB; below 0: any
+    /// number
+    #[arg(long, value_name = "BYTES", allow_negative_numbers = true)]
+    quota_backend_bytes: Option<i64>,
+    /// What --auto-compaction-retention is: a time (periodic), or a number of revisions
+    #[arg(long, default_value = "periodic", value_name = "MODE",
+        value_parser = PossibleValuesParser::new(["periodic", "revision"]))]
+    auto_compaction_mode: String,
+    /// The history that the leader keeps: 90m, or 8 for hours; or so many revisions; 0: all of it
+    #[arg(long, default_value = "0", value_name = "RETENTION")]
+    auto_compaction_retention: String,
+    /// Whether gRPC's health service says NOT_SERVING during a defragmentation
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_missing_value = "true", value_parser = bool_of)]
+    experimental_stop_grpc_service_on_defrag: Option<bool>,
+}
+
+/// How much a member stores.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Space {
+    /// The quota as it was given.
+    pub quota: Option<i64>,
+    /// The history that the leader keeps; none: all of it.
+    pub retention: Option<Retention>,
+    /// Whether clients are told to go elsewhere while it is defragmented.
+    pub stops_for_defragmentation: bool,
+}
+
+impl SpaceFlags {
+    /// What the flags mean. Adds a remark about a large quota.
+    pub fn check(self, features: Features, remarks: &mut Vec<Remark>) -> Result<Space, String> {
+        let quota = self.quota_backend_bytes;
+        if let Some(quota) = quota.filter(|quota| *quota > RECOMMENDED_QUOTA) {
+            let text = format!(
+                "--quota-backend-bytes={quota} is more than the recommended {RECOMMENDED_QUOTA}: a \
+                 member holds all of it in memory"
+            );
+            remarks.push(Remark { is_warning: true, text });
+        }
+        let (mode, text) = (&self.auto_compaction_mode, &self.auto_compaction_retention);
+        let retention = match mode.as_str() {
+            "revision" => revisions(text),
+            _ => time(text),
+        };
+        let retention = retention.ok_or_else(|| {
+            format!(
+                "--auto-compaction-retention: \"{text}\" does not go with --auto-compaction-mode \
+                 {mode}: periodic needs a time such as 90m, or a number of hours; revision needs a \
+                 number of revisions"
+            )
+        })?;
+        let stops_for_defragmentation = features.is_on(
+            Feature::StopGrpcServiceOnDefrag,
+            self.experimental_stop_grpc_service_on_defrag,
+        )?;
+        Ok(Space { quota, retention, stops_for_defragmentation })
+    }
+}
+
+/// None if it is no number; nothing for 0.
+fn revisions(text: &str) -> Option<Option<Retention>> {
+    let kept: i64 = text.parse().ok().filter(|kept| *kept >= 0)?;
+    Some((kept > 0).then_some(Retention::Revisions(kept, REVISION_INTERVAL)))
+}
+
+/// The same for a time. A mere number is one of hours.
+fn time(text: &str) -> Option<Option<Retention>> {
+    let hours = text.parse().ok().map(|hours: u64| Duration::from_secs(hours.saturating_mul(HOUR)));
+    let time = hours.or_else(|| parse_duration(text).ok())?;
+    let ticks = Ticks::from_millis(u64::try_from(time.as_millis()).unwrap_or(u64::MAX / 2));
+    Some((!time.is_zero()).then_some(Retention::Time(ticks)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(mode: &str, retention: &str) -> Result<Option<Retention>, String> {
+        let flags = SpaceFlags {
+            quota_backend_bytes: None,
+            auto_compaction_mode: mode.to_owned(),
+            auto_compaction_retention: retention.to_owned(),
+            experimental_stop_grpc_service_on_defrag: None,
+        };
+        flags.check(Features::default(), &mut Vec::new()).map(|space| space.retention)
+    }
+
+    #[test]
+    fn a_retention_is_a_time_or_a_number_of_revisions() {
+        let time = |minutes: u64| Ok(Some(Retention::Time(Ticks::from_millis(minutes * 60_000))));
+        for (mode, text, expected) in [
+            ("periodic", "0", Ok(None)),
+            ("periodic", "1", time(60)),
+            ("periodic", "1h30m", time(90)),
+            ("periodic", "0s", Ok(None)),
+            ("revision", "0", Ok(None)),
+            ("revision", "1000", Ok(Some(Retention::Revisions(1000, REVISION_INTERVAL)))),
+        ] {
+            assert_eq!(read(mode, text), expected, "{mode} {text}");
+        }
+        for (mode, text) in
+            [("revision", "5m"), ("revision", "-1"), ("periodic", "-1"), ("periodic", "x")]
+        {
+            let refusal = read(mode, text).unwrap_err();
+            assert!(refusal.contains(&format!("\"{text}\" does not go with")), "{refusal}");
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! What whole files come to; and files and command lines that nobody has meant so.
+
+use std::ffi::OsString;
+
+use clap::{Command, FromArgMatches};
+use quorate_reached::fuzz::Fuzz;
+
+use super::{Config, Flags, check, command, file, flag_names, flags, unused};
+
+/// What a file comes to.
+fn of_file(text: &str) -> Result<Config, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), text).unwrap();
+    let (words, remarks) = file::read(file.path(), &command())?;
+    let matches = command().get_matches_from([OsString::from("quorate")].into_iter().chain(words));
+    check::check(Flags::from_arg_matches(&matches).unwrap(), remarks)
+}
+
+#[test]
+fn allowed_names_count_or_are_refused() {
+    let file = "listen-client-urls: https://127.0.0.1:1\nadvertise-client-urls: https://a:1\n\
+                client-transport-security:\n  cert-file: a\n  key-file: b\n  allowed-cn: [ann]\n";
+    let config = of_file(&format!("{file}  trusted-ca-file: c\n")).unwrap();
+    assert_eq!(config.client_tls.options.allowed.common_names, ["ann"]);
+    assert!(of_file(file).is_err_and(|why| why.contains("nobody would be asked")));
+    let two_in_one = file.replace("[ann]", "['ann, admin']");
+    assert!(of_file(&two_in_one).is_err_and(|why| why.contains("line 6: a name in allowed-cn")));
+}
+
+/// Files and variables do not know aliases.
+#[test]
+fn the_old_name_of_a_switch_counts_in_a_file() {
+    let checks = |file| of_file(file).unwrap().peer_tls.options.checks_address;
+    assert!(
+        checks("name: m\n") && !checks("experimental-peer-skip-client-san-verification: true\n")
+    );
+}
+
+#[test]
+fn a_proxy_that_checks_no_certificate_takes_no_allowed_names() {
+    let words = ["quorate", "--peer-auto-tls", "--peer-cert-allowed-cn=m"];
+    let flags = Flags::from_arg_matches(&command().get_matches_from(words)).unwrap();
+    let checked = flags.tls.check(&flags.listen_client_urls, &[]);
+    assert!(checked.is_err_and(|why| why.contains("no certificate is checked")));
+}
+
+#[test]
+fn zero_is_the_default_where_it_is_in_etcd() {
+    let shown = |config: Config| {
+        let Config { auth, http2, watch_progress, .. } = config;
+        (auth.ttl, auth.jwt.unwrap().ttl, http2.streams, watch_progress)
+    };
+    let jwt = "auth-token: jwt,sign-method=HS256";
+    let zeros = "auth-token-ttl: 0\nmax-concurrent-streams: 0\nwatch-progress-notify-interval: 0";
+    let given = of_file(&format!("{jwt},ttl=0s\n{zeros}")).unwrap();
+    assert_eq!(shown(given), shown(of_file(jwt).unwrap()));
+}
+
+/// What a start does with words, up to the configuration.
+fn check_words(command: &Command, words: Vec<OsString>) {
+    let words = std::iter::once(OsString::from("quorate")).chain(words);
+    let Ok(matches) = command.clone().try_get_matches_from(words) else { return };
+    let Ok(flags) = Flags::from_arg_matches(&matches) else { return };
+    let Ok(remarks) = unused::check(&matches) else { return };
+    let _ = check::check(flags, remarks);
+}
+
+#[test]
+fn fuzz_config_file() {
+    let seeds = [
+        "name: 'n1'\nheartbeat-interval: 100 # ms\ndata-dir:\nlog-outputs: [stderr, /var/log/q]\n\
+         client-transport-security:\n  cert-file: a.crt\n  client-cert-auth: true\n",
+        "discovery-config:\n  token: t\n  client:\n    endpoints: [a, b]\n    dial-timeout: 5\n",
+        "initial-cluster: \"n1=http://127.0.0.1:2380,n2=http://[::1]:1\"\nauth-token: jwt,ttl=5m\n\
+         quota-backend-bytes: 0x10\nauto-compaction-retention: 1h\n",
+        "\u{feff}name: &a n\n---\nlisten-client-urls: *a\nx: |\n  y\n? z\n: !!str 1\n",
+    ];
+    let words = ["\n  ", ": ", "- ", "[", "{", "&a ", "*a", "|", "\t", "yes", "~", "http://a:1"];
+    let (command, directory) = (command(), tempfile::tempdir().unwrap());
+    let path = directory.path().join("file");
+    Fuzz::new("config-file").seeds(seeds).words(words).memory(5000).tried(200).run(|text| {
+        std::fs::write(&path, text).unwrap();
+        if let Ok((words, _)) = file::read(&path, &command) {
+            check_words(&command, words);
+        }
+    });
+}
+
+/// A word in each line; behind an empty one, a variable in each.
+#[test]
+fn fuzz_flags() {
+    let names = flag_names();
+    let seeds = [
+        "-name\na\n--data-dir=-x\n--enable-v2\ntrue\n\nETCD_WAL_DIR='x'\nETCD_INITIAL_CLUSTER=a=http://a:1",
+        "--listen-client-urls=http://127.0.0.1:1,unix://x\n--advertise-client-urls=https://a:1\n\
+         --auth-token=jwt,sign-method=ES256,ttl=10m\n--feature-gates=CompactHashCheck=true",
+        "--auto-compaction-mode=revision\n--auto-compaction-retention=1000\n--quota-backend-bytes=-1",
+        "--enable-log-rotation\n--log-rotation-config-json={\"maxsize\": 1}\n--log-outputs=x",
+        "--discovery-srv=a\n--discovery-endpoints=a:1,b:1\n--cors=*\n--host-whitelist=a,b",
+    ];
+    let flags = names.iter().map(|name| format!("\n--{name}=")).collect::<Vec<_>>();
+    let words = flags.iter().map(String::as_str).chain(["http://a:1", "1h", "true", ",", "="]);
+    let command = command();
+    Fuzz::new("flags").seeds(seeds).words(words).memory(5000).tried(200).run(|input| {
+        let text = String::from_utf8_lossy(input);
+        let (line, variables) = text.split_once("\n\n").unwrap_or((&text, ""));
+        let line: Vec<OsString> = line.lines().map(OsString::from).collect();
+        let variable = |name: &str| {
+            let value =
+                variables.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+            value.map(OsString::from)
+        };
+        let _ = flags::value_of(&flags::dashed(&line), "config-file");
+        if let Ok(words) = flags::normalize(&line, variable, &names) {
+            check_words(&command, words);
+        }
+    });
+}
+
+#[test]
+fn fuzz_urls() {
+    let seeds = ["http://h:1", " HTTPS://[::1]:1/ ", "unix:///run/q.sock", "unixs://x"];
+    Fuzz::new("urls").seeds(seeds).words(["http://", "[", "]", ":", "/", " #"]).run(|text| {
+        if let Ok(url) = String::from_utf8_lossy(text).parse::<quorate_common::url::Url>() {
+            assert_eq!(url.to_string().parse(), Ok(url));
+        }
+    });
+}

@@ -1,0 +1,203 @@
+//! Flags of etcd that set nothing here, so that its unit files and manifests start this server
+//! unchanged.
+//!
+//! ```text
+//!   about a part of etcd that is not here    accepted, and told in the log at level info
+//!   not supported yet                        accepted with a warning: somebody may count on it
+//!   would mislead                            refused with the reason
+//! ```
+//! Their values are not looked at, but for those that ask for nothing: they cause no message.
+
+use clap::{Arg, ArgMatches, Command};
+
+use self::Effect::{Missing, Nothing, Refused};
+
+/// What becomes of such a flag.
+enum Effect {
+    /// There is nothing for it to set.
+    Nothing(&'static str),
+    /// Not supported yet.
+    Missing(&'static str),
+    /// Not supported yet, and without it this would be another server than the one asked for.
+    Refused(&'static str),
+}
+
+/// A remark about a flag for the log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Remark {
+    /// Whether somebody should look at it.
+    pub is_warning: bool,
+    /// The remark.
+    pub text: String,
+}
+
+const BBOLT: Effect = Nothing("it is about etcd's database");
+const NO_TRACES: Effect = Missing("no traces are sent");
+const NO_PROXY: Effect = Nothing("they are for --proxy=on");
+const NO_LIMIT: Effect = Nothing("each call has the time that its client gives it");
+const OBSOLETE: Effect = Nothing("etcd ignores it as well");
+const OLD_LOG: Effect = Nothing("--log-level says what is logged");
+
+/// Each flag: its name, values that ask for nothing, and its effect.
+static FLAGS: &[(&str, &[&str], Effect)] = &[
+    ("backend-batch-interval", &["0"], BBOLT),
+    ("backend-batch-limit", &["0"], BBOLT),
+    ("backend-bbolt-freelist-type", &[], BBOLT),
+    ("bootstrap-defrag-threshold-megabytes", &["0"], BBOLT),
+    ("cluster-active-size", &[], OBSOLETE),
+    ("cluster-remove-delay", &[], OBSOLETE),
+    ("cluster-sync-interval", &[], OBSOLETE),
+    ("compaction-batch-limit", &[], Nothing("the size of a step is fixed")),
+    ("compaction-sleep-interval", &[], Nothing("the pause between steps is fixed")),
+    ("config", &[], OBSOLETE),
+    ("debug", &["false"], OLD_LOG),
+    ("distributed-tracing-address", &[], NO_TRACES),
+    ("distributed-tracing-instance-id", &[], NO_TRACES),
+    ("distributed-tracing-sampling-rate", &["0"], NO_TRACES),
+    ("distributed-tracing-service-name", &[], NO_TRACES),
+    ("downgrade-check-time", &[], Nothing("the leader looks each second whether one is over")),
+    ("enable-distributed-tracing", &["false"], NO_TRACES),
+    ("enable-lease-checkpoint", &[], Nothing("lease checkpoints are always on")),
+    ("enable-lease-checkpoint-persist", &[], Nothing("lease checkpoints are always on")),
+    ("enable-v2v3", &[], Missing("keys of API version 2 are apart from all others")),
+    ("force", &[], OBSOLETE),
+    ("grpc-keepalive-min-time", &["5s"], Nothing("clients may ping as often as they like")),
+    ("initial-election-tick-advance", &["true"], Nothing("the first election is not hurried")),
+    ("log-output", &["default", "stderr"], Missing("the log goes to stderr")),
+    ("log-package-levels", &[], OLD_LOG),
+    ("max-result-buffer", &[], OBSOLETE),
+    ("max-retry-attempts", &[], OBSOLETE),
+    ("max-snapshots", &["5"], Nothing("snapshots go when they are not needed any more")),
+    ("max-wals", &["5"], Nothing("files of the log go when they are not needed any more")),
+    ("memory-mlock", &["false"], Missing("memory is not locked")),
+    ("peer-election-timeout", &[], OBSOLETE),
+    ("peer-heartbeat-interval", &[], OBSOLETE),
+    ("pre-vote", &["true"], Nothing("elections always begin with a pre-vote")),
+    ("proxy", &["off", "on", "readonly"], Refused("it is off, on or readonly")),
+    ("proxy-allow-cert-common-name", &["false"], NO_PROXY),
+    ("proxy-dial-timeout", &["1000"], NO_PROXY),
+    ("proxy-failure-wait", &["5000"], NO_PROXY),
+    ("proxy-read-timeout", &["0"], NO_LIMIT),
+    ("proxy-refresh-interval", &["30000"], NO_PROXY),
+    ("proxy-write-timeout", &["5000"], NO_LIMIT),
+    ("raft-read-timeout", &[], Nothing("connections between members check themselves")),
+    ("raft-write-timeout", &[], Nothing("connections between members check themselves")),
+    ("retry-interval", &[], OBSOLETE),
+    ("snapshot", &[], OBSOLETE),
+    ("socket-reuse-address", &[], Nothing("addresses are always used again")),
+    ("socket-reuse-port", &["false"], Missing("a port belongs to one process")),
+    ("txn-mode-write-with-shared-buffer", &[], BBOLT),
+    ("unsafe-no-fsync", &["false"], Nothing("everything is synced all the same")),
+    ("v", &[], OBSOLETE),
+    ("v2-deprecation", &[], Nothing("--enable-v2 says whether there is version 2 of the API")),
+    ("v3demo", &[], OBSOLETE),
+    ("vv", &[], OBSOLETE),
+];
+
+/// Those that are on or off. As in Go, the next word is no value of theirs.
+const SWITCHES: [&str; 15] = [
+    "debug",
+    "enable-distributed-tracing",
+    "enable-lease-checkpoint",
+    "enable-lease-checkpoint-persist",
+    "force",
+    "initial-election-tick-advance",
+    "memory-mlock",
+    "pre-vote",
+    "proxy-allow-cert-common-name",
+    "socket-reuse-address",
+    "socket-reuse-port",
+    "txn-mode-write-with-shared-buffer",
+    "unsafe-no-fsync",
+    "v3demo",
+    "vv",
+];
+
+/// Those that a proxy uses.
+const OF_PROXY: [&str; 4] = [
+    "proxy-allow-cert-common-name",
+    "proxy-dial-timeout",
+    "proxy-failure-wait",
+    "proxy-refresh-interval",
+];
+
+/// etcd's names for what was new once.
+const EXPERIMENTAL: &str = "experimental-";
+
+/// Lets a command line have these flags, under their old names, too. They are not in its help.
+pub fn add_to(command: Command) -> Command {
+    let flag = |(name, is_switch): (String, bool)| {
+        let arg = Arg::new(name.clone()).long(name).hide(true).require_equals(is_switch);
+        arg.num_args(0..=1).default_missing_value("true").allow_negative_numbers(true)
+    };
+    let names = FLAGS.iter().flat_map(|(name, ..)| {
+        let is_switch = SWITCHES.contains(name);
+        [((*name).to_owned(), is_switch), (format!("{EXPERIMENTAL}{name}"), is_switch)]
+    });
+    command.args(names.map(flag))
+}
+
+/// Whether a word is one of the switches, without a value. `--enable-v2 true` is taken like them.
+pub fn is_switch(word: &str) -> bool {
+    let name = word.strip_prefix("--").unwrap_or_default();
+    let name = name.strip_prefix(EXPERIMENTAL).unwrap_or(name);
+    name == "enable-v2" || SWITCHES.contains(&name)
+}
+
+/// What there is to say about those that were given, once for all with the same reason. An error:
+/// one of them cannot be accepted.
+pub fn check(matches: &ArgMatches) -> Result<Vec<Remark>, String> {
+    let mut reasons: Vec<(bool, &str, Vec<String>)> = Vec::new();
+    let is_proxy = crate::config::proxy::is_asked_for(matches);
+    for (name, quiet, effect) in FLAGS {
+        for name in [(*name).to_owned(), format!("{EXPERIMENTAL}{name}")] {
+            let Some(value) = matches.get_one::<String>(&name) else { continue };
+            let is_used = is_proxy && OF_PROXY.contains(&name.as_str());
+            if value.is_empty() || is_used || quiet.contains(&value.as_str()) {
+                continue;
+            }
+            let (is_warning, why) = match effect {
+                Nothing(why) => (false, *why),
+                Missing(why) => (true, *why),
+                Refused(why) => return Err(format!("--{name}={value}: {why}")),
+            };
+            match reasons.iter_mut().find(|reason| (reason.0, reason.1) == (is_warning, why)) {
+                Some((.., names)) => names.push(format!("--{name}")),
+                None => reasons.push((is_warning, why, vec![format!("--{name}")])),
+            }
+        }
+    }
+    let remark = |(is_warning, why, names): (bool, &str, Vec<String>)| {
+        let verb = if names.len() == 1 { "has" } else { "have" };
+        Remark { is_warning, text: format!("{} {verb} no effect: {why}", names.join(", ")) }
+    };
+    Ok(reasons.into_iter().map(remark).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn none_swallows_the_next_flag() {
+        let command = add_to(Command::new("x")).arg(
+            Arg::new("client-cert-auth").long("client-cert-auth").action(clap::ArgAction::SetTrue),
+        );
+        assert!(SWITCHES.iter().all(|name| FLAGS.iter().any(|(flag, ..)| flag == name)));
+        for (name, ..) in FLAGS {
+            let line = ["x", &format!("--{name}"), "--client-cert-auth"];
+            let matches = command.clone().get_matches_from(line);
+            assert!(matches.get_flag("client-cert-auth"), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_reason_is_told_once_and_what_asks_for_nothing_is_passed_over() {
+        let line = ["x", "--max-wals=5", "--proxy-dial-timeout=1", "--proxy-failure-wait=2"];
+        let matches = add_to(Command::new("x")).get_matches_from(line);
+        let text =
+            "--proxy-dial-timeout, --proxy-failure-wait have no effect: they are for --proxy=on";
+        let expected = Remark { is_warning: false, text: text.to_owned() };
+        assert_eq!(check(&matches).unwrap(), [expected]);
+    }
+}

@@ -1,0 +1,114 @@
+//! Refuses data directories of other servers, which were given to this one by mistake, and half-restored ones.
+//!
+//! The refusal says whose data it is, and nothing is changed. If the member started there with an
+//! empty store, it would look as if the data were lost.
+//!
+//! Not here: other files that somebody keeps in a data directory. They are ignored, as by etcd.
+
+use std::fs;
+use std::path::Path;
+
+use crate::startup::restored;
+
+/// Files by which the data of other servers is known, and what that data is.
+const MARKS: [(&str, &str); 8] = [
+    ("snap/db", "the inside of an etcd's data directory"),
+    ("PG_VERSION", "a PostgreSQL database"),
+    ("ibdata1", "a MySQL or MariaDB database"),
+    ("WiredTiger", "a MongoDB database"),
+    ("appendonlydir", "a Redis database"),
+    ("raft/raft.db", "the data of a Consul or Vault server"),
+    ("version-2", "the data of a ZooKeeper server"),
+    ("keyspaces", "the inside of a data directory's member/store"),
+];
+
+/// Refuses a directory that belongs to something else.
+pub fn refuse_foreign(root: &Path) -> Result<(), String> {
+    if is_ours(&root.join("member")) {
+        return Ok(());
+    }
+    let shown = root.display();
+    if is_of_etcd(&root.join("member")) {
+        return Err(format!(
+            "{shown} holds the data of an etcd member; nothing was changed there. To go on with its keys, \
+             stop that etcd, and run\n  quorate utl migrate --data-dir {shown} --new-data-dir \
+             {shown}.quorate\n  quorate --data-dir {shown}.quorate   (and the other flags)"
+        ));
+    }
+    if root.join(restored::DRAFT).exists() && !root.join("member").exists() {
+        return Err(format!(
+            "{shown} holds a restore that is not finished; nothing was changed there. Run it again, \
+             or remove {shown}/{} to start without its keys",
+            restored::DRAFT
+        ));
+    }
+    if root.join("wal").is_dir() && root.join("store").is_dir() {
+        return Err(format!(
+            "{shown} is the inside of a data directory; nothing was changed there. Use --data-dir {}",
+            root.parent().unwrap_or(root).display()
+        ));
+    }
+    let mark = MARKS.iter().find(|(mark, _)| root.join(mark).exists());
+    mark.map_or(Ok(()), |(_, whose)| {
+        Err(format!("{shown} is {whose}; nothing was changed there. Use another --data-dir"))
+    })
+}
+
+/// Whether a member has used this directory. Anything else in it is then a stray file.
+fn is_ours(member: &Path) -> bool {
+    member.join("store").is_dir() || member.join(quorate_core::startup::FILE).is_file()
+}
+
+/// etcd keeps its keys in `snap/db`, and names its log's files by two numbers. It leaves some, too, if it was
+/// started with the data of a member by mistake, and that stays a member's.
+pub fn is_of_etcd(member: &Path) -> bool {
+    if is_ours(member) {
+        return false;
+    }
+    let is_log = |name: &str| {
+        let numbers = name.strip_suffix(".wal").and_then(|stem| stem.split_once('-'));
+        numbers.is_some_and(|(sequence, index)| sequence.len() == 16 && index.len() == 16)
+    };
+    let logs = fs::read_dir(member.join("wal")).into_iter().flatten().flatten();
+    member.join("snap/db").exists()
+        || logs.into_iter().any(|file| is_log(&file.file_name().to_string_lossy()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with(files: &[&str]) -> tempfile::TempDir {
+        let root = tempfile::tempdir().unwrap();
+        for file in files {
+            let path = root.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "x").unwrap();
+        }
+        root
+    }
+
+    #[test]
+    fn whose_a_directory_is() {
+        let etcd = "member/wal/0000000000000000-0000000000000000.wal";
+        for (files, words) in [
+            (&["member/snap/db", etcd][..], "of an etcd member"),
+            (&[etcd], "of an etcd member"),
+            (&["snap/db"], "inside of an etcd's"),
+            (&["wal/0000000000000001.wal", "store/version"], "inside of a data directory"),
+            (&["PG_VERSION", "base/1"], "PostgreSQL"),
+        ] {
+            let root = with(files);
+            let refusal = refuse_foreign(root.path()).unwrap_err();
+            assert!(refusal.contains(words), "{files:?}: {refusal}");
+        }
+        for files in [
+            &[][..],
+            &["lost+found/x", "etcd.conf.yml"],
+            &["member/wal/0000000000000001.wal", "member/store/version", "member/snap/1.snap"],
+            &["member/wal/0000000000000001.wal", "member/store/version", "member/snap/db"],
+        ] {
+            refuse_foreign(with(files).path()).unwrap();
+        }
+    }
+}

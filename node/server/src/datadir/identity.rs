@@ -1,0 +1,91 @@
+//! Shares the core's `Admission` between tasks, and keeps the identity file up to date with it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use quorate_common::logging::die;
+use quorate_core::startup::{Admission, AdmissionState, Introduction, Rejection, Started};
+use quorate_core::wal::Identity;
+use tokio::sync::Notify;
+use tokio::task::block_in_place;
+
+use super::rejection::Advice;
+use super::{DataDir, Founding};
+use crate::disk::Disk;
+
+/// The admission of this member, and the directory of its identity file.
+pub struct DirectoryIdentity {
+    /// The member whose directory it is.
+    pub identity: Identity,
+    advice: Advice,
+    founding: Founding,
+    state: Mutex<(Admission, Disk)>,
+    /// Consensus reads this on every tick, and must not wait for an fsync.
+    is_admitted: AtomicBool,
+    rejected: Notify,
+}
+
+impl DirectoryIdentity {
+    /// Takes over from the planner. `disk` is `member/`.
+    pub fn new(started: &Started, data: &DataDir, disk: Disk, advice: Advice) -> Self {
+        let admission = Admission::new(started, None);
+        Self {
+            identity: started.wal.identity,
+            advice,
+            founding: data.founding().clone(),
+            is_admitted: AtomicBool::new(admission.state() == AdmissionState::Admitted),
+            state: Mutex::new((admission, disk)),
+            rejected: Notify::new(),
+        }
+    }
+
+    /// This member and its data directory.
+    pub fn introduce(&self) -> Introduction {
+        self.with(|admission| admission.introduce())
+    }
+
+    /// Whether this member may campaign.
+    pub fn is_admitted(&self) -> bool {
+        self.is_admitted.load(Ordering::Acquire)
+    }
+
+    /// Calls the admission. Any change is durable when this returns.
+    pub fn with<T>(&self, call: impl FnOnce(&mut Admission) -> T) -> T {
+        let (admission, disk) = &mut *self.lock();
+        let result = call(admission);
+        let writes = admission.take_writes();
+        if !writes.is_empty() {
+            // This is rare, and the runtime moves the thread's other tasks to another one.
+            let saved = block_in_place(|| writes.iter().try_for_each(|op| disk.execute(op)));
+            saved.unwrap_or_else(|failed| die(failed));
+        }
+        self.is_admitted.store(admission.state() == AdmissionState::Admitted, Ordering::Release);
+        if let AdmissionState::Rejected(_) = admission.state() {
+            self.rejected.notify_one();
+        }
+        result
+    }
+
+    /// Waits until this member is rejected.
+    pub async fn rejected(&self) -> Rejection {
+        loop {
+            if let AdmissionState::Rejected(rejection) = self.lock().0.state() {
+                return rejection;
+            }
+            self.rejected.notified().await;
+        }
+    }
+
+    /// Exits the process.
+    pub fn exit(&self, rejection: Rejection) -> ! {
+        let (admission, _) = &*self.lock();
+        self.advice.exit(rejection, admission.is_disposable().then_some(&self.founding))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (Admission, Disk)> {
+        // The holder may be in an fsync, which must not block the thread that serves the peers.
+        let wait = || self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        // An error holds the lock if that is poisoned, so it is dropped first.
+        self.state.try_lock().ok().unwrap_or_else(|| block_in_place(wait))
+    }
+}

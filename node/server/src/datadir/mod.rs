@@ -1,0 +1,242 @@
+//! The data directory: its layout, and a lock so that only one process uses it.
+//!
+//! ```text
+//!   <data-dir>/member/        mode 0700
+//!     cluster-<id>-<number>   empty: whose this is; also beside the log
+//!     identity                which directory this is, and which ones the other members have
+//!     lock                    held exclusively while the process lives
+//!     forced, cut-off-ID      empty: see the core's `startup/markers.rs`
+//!     no-quota                empty: likewise
+//!     wal/                    the log: what the member promised; elsewhere with --wal-dir
+//!     store/                  fjall: the durable copy of the key space, behind the log
+//!     snap/                   received snapshots
+//! ```
+//!
+//! Not here: what is in the files.
+
+pub mod foreign;
+pub mod identity;
+pub mod rejection;
+
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use quorate_common::fs::make_directory;
+
+use self::foreign::refuse_foreign;
+use crate::backend::space::measure;
+use crate::backend::{remove_tables, remove_unlisted};
+
+const LOCK: &str = "lock";
+/// An empty disk with ext4 has this directory.
+pub const LOST_AND_FOUND: &str = "lost+found";
+/// Free bytes that are enough for everything a startup writes before it opens the backend.
+const STARTUP_SPACE: u64 = 64 << 20;
+
+/// A data directory that this process has locked.
+#[derive(Debug)]
+pub struct DataDir {
+    root: PathBuf,
+    member: PathBuf,
+    wal: PathBuf,
+    founding: Founding,
+    /// A dead process holds none.
+    locks: Vec<File>,
+}
+
+impl DataDir {
+    /// Creates the directories that are missing, and takes the lock. The log is in `wal`, or in the
+    /// data directory.
+    pub fn open(root: &Path, wal: Option<&Path>) -> Result<Self, String> {
+        refuse_foreign(root)?;
+        let member = root.join("member");
+        let made_root = !root.exists();
+        for directory in
+            [root.to_owned(), member.clone()].iter().chain(wal.map(Path::to_owned).iter())
+        {
+            make_directory(directory).map_err(|error| {
+                format!("cannot make the data directory {}: {error}", directory.display())
+            })?;
+        }
+        check_mode(root);
+        let mut locks = vec![lock(&member.join(LOCK))?];
+        // Another data directory may name the same place for its log.
+        locks.extend(wal.map(lock_directory).transpose()?);
+        let wal = wal.map_or_else(|| member.join("wal"), Path::to_owned);
+        // Only now, since another process can have written there until we had the lock.
+        let was_empty = is_empty(&member) && (!wal.exists() || is_empty(&wal));
+        let founding = Founding { root: root.to_owned(), wal: wal.clone(), made_root, was_empty };
+        for directory in [&wal, &member.join("store"), &member.join("snap")] {
+            make_directory(directory)
+                .map_err(|error| format!("cannot make {}: {error}", directory.display()))?;
+        }
+        let data = Self { root: root.to_owned(), member, wal, founding, locks };
+        if measure(&data.store()).free < STARTUP_SPACE {
+            // A failed merge may have filled the disk. Reading the backend reports any corruption.
+            let _ = remove_unlisted(&data.store());
+        }
+        Ok(data)
+    }
+
+    /// Opens a stopped member's directory for reading, and creates nothing. Shared locks keep the
+    /// member from starting meanwhile.
+    pub fn open_read_only(root: &Path, wal: Option<&Path>) -> Result<Self, String> {
+        refuse_foreign(root)?;
+        let member = root.join("member");
+        let mut locks = Vec::from_iter(lock_shared(&member.join(LOCK), root, "--data-dir")?);
+        if let Some(wal) = wal {
+            locks.extend(lock_shared(wal, wal, "--wal-dir")?);
+        }
+        let (root, wal) = (root.to_owned(), wal.map_or_else(|| member.join("wal"), Path::to_owned));
+        let founding =
+            Founding { root: root.clone(), wal: wal.clone(), made_root: false, was_empty: false };
+        Ok(Self { root, member, wal, founding, locks })
+    }
+
+    /// What this start has created.
+    pub fn founding(&self) -> &Founding {
+        &self.founding
+    }
+
+    /// The directory as it was given.
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// The directory `member`, which holds all the others.
+    pub fn member(&self) -> &Path {
+        &self.member
+    }
+
+    /// The log.
+    pub fn wal(&self) -> PathBuf {
+        self.wal.clone()
+    }
+
+    /// Received snapshots.
+    pub fn snap(&self) -> PathBuf {
+        self.member.join("snap")
+    }
+
+    /// The key space.
+    pub fn store(&self) -> PathBuf {
+        self.member.join("store")
+    }
+}
+
+/// What a start has created. If it is refused, it removes that again: so the right data directory
+/// can be moved there, and a second attempt fails for the same reason as the first.
+#[derive(Clone, Debug)]
+pub struct Founding {
+    root: PathBuf,
+    wal: PathBuf,
+    /// Whether the data directory itself is new.
+    made_root: bool,
+    /// Whether there was no file in it.
+    was_empty: bool,
+}
+
+impl Founding {
+    /// Removes what was created.
+    pub fn undo(&self) {
+        if let Err(error) = self.remove() {
+            let root = self.root.display();
+            tracing::warn!("{root} is new and of no use, but cannot be removed: {error}");
+        }
+    }
+
+    /// Whenever a crash interrupts this, the next start takes the rest for a new directory: a log
+    /// needs no key space, and a key space without tables counts as none.
+    fn remove(&self) -> io::Result<()> {
+        if !self.was_empty {
+            return Ok(());
+        }
+        let member = self.root.join("member");
+        remove_tables(&member.join("store"))?;
+        let directories = [member.join("store"), member.join("snap"), self.wal.clone(), member];
+        for directory in directories {
+            let mut files = list(&directory)?;
+            files.sort_unstable();
+            // The newest file of the log first, so that it never has a gap.
+            files.iter().rev().filter(|path| !path.is_dir()).try_for_each(fs::remove_file)?;
+            // It fails if a disk is mounted there, and then it may stay.
+            let _ = fs::remove_dir(directory);
+        }
+        if !self.made_root {
+            return Ok(());
+        }
+        // Certificates that the member has made for itself.
+        if self.root.join("fixtures").exists() {
+            fs::remove_dir_all(self.root.join("fixtures"))?;
+        }
+        fs::remove_dir(&self.root)
+    }
+}
+
+fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
+}
+
+impl Drop for DataDir {
+    /// To close the files is not enough: a program that is being started has copies of them for a moment.
+    fn drop(&mut self) {
+        for lock in &self.locks {
+            // An error: it ends with the last copy, then.
+            let _ = lock.unlock();
+        }
+    }
+}
+
+/// Whether there is no file below a directory but the lock. What belongs to a disk that is mounted there does not
+/// count, and only root may look into it.
+/// Any other unreadable directory is assumed to contain files.
+fn is_empty(directory: &Path) -> bool {
+    let Ok(paths) = list(directory) else { return false };
+    let mut paths = paths.iter().filter(|path| !path.ends_with(LOST_AND_FOUND));
+    paths.all(|path| if path.is_dir() { is_empty(path) } else { path.ends_with(LOCK) })
+}
+
+/// Warns if other users may read the data. As etcd, it does not change the mode.
+fn check_mode(root: &Path) {
+    let mode = root.metadata().map_or(0, |metadata| metadata.permissions().mode() & 0o777);
+    if mode & 0o077 != 0 {
+        let root = root.display();
+        tracing::warn!("others may look into data directory {root} (mode {mode:o}): chmod 700 it");
+    }
+}
+
+fn lock(path: &Path) -> Result<File, String> {
+    let open = OpenOptions::new().create(true).truncate(false).write(true).open(path);
+    let file = open.map_err(|error| format!("cannot open {}: {error}", path.display()))?;
+    let root = path.parent().and_then(Path::parent).unwrap_or(path);
+    file.try_lock().map(|()| file).map_err(|error| lock_error(error, root, "--data-dir"))
+}
+
+/// Locks a directory without a file in it: the log knows all files that are its own.
+fn lock_directory(path: &Path) -> Result<File, String> {
+    let file = File::open(path);
+    let file = file.map_err(|error| format!("cannot open {}: {error}", path.display()))?;
+    file.try_lock().map(|()| file).map_err(|error| lock_error(error, path, "--wal-dir"))
+}
+
+/// Returns `None` if the file does not exist, in which case no member holds it.
+fn lock_shared(path: &Path, directory: &Path, flag: &str) -> Result<Option<File>, String> {
+    let file = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        file => file.map_err(|error| format!("cannot open {}: {error}", path.display()))?,
+    };
+    file.try_lock_shared().map(|()| Some(file)).map_err(|error| lock_error(error, directory, flag))
+}
+
+fn lock_error(error: TryLockError, directory: &Path, flag: &str) -> String {
+    let directory = directory.display();
+    match error {
+        TryLockError::WouldBlock => format!(
+            "data directory {directory} is in use by another process; stop it, or give this member a \
+             {flag} of its own"
+        ),
+        TryLockError::Error(error) => format!("cannot lock {directory}: {error}"),
+    }
+}

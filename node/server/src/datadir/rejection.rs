@@ -1,0 +1,67 @@
+//! How a rejected member exits, and what it tells the operator.
+
+use std::path::PathBuf;
+
+use quorate_common::logging::{die_after, end};
+use quorate_core::startup::{Refusal, Rejection};
+use quorate_core::types::NodeId;
+
+use super::Founding;
+use crate::config::{Config, texts};
+
+/// What the exit message needs to know.
+pub struct Advice {
+    root: PathBuf,
+    member: NodeId,
+    commands: String,
+}
+
+/// The commands that replace a member whose data is lost.
+pub fn replacement(config: &Config, member: Option<NodeId>) -> String {
+    let id = member.map_or_else(|| "ID (see member list)".to_owned(), |id| id.to_string());
+    format!(
+        "quorate ctl member remove {id}, then quorate ctl member add {} --peer-urls={}, and start it with \
+         an empty --data-dir{} and --initial-cluster-state existing, and the --initial-cluster that \
+         member add prints",
+        config.name,
+        texts(&config.advertise_peer).join(","),
+        if config.wal_dir.is_some() { ", an empty --wal-dir" } else { "" }
+    )
+}
+
+impl Advice {
+    /// The advice for `member`.
+    pub fn new(config: &Config, member: NodeId) -> Self {
+        Self { root: config.data_dir.clone(), member, commands: replacement(config, Some(member)) }
+    }
+
+    /// Exits the process. A `disposable` directory is deleted first, if this startup created it.
+    pub fn exit(&self, rejection: Rejection, disposable: Option<&Founding>) -> ! {
+        let Self { root, member, commands } = self;
+        let (root, by) = (root.display(), rejection.by);
+        let message = match rejection.reason {
+            Refusal::Removed if disposable.is_none() => end(format_args!(
+                "member {member} was removed from its cluster, and stops; {root} is not needed any more; if \
+                 it was added again, start it with an empty --data-dir and --initial-cluster-state existing"
+            )),
+            Refusal::Removed => format!(
+                "member {member}, for which this start took itself, was removed from its cluster; if it was \
+                 added again, start it with --initial-cluster-state existing and an empty --data-dir: should \
+                 it have had these, a member that is behind has told it the former id, so try again"
+            ),
+            Refusal::Seen | Refusal::Replaced => format!(
+                "{root} is not the data directory with which member {member} took part in its \
+                 cluster ({by} remembers another one), and what it promised there would be \
+                 forgotten: bring that data directory back, with its file member/identity, and start this \
+                 member with it; or, if it is lost, replace the member: {commands}"
+            ),
+            Refusal::Copy => format!(
+                "{root} is an older copy of the data directory of member {member} ({by} remembers \
+                 a later state of it), and what it promised since would be forgotten: bring the \
+                 newest state back and start this member with it; or, if that is lost, replace the \
+                 member: {commands}"
+            ),
+        };
+        die_after(|| disposable.into_iter().for_each(Founding::undo), message)
+    }
+}

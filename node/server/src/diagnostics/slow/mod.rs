@@ -1,0 +1,354 @@
+//! Lines in the log about what takes too long, with etcd's texts.
+//!
+//! ```text
+//!   a sync of the log        "slow fdatasync"                 above 1 s
+//!   an entry, a read         "apply request took too long"    above --warning-apply-duration
+//!   a client's request       "request stats"                  above --warning-unary-request-duration
+//! ```
+//! When a disk hangs, every request is slow, and a line for each would make it worse. So there are at
+//! most 10 lines of a kind in a second, and the next one says how many are missing.
+//!
+//! While nothing is slow, a request costs a few looks at the clock and a copy of its key's beginning.
+//!
+//! Not here: what is shown of a request (`summary.rs`), and the histograms of such times
+//! (`metrics/server.rs`).
+
+mod summary;
+
+use std::cell::Cell;
+use std::net::SocketAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use prost::Message;
+use quorate_common::logging::clock;
+use quorate_common::metrics::values::Counter;
+use quorate_core::api::etcdserverpb::ResponseHeader;
+use quorate_core::api::wire::Command;
+use quorate_core::api::{Failure, METHODS, Method, Response as Applied};
+use quorate_core::raft::Entry;
+use quorate_core::router::Response;
+use quorate_core::store::InParts;
+use time::OffsetDateTime;
+
+pub use self::summary::Summary;
+
+/// A sync that takes longer is slow.
+const SLOW_SYNC: Duration = Duration::from_secs(1);
+/// Lines of a kind in a second.
+const LINES: u64 = 10;
+const SECOND: Duration = Duration::from_secs(1);
+
+thread_local! {
+    /// The client whose response this thread is working at.
+    static REMOTE: Cell<Option<SocketAddr>> = const { Cell::new(None) };
+}
+
+/// Does a piece of work at the response to this client, which the log names if the request was slow. So
+/// nobody has to hand the address through all the layers between.
+pub fn serving<T>(remote: Option<SocketAddr>, work: impl FnOnce() -> T) -> T {
+    let before = REMOTE.replace(remote);
+    let done = work();
+    REMOTE.set(before);
+    done
+}
+
+/// What takes longer than this is slow.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Thresholds {
+    /// For an entry that is applied, and for a read.
+    pub apply: Duration,
+    /// For a client's request as a whole.
+    pub request: Duration,
+}
+
+/// What is slow at one member.
+pub struct SlowLog {
+    thresholds: Thresholds,
+    /// Entries and reads that were slow.
+    pub applies: Counter,
+    apply_lines: Lines,
+    request_lines: Lines,
+}
+
+/// How many lines there were in the present second.
+#[derive(Default)]
+struct Lines(Mutex<Option<Second>>);
+
+struct Second {
+    begin: Instant,
+    shown: u64,
+    missing: u64,
+}
+
+/// How long the parts of a call have taken so far.
+#[derive(Clone, Copy, Debug)]
+pub struct Stopwatch {
+    begin: Instant,
+    last: Instant,
+    parts: [Duration; 3],
+}
+
+/// A part of a call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Part {
+    /// Until consensus has answered: a command is applied, or a read may look at the store.
+    Consensus,
+    /// Reading the store.
+    Store,
+    /// The check of a password.
+    Password,
+}
+
+/// Notes which entries of a group are slow, while they are applied.
+pub struct ApplyClock {
+    limit: Duration,
+    /// When the group began to wait for the store.
+    begin: Instant,
+    /// How long it did.
+    waited: Duration,
+    last: Instant,
+    slow: Vec<(Entry, Duration)>,
+}
+
+/// Says that a sync of the log was slow, if it was. They come one after the other, so there is no more
+/// than a line in a second.
+pub fn note_sync(took: Duration) {
+    if took > SLOW_SYNC {
+        tracing::warn!(?took, "expected-duration" = ?SLOW_SYNC, "slow fdatasync");
+    }
+}
+
+impl SlowLog {
+    /// With these limits.
+    pub fn new(thresholds: Thresholds) -> Self {
+        Self {
+            thresholds,
+            applies: Counter::default(),
+            apply_lines: Lines::default(),
+            request_lines: Lines::default(),
+        }
+    }
+
+    /// A clock for a group of entries that is about to wait for the store.
+    pub fn apply_clock(&self) -> ApplyClock {
+        let now = Instant::now();
+        let (limit, waited) = (self.thresholds.apply, Duration::ZERO);
+        ApplyClock { limit, begin: now, waited, last: now, slow: Vec::new() }
+    }
+
+    /// Logs the slow entries of a group, when others can use the store again.
+    pub fn note_applied(&self, clock: ApplyClock) {
+        for (entry, took) in clock.slow {
+            self.applies.add(1);
+            let Some(missing) = self.apply_lines.next(Instant::now()) else { continue };
+            let command = Command::decode(entry.command).unwrap_or_default();
+            let summary = command.action.as_ref().map(Summary::of_command);
+            tracing::warn!(
+                ?took,
+                "expected-duration" = ?clock.limit,
+                prefix = "",
+                request = summary.map(|it| format!("{} {it}", name(it.method))).unwrap_or_default(),
+                index = %entry.index,
+                "waited-for-readers" = ?clock.waited,
+                "lines-left-out" = missing,
+                "apply request took too long"
+            );
+        }
+    }
+
+    /// Logs a client's request if it was slow.
+    pub fn note_call(
+        &self,
+        watch: &Stopwatch,
+        summary: &Summary,
+        outcome: &Result<Response, Failure>,
+    ) {
+        let took = watch.last - watch.begin;
+        let prefix = match (summary.method, outcome) {
+            (Some(Method::Range), _) => Some("read-only range "),
+            (Some(Method::Txn), Ok(Response::Txn(_))) => Some("read-only txn "),
+            _ => None,
+        };
+        if let Some(prefix) = prefix.filter(|_| took > self.thresholds.apply) {
+            self.applies.add(1);
+            self.warn_of_read(watch, prefix, summary, outcome);
+        }
+        if took > self.thresholds.request {
+            self.warn_of_request(watch, summary, outcome);
+        }
+    }
+
+    fn warn_of_read(
+        &self,
+        watch: &Stopwatch,
+        prefix: &str,
+        summary: &Summary,
+        outcome: &Result<Response, Failure>,
+    ) {
+        let Some(missing) = self.apply_lines.next(watch.last) else { return };
+        let [consensus, store, _] = watch.parts;
+        tracing::warn!(
+            took = ?(watch.last - watch.begin),
+            "expected-duration" = ?self.thresholds.apply,
+            prefix,
+            request = %summary,
+            response = describe(outcome),
+            ?consensus,
+            ?store,
+            "lines-left-out" = missing,
+            "apply request took too long"
+        );
+    }
+
+    fn warn_of_request(
+        &self,
+        watch: &Stopwatch,
+        summary: &Summary,
+        outcome: &Result<Response, Failure>,
+    ) {
+        let Some(missing) = self.request_lines.next(watch.last) else { return };
+        let [consensus, store, password] = watch.parts;
+        let (count, size) = measure(outcome).unzip();
+        tracing::warn!(
+            "start time" = format!("{}Z", clock(OffsetDateTime::now_utc() - watch.begin.elapsed(), ':')),
+            "time spent" = ?(watch.last - watch.begin),
+            remote = REMOTE.get().map(tracing::field::display),
+            "response type" = name(summary.method),
+            "request size" = summary.size,
+            "response count" = count,
+            "response size" = size,
+            "request content" = %summary,
+            error = outcome.as_ref().err().map(|failure| failure.status().1.to_string()),
+            ?consensus,
+            ?store,
+            ?password,
+            "lines-left-out" = missing,
+            "request stats"
+        );
+    }
+}
+
+impl Lines {
+    /// Whether there may be a line now: then how many were left out before it.
+    fn next(&self, now: Instant) -> Option<u64> {
+        let mut second = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let present = second.get_or_insert(Second { begin: now, shown: 0, missing: 0 });
+        if now.saturating_duration_since(present.begin) >= SECOND {
+            (present.begin, present.shown) = (now, 0);
+        }
+        if present.shown == LINES {
+            present.missing += 1;
+            return None;
+        }
+        present.shown += 1;
+        Some(std::mem::take(&mut present.missing))
+    }
+}
+
+impl Stopwatch {
+    /// Begins now.
+    pub fn new() -> Self {
+        let now = Instant::now();
+        Self { begin: now, last: now, parts: [Duration::ZERO; 3] }
+    }
+
+    /// What has passed since the last call belongs to this part. Returns how long that was.
+    pub fn lap(&mut self, part: Part) -> Duration {
+        let now = Instant::now();
+        let took = now - self.last;
+        self.parts[part as usize] += took;
+        self.last = now;
+        took
+    }
+
+    /// How long a part has taken so far.
+    pub fn part(&self, part: Part) -> Duration {
+        self.parts[part as usize]
+    }
+}
+
+impl ApplyClock {
+    /// The store is locked, and the first entry begins.
+    pub fn locked(&mut self) {
+        self.last = Instant::now();
+        self.waited = self.last - self.begin;
+    }
+
+    /// An entry is applied. Returns how long that took.
+    pub fn applied(&mut self, entry: &Entry) -> Duration {
+        let now = Instant::now();
+        let took = now - self.last;
+        if took > self.limit {
+            self.slow.push((entry.clone(), took));
+        }
+        self.last = now;
+        took
+    }
+}
+
+fn name(method: Option<Method>) -> &'static str {
+    method.map_or("", |method| METHODS[method as usize].1)
+}
+
+/// Of pairs, only their number and size.
+fn describe(outcome: &Result<Response, Failure>) -> String {
+    match outcome {
+        Ok(Response::Range(found)) => {
+            let size = found.encoded_len(Some(ResponseHeader::default()));
+            format!("range_response_count:{} size:{size}", found.pairs())
+        }
+        Ok(Response::Txn(found)) => {
+            format!("responses:{} size:{}", found.ranges(), found.encoded_len(found.header))
+        }
+        Ok(_) => String::new(),
+        Err(failure) => failure.status().1.to_string(),
+    }
+}
+
+/// The pairs that a request has read or deleted, and the bytes of the answer; none without keys.
+fn measure(outcome: &Result<Response, Failure>) -> Option<(usize, usize)> {
+    match outcome {
+        Ok(Response::Range(found)) => {
+            Some((found.pairs(), found.encoded_len(Some(ResponseHeader::default()))))
+        }
+        Ok(Response::Txn(found)) => Some((found.pairs(), found.encoded_len(found.header))),
+        Ok(Response::Applied(Applied::Txn(txn))) => Some((0, txn.encoded_len())),
+        Ok(Response::Applied(Applied::Put(put))) => Some((0, put.encoded_len())),
+        Ok(Response::Applied(Applied::DeleteRange(delete))) => {
+            Some((usize::try_from(delete.deleted).unwrap_or(0), delete.encoded_len()))
+        }
+        Ok(_) | Err(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn logged(work: impl FnOnce()) -> String {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let lines = tracing_subscriber::fmt().event_format(quorate_common::logging::JsonLines);
+        tracing::subscriber::with_default(lines.with_writer(file.reopen().unwrap()).finish(), work);
+        std::fs::read_to_string(file).unwrap()
+    }
+
+    #[test]
+    fn only_a_slow_sync_has_a_line() {
+        let text = logged(|| {
+            note_sync(SLOW_SYNC);
+            note_sync(Duration::from_millis(1001));
+        });
+        let expected = r#""msg":"slow fdatasync","took":"1.001s","expected-duration":"1s"}"#;
+        assert!(text.lines().count() == 1 && text.trim_end().ends_with(expected), "{text}");
+    }
+
+    #[test]
+    fn a_second_has_few_lines_and_the_next_one_says_how_many_are_missing() {
+        let (lines, begin) = (Lines::default(), Instant::now());
+        let shown = (0..25).filter(|_| lines.next(begin) == Some(0)).count();
+        assert_eq!(shown as u64, LINES);
+        assert_eq!(lines.next(begin + SECOND), Some(15));
+        assert_eq!(lines.next(begin + SECOND), Some(0));
+    }
+}

@@ -1,0 +1,77 @@
+//! The founding members that the SRV records of a domain name, and which of them this one is.
+//!
+//! Not here: the questions to DNS (`node/client/src/dns.rs`), what the records mean (core's `discovery/records.rs`).
+
+use std::collections::BTreeMap;
+
+use quorate_client::dns::{Domain, Record, Whom};
+use quorate_common::url::Url;
+use quorate_core::discovery::{Address, Mismatch, founders, own_among};
+
+use super::with_founders;
+use crate::config::{Config, texts};
+
+/// The flags with the members in them that DNS names.
+pub async fn find(config: &Config, domain: &Domain) -> Result<Config, String> {
+    let records =
+        domain.records(Whom::Members).await.map_err(|why| format!("--discovery-srv: {why}"))?;
+    let services = domain.services(Whom::Members);
+    let urls = records.iter().map(Record::url).map(|url| url.parse::<Url>());
+    let urls: Vec<Url> = urls
+        .collect::<Result<_, _>>()
+        .map_err(|why| format!("--discovery-srv: a record of {services} is of no use: {why}"))?;
+    // Names are looked up as everywhere else, which blocks.
+    let advertised = config.advertise_peer.clone();
+    let addresses = |urls: Vec<Url>| urls.iter().map(address).collect::<Vec<_>>();
+    let looked_up = tokio::task::spawn_blocking(move || (addresses(urls), addresses(advertised)));
+    let (records, own) = looked_up.await.map_err(|error| error.to_string())?;
+    let is_secure = own.iter().any(|own| own.is_secure);
+    let all = founders(records, is_secure);
+    let listed = all.iter().map(Address::to_string).collect::<Vec<_>>().join(", ");
+    let own = match own_among(&all, &own) {
+        Ok(own) => name(&all[own]),
+        // Whoever joins only needs others to ask.
+        Err(Mismatch::Missing) if !config.may_found => String::new(),
+        Err(why) => return Err(explain(config, &why, &services, &listed)),
+    };
+    let mut named = BTreeMap::new();
+    for address in &all {
+        named.insert(name(address), vec![address.to_string().parse()?]);
+    }
+    tracing::info!("DNS names the members {listed}");
+    Ok(with_founders(config, named, (&own, &config.token)))
+}
+
+fn address(url: &Url) -> Address {
+    let (host, port) = url.address();
+    let (is_secure, places) = (url.is_secure(), url.resolve());
+    Address { host: host.to_ascii_lowercase(), port, is_secure, places }
+}
+
+/// What a member is called until it has said its name.
+fn name(address: &Address) -> String {
+    format!("{}:{}", address.host, address.port)
+}
+
+fn explain(config: &Config, why: &Mismatch, services: &str, listed: &str) -> String {
+    let own = texts(&config.advertise_peer).join(",");
+    let own = format!("--initial-advertise-peer-urls is {own}");
+    match why {
+        Mismatch::Missing => format!(
+            "cannot find local etcd member \"{}\" in SRV records: {services} name {listed}, and {own}; one \
+             of them must lead to the same address and port",
+            config.name
+        ),
+        Mismatch::Scheme(record) => format!(
+            "the SRV records {services} have {record} for this member, but {own}: records with -ssl are for \
+             https, the others for http"
+        ),
+        Mismatch::Several(records) => {
+            let records = records.iter().map(Address::to_string).collect::<Vec<_>>().join(" and ");
+            format!(
+                "the SRV records {services} have {records} for this member, and others would take them for \
+                 several members: give it one record, and one URL ({own})"
+            )
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! A registry in the key space of another cluster, of Quorate or of etcd.
+//!
+//! ```text
+//!   /_etcd/registry/TOKEN/_config/size     3
+//!   /_etcd/registry/TOKEN/members/ID       n1=http://10.0.1.10:2380
+//! ```
+//! The keys are those of etcd 3.6 and later, so its members and ours find each other there.
+//!
+//! **Departure**: etcd puts its entry again with each start, whatever there is. Here it is only added: another
+//! member may have found the cluster with the entry as it was.
+//!
+//! Not here: when what is asked (core's `discovery/registry.rs`).
+
+use quorate_client::client::{Client, Repeat};
+use quorate_client::failure::Failure;
+use quorate_client::watchers::Watchers;
+use quorate_common::grpc::stubs::etcdserverpb::kv_client::KvClient;
+use quorate_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::{
+    Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, WatchCreateRequest,
+};
+use quorate_core::api::mvccpb::KeyValue;
+use quorate_core::discovery::{Answer, Entry, MOST_MEMBERS, Question};
+
+use crate::config::discovery::Registry;
+
+/// Entries that are read: some members may have come too late.
+const MOST_ENTRIES: usize = 10 * MOST_MEMBERS;
+/// Refusals that do not pass by themselves.
+const LASTING: [&str; 5] = [
+    "etcdserver: permission denied",
+    "etcdserver: authentication failed, invalid user ID or password",
+    "etcdserver: user name is empty",
+    "etcdserver: user name not found",
+    "rpc error: code = Unimplemented",
+];
+
+/// A registry that can be asked.
+pub struct Asked {
+    client: Client,
+    /// What the keys of members begin with.
+    prefix: String,
+}
+
+/// What all keys of a token begin with.
+pub fn prefix(token: &str) -> String {
+    format!("/_etcd/registry/{token}/")
+}
+
+/// The key of the cluster's size.
+pub fn size_key(token: &str) -> String {
+    format!("{}_config/size", prefix(token))
+}
+
+impl Asked {
+    /// A client of the cluster with the registry.
+    pub fn new(registry: &Registry) -> Result<Self, String> {
+        let client = Client::with_given_timeout(&registry.client).map_err(Failure::into_text)?;
+        Ok(Self { client: client.quiet(), prefix: format!("{}members/", prefix(&registry.token)) })
+    }
+
+    /// Why the last connection did not come about, if TLS is the reason.
+    pub fn trouble(&self) -> Option<String> {
+        self.client.trouble()
+    }
+
+    /// Asks one question.
+    pub async fn ask(&self, token: &str, question: Question) -> Answer {
+        let answer = match question {
+            Question::Size => self.size(token).await,
+            Question::Entries => self.entries().await,
+            Question::Register(entry) => self.register(entry).await,
+            Question::Changes(after) => Ok(self.change(after).await),
+        };
+        answer.unwrap_or_else(|failure| {
+            let why = failure.into_text();
+            let lasts = LASTING.iter().any(|text| why.starts_with(text));
+            let why = format!("it answers: {why}");
+            if lasts { Answer::Refused(why) } else { Answer::Failed(why) }
+        })
+    }
+
+    async fn size(&self, token: &str) -> Result<Answer, Failure> {
+        let key = size_key(token).into_bytes();
+        let answer =
+            self.range(RangeRequest { key: key.into(), ..RangeRequest::default() }).await?;
+        let text = |kv: &KeyValue| String::from_utf8_lossy(&kv.value).into_owned();
+        Ok(Answer::Size(answer.kvs.first().map(text)))
+    }
+
+    async fn entries(&self) -> Result<Answer, Failure> {
+        let (key, range_end) = self.range_of_members();
+        let limit = MOST_ENTRIES as i64;
+        let request = RangeRequest {
+            key: key.into(),
+            range_end: range_end.into(),
+            limit,
+            ..Default::default()
+        };
+        let answer = self.range(request).await?;
+        if answer.more {
+            return Ok(Answer::Refused(format!("it has more than {MOST_ENTRIES} entries")));
+        }
+        let revision = answer.header.map_or(0, |header| header.revision);
+        let entry = |kv: &KeyValue| {
+            let id = kv.key.get(self.prefix.len()..).unwrap_or_default();
+            let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+            Entry {
+                id: text(id),
+                value: text(&kv.value),
+                created: kv.create_revision.unsigned_abs(),
+            }
+        };
+        let entries = answer.kvs.iter().map(entry).collect();
+        Ok(Answer::Entries(entries, revision.unsigned_abs()))
+    }
+
+    async fn register(&self, entry: Entry) -> Result<Answer, Failure> {
+        let key = bytes::Bytes::from(format!("{}{}", self.prefix, entry.id));
+        let put = PutRequest { key: key.clone(), value: entry.value.into(), ..Default::default() };
+        let is_new = Compare {
+            result: CompareResult::Equal.into(),
+            target: CompareTarget::Create.into(),
+            key,
+            target_union: Some(TargetUnion::CreateRevision(0)),
+            ..Compare::default()
+        };
+        let request = TxnRequest {
+            compare: vec![is_new],
+            success: vec![RequestOp { request: Some(Op::RequestPut(put)) }],
+            failure: Vec::new(),
+        };
+        // Whether it was carried out already makes no difference.
+        let ask = |channel| {
+            let request = request.clone();
+            async move { KvClient::new(channel).txn(request).await }
+        };
+        self.client.call(Repeat::Harmless, ask).await.map(|_| Answer::Registered)
+    }
+
+    /// Waits for an entry that is newer than this revision.
+    async fn change(&self, after: u64) -> Answer {
+        let (key, range_end) = self.range_of_members();
+        let start_revision = i64::try_from(after).unwrap_or(i64::MAX - 1) + 1;
+        let mut watchers = Watchers::new(self.client.clone());
+        watchers.add(WatchCreateRequest {
+            key: key.into(),
+            range_end: range_end.into(),
+            start_revision,
+            ..WatchCreateRequest::default()
+        });
+        loop {
+            let answer = watchers.next().await.answer;
+            if answer.canceled || !answer.events.is_empty() {
+                return Answer::Changed;
+            }
+        }
+    }
+
+    async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Failure> {
+        let ask = |channel| {
+            let request = request.clone();
+            async move { KvClient::new(channel).range(request).await }
+        };
+        self.client.call(Repeat::Harmless, ask).await
+    }
+
+    /// All keys that begin with the prefix, which ends in a slash.
+    fn range_of_members(&self) -> (Vec<u8>, Vec<u8>) {
+        let key = self.prefix.clone().into_bytes();
+        let mut end = key.clone();
+        if let Some(last) = end.last_mut() {
+            *last += 1;
+        }
+        (key, end)
+    }
+}

@@ -1,0 +1,182 @@
+//! Executes the file operations that core plans, for the log, for snapshots and for the identity
+//! file.
+//!
+//! Nothing is tried again: after a failed sync the page cache may hold what will never reach the
+//! disk. The caller ends the process.
+//!
+//! Not here: which operations, and in which order (core's planners).
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use quorate_common::fs::{remove_if_there, sync_directory};
+use quorate_core::wal::{FileOp, ReadDisk};
+use rustix::fs::{FallocateFlags, fallocate};
+
+static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
+
+/// A directory whose files core plans.
+#[derive(Debug)]
+pub struct Disk {
+    directory: PathBuf,
+    /// Open files by name.
+    open: BTreeMap<String, File>,
+}
+
+/// An operation that failed, in words.
+#[derive(Debug)]
+pub struct Failed(String);
+
+impl Disk {
+    /// The files in `directory`.
+    pub fn new(directory: &Path) -> Self {
+        Self { directory: directory.to_owned(), open: BTreeMap::new() }
+    }
+
+    /// Where the files are.
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Executes one operation. When it returns, a sync is durable.
+    pub fn execute(&mut self, op: &FileOp) -> Result<(), Failed> {
+        let done = match op {
+            FileOp::Create { name, size, filled } => self.create(name, *size, *filled),
+            FileOp::Write { name, offset, bytes } => {
+                self.file(name).and_then(|file| file.write_all_at(bytes, *offset))
+            }
+            FileOp::Sync { name } => self.file(name).and_then(|file| file.sync_data()),
+            FileOp::Rename { from, to } => self.rename(from, to),
+            FileOp::Remove { name } => self.remove(name),
+            FileOp::SyncDir => sync_directory(&self.directory),
+        };
+        done.map_err(|error| {
+            let what = describe(op);
+            let full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+            let advice = if full { "; make room there" } else { "" };
+            Failed(format!("cannot {what} in {}: {error}{advice}", self.directory.display()))
+        })
+    }
+
+    fn create(&mut self, name: &str, size: u64, filled: bool) -> io::Result<()> {
+        let path = self.directory.join(name);
+        self.open.remove(name);
+        // A new file, not the old one truncated: another process may still have that open.
+        remove_if_there(&path)?;
+        let made = zeros(&path, size, filled);
+        if made.is_err() {
+            // Part of it may be there and take room. If it cannot be removed, the first error
+            // counts.
+            let _ = fs::remove_file(&path);
+        }
+        self.open.insert(name.to_owned(), made?);
+        Ok(())
+    }
+
+    fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
+        fs::rename(self.directory.join(from), self.directory.join(to))?;
+        self.open.remove(to);
+        if let Some(file) = self.open.remove(from) {
+            self.open.insert(to.to_owned(), file);
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, name: &str) -> io::Result<()> {
+        self.open.remove(name);
+        fs::remove_file(self.directory.join(name))
+    }
+
+    /// Opens the file that an operation is about to remove, if it does and that can be opened.
+    pub fn open_removed_by(&self, op: &FileOp) -> Option<File> {
+        let FileOp::Remove { name } = op else { return None };
+        File::open(self.directory.join(name)).ok()
+    }
+
+    /// The open file of that name.
+    fn file(&mut self, name: &str) -> io::Result<&File> {
+        if !self.open.contains_key(name) {
+            let file = OpenOptions::new().read(true).write(true).open(self.directory.join(name))?;
+            self.open.insert(name.to_owned(), file);
+        }
+        self.open.get(name).ok_or_else(|| io::Error::from(ErrorKind::NotFound))
+    }
+
+    /// Closes all files but the last two by name. Names are in the order of the log, so the others
+    /// are not written any more.
+    pub fn close_old(&mut self) {
+        while self.open.len() > 2 {
+            self.open.pop_first();
+        }
+    }
+
+    /// Closes every file.
+    pub fn close_all(&mut self) {
+        self.open.clear();
+    }
+}
+
+impl ReadDisk for Disk {
+    type Error = Failed;
+
+    fn list(&self) -> Result<Vec<String>, Failed> {
+        let failed =
+            |error: io::Error| Failed(format!("cannot list {}: {error}", self.directory.display()));
+        let mut names = Vec::new();
+        // A read-only command cannot create a missing directory first.
+        if !self.directory.try_exists().map_err(failed)? {
+            return Ok(names);
+        }
+        for entry in fs::read_dir(&self.directory).map_err(failed)? {
+            names.push(entry.map_err(failed)?.file_name().to_string_lossy().into_owned());
+        }
+        Ok(names)
+    }
+
+    fn read(&self, name: &str) -> Result<Bytes, Failed> {
+        let path = self.directory.join(name);
+        let read = fs::read(&path).map(Bytes::from);
+        read.map_err(|error| Failed(format!("cannot read {}: {error}", path.display())))
+    }
+}
+
+impl std::fmt::Display for Failed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Creates a file of zeros. If it is to be filled they are really written, so that later syncs need not
+/// write the file system's metadata, too.
+fn zeros(path: &Path, size: u64, filled: bool) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    let mut file = options.read(true).write(true).create_new(true).mode(0o600).open(path)?;
+    // Not every file system can reserve room, and a signal may interrupt it. Zeros find out what is wrong.
+    if !filled && fallocate(&file, FallocateFlags::empty(), 0, size).is_ok() {
+        return Ok(file);
+    }
+    let mut left = size;
+    while left > 0 {
+        let chunk = usize::try_from(left).unwrap_or(usize::MAX).min(ZEROS.len());
+        file.write_all(&ZEROS[..chunk])?;
+        left -= chunk as u64;
+    }
+    Ok(file)
+}
+
+fn describe(op: &FileOp) -> String {
+    match op {
+        FileOp::Create { name, size, .. } => format!("create {name} of {size} bytes"),
+        FileOp::Write { name, offset, bytes } => {
+            format!("write {} bytes at {offset} of {name}", bytes.len())
+        }
+        FileOp::Sync { name } => format!("sync {name}"),
+        FileOp::Rename { from, to } => format!("rename {from} to {to}"),
+        FileOp::Remove { name } => format!("remove {name}"),
+        FileOp::SyncDir => "sync the directory".to_owned(),
+    }
+}

@@ -1,0 +1,120 @@
+//! MemberList, and the changes of the members.
+//!
+//! Not here: which changes are refused (core's `store/members.rs`), when a member counts.
+
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use quorate_common::grpc::protocol::status;
+use quorate_common::grpc::stubs::etcdserverpb::cluster_server;
+use quorate_common::url::Url;
+use quorate_core::api::etcdserverpb::{
+    Member as Listed, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
+    MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
+    MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
+};
+use quorate_core::api::wire::MemberChange;
+use quorate_core::api::wire::member_change::Change;
+use quorate_core::api::{Refusal, Response as Applied};
+use quorate_core::router::{Request as RouterRequest, Response as RouterResponse};
+use tonic::{Request, Response, Status, async_trait};
+
+use super::{serve, unexpected};
+use crate::config::ids::added_member_id;
+use crate::config::membership::MemberChanges;
+use crate::member::Member;
+
+/// The service of members.
+pub struct Cluster(pub Arc<Member>);
+
+/// What is told of a change: the header, the member concerned, all members.
+type Changed = (Option<ResponseHeader>, Option<Listed>, Vec<Listed>);
+
+impl Cluster {
+    async fn change<T>(
+        &self,
+        request: Request<T>,
+        change: impl FnOnce(T) -> Change,
+    ) -> Result<Changed, Status> {
+        let changes = self.0.member_changes;
+        let ask = |request| RouterRequest::ChangeMembers(change_of(change(request), changes));
+        match serve(&self.0, request, ask).await? {
+            RouterResponse::Applied(Applied::Members { header, member, members }) => {
+                Ok((header, member, members))
+            }
+            other => unexpected("change of the members", &other),
+        }
+    }
+}
+
+#[async_trait]
+impl cluster_server::Cluster for Cluster {
+    async fn member_list(
+        &self,
+        request: Request<MemberListRequest>,
+    ) -> Result<Response<MemberListResponse>, Status> {
+        let ask = |MemberListRequest { linearizable }| RouterRequest::Members { linearizable };
+        match serve(&self.0, request, ask).await? {
+            RouterResponse::Members(members) => Ok(Response::new(members)),
+            other => unexpected("list of members", &other),
+        }
+    }
+
+    async fn member_add(
+        &self,
+        request: Request<MemberAddRequest>,
+    ) -> Result<Response<MemberAddResponse>, Status> {
+        check_urls(&request.get_ref().peer_ur_ls)?;
+        let add = |add: MemberAddRequest| addition(add.peer_ur_ls, add.is_learner);
+        let (header, member, members) = self.change(request, add).await?;
+        Ok(Response::new(MemberAddResponse { header, member, members }))
+    }
+
+    async fn member_remove(
+        &self,
+        request: Request<MemberRemoveRequest>,
+    ) -> Result<Response<MemberRemoveResponse>, Status> {
+        let (header, _, members) = self.change(request, |it| Change::Remove(it.id)).await?;
+        Ok(Response::new(MemberRemoveResponse { header, members }))
+    }
+
+    async fn member_update(
+        &self,
+        request: Request<MemberUpdateRequest>,
+    ) -> Result<Response<MemberUpdateResponse>, Status> {
+        check_urls(&request.get_ref().peer_ur_ls)?;
+        let update = |MemberUpdateRequest { id, peer_ur_ls }| {
+            Change::Update(Listed { id, peer_ur_ls, ..Listed::default() })
+        };
+        let (header, _, members) = self.change(request, update).await?;
+        Ok(Response::new(MemberUpdateResponse { header, members }))
+    }
+
+    async fn member_promote(
+        &self,
+        request: Request<MemberPromoteRequest>,
+    ) -> Result<Response<MemberPromoteResponse>, Status> {
+        let (header, _, members) = self.change(request, |it| Change::Promote(it.id)).await?;
+        Ok(Response::new(MemberPromoteResponse { header, members }))
+    }
+}
+
+/// A change as this member's flags have it.
+pub fn change_of(change: Change, flags: MemberChanges) -> MemberChange {
+    let MemberChanges { strict, most_learners } = flags;
+    MemberChange { change: Some(change), strict, most_learners, ..MemberChange::default() }
+}
+
+/// The change that adds a member with these URLs.
+pub fn addition(peer_ur_ls: Vec<String>, is_learner: bool) -> Change {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let id = added_member_id(&peer_ur_ls, now.as_secs()).0;
+    Change::Add(Listed { id, peer_ur_ls, is_learner, ..Listed::default() })
+}
+
+/// Members are dialled at these: they must be http or https, with a port.
+pub fn check_urls(urls: &[String]) -> Result<(), Status> {
+    let good = |url: &String| url.parse::<Url>().is_ok_and(|url| !url.is_file());
+    let all_good = !urls.is_empty() && urls.iter().all(good);
+    if all_good { Ok(()) } else { Err(status(Refusal::InvalidMemberUrls)) }
+}

@@ -1,0 +1,77 @@
+//! The service Election: Campaign, Proclaim, Leader, Observe, Resign.
+//!
+//! Not here: how a call waits (`contention.rs`).
+
+use std::sync::Arc;
+
+use quorate_common::grpc::stubs::v3electionpb::election_server;
+use quorate_core::api::v3electionpb::{
+    CampaignRequest, CampaignResponse, LeaderRequest, LeaderResponse, ProclaimRequest,
+    ProclaimResponse, ResignRequest, ResignResponse,
+};
+use quorate_core::lock::{Request as LockCall, Response as Told};
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status, async_trait};
+
+use super::contention::{News, begin, serve};
+use crate::member::Member;
+
+/// The service of elections.
+pub struct Election(pub Arc<Member>);
+
+#[async_trait]
+impl election_server::Election for Election {
+    async fn campaign(
+        &self,
+        request: Request<CampaignRequest>,
+    ) -> Result<Response<CampaignResponse>, Status> {
+        match serve(&self.0, request, LockCall::Campaign).await? {
+            Told::Campaign(elected) => Ok(Response::new(elected)),
+            other => panic!("a campaign got the answer {other:?}"),
+        }
+    }
+
+    async fn proclaim(
+        &self,
+        request: Request<ProclaimRequest>,
+    ) -> Result<Response<ProclaimResponse>, Status> {
+        match serve(&self.0, request, LockCall::Proclaim).await? {
+            Told::Proclaim(proclaimed) => Ok(Response::new(proclaimed)),
+            other => panic!("a proclamation got the answer {other:?}"),
+        }
+    }
+
+    async fn leader(
+        &self,
+        request: Request<LeaderRequest>,
+    ) -> Result<Response<LeaderResponse>, Status> {
+        serve(&self.0, request, LockCall::Leader).await.map(leader).map(Response::new)
+    }
+
+    async fn observe(
+        &self,
+        request: Request<LeaderRequest>,
+    ) -> Result<Response<BoxStream<LeaderResponse>>, Status> {
+        let news = ReceiverStream::new(begin(&self.0, request, LockCall::Observe));
+        Ok(Response::new(Box::pin(news.map(|news: News| news.read().map(leader)))))
+    }
+
+    async fn resign(
+        &self,
+        request: Request<ResignRequest>,
+    ) -> Result<Response<ResignResponse>, Status> {
+        match serve(&self.0, request, LockCall::Resign).await? {
+            Told::Resign(resigned) => Ok(Response::new(resigned)),
+            other => panic!("a resignation got the answer {other:?}"),
+        }
+    }
+}
+
+fn leader(told: Told) -> LeaderResponse {
+    match told {
+        Told::Leader(leader) => leader,
+        other => panic!("a question about the leader got the answer {other:?}"),
+    }
+}

@@ -1,0 +1,36 @@
+//! The service Lock: Lock, Unlock.
+//!
+//! Not here: how a call waits (`contention.rs`).
+
+use std::sync::Arc;
+
+use quorate_common::grpc::stubs::v3lockpb::lock_server;
+use quorate_core::api::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use quorate_core::lock::{Request as LockCall, Response as Told};
+use tonic::{Request, Response, Status, async_trait};
+
+use super::contention::serve;
+use crate::member::Member;
+
+/// The service of locks.
+pub struct Lock(pub Arc<Member>);
+
+#[async_trait]
+impl lock_server::Lock for Lock {
+    async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
+        match serve(&self.0, request, LockCall::Lock).await? {
+            Told::Lock(locked) => Ok(Response::new(locked)),
+            other => panic!("a lock got the answer {other:?}"),
+        }
+    }
+
+    async fn unlock(
+        &self,
+        request: Request<UnlockRequest>,
+    ) -> Result<Response<UnlockResponse>, Status> {
+        match serve(&self.0, request, LockCall::Unlock).await? {
+            Told::Unlock(unlocked) => Ok(Response::new(unlocked)),
+            other => panic!("an unlock got the answer {other:?}"),
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Status, Hash, HashKV, Defragment and Snapshot: always answered by the asked member itself, with or without a
+//! leader (MA-4). MoveLeader: core says who may lead, and when it does.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use quorate_common::grpc::protocol::status;
+use quorate_common::grpc::stubs::etcdserverpb::maintenance_server;
+use quorate_common::net::remote::Remote;
+use quorate_common::version;
+use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
+use quorate_core::api::etcdserverpb::{
+    AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse, DowngradeRequest,
+    DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest,
+    MoveLeaderResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
+};
+use quorate_core::api::{Method, Response as Applied};
+use quorate_core::router::{Request as RouterRequest, Response as RouterResponse};
+use quorate_core::types::NodeId;
+use tokio::task::spawn_blocking;
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status, async_trait};
+
+use super::backup::BackupStream;
+use super::{serve, unexpected};
+use crate::member::Member;
+
+/// The service of operators.
+pub struct Maintenance(pub Arc<Member>);
+
+#[async_trait]
+impl maintenance_server::Maintenance for Maintenance {
+    async fn status(
+        &self,
+        request: Request<StatusRequest>,
+    ) -> Result<Response<StatusResponse>, Status> {
+        match serve(&self.0, request, |_| RouterRequest::Status).await? {
+            RouterResponse::Status(status) => Ok(Response::new(StatusResponse {
+                errors: status.errors.into_iter().chain(self.0.catching_up.describe()).collect(),
+                version: version::ETCD.to_owned(),
+                db_size: i64::try_from(self.0.space.size(&self.0.store())).unwrap_or(i64::MAX),
+                db_size_quota: self.0.space.quota(),
+                is_learner: self.0.is_learner(),
+                ..status
+            })),
+            other => unexpected("status", &other),
+        }
+    }
+
+    async fn move_leader(
+        &self,
+        request: Request<MoveLeaderRequest>,
+    ) -> Result<Response<MoveLeaderResponse>, Status> {
+        let ask = |ask: MoveLeaderRequest| RouterRequest::MoveLeader(NodeId(ask.target_id));
+        match serve(&self.0, request, ask).await? {
+            RouterResponse::Moved => Ok(Response::new(MoveLeaderResponse { header: None })),
+            other => unexpected("hand-over", &other),
+        }
+    }
+
+    async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
+        let begin = Instant::now();
+        match serve(&self.0, request, |_| RouterRequest::Hash).await? {
+            RouterResponse::Hash(hash) => {
+                self.0.metrics.keys.hashes.observe(begin.elapsed());
+                Ok(Response::new(hash))
+            }
+            other => unexpected("hash", &other),
+        }
+    }
+
+    async fn hash_kv(
+        &self,
+        request: Request<HashKvRequest>,
+    ) -> Result<Response<HashKvResponse>, Status> {
+        let begin = Instant::now();
+        match serve(&self.0, request, |ask| RouterRequest::HashKv(ask.revision)).await? {
+            RouterResponse::HashKv(hash) => {
+                self.0.metrics.keys.revision_hashes.observe(begin.elapsed());
+                Ok(Response::new(hash))
+            }
+            other => unexpected("hash of the key space", &other),
+        }
+    }
+
+    async fn alarm(
+        &self,
+        request: Request<AlarmRequest>,
+    ) -> Result<Response<AlarmResponse>, Status> {
+        if request.get_ref().action == AlarmAction::Get as i32 {
+            return match serve(&self.0, request, |ask| RouterRequest::Alarms(ask.alarm)).await? {
+                RouterResponse::Alarms(alarms) => Ok(Response::new(alarms)),
+                other => unexpected("list of alarms", &other),
+            };
+        }
+        match serve(&self.0, request, RouterRequest::Alarm).await? {
+            RouterResponse::Applied(Applied::Alarm(changed)) => Ok(Response::new(changed)),
+            other => unexpected("change of an alarm", &other),
+        }
+    }
+
+    async fn downgrade(
+        &self,
+        request: Request<DowngradeRequest>,
+    ) -> Result<Response<DowngradeResponse>, Status> {
+        match serve(&self.0, request, RouterRequest::Downgrade).await? {
+            RouterResponse::Applied(Applied::Downgrade(answer)) => Ok(Response::new(answer)),
+            other => unexpected("downgrade", &other),
+        }
+    }
+
+    async fn snapshot(
+        &self,
+        request: Request<SnapshotRequest>,
+    ) -> Result<Response<BoxStream<SnapshotResponse>>, Status> {
+        let from = Remote::ip_in(request.extensions()).map(tracing::field::display);
+        match serve(&self.0, request, |_| RouterRequest::Permit(Method::Snapshot)).await? {
+            RouterResponse::Permitted => {}
+            other => unexpected("backup", &other),
+        }
+        tracing::info!(from, "sending a backup to a client");
+        Ok(Response::new(Box::pin(BackupStream::new(Arc::clone(&self.0)))))
+    }
+
+    async fn defragment(
+        &self,
+        request: Request<DefragmentRequest>,
+    ) -> Result<Response<DefragmentResponse>, Status> {
+        match serve(&self.0, request, |_| RouterRequest::Permit(Method::Defragment)).await? {
+            RouterResponse::Permitted => {}
+            other => unexpected("defragmentation", &other),
+        }
+        self.0.removal_of_history().await.map_err(status)?;
+        let member = Arc::clone(&self.0);
+        let merged = spawn_blocking(move || {
+            let in_use = member.store().size_in_use();
+            let merged = member.space.defragment(in_use, &member.metrics);
+            member.space.note_tables(|| member.store());
+            merged
+        });
+        match merged.await {
+            Ok(Ok(())) => Ok(Response::new(DefragmentResponse { header: None })),
+            Ok(Err(error)) => Err(Status::unknown(error.to_string())),
+            Err(error) => Err(Status::unknown(error.to_string())),
+        }
+    }
+}

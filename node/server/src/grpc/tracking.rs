@@ -1,0 +1,73 @@
+//! Follows a gRPC call to its end, so that it counts with the right code.
+//!
+//! ```text
+//!   response ----> its headers hold a status, or it is unary     the call has ended
+//!             \--> a stream of messages .. .. trailers           they count; it ends with these
+//! ```
+//! A body that is dropped before its trailers drops the call, which then counts as given up.
+//!
+//! Not here: what is counted (`metrics/calls.rs`).
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use http::Response;
+use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use quorate_common::grpc::framing::Messages;
+use quorate_common::grpc::protocol::status_code;
+use tonic::Status;
+use tonic::body::Body;
+
+use crate::metrics::calls::Call;
+
+/// The body of a stream whose messages count.
+struct StreamBody {
+    body: Body,
+    messages: Messages,
+    /// None when it has ended.
+    call: Option<Call>,
+}
+
+/// A call is answered with `response`, in whose headers is this status.
+pub fn answered(call: Call, status: Option<usize>, response: Response<Body>) -> Response<Body> {
+    if status.is_none() && call.is_stream() {
+        let messages = Messages::default();
+        return response.map(|body| Body::new(StreamBody { body, messages, call: Some(call) }));
+    }
+    call.end(status.unwrap_or_default());
+    response
+}
+
+impl HttpBody for StreamBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let polled = Pin::new(&mut self.body).poll_frame(context);
+        if let Poll::Ready(Some(Ok(frame))) = &polled {
+            if let Some(bytes) = frame.data_ref() {
+                let before = self.messages.count;
+                self.messages.add(bytes);
+                let messages = self.messages.count - before;
+                self.call.iter().for_each(|call| call.sent(messages));
+            } else if let Some(trailers) = frame.trailers_ref()
+                && let Some(call) = self.call.take()
+            {
+                call.end(status_code(trailers).unwrap_or_default());
+            }
+        }
+        polled
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

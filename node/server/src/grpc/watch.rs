@@ -1,0 +1,106 @@
+//! Watch: one stream in, one stream out, and the hub in between.
+//!
+//! ```text
+//!   requests --decoded--> hub's inbox        hub's queue --bytes--> answer
+//! ```
+//! Watchers share the encoded events, which a generated gRPC service does not allow. So this service
+//! is written by hand: it decodes requests with the common codec and passes the bytes of the queue
+//! to HTTP/2 as they are.
+//!
+//! A client that has closed only its own side of the stream still gets events, as with etcd.
+//!
+//! Not here: which messages are sent (core's `watch/`).
+
+use std::sync::Arc;
+
+use http::{HeaderValue, Request, Response, header};
+use quorate_common::grpc::codec::Codec;
+use quorate_common::grpc::protocol::asks_for_leader;
+use quorate_common::grpc::request_body::Received;
+use quorate_core::actors::Urgency;
+use quorate_core::api::Subject;
+use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
+use quorate_core::api::etcdserverpb::{WatchRequest, WatchResponse};
+use quorate_core::watch::{Ending, StreamId, WatchId, WatchInput};
+use tonic::body::Body;
+use tonic::codec::Codec as _;
+use tonic::metadata::MetadataMap;
+use tonic::{Status, Streaming};
+
+use super::{admit_stream, caller};
+use crate::member::Member;
+use crate::member::queues::stream::{StreamQueue, WatchBody};
+use crate::member::threads::hub::HubTask;
+use crate::metrics::calls::StreamKind;
+
+/// The one method of the service.
+pub const PATH: &str = "/etcdserverpb.Watch/Watch";
+
+/// Begins a stream. `limit` is in bytes of one request.
+pub async fn answer(
+    member: &Arc<Member>,
+    request: Request<Received>,
+    limit: usize,
+) -> Response<Body> {
+    let (parts, body) = request.into_parts();
+    let metadata = MetadataMap::from_headers(parts.headers);
+    let subject = match admit_stream(caller(member, &metadata, &parts.extensions), member).await {
+        Ok(subject) => subject,
+        Err(status) => return status.into_http(),
+    };
+    let mut codec = Codec::<WatchResponse, WatchRequest>::default();
+    let requests = Streaming::new_request(codec.decoder(), body, None, Some(limit));
+    let watchers = Arc::clone(&member.watchers);
+    let queue = Arc::new(StreamQueue::new(Arc::clone(&watchers.pending)));
+    let stream = watchers.number();
+    let needs_leader = asks_for_leader(&metadata);
+    let open = HubTask::Open(stream, Arc::clone(&queue), needs_leader, subject.clone());
+    watchers.inbox.push(open);
+    let listening = listen(requests, (stream, subject), Arc::clone(member), Arc::clone(&queue));
+    let listener = tokio::spawn(listening).abort_handle();
+    let listener = Some(listener);
+    let mut response = Response::new(WatchBody { stream, queue, watchers, listener }.into_body());
+    let grpc = HeaderValue::from_static("application/grpc");
+    response.headers_mut().insert(header::CONTENT_TYPE, grpc);
+    response
+}
+
+/// Hands a client's requests to the hub, in order. They are always read at once: unread ones count
+/// against the whole connection, with all other streams on it (`node/common/src/net/listener.rs`).
+async fn listen(
+    mut requests: Streaming<WatchRequest>,
+    (stream, client): (StreamId, Subject),
+    member: Arc<Member>,
+    queue: Arc<StreamQueue>,
+) {
+    let watchers = &member.watchers;
+    loop {
+        match requests.message().await {
+            Ok(Some(request)) => {
+                if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
+                    member.prepare_watch(&client, create).await;
+                }
+                let Some(input) = read(stream, request) else { continue };
+                if watchers.inbox.offer(HubTask::Input(input), Urgency::Immediate).is_err() {
+                    watchers.inbox.push(HubTask::Input(WatchInput::Close(stream)));
+                    return queue.end(Status::unavailable(Ending::TooManyRequests.reason()));
+                }
+            }
+            Ok(None) => return,
+            Err(status) => {
+                member.metrics.calls.count_bad_stream(StreamKind::Watch, &status);
+                watchers.inbox.push(HubTask::Input(WatchInput::Close(stream)));
+                return queue.end(status);
+            }
+        }
+    }
+}
+
+/// A request without content is ignored (WA-1).
+fn read(stream: StreamId, request: WatchRequest) -> Option<WatchInput> {
+    Some(match request.request_union? {
+        RequestUnion::CreateRequest(create) => WatchInput::Create(stream, create),
+        RequestUnion::CancelRequest(cancel) => WatchInput::Cancel(stream, WatchId(cancel.watch_id)),
+        RequestUnion::ProgressRequest(_) => WatchInput::Progress(stream),
+    })
+}

@@ -1,0 +1,293 @@
+//! JSON as encoded messages: etcd's reading of it, straight into the bytes of the request.
+//!
+//! ```text
+//!   {"key":"Zm9v","rangeEnd":"Zm9w","limit":"5"}  -->  0a 03 66 6f 6f | 12 03 66 6f 70 | 18 05
+//! ```
+//! Both spellings of a name count, numbers may be in quotes, and bytes are in either alphabet of base64.
+//! Fields and names of enums that nobody knows are passed over, `null` is what was not given, and no
+//! field may come twice.
+//!
+//! Invariants:
+//! - J2. A message has at most four times the bytes of its text, and no more depth than `serde_json`
+//!   allows.
+//!
+//! Not here: where a text ends (`requests.rs`).
+
+use std::fmt::{self, Display, Formatter};
+
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use base64::{Engine as _, alphabet};
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
+use quorate_common::grpc::schema::{Field, Kind, Message};
+use serde::Deserialize as _;
+use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+use super::integer;
+
+/// Letters of a value that an error repeats.
+const SHOWN: usize = 40;
+
+const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
+    .with_decode_allow_trailing_bits(true)
+    .with_decode_padding_mode(DecodePaddingMode::Indifferent);
+const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
+const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT);
+
+/// Encodes the one object in `text` behind what is in `out`.
+pub fn decode(text: &[u8], message: &'static Message, out: &mut Vec<u8>) -> serde_json::Result<()> {
+    let mut json = serde_json::Deserializer::from_slice(text);
+    Object { message, out }.deserialize(&mut json)?;
+    json.end()
+}
+
+/// An object that becomes a message.
+struct Object<'a> {
+    message: &'static Message,
+    out: &'a mut Vec<u8>,
+}
+
+/// The name of a field, which becomes its place in the message.
+struct Name(&'static Message);
+
+/// The value of a field, or one of its list. It becomes whether there is one.
+struct Value<'a> {
+    field: &'static Field,
+    in_list: bool,
+    out: &'a mut Vec<u8>,
+}
+
+impl<'de> DeserializeSeed<'de> for Object<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        json.deserialize_map(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Object<'_> {
+    type Value = ();
+
+    fn expecting(&self, text: &mut Formatter<'_>) -> fmt::Result {
+        text.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        let Self { message, out } = self;
+        let (mut seen, mut chosen) = (0_u64, Vec::new());
+        while let Some(place) = map.next_key_seed(Name(message))? {
+            let Some(place) = place else {
+                map.next_value::<IgnoredAny>()?;
+                continue;
+            };
+            let field = &message.fields[place];
+            if seen & (1 << place) != 0 {
+                return Err(Error::custom(format_args!("duplicate field \"{}\"", field.name)));
+            }
+            seen |= 1 << place;
+            let is_given = map.next_value_seed(Value { field, in_list: false, out })?;
+            if let Some(choice) = field.choice.filter(|_| is_given) {
+                if chosen.contains(&choice) {
+                    let name = field.name;
+                    let text = format_args!("field {name}: another one of {choice} is already set");
+                    return Err(Error::custom(text));
+                }
+                chosen.push(choice);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Name {
+    type Value = Option<usize>;
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Option<usize>, D::Error> {
+        json.deserialize_identifier(self)
+    }
+}
+
+impl Visitor<'_> for Name {
+    type Value = Option<usize>;
+
+    fn expecting(&self, text: &mut Formatter<'_>) -> fmt::Result {
+        text.write_str("the name of a field")
+    }
+
+    fn visit_str<E>(self, name: &str) -> Result<Option<usize>, E> {
+        Ok(self.0.fields.iter().position(|field| field.json_name == name || field.name == name))
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Value<'_> {
+    type Value = bool;
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<bool, D::Error> {
+        match self.kind() {
+            // `serde_json` would round a number with a fraction or an exponent to an `f64`.
+            Some(Kind::Int32 | Kind::Int64 | Kind::Uint32 | Kind::Uint64 | Kind::Enum(_)) => {
+                self.raw_integer(<&RawValue>::deserialize(json)?.get())
+            }
+            Some(Kind::Bool | Kind::String | Kind::Bytes | Kind::Message(_)) | None => {
+                json.deserialize_any(self)
+            }
+        }
+    }
+}
+
+impl Value<'_> {
+    fn wrong<E: Error>(&self, value: impl Display) -> E {
+        let Field { name, kind, is_list, .. } = self.field;
+        let list = if *is_list && !self.in_list { "a list of " } else { "" };
+        E::custom(format_args!("invalid value for field {name}, which is {list}{kind}: {value}"))
+    }
+
+    /// The kind, if a single value may stand here.
+    fn kind(&self) -> Option<Kind> {
+        (self.field.is_list == self.in_list).then_some(self.field.kind)
+    }
+
+    /// Encodes an integer or enum field from the JSON text of its value.
+    fn raw_integer<E: Error>(self, json: &str) -> Result<bool, E> {
+        match json.as_bytes() {
+            b"null" => self.visit_unit(),
+            [b'[', ..] => Err(self.wrong("a list")),
+            [b'{', ..] => Err(self.wrong("an object")),
+            [b'"', ..] => match serde_json::from_str::<String>(json) {
+                Ok(text) => self.visit_str(&text),
+                Err(_) => Err(self.wrong("invalid Unicode")),
+            },
+            _ => {
+                let shown = format!("{json:.SHOWN$}{}", if json.len() > SHOWN { ".." } else { "" });
+                let number = integer::parse(json).ok_or_else(|| self.wrong(&shown))?;
+                self.number(number, shown)
+            }
+        }
+    }
+
+    fn number<E: Error>(self, number: i128, shown: impl Display) -> Result<bool, E> {
+        // As `prost` does it: numbers of 32 bits are encoded in 64, with their sign.
+        let encoded = match self.kind() {
+            Some(Kind::Int32 | Kind::Enum(_)) => {
+                i32::try_from(number).ok().map(|number| i64::from(number) as u64)
+            }
+            Some(Kind::Int64) => i64::try_from(number).ok().map(|number| number as u64),
+            Some(Kind::Uint32) => u32::try_from(number).ok().map(u64::from),
+            Some(Kind::Uint64) => u64::try_from(number).ok(),
+            Some(Kind::Bool | Kind::String | Kind::Bytes | Kind::Message(_)) | None => None,
+        };
+        let encoded = encoded.ok_or_else(|| self.wrong(shown))?;
+        self.varint(encoded);
+        Ok(true)
+    }
+
+    fn varint(self, number: u64) {
+        encode_key(self.field.number, WireType::Varint, self.out);
+        encode_varint(number, self.out);
+    }
+
+    fn delimited(self, bytes: &[u8]) {
+        encode_key(self.field.number, WireType::LengthDelimited, self.out);
+        encode_varint(bytes.len() as u64, self.out);
+        self.out.extend_from_slice(bytes);
+    }
+}
+
+impl<'de> Visitor<'de> for Value<'_> {
+    type Value = bool;
+
+    fn expecting(&self, text: &mut Formatter<'_>) -> fmt::Result {
+        write!(text, "{} for field {}", self.field.kind, self.field.name)
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<bool, E> {
+        if self.in_list { Err(self.wrong("null")) } else { Ok(false) }
+    }
+
+    fn visit_bool<E: Error>(self, value: bool) -> Result<bool, E> {
+        if self.kind() != Some(Kind::Bool) {
+            return Err(self.wrong(value));
+        }
+        self.varint(value.into());
+        Ok(true)
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<bool, E> {
+        Err(self.wrong(number))
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<bool, E> {
+        Err(self.wrong(number))
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<bool, E> {
+        Err(self.wrong(number))
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<bool, E> {
+        match self.kind() {
+            Some(Kind::String) => self.delimited(text.as_bytes()),
+            Some(Kind::Bytes) => match bytes_of(text) {
+                Some(bytes) => self.delimited(&bytes),
+                None => return Err(self.wrong(Quoted(text))),
+            },
+            Some(Kind::Enum(values)) => {
+                let Some((_, number)) = values.iter().find(|(name, _)| *name == text) else {
+                    return Ok(false);
+                };
+                return self.number((*number).into(), text);
+            }
+            Some(Kind::Int32 | Kind::Int64 | Kind::Uint32 | Kind::Uint64) => {
+                return match integer::parse(text) {
+                    Some(number) => self.number(number, Quoted(text)),
+                    None => Err(self.wrong(Quoted(text))),
+                };
+            }
+            Some(Kind::Bool | Kind::Message(_)) | None => return Err(self.wrong(Quoted(text))),
+        }
+        Ok(true)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<bool, A::Error> {
+        let Self { field, in_list, out } = self;
+        if in_list || !field.is_list {
+            return Err(Value { field, in_list, out }.wrong("a list"));
+        }
+        while list.next_element_seed(Value { field, in_list: true, out: &mut *out })?.is_some() {}
+        Ok(true)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<bool, A::Error> {
+        let Some(Kind::Message(place)) = self.kind() else { return Err(self.wrong("an object")) };
+        encode_key(self.field.number, WireType::LengthDelimited, self.out);
+        let begin = self.out.len();
+        Object { message: Message::at(place), out: &mut *self.out }.visit_map(map)?;
+        let length = (self.out.len() - begin) as u64;
+        let mut prefix = Vec::with_capacity(encoded_len_varint(length));
+        encode_varint(length, &mut prefix);
+        self.out.splice(begin..begin, prefix);
+        Ok(true)
+    }
+}
+
+/// Text in an error: its beginning, in quotes.
+struct Quoted<'a>(&'a str);
+
+impl Display for Quoted<'_> {
+    fn fmt(&self, text: &mut Formatter<'_>) -> fmt::Result {
+        let shown: String = self.0.chars().take(SHOWN).collect();
+        write!(text, "{shown:?}{}", if shown.len() < self.0.len() { ".." } else { "" })
+    }
+}
+
+/// Base64 of either alphabet, over several lines, and with all of the signs at its end or none.
+fn bytes_of(text: &str) -> Option<Vec<u8>> {
+    if text.contains(['\n', '\r']) {
+        return bytes_of(&text.replace(['\n', '\r'], ""));
+    }
+    if !text.len().is_multiple_of(4) && text.ends_with('=') {
+        return None;
+    }
+    let engine = if text.contains(['-', '_']) { URL_SAFE } else { STANDARD };
+    engine.decode(text).ok()
+}

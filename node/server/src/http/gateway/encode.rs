@@ -1,0 +1,225 @@
+//! Encoded messages as JSON, while they pass.
+//!
+//! ```text
+//!   flag, length | header | kv | kv | k      pieces of a gRPC response, of any size
+//!                  {"header":{..},"kvs":[{"key":"Zm9v",..},{..}
+//! ```
+//! The answer to a range may be as large as the key space. So no message is built: each field is written
+//! as soon as it is there, bytes even before they are all there.
+//!
+//! As etcd's gateway writes it: names of the `.proto` files, numbers of 64 bits in quotes, bytes in
+//! base64, enums by name. What the encoded message leaves out, because it is zero, is left out.
+//!
+//! Invariants:
+//! - J1. The bytes are those that this server has encoded: fields that the tables have, those of a list
+//!   together.
+//!
+//! Not here: the other direction (`decode.rs`).
+
+use std::io::Write as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::{Buf, Bytes, BytesMut};
+use prost::encoding::decode_varint;
+use quorate_common::grpc::framing::PREFIX;
+use quorate_common::grpc::schema::{Field, Kind, Message, Method};
+
+/// The wire type of what has a length.
+const DELIMITED: u64 = 2;
+
+/// Bytes that are written at once: groups of three, so that the letters go on behind them.
+const GROUPS: usize = 3 << 13;
+
+/// Writes the responses of one call.
+pub struct Encoder {
+    method: &'static Method,
+    /// What has come and is not written.
+    input: Bytes,
+    /// Bytes of the present message that are written.
+    at: usize,
+    /// The messages that are open, each in the one before.
+    open: Vec<Open>,
+    /// How many bytes are missing of a value in base64 that has begun.
+    missing: Option<usize>,
+}
+
+/// A message of which a part is written.
+struct Open {
+    message: &'static Message,
+    /// Where it ends in the outermost one.
+    end: usize,
+    /// What was written last.
+    last: Option<&'static Field>,
+}
+
+impl Encoder {
+    /// Nothing has come yet.
+    pub fn new(method: &'static Method) -> Self {
+        Self { method, input: Bytes::new(), at: 0, open: Vec::new(), missing: None }
+    }
+
+    /// Whether all that has come is written, and no message is open.
+    pub fn is_idle(&self) -> bool {
+        self.open.is_empty() && self.input.is_empty()
+    }
+
+    /// More of the response has come.
+    pub fn push(&mut self, bytes: Bytes) {
+        if self.input.is_empty() {
+            self.input = bytes;
+            return;
+        }
+        let mut joined = BytesMut::with_capacity(self.input.len() + bytes.len());
+        joined.extend_from_slice(&self.input);
+        joined.extend_from_slice(&bytes);
+        self.input = joined.freeze();
+    }
+
+    /// Writes what has come, until there are `enough` bytes, or a message of a stream ends: some clients
+    /// take each part of a body for one message.
+    pub fn write(&mut self, enough: usize, out: &mut Vec<u8>) {
+        while out.len() < enough && self.step(out).is_some() {
+            if self.method.is_stream && self.open.is_empty() {
+                return;
+            }
+        }
+    }
+
+    /// Writes the next field, or how a message begins or ends; none: there is not enough of it.
+    fn step(&mut self, out: &mut Vec<u8>) -> Option<()> {
+        if let Some(missing) = self.missing {
+            return self.bytes(missing, out);
+        }
+        let Some(open) = self.open.last_mut() else { return self.begin(out) };
+        if self.at == open.end {
+            self.end(out);
+            return Some(());
+        }
+        let mut rest = &self.input[..];
+        let key = decode_varint(&mut rest).ok()?;
+        let number = u32::try_from(key >> 3).ok();
+        let field = number.and_then(|number| open.message.field(number)).expect("J1: a field");
+        // The number itself, or how long the value is.
+        let number = decode_varint(&mut rest).ok()?;
+        let length = usize::try_from(number).unwrap_or(usize::MAX);
+        let inner = if let Kind::Message(place) = field.kind {
+            open.name(field, out);
+            out.push(b'{');
+            Some(Message::at(place))
+        } else if field.kind == Kind::Bytes {
+            open.name(field, out).push(b'"');
+            self.missing = Some(length);
+            None
+        } else if key & 7 == DELIMITED {
+            let mut value = rest.get(..length)?;
+            match field.kind {
+                Kind::String => write_text(open.name(field, out), value),
+                // A list of numbers, one behind the other.
+                kind => {
+                    while !value.is_empty() {
+                        let number = decode_varint(&mut value).expect("J1: whole numbers");
+                        write_number(open.name(field, out), kind, number);
+                    }
+                }
+            }
+            rest = &rest[length..];
+            None
+        } else {
+            write_number(open.name(field, out), field.kind, number);
+            None
+        };
+        let used = self.input.len() - rest.len();
+        self.input.advance(used);
+        self.at += used;
+        if let Some(message) = inner {
+            self.open.push(Open { message, end: self.at + length, last: None });
+        }
+        Some(())
+    }
+
+    /// Goes on with a value in base64.
+    fn bytes(&mut self, missing: usize, out: &mut Vec<u8>) -> Option<()> {
+        let count = missing.min(GROUPS).min(self.input.len());
+        let count = if count < missing { count - count % 3 } else { count };
+        if count == 0 && missing > 0 {
+            return None;
+        }
+        write_bytes(out, &self.input.split_to(count));
+        self.at += count;
+        self.missing = (count < missing).then(|| missing - count);
+        if self.missing.is_none() {
+            out.push(b'"');
+        }
+        Some(())
+    }
+
+    fn begin(&mut self, out: &mut Vec<u8>) -> Option<()> {
+        let [_, length @ ..] = *self.input.first_chunk::<PREFIX>()?;
+        self.input.advance(PREFIX);
+        self.at = 0;
+        let end = u32::from_be_bytes(length) as usize;
+        out.extend_from_slice(if self.method.is_stream { b"{\"result\":{" } else { b"{" });
+        self.open.push(Open { message: self.method.response, end, last: None });
+        Some(())
+    }
+
+    fn end(&mut self, out: &mut Vec<u8>) {
+        let ended = self.open.pop();
+        if ended.and_then(|open| open.last).is_some_and(|field| field.is_list) {
+            out.push(b']');
+        }
+        out.push(b'}');
+        if self.open.is_empty() && self.method.is_stream {
+            out.extend_from_slice(b"}\n");
+        }
+    }
+}
+
+impl Open {
+    /// Writes what stands before the next value.
+    fn name<'a>(&mut self, field: &'static Field, out: &'a mut Vec<u8>) -> &'a mut Vec<u8> {
+        match self.last.replace(field) {
+            Some(last) if last.number == field.number && field.is_list => {
+                out.push(b',');
+                return out;
+            }
+            Some(last) => out.extend_from_slice(if last.is_list { b"]," } else { b"," }),
+            None => {}
+        }
+        out.push(b'"');
+        out.extend_from_slice(field.name.as_bytes());
+        out.extend_from_slice(if field.is_list { b"\":[" } else { b"\":" });
+        out
+    }
+}
+
+fn write_number(out: &mut Vec<u8>, kind: Kind, number: u64) {
+    // Numbers of 32 bits are encoded in 64, with their sign.
+    let (signed, short) = (number as i64, number as i32);
+    // Writing to memory does not fail.
+    let _ = match kind {
+        Kind::Bool => write!(out, "{}", number != 0),
+        Kind::Int64 => write!(out, "\"{signed}\""),
+        Kind::Uint64 => write!(out, "\"{number}\""),
+        Kind::Enum(values) => match values.iter().find(|(_, value)| *value == short) {
+            Some((name, _)) => write!(out, "\"{name}\""),
+            None => write!(out, "{short}"),
+        },
+        Kind::Int32 => write!(out, "{short}"),
+        Kind::Uint32 => write!(out, "{number}"),
+        Kind::String | Kind::Bytes | Kind::Message(_) => unreachable!("J1: it has a length"),
+    };
+}
+
+fn write_text(out: &mut Vec<u8>, text: &[u8]) {
+    let text = std::str::from_utf8(text).expect("J1: text is UTF-8");
+    serde_json::to_writer(out, text).expect("writing to memory does not fail");
+}
+
+fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    let begin = out.len();
+    out.resize(begin + bytes.len().div_ceil(3) * 4, 0);
+    let written = STANDARD.encode_slice(bytes, &mut out[begin..]);
+    assert_eq!(written, Ok(out.len() - begin), "base64 has four letters for three bytes");
+}

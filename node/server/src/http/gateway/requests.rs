@@ -1,0 +1,248 @@
+//! The body of a JSON request, as the messages of a gRPC one.
+//!
+//! ```text
+//!   {"create_request":{..}} {"cancel_re..     pieces of text, of any size
+//!                          |                  where an object ends, it is decoded
+//!   flag, length | message |                  what the service reads
+//! ```
+//! A call with one message takes the first object, and an empty text for `{}`. What comes behind it is
+//! not read, as with etcd.
+//!
+//! A large text takes room like a large gRPC message, from the moment on that it is seen to be large, and
+//! must have come as soon.
+//!
+//! Not here: what the text means (`decode.rs`).
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::{Buf, Bytes, BytesMut};
+use http_body_util::BodyExt;
+use quorate_common::clock::TICK;
+use quorate_common::grpc::framing::PREFIX;
+use quorate_common::grpc::protocol::status;
+use quorate_common::grpc::request_body::{Share, Transcoded};
+use quorate_common::grpc::schema::Method;
+use quorate_core::actors::{RECEIVING_TIME, Receiving};
+use quorate_core::api::Unavailable;
+use tokio::time::{Instant, timeout_at};
+use tonic::body::Body;
+use tonic::{Code, Status};
+
+use super::decode::decode;
+
+/// How many letters a message may take for each of its bytes.
+const LETTERS: usize = 4;
+
+/// The longest text of a message up to `limit` bytes.
+pub const fn letters(limit: usize) -> usize {
+    limit.saturating_mul(LETTERS)
+}
+
+type Message = Option<Result<Bytes, Status>>;
+
+/// The messages of one request.
+pub struct JsonRequests(State);
+
+enum State {
+    Idle(Box<Reader>),
+    Reading(Pin<Box<dyn Future<Output = (Box<Reader>, Message)> + Send>>),
+    Ended,
+}
+
+struct Reader {
+    body: Body,
+    method: &'static Method,
+    /// What has come and is not decoded. Taking an object from its beginning moves nothing.
+    text: BytesMut,
+    scan: Scan,
+    /// How long a text may be, and how long this one will be if its client has said so.
+    limit: usize,
+    length: Option<usize>,
+    /// The room for large requests.
+    share: Option<Share>,
+    /// When the present object must be whole, if it is large.
+    due: Option<Instant>,
+    has_read: bool,
+}
+
+/// Looks for the end of an object, and sees each byte once.
+#[derive(Default)]
+pub(super) struct Scan {
+    at: usize,
+    depth: usize,
+    in_quotes: bool,
+    is_escaped: bool,
+}
+
+impl JsonRequests {
+    /// Reads a body of so many bytes, if they are known. `limit` is in bytes of an encoded message.
+    pub fn new(body: Body, method: &'static Method, limit: usize, length: Option<usize>) -> Self {
+        Self(State::Idle(Box::new(Reader {
+            body,
+            method,
+            text: BytesMut::new(),
+            scan: Scan::default(),
+            limit: letters(limit),
+            length,
+            share: None,
+            due: None,
+            has_read: false,
+        })))
+    }
+}
+
+impl Transcoded for JsonRequests {
+    fn count_in(&mut self, share: Share) {
+        if let State::Idle(reader) = &mut self.0 {
+            reader.share = Some(share);
+        }
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Message> {
+        loop {
+            match std::mem::replace(&mut self.0, State::Ended) {
+                State::Idle(mut reader) => {
+                    self.0 = State::Reading(Box::pin(async move {
+                        let message = reader.next().await;
+                        (reader, message)
+                    }));
+                }
+                State::Reading(mut reading) => {
+                    let Poll::Ready((reader, message)) = reading.as_mut().poll(context) else {
+                        self.0 = State::Reading(reading);
+                        return Poll::Pending;
+                    };
+                    if matches!(message, Some(Ok(_))) {
+                        self.0 = State::Idle(reader);
+                    }
+                    return Poll::Ready(message);
+                }
+                State::Ended => return Poll::Ready(None),
+            }
+        }
+    }
+}
+
+impl Reader {
+    async fn next(&mut self) -> Message {
+        if self.has_read && !self.method.takes_stream {
+            return None;
+        }
+        self.share.iter().for_each(Share::leave); // The message before is handled.
+        loop {
+            if let Some(end) = self.scan.end(&self.text) {
+                return Some(self.message(end));
+            }
+            let piece = match self.piece().await {
+                Ok(Some(piece)) => piece,
+                Ok(None) => return self.rest(),
+                Err(status) => return Some(Err(status)),
+            };
+            if let Err(status) = self.make_room(piece.len()).await {
+                return Some(Err(status));
+            }
+            self.text.extend_from_slice(&piece);
+        }
+    }
+
+    async fn piece(&mut self) -> Result<Option<Bytes>, Status> {
+        loop {
+            let frame = self.body.frame();
+            let frame = match self.due {
+                Some(due) => timeout_at(due, frame).await.map_err(|_| status(Unavailable::Timeout)),
+                None => Ok(frame.await),
+            };
+            match frame?.transpose()?.map(|frame| frame.into_data()) {
+                Some(Ok(piece)) => return Ok(Some(piece)),
+                Some(Err(_trailers)) => {}
+                None => return Ok(None),
+            }
+        }
+    }
+
+    /// Waits for room if so many more bytes make the text a large one.
+    async fn make_room(&mut self, more: usize) -> Result<(), Status> {
+        let length = self.text.len() + more;
+        if length > self.limit {
+            let text = format!("received text larger than max ({length} vs. {})", self.limit);
+            return Err(Status::new(Code::ResourceExhausted, text));
+        }
+        if self.due.is_none() && Receiving::counts(length) {
+            let whole = self.length.unwrap_or(self.limit).clamp(length, self.limit);
+            if let Some(share) = &self.share {
+                share.enter(whole).await?;
+            }
+            let time = TICK * u32::try_from(RECEIVING_TIME.0).unwrap_or(u32::MAX);
+            self.due = Some(Instant::now() + time);
+        }
+        Ok(())
+    }
+
+    /// Decodes the object that ends there.
+    fn message(&mut self, end: usize) -> Result<Bytes, Status> {
+        let mut out = vec![0; PREFIX];
+        decode(&self.text[..end], self.method.request, &mut out)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let length = u32::try_from(out.len() - PREFIX);
+        let length = length.map_err(|_| Status::resource_exhausted("a message of 4 GiB"))?;
+        out[1..PREFIX].copy_from_slice(&length.to_be_bytes());
+        self.text.advance(end);
+        (self.scan, self.due, self.has_read) = (Scan::default(), None, true);
+        Ok(out.into())
+    }
+
+    /// The text has ended without the end of an object.
+    fn rest(&mut self) -> Message {
+        if !self.text.iter().all(u8::is_ascii_whitespace) {
+            return Some(self.message(self.text.len()));
+        }
+        (!self.method.takes_stream).then(|| {
+            self.has_read = true;
+            Ok(Bytes::from_static(&[0; PREFIX]))
+        })
+    }
+}
+
+impl Scan {
+    /// Where the first object ends; none: it goes on. What is no object ends with the text, so that the
+    /// decoder can say what is wrong with it.
+    pub(super) fn end(&mut self, text: &[u8]) -> Option<usize> {
+        while let Some(byte) = text.get(self.at) {
+            self.at += 1;
+            match byte {
+                _ if self.is_escaped => self.is_escaped = false,
+                b'\\' if self.in_quotes => self.is_escaped = true,
+                b'"' if self.depth > 0 => self.in_quotes = !self.in_quotes,
+                _ if self.in_quotes => {}
+                b'{' | b'[' => self.depth += 1,
+                b'}' | b']' if self.depth > 1 => self.depth -= 1,
+                b'}' | b']' => return Some(self.at),
+                byte if self.depth == 0 && !byte.is_ascii_whitespace() => return Some(text.len()),
+                _ => {}
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::Full;
+
+    use super::*;
+
+    /// Else a message of many small objects would cost the square of its length.
+    #[tokio::test]
+    async fn the_text_behind_an_object_stays_where_it_is() {
+        let body = Body::new(Full::new(Bytes::from("{}".repeat(100))));
+        let method = Method::at("/etcdserverpb.Watch/Watch").unwrap();
+        let State::Idle(mut reader) = JsonRequests::new(body, method, 1000, None).0 else {
+            panic!()
+        };
+        reader.next().await.unwrap().unwrap();
+        let third = reader.text[2..].as_ptr();
+        reader.next().await.unwrap().unwrap();
+        assert_eq!(reader.text.as_ptr(), third);
+    }
+}

@@ -1,0 +1,175 @@
+//! gRPC responses as those of HTTP with JSON.
+//!
+//! ```text
+//!   one message, short     {"header":{..}}              with its length
+//!   one message, long      {"header":{..},"kvs":[..     in pieces, as the client reads them
+//!   a stream               {"result":{..}}              a line for each message, at once
+//!                          {"error":{..}}               if it fails after the first one
+//!   a failure              {"code":3,"message":".."}    with a status of HTTP
+//! ```
+//! A stream also fails when its client does not wait any more. What has one message is passed on whole.
+//!
+//! As with etcd, a stream answers nothing, not even a status, before its first message.
+//!
+//! Not here: the fields of a message (`encode.rs`).
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use http::{Response, StatusCode};
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Body as HttpBody, Frame};
+use quorate_common::grpc::schema::Method;
+use quorate_common::http::response::json as page;
+use serde_json::{Value, json};
+use tokio::time::{Instant, Sleep, sleep_until};
+use tonic::body::Body;
+use tonic::{Code, Status};
+
+use super::encode::Encoder;
+
+/// Bytes of text that are made at once, or a little more.
+const PIECE: usize = 64 << 10;
+
+/// The messages of a response, as text.
+struct Text {
+    body: Body,
+    encoder: Encoder,
+    is_stream: bool,
+    /// Until when its client waits for a stream.
+    due: Option<Pin<Box<Sleep>>>,
+    /// The first piece, which was waited for before there was a response.
+    first: Option<Bytes>,
+    has_begun: bool,
+    has_ended: bool,
+}
+
+/// What a client is told that does not wait any more.
+pub fn late() -> Status {
+    Status::deadline_exceeded("context deadline exceeded")
+}
+
+/// Waits for the beginning of a response, and passes it on as JSON. A stream ends when it is `due`.
+pub async fn answer(
+    response: Response<Body>,
+    method: &'static Method,
+    due: Option<Instant>,
+) -> Response<Body> {
+    let failure = |status: &Status| failure(status, method.is_stream);
+    let (head, body) = response.into_parts();
+    if let Some(status) = failure_in(&head.headers) {
+        return failure(&status);
+    }
+    let encoder = Encoder::new(method);
+    let is_stream = method.is_stream;
+    let due = due.filter(|_| is_stream).map(|due| Box::pin(sleep_until(due)));
+    let mut text =
+        Text { body, encoder, is_stream, due, first: None, has_begun: false, has_ended: false };
+    match text.frame().await.transpose() {
+        Ok(Some(frame)) => text.first = frame.into_data().ok(),
+        Ok(None) => {}
+        Err(status) => return failure(&status),
+    }
+    let is_whole = !is_stream && text.encoder.is_idle();
+    page(
+        StatusCode::OK,
+        match text.first.take_if(|_| is_whole) {
+            Some(whole) => Body::new(Full::new(whole)),
+            None => Body::new(text),
+        },
+    )
+}
+
+/// A response that says why there is no other.
+pub fn failure(status: &Status, is_stream: bool) -> Response<Body> {
+    let what = describe(status);
+    let what = if is_stream { json!({ "error": what }) } else { what };
+    page(http_status(status.code()), Body::new(Full::new(Bytes::from(what.to_string()))))
+}
+
+fn describe(status: &Status) -> Value {
+    json!({ "code": status.code() as i32, "message": status.message() })
+}
+
+fn failure_in(headers: &http::HeaderMap) -> Option<Status> {
+    Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
+}
+
+/// The status of HTTP that etcd's gateway has for a code of gRPC.
+const fn http_status(code: Code) -> StatusCode {
+    match code {
+        Code::Ok => StatusCode::OK,
+        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
+            StatusCode::BAD_REQUEST
+        }
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::AlreadyExists | Code::Aborted => StatusCode::CONFLICT,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        Code::Cancelled | Code::Unknown | Code::Internal | Code::DataLoss => {
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
+    }
+}
+
+impl Text {
+    /// The line that ends a stream; an error, if nothing of a response is there yet.
+    fn fail(&mut self, status: Status) -> Result<Frame<Bytes>, Status> {
+        self.has_ended = true;
+        if !self.has_begun || !self.is_stream {
+            return Err(status);
+        }
+        Ok(Frame::data(format!("{}\n", json!({ "error": describe(&status) })).into()))
+    }
+}
+
+impl HttpBody for Text {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        if let Some(first) = self.first.take() {
+            return Poll::Ready(Some(Ok(Frame::data(first))));
+        }
+        loop {
+            let mut text = Vec::new();
+            self.encoder.write(PIECE, &mut text);
+            if !text.is_empty() {
+                self.has_begun = true;
+                return Poll::Ready(Some(Ok(Frame::data(text.into()))));
+            }
+            if self.has_ended {
+                return Poll::Ready(None);
+            }
+            if self.due.as_mut().is_some_and(|due| due.as_mut().poll(context).is_ready()) {
+                return Poll::Ready(Some(self.fail(late())));
+            }
+            match ready!(Pin::new(&mut self.body).poll_frame(context)) {
+                Some(Ok(frame)) => match frame.into_data() {
+                    Ok(bytes) => self.encoder.push(bytes),
+                    Err(frame) => {
+                        let trailers = frame.into_trailers().unwrap_or_default();
+                        self.has_ended = true;
+                        if let Some(status) = failure_in(&trailers) {
+                            return Poll::Ready(Some(self.fail(status)));
+                        }
+                    }
+                },
+                Some(Err(status)) => return Poll::Ready(Some(self.fail(status))),
+                None => self.has_ended = true,
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.has_ended && self.first.is_none() && self.encoder.is_idle()
+    }
+}

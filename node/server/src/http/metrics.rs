@@ -1,0 +1,183 @@
+//! The `/metrics` endpoint: the recorded metrics, and values read from the member's state.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use quorate_common::metrics::exposition::Page;
+use quorate_common::metrics::process::Process;
+use quorate_common::version;
+use quorate_core::raft::RoleKind;
+use quorate_core::types::NodeId;
+use quorate_core::wal::Identity;
+
+use crate::config::Feature;
+use crate::diagnostics::waiting::Waiting;
+use crate::link::{Link, Peers};
+use crate::member::Member;
+use crate::metrics::peers::{Connections, PeerMetrics, Received, Sent};
+
+/// Bytes of a page. It grows if it is longer.
+const PAGE: usize = 256 << 10;
+
+/// The whole page.
+pub fn page(member: &Member, peers: &Peers) -> String {
+    let mut page = Page::with_capacity(PAGE);
+    let clients = &member.metrics.clients;
+    clients.scraping.add(1);
+    show_server(member, &mut page);
+    show_store(member, &mut page);
+    member.metrics.disk.show(&mut page);
+    member.metrics.calls.show(&mut page);
+    clients.show(&mut page);
+    member.metrics.scrapes.show(&mut page);
+    show_peers(member.identity.member, peers, &mut page);
+    member.catching_up.show(&mut page);
+    Process::read().show(&mut page);
+    clients.scraping.sub(1);
+    member.metrics.scrapes.0.add(1);
+    page.into_text()
+}
+
+/// The page of a member whose start waits for others.
+pub fn page_of_start(waiting: &Waiting) -> String {
+    let mut page = Page::default();
+    show_start(waiting.identity, &mut page);
+    Process::read().show(&mut page);
+    page.into_text()
+}
+
+/// What etcd has behind switches: the name, its stage there, and whether it is done here.
+const FEATURES: [(&str, &str, bool); 5] = [
+    ("AllAlpha", "ALPHA", false),
+    ("AllBeta", "BETA", false),
+    ("LeaseCheckpoint", "ALPHA", true),
+    ("LeaseCheckpointPersist", "ALPHA", true),
+    ("SetMemberLocalAddr", "ALPHA", false),
+];
+
+/// What is known of consensus now, and what was counted.
+fn show_server(member: &Member, page: &mut Page) {
+    let applied = member.store().applied().index;
+    let view = member.status.view();
+    let leads = u8::from(matches!(view.role, RoleKind::Leader));
+    let knows = u8::from(view.leader.is_some());
+    page.gauge("etcd_server_has_leader", "1 if this member knows a leader.", knows);
+    page.gauge("etcd_server_is_leader", "1 if this member is the leader.", leads);
+    let learner = u8::from(member.is_learner());
+    page.gauge("etcd_server_is_learner", "1 if this member is a learner.", learner);
+    let changes = member.status.leader_changes();
+    page.counter("etcd_server_leader_changes_seen_total", "Leader changes noticed.", changes);
+    page.gauge("etcd_server_proposals_committed_total", "Committed index.", view.commit.0);
+    page.gauge("etcd_server_proposals_applied_total", "Applied index.", applied.0);
+    let waiting = view.pending;
+    page.gauge("etcd_server_proposals_pending", "Requests waiting for consensus.", waiting);
+    let slow = member.slow.applies.get();
+    page.counter("etcd_server_slow_apply_total", "Entries and reads that took too long.", slow);
+    member.metrics.server.show(page);
+    let mut labelled = |name: &str, labels: String| {
+        page.gauges(name, "Always 1; the label carries the value.", [(labels, 1)]);
+    };
+    labelled("etcd_server_version", format!("server_version=\"{}\"", version::ETCD));
+    let cluster = member.store().version().release;
+    labelled("etcd_cluster_version", format!("cluster_version=\"{cluster}\""));
+    labelled("etcd_server_id", format!("server_id=\"{}\"", member.identity.member));
+    let switched = [
+        (Feature::CompactHashCheck, member.compared.while_leading.compactions.is_some()),
+        (Feature::InitialCorruptCheck, member.compared.at_start),
+        (Feature::StopGrpcServiceOnDefrag, member.space.stops_for_defragmentation),
+    ];
+    let switched = switched.map(|(feature, is_on)| (feature.name(), "ALPHA", is_on));
+    let features = FEATURES.into_iter().chain(switched).map(|(name, stage, is_on)| {
+        (format!("name=\"{name}\",stage=\"{stage}\""), u8::from(is_on))
+    });
+    let help = "1 if a feature of etcd is on.";
+    page.gauges("etcd_server_feature_enabled", help, features);
+}
+
+/// The same of a member that is not there yet. It may not know who it is.
+pub fn show_start(identity: Option<Identity>, page: &mut Page) {
+    page.gauge("etcd_server_has_leader", "1 if this member knows a leader.", 0);
+    page.gauge("etcd_server_is_leader", "1 if this member is the leader.", 0);
+    let help = "Always 1; the label carries the value.";
+    let version = format!("server_version=\"{}\"", version::ETCD);
+    page.gauges("etcd_server_version", help, [(version, 1)]);
+    let id = identity.map(|own| (format!("server_id=\"{}\"", own.member), 1));
+    page.gauges("etcd_server_id", help, id);
+}
+
+/// What is stored now, and what was counted.
+fn show_store(member: &Member, page: &mut Page) {
+    let store = member.store();
+    let (size, in_use, keys) = (member.space.size(&store), store.size_in_use(), store.keys());
+    let (revision, compacted) = (store.revision(), store.compact_revision());
+    let (auth_revision, readers) = (store.auth().revision(), store.readers());
+    let alarms = store.alarms(0);
+    drop(store);
+    page.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the key space.", size);
+    let help = "The old name of etcd_mvcc_db_total_size_in_bytes, for old dashboards.";
+    page.gauge("etcd_debugging_mvcc_db_total_size_in_bytes", help, size);
+    let help = "Bytes of the key space that hold records.";
+    page.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", help, in_use);
+    let help = "Reads and backups that are under way and take several steps.";
+    page.gauge("etcd_mvcc_db_open_read_transactions", help, readers);
+    let running = *member.space.defragmenting.borrow();
+    page.gauge("etcd_disk_defrag_inflight", "Defragmentations that are under way.", running);
+    let help = "Quota in force; below 0: there is none.";
+    page.gauge("etcd_server_quota_backend_bytes", help, member.space.quota());
+    page.gauge("etcd_debugging_mvcc_current_revision", "Present revision.", revision);
+    page.gauge("etcd_debugging_mvcc_compact_revision", "Latest compaction.", compacted);
+    page.gauge("etcd_debugging_mvcc_keys_total", "Live keys.", keys);
+    let help = "Counts the changes of users and roles.";
+    page.gauge("etcd_debugging_auth_revision", help, auth_revision);
+    member.metrics.keys.show(page);
+    member.metrics.alarms.show(&alarms, page);
+    leases(member, page);
+    watchers(member, page);
+}
+
+fn leases(member: &Member, page: &mut Page) {
+    let led = member.status.view().leases;
+    let help = "Leases renewed by this member as the leader.";
+    page.counter("etcd_debugging_lease_renewed_total", help, led.renewed);
+    let help = "Leases that ended because their time was over, with this member as the leader.";
+    page.counter("etcd_debugging_server_lease_expired_total", help, led.expired);
+    member.metrics.leases.show(page);
+}
+
+fn watchers(member: &Member, page: &mut Page) {
+    let watchers = &member.watchers;
+    let [streams, all, slow] = watchers.counts.each_ref().map(|count| count.load(Relaxed));
+    page.gauge("etcd_debugging_mvcc_watch_stream_total", "Open watch streams.", streams);
+    page.gauge("etcd_debugging_mvcc_watcher_total", "Open watchers.", all);
+    page.gauge("etcd_debugging_mvcc_slow_watcher_total", "Watchers that are behind.", slow);
+    let events = watchers.events.load(Relaxed);
+    page.counter("etcd_debugging_mvcc_events_total", "Watch events sent.", events);
+    let help = "Watch events that wait for their clients to read.";
+    page.gauge("etcd_debugging_mvcc_pending_events_total", help, watchers.pending.get());
+}
+
+/// What is known of the links now, and what was counted for them.
+fn show_peers(own: NodeId, peers: &Peers, page: &mut Page) {
+    let links = peers.links();
+    let links: Vec<&Link> = links.values().map(|link| &**link).collect();
+    let both = |link: &Link| format!("Local=\"{own}\",Remote=\"{}\"", link.peer);
+    let itself = format!("Local=\"{own}\",Remote=\"{own}\"");
+    let known = links.iter().map(|link| both(link)).chain([itself]).map(|labels| (labels, 1));
+    page.gauges("etcd_network_known_peers", "1 for each member.", known);
+    let active = links.iter().map(|link| (both(link), u8::from(link.is_active())));
+    let help = "1 while there is a connection to the peer.";
+    page.gauges("etcd_network_active_peers", help, active);
+    Connections::show_each(&each(&links, both, |metrics| &metrics.connections), page);
+    let to = |link: &Link| format!("To=\"{}\"", link.peer);
+    Sent::show_each(&each(&links, to, |metrics| &metrics.sent), page);
+    let from = |link: &Link| format!("From=\"{}\"", link.peer);
+    Received::show_each(&each(&links, from, |metrics| &metrics.received), page);
+}
+
+/// One group of each link, with its labels.
+fn each<'a, G>(
+    links: &[&'a Link],
+    labels: impl Fn(&Link) -> String,
+    group: impl Fn(&'a PeerMetrics) -> &'a G,
+) -> Vec<(String, &'a G)> {
+    links.iter().map(|link| (labels(link), group(&link.metrics))).collect()
+}

@@ -1,0 +1,207 @@
+//! The pages over plain HTTP: health, version, metrics and profiles.
+//!
+//! Not here: the JSON gateway (`gateway/`), which web sites may use as they may read the pages; the pages
+//! of a member that waits for others before it can serve (`transport/starting.rs`).
+
+pub mod gateway;
+pub mod metrics;
+pub mod v2;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, ORIGIN};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use quorate_common::http::profile::{PROFILE, profile};
+use quorate_common::http::response::{JSON, METRICS, NOT_FOUND, TEXT, text, values, with_type};
+use quorate_common::version;
+use quorate_core::api::etcdserverpb::{AlarmType, RangeRequest};
+use quorate_core::api::{Failure, Unavailable};
+use quorate_core::router::{self, Call, Caller};
+use quorate_core::store::alarm_name;
+use tonic::body::Body;
+
+use crate::link::Peers;
+use crate::member::Member;
+use crate::metrics::HealthCheck;
+use crate::metrics::server::{Check, READY};
+
+/// What there is of that kind.
+const PROFILES: &str = "/debug/pprof/";
+const PROFILE_LIST: &str = "profile?seconds=30  where the CPU time goes, for go tool pprof\n";
+
+/// The pages of one member.
+pub struct Pages {
+    /// The member that they are about.
+    pub member: Arc<Member>,
+    /// Its links to others, for the metrics.
+    pub peers: Arc<Peers>,
+    /// The web sites whose scripts may read the pages; if there are none, all.
+    pub origins: Vec<String>,
+    /// Whether there are profiles.
+    pub profiles: bool,
+}
+
+const LIVE: [Check; 1] = [Check::SerializableRead];
+
+impl Pages {
+    /// The response to a request.
+    pub async fn answer<B>(&self, request: &Request<B>) -> Response<Body> {
+        let (method, path) = (request.method(), request.uri().path());
+        let query = request.uri().query().unwrap_or_default();
+        let mut response = match path {
+            _ if method == Method::OPTIONS => with_type(StatusCode::OK, TEXT, String::new()),
+            "/metrics" => {
+                with_type(StatusCode::OK, METRICS, metrics::page(&self.member, &self.peers))
+            }
+            "/version" | "/health" if method != Method::GET => not_allowed(),
+            "/version" => {
+                with_type(StatusCode::OK, JSON, version::json(Some(self.member.store().version())))
+            }
+            "/health" => self.health(query).await,
+            PROFILE if self.profiles => profile(query).await,
+            PROFILES if self.profiles => text(StatusCode::OK, PROFILE_LIST),
+            _ => self.checks(method, path, query).await,
+        };
+        if method == Method::HEAD {
+            *response.body_mut() = Body::empty();
+        }
+        self.restrict(request.headers().get(ORIGIN), response.headers_mut());
+        response
+    }
+
+    /// Takes back that any web site may read the response, if only some may.
+    pub fn restrict(&self, origin: Option<&HeaderValue>, response: &mut HeaderMap) {
+        restrict(&self.origins, origin, response);
+    }
+
+    /// Whether the scripts of a web site may read the responses.
+    pub fn allows(&self, origin: &HeaderValue) -> bool {
+        allows(&self.origins, origin)
+    }
+
+    async fn health(&self, query: &str) -> Response<Body> {
+        let serializable = values(query, "serializable").any(|value| value == "true");
+        let metrics = &self.member.metrics.server;
+        let Some(reason) = self.health_problem(query, serializable).await else {
+            metrics.healthy.add(1);
+            return text(StatusCode::OK, "{\"health\":\"true\",\"reason\":\"\"}");
+        };
+        metrics.unhealthy.add(1);
+        let answer = serde_json::json!({ "health": "false", "reason": reason });
+        with_type(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{answer}\n"))
+    }
+
+    async fn health_problem(&self, query: &str, serializable: bool) -> Option<String> {
+        let alarms = self.member.store().alarms(0);
+        let names = alarms.iter().map(|alarm| alarm_name(alarm.alarm));
+        let mut names = names.filter(|name| !values(query, "exclude").any(|other| other == *name));
+        if let Some(name) = names.next() {
+            return Some(format!("ALARM {name}"));
+        }
+        if !serializable && self.member.status.view().leader.is_none() {
+            return Some("RAFT NO LEADER".to_owned());
+        }
+        let read = self.read(serializable).await;
+        read.err().map(|failure| format!("RANGE ERROR:{failure}"))
+    }
+
+    /// `/livez` and `/readyz`, with all of their checks or a single one.
+    async fn checks(&self, method: &Method, path: &str, query: &str) -> Response<Body> {
+        let Some((checks, is_single)) = checks_of(path) else {
+            return text(StatusCode::NOT_FOUND, NOT_FOUND);
+        };
+        if method != Method::GET {
+            return not_allowed();
+        }
+        let (mut lines, mut good) = (String::new(), true);
+        for check in checks {
+            if !is_single && values(query, "exclude").any(|name| name == check.name()) {
+                continue;
+            }
+            let result = self.check(check).await;
+            let asked = HealthCheck { check, of_ready: path.starts_with("/readyz") };
+            self.member.metrics.server.count_check(asked, result.is_ok());
+            match result {
+                Ok(()) => lines.push_str(&format!("[+]{} ok\n", check.name())),
+                Err(failure) => {
+                    good = false;
+                    lines.push_str(&format!("[-]{} failed: {failure}\n", check.name()));
+                }
+            }
+        }
+        if !good {
+            return with_type(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{lines}\n"));
+        }
+        let verbose = values(query, "verbose").next().is_some();
+        with_type(StatusCode::OK, TEXT, if verbose { lines + "ok\n" } else { "ok\n".to_owned() })
+    }
+
+    async fn check(&self, check: Check) -> Result<(), String> {
+        let read = match check {
+            Check::DataCorruption => {
+                let corrupt = !self.member.store().alarms(AlarmType::Corrupt.into()).is_empty();
+                let alarm = || Err("alarm activated: CORRUPT".to_owned());
+                return if corrupt { alarm() } else { Ok(()) };
+            }
+            Check::NonLearner if self.member.is_learner() => {
+                return Err(Unavailable::Learner.to_string());
+            }
+            Check::NonLearner => Ok(()),
+            Check::SerializableRead => self.read(true).await,
+            Check::LinearizableRead => self.read(false).await,
+        };
+        read.map_err(|failure| failure.to_string())
+    }
+
+    /// Reads one key, which need not exist.
+    async fn read(&self, serializable: bool) -> Result<(), Failure> {
+        let key = Bytes::from_static(b"health");
+        let range = RangeRequest { key, serializable, limit: 1, ..RangeRequest::default() };
+        let call = Call { caller: Caller::Health, request: router::Request::Range(range) };
+        self.member.call(call).await.map(drop)
+    }
+}
+
+/// Takes back that any web site may read the response, if only these may; if there are none, all may.
+pub fn restrict(origins: &[String], origin: Option<&HeaderValue>, response: &mut HeaderMap) {
+    if origins.is_empty() {
+        return;
+    }
+    response.remove(ACCESS_CONTROL_ALLOW_ORIGIN);
+    if let Some(origin) = origin.filter(|origin| allows(origins, origin)) {
+        response.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
+    }
+}
+
+fn allows(origins: &[String], origin: &HeaderValue) -> bool {
+    let is_it = |allowed: &String| allowed.as_bytes() == origin.as_bytes();
+    origins.is_empty() || origins.iter().any(is_it)
+}
+
+/// Whether a page is also on the port of metrics.
+pub fn is_about_health(path: &str) -> bool {
+    matches!(path, "/metrics" | "/health") || checks_of(path).is_some()
+}
+
+/// The checks behind a path, and whether it names a single one.
+pub fn checks_of(path: &str) -> Option<(Vec<Check>, bool)> {
+    let of = |all: &[Check], rest: &str| match rest.strip_prefix('/') {
+        None => rest.is_empty().then(|| (all.to_vec(), false)),
+        Some(name) => {
+            let check = all.iter().find(|check| check.name() == name)?;
+            Some((vec![*check], true))
+        }
+    };
+    match (path.strip_prefix("/livez"), path.strip_prefix("/readyz")) {
+        (Some(rest), _) => of(&LIVE, rest),
+        (_, Some(rest)) => of(&READY, rest),
+        (None, None) => None,
+    }
+}
+
+fn not_allowed() -> Response<Body> {
+    let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
+    response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
+    response
+}

@@ -1,0 +1,42 @@
+//! Ends the keys whose time is up.
+//!
+//! Not here: when, and which member does so (core's `V2Expiry`).
+
+use std::sync::Arc;
+
+use quorate_common::clock::{TICK, now};
+use quorate_core::actors::V2Expiry;
+use quorate_core::api::wire::V2Change;
+use quorate_core::api::wire::v2_change::Change;
+use quorate_core::raft::RoleKind;
+use quorate_core::router::{Call, Caller, Request};
+use tokio::time::timeout;
+
+use crate::member::Member;
+
+/// Does so for as long as the runtime runs.
+pub async fn end_keys(member: Arc<Member>) {
+    let mut changes = member.v2_changes.subscribe();
+    let mut lost = false;
+    loop {
+        let leads = member.status.view().role == RoleKind::Leader;
+        let end = member.store().v2_next_end();
+        let changed = match V2Expiry::at(now(), end, leads, lost) {
+            V2Expiry::Propose(until) => {
+                let change = V2Change { path: "/".to_owned(), change: Some(Change::Expire(until)) };
+                let request = Request::V2Change(change);
+                lost = member.call(Call { caller: Caller::System, request }).await.is_err();
+                continue;
+            }
+            V2Expiry::Wait(time) => {
+                let time = TICK * u32::try_from(time.0).unwrap_or(u32::MAX);
+                timeout(time, changes.changed()).await.unwrap_or(Ok(()))
+            }
+            V2Expiry::Sleep => changes.changed().await,
+        };
+        lost = false;
+        if changed.is_err() || *changes.borrow_and_update() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The parameters of a request: in its path, in its query, and in a form that is its body.
+//!
+//! As in etcd, the form comes before the query, and the first of several values counts.
+
+use std::collections::BTreeMap;
+
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
+use http::{Method, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use percent_encoding::percent_decode_str;
+use quorate_common::grpc::request_body::{Share, after};
+use quorate_core::actors::RECEIVING_TIME;
+
+use super::Asked;
+use crate::config::bool_of;
+
+/// The parameters that mean something. Others take no memory.
+const NAMES: [&str; 14] = [
+    "dir",
+    "noValueOnSuccess",
+    "prevExist",
+    "prevIndex",
+    "prevValue",
+    "quorum",
+    "recursive",
+    "refresh",
+    "sorted",
+    "stream",
+    "ttl",
+    "value",
+    "wait",
+    "waitIndex",
+];
+
+/// The value of each of them that counts.
+pub struct Form(BTreeMap<&'static str, String>);
+
+/// Reads a body when there is room for it. An error: the status of the response, and its text.
+pub async fn read(
+    headers: &HeaderMap,
+    body: Incoming,
+    share: &Share,
+    limit: usize,
+) -> Result<Vec<u8>, (StatusCode, String)> {
+    let length = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
+    let length = length.and_then(|length| length.parse().ok()).unwrap_or(limit);
+    let too_large = || {
+        let why = format!("the body has more than {limit} bytes\n");
+        (StatusCode::PAYLOAD_TOO_LARGE, why)
+    };
+    if length > limit {
+        return Err(too_large());
+    }
+    let has_body = !hyper::body::Body::is_end_stream(&body);
+    if has_body {
+        let entered = share.enter(length).await;
+        entered.map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", why.message())))?;
+    }
+    let collected = tokio::select! {
+        collected = Limited::new(body, limit).collect() => collected,
+        () = after(RECEIVING_TIME) => {
+            return Err((StatusCode::REQUEST_TIMEOUT, "the body has not come in time\n".to_owned()));
+        }
+    };
+    match collected {
+        Ok(body) => Ok(body.to_bytes().to_vec()),
+        Err(why) if why.is::<http_body_util::LengthLimitError>() => Err(too_large()),
+        Err(why) => Err((StatusCode::BAD_REQUEST, format!("the body ends early: {why}\n"))),
+    }
+}
+
+/// Whether the body is JSON.
+pub fn is_json(headers: &HeaderMap) -> bool {
+    let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    kind.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
+}
+
+/// A text in which `%2F` stands for a slash.
+pub fn decoded(text: &str) -> String {
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
+impl Form {
+    /// The parameters of a request.
+    pub fn of(asked: &Asked) -> Self {
+        let has_form = matches!(asked.method, Method::PUT | Method::POST) && !asked.is_json;
+        let body = String::from_utf8_lossy(if has_form { &asked.body } else { &[] });
+        let pairs = body.trim_end_matches(['\r', '\n']).split('&').chain(asked.query.split('&'));
+        let decoded = |text: &str| decoded(&text.replace('+', " "));
+        let mut values = BTreeMap::new();
+        for pair in pairs {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let is_meant = |known: &&str| percent_decode_str(name).eq(known.bytes());
+            if let Some(name) = NAMES.into_iter().find(is_meant) {
+                values.entry(name).or_insert_with(|| decoded(value));
+            }
+        }
+        Self(values)
+    }
+
+    /// A parameter as it was given.
+    pub fn text(&self, name: &str) -> Option<&str> {
+        assert!(NAMES.contains(&name), "{name} is not kept");
+        self.0.get(name).map(String::as_str)
+    }
+
+    /// A number; none if the parameter was not given. An error: it is none.
+    pub fn number(&self, name: &str) -> Result<Option<u64>, ()> {
+        self.text(name).map(|text| text.parse().map_err(drop)).transpose()
+    }
+
+    /// Yes or no.
+    pub fn truth(&self, name: &str) -> Result<Option<bool>, ()> {
+        self.text(name).map(|text| bool_of(text).map_err(drop)).transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn form(method: Method, query: &str, body: &str) -> Form {
+        let (path, query, body) = (String::new(), query.to_owned(), body.as_bytes().to_vec());
+        Form::of(&Asked { method, path, query, body, is_json: false })
+    }
+
+    #[test]
+    fn the_form_comes_before_the_query() {
+        let put =
+            form(Method::PUT, "value=query&dir=true&x&wa%69t", "value=a+b%26c%3D&value=2&ttl=5\n");
+        assert_eq!(put.text("value"), Some("a b&c="));
+        assert_eq!((put.number("ttl"), put.truth("dir")), (Ok(Some(5)), Ok(Some(true))));
+        assert_eq!((put.text("wait"), put.text("quorum"), put.0.len()), (Some(""), None, 4));
+        assert_eq!((put.number("dir"), put.truth("ttl")), (Err(()), Err(())));
+        assert_eq!(form(Method::DELETE, "", "value=1").text("value"), None);
+    }
+}

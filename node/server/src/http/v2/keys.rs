@@ -1,0 +1,349 @@
+//! `/v2/keys`: what a request asks for, and how its answer looks.
+//!
+//! Not here: what it does (core's `store/v2`), requests that wait (`wait.rs`).
+
+use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
+use quorate_common::clock::now;
+use quorate_common::http::response::{JSON, with_type};
+use quorate_core::api::wire::v2_change::Change;
+use quorate_core::api::wire::{V2Action, V2Change, V2Delete, V2Event, V2Node, V2Put};
+use quorate_core::api::{
+    Code, Failure, Refusal, Response as Applied, V2Answer, V2Reason, V2Refusal,
+};
+use quorate_core::router::{Request as RouterRequest, Response as RouterResponse, V2Get, V2Wait};
+use quorate_core::store::v2_path;
+use serde::Serialize;
+use time::OffsetDateTime;
+use tonic::body::Body;
+
+use super::form::Form;
+use super::{Asked, Session, not_allowed, wait};
+use crate::member::Member;
+
+/// The codes of a request that is malformed, with their texts.
+const PREVIOUS_VALUE: (u16, &str) = (201, "PrevValue is Required in POST form");
+const TTL: (u16, &str) = (202, "The given TTL in POST form is not a number");
+const INDEX: (u16, &str) = (203, "The given index in POST form is not a number");
+const FIELD: (u16, &str) = (209, "Invalid field");
+const REFRESH_VALUE: (u16, &str) = (211, "Value provided on refresh");
+const REFRESH_TTL: (u16, &str) = (212, "A TTL must be provided on refresh");
+/// Those of a request that got no answer.
+const UNAUTHORIZED: (u16, &str) = (110, "The request requires user authentication");
+const INTERNAL: (u16, &str) = (300, "Raft Internal Error");
+
+/// What a request asks for.
+#[derive(Clone, PartialEq, Debug)]
+enum Request {
+    Call(RouterRequest),
+    /// With `stream`, every change is told, and not only the next one.
+    Wait(V2Wait, bool),
+}
+
+/// Why a request is malformed.
+type Malformed = ((u16, &'static str), String);
+
+#[derive(Serialize)]
+struct EventJson {
+    action: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node: Option<NodeJson>,
+    #[serde(rename = "prevNode", skip_serializing_if = "Option::is_none")]
+    previous: Option<NodeJson>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct NodeJson {
+    #[serde(skip_serializing_if = "String::is_empty")]
+    key: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    dir: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expiration: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    ttl: i64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    nodes: Vec<NodeJson>,
+    #[serde(skip_serializing_if = "is_default")]
+    modified_index: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    created_index: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ErrorJson<'a> {
+    error_code: u16,
+    message: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    cause: &'a str,
+    index: u64,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// Answers a request about a key.
+pub async fn answer(session: Session, asked: &Asked, key: &str) -> Response<Body> {
+    let methods = [Method::HEAD, Method::GET, Method::PUT, Method::POST, Method::DELETE];
+    if !methods.contains(&asked.method) {
+        return not_allowed("HEAD, GET, PUT, POST, DELETE");
+    }
+    let form = Form::of(asked);
+    let (request, quiet) = match read(&asked.method, v2_path(key), &form, now()) {
+        Ok(read) => read,
+        Err((error, cause)) => return error_of(StatusCode::BAD_REQUEST, error, &cause, 0),
+    };
+    let call = match request {
+        Request::Wait(wait, stream) => return wait::answer(session, wait, stream).await,
+        Request::Call(call) => call,
+    };
+    let counts = matches!(call, RouterRequest::V2Get(_));
+    let answer = match session.call(call).await {
+        Ok(RouterResponse::V2(answer) | RouterResponse::Applied(Applied::V2(answer))) => answer,
+        Ok(other) => crate::grpc::unexpected("call of version 2", &other),
+        Err(why) => return failure(&why, session.member.store().v2_index()),
+    };
+    if counts {
+        session.member.v2_counts.note_get(answer.outcome.is_ok());
+    }
+    let mut response = shown(&session.member, &answer, quiet);
+    if asked.method == Method::HEAD {
+        *response.body_mut() = Body::empty();
+    }
+    response
+}
+
+/// Reads what is asked for, and whether the answer leaves the keys out.
+fn read(
+    method: &Method,
+    path: String,
+    form: &Form,
+    now: i64,
+) -> Result<(Request, bool), Malformed> {
+    let wrong = |name: &str| format!("invalid value for \"{name}\"");
+    let index = |name: &str| {
+        form.number(name).map(Option::unwrap_or_default).map_err(|()| (INDEX, wrong(name)))
+    };
+    let given = |name: &str| form.truth(name).map_err(|()| (FIELD, wrong(name)));
+    let truth = |name: &str| given(name).map(Option::unwrap_or_default);
+    let (previous_index, since) = (index("prevIndex")?, index("waitIndex")?);
+    let (recursive, _, waits) = (truth("recursive")?, truth("sorted")?, truth("wait")?);
+    let (dir, quorum, stream) = (truth("dir")?, truth("quorum")?, truth("stream")?);
+    if waits && method != Method::GET {
+        return Err((FIELD, "\"wait\" can only be used with GET requests".to_owned()));
+    }
+    let previous_value = form.text("prevValue").unwrap_or_default().to_owned();
+    if previous_value.is_empty() && form.text("prevValue").is_some() {
+        return Err((PREVIOUS_VALUE, "\"prevValue\" cannot be empty".to_owned()));
+    }
+    let quiet = truth("noValueOnSuccess")?;
+    let ttl = form.text("ttl").filter(|ttl| !ttl.is_empty()).map(str::parse::<u64>).transpose();
+    let ttl = ttl.map_err(|_| (TTL, wrong("ttl")))?;
+    let (exists, refresh) = (given("prevExist")?, truth("refresh")?);
+    let value = form.text("value").unwrap_or_default().to_owned();
+    if refresh && !value.is_empty() {
+        return Err((REFRESH_VALUE, "A value was provided on a refresh".to_owned()));
+    }
+    if refresh && ttl.is_none() {
+        return Err((REFRESH_TTL, "No TTL value set".to_owned()));
+    }
+    let expiration = ttl.map(|ttl| {
+        let millis = i64::try_from(ttl.saturating_mul(1000)).unwrap_or(i64::MAX);
+        now.saturating_add(millis)
+    });
+    let put = V2Put { value, dir, exists, previous_value, previous_index, expiration, refresh };
+    let change = match *method {
+        Method::PUT => Change::Put(put),
+        Method::POST => Change::Append(put),
+        Method::DELETE => {
+            let V2Put { previous_value, previous_index, .. } = put;
+            Change::Delete(V2Delete { dir, recursive, previous_value, previous_index })
+        }
+        _ if waits => return Ok((Request::Wait(V2Wait { path, recursive, since }, stream), quiet)),
+        _ => {
+            let get = V2Get { path, recursive, serializable: !quorum };
+            return Ok((Request::Call(RouterRequest::V2Get(get)), false));
+        }
+    };
+    let change = V2Change { path, change: Some(change) };
+    // A deleted key is told in any case.
+    let quiet = quiet && method != Method::DELETE;
+    Ok((Request::Call(RouterRequest::V2Change(change)), quiet))
+}
+
+/// The response with an answer.
+fn shown(member: &Member, answer: &V2Answer, quiet: bool) -> Response<Body> {
+    let event = match &answer.outcome {
+        Ok(Some(event)) => event,
+        Ok(None) => unreachable!("only who waits gets no event"),
+        Err(refusal) => return refused(refusal, answer.index),
+    };
+    let is_new = matches!(
+        (event.action(), &event.previous),
+        (V2Action::V2Create, _) | (V2Action::V2Set, None)
+    );
+    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+    let text =
+        if quiet { format!("{{\"action\":\"{}\"}}\n", name(event.action())) } else { json(event) };
+    let mut response = with_type(status, JSON, text);
+    add_headers(&mut response, member, answer.index);
+    response
+}
+
+/// Adds how far the member is.
+pub fn add_headers(response: &mut Response<Body>, member: &Member, index: u64) {
+    let (view, headers) = (member.status.view(), response.headers_mut());
+    for (name, value) in
+        [("x-etcd-index", index), ("x-raft-index", view.commit.0), ("x-raft-term", view.term.0)]
+    {
+        headers.insert(HeaderName::from_static(name), HeaderValue::from(value));
+    }
+    let cluster = HeaderValue::try_from(member.identity.cluster.to_string());
+    if let Ok(cluster) = cluster {
+        headers.insert(HeaderName::from_static("x-etcd-cluster-id"), cluster);
+    }
+}
+
+/// The response to a call that was refused.
+pub fn refused(refusal: &V2Refusal, index: u64) -> Response<Body> {
+    let status = match refusal.reason {
+        V2Reason::KeyNotFound => StatusCode::NOT_FOUND,
+        V2Reason::NotFile | V2Reason::DirectoryNotEmpty => StatusCode::FORBIDDEN,
+        V2Reason::CompareFailed | V2Reason::KeyExists => StatusCode::PRECONDITION_FAILED,
+        V2Reason::NotDirectory | V2Reason::RootReadOnly | V2Reason::HistoryCleared => {
+            StatusCode::BAD_REQUEST
+        }
+    };
+    let message = refusal.reason.to_string();
+    error_of(status, (refusal.reason.code(), &message), &refusal.cause, index)
+}
+
+/// The response to a call that got no answer.
+pub fn failure(why: &Failure, index: u64) -> Response<Body> {
+    let (code, text) = why.status();
+    if *why == Failure::Refused(Refusal::TooLarge) {
+        return error_of(StatusCode::PAYLOAD_TOO_LARGE, FIELD, text, index);
+    }
+    match code {
+        // The last one is about those who name nobody, or have a wrong password.
+        Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument => {
+            error_of(StatusCode::UNAUTHORIZED, UNAUTHORIZED, text, index)
+        }
+        _ => error_of(StatusCode::INTERNAL_SERVER_ERROR, INTERNAL, text, index),
+    }
+}
+
+fn error_of(
+    status: StatusCode,
+    (error_code, message): (u16, &str),
+    cause: &str,
+    index: u64,
+) -> Response<Body> {
+    let error = ErrorJson { error_code, message, cause, index };
+    let text = serde_json::to_string(&error).unwrap_or_default();
+    let mut response = with_type(status, JSON, text + "\n");
+    let index = HeaderValue::from(index);
+    response.headers_mut().insert(HeaderName::from_static("x-etcd-index"), index);
+    response
+}
+
+/// An event as a line of JSON.
+pub fn json(event: &V2Event) -> String {
+    let now = now();
+    let event = EventJson {
+        action: name(event.action()),
+        node: event.node.as_ref().map(|node| node_json(node, now)),
+        previous: event.previous.as_ref().map(|node| node_json(node, now)),
+    };
+    serde_json::to_string(&event).unwrap_or_default() + "\n"
+}
+
+fn node_json(node: &V2Node, now: i64) -> NodeJson {
+    let left = |end: i64| end.saturating_sub(now);
+    NodeJson {
+        // The root has no name.
+        key: if node.path == "/" { String::new() } else { node.path.clone() },
+        value: node.value.clone(),
+        dir: node.dir,
+        expiration: node.expiration.map(moment),
+        // Seconds, rounded up.
+        ttl: node.expiration.map_or(0, |end| {
+            left(end).div_euclid(1000) + i64::from(left(end).rem_euclid(1000) > 0)
+        }),
+        nodes: node.nodes.iter().map(|node| node_json(node, now)).collect(),
+        modified_index: node.modified,
+        created_index: node.created,
+    }
+}
+
+/// A moment as `2026-12-21T05:08:00.123Z`.
+pub fn moment(millis: i64) -> String {
+    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(millis) * 1_000_000);
+    // A year that has more than four digits.
+    let Ok(time) = time else { return "9999-12-31T23:59:59Z".to_owned() };
+    let (date, (hour, minute, second, milli)) = (time.date(), time.to_hms_milli());
+    let (year, month, day) = (date.year(), u8::from(date.month()), date.day());
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z")
+}
+
+const fn name(action: V2Action) -> &'static str {
+    match action {
+        V2Action::V2Get => "get",
+        V2Action::V2Set => "set",
+        V2Action::V2Create => "create",
+        V2Action::V2Update => "update",
+        V2Action::V2CompareAndSwap => "compareAndSwap",
+        V2Action::V2Delete => "delete",
+        V2Action::V2CompareAndDelete => "compareAndDelete",
+        V2Action::V2Expire => "expire",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_reached::fuzz::Fuzz;
+
+    use super::*;
+    use crate::http::v2::basic;
+
+    /// The lines: a method, a path, a query, a header; then the body.
+    #[test]
+    fn fuzz_v2_requests() {
+        let seeds = [
+            "GET\n/a/b\nwait=true&waitIndex=7&recursive=true&stream=true\nBasic cm9vdDpwdw==\n",
+            "GET\n/\nrecursive=true&sorted=true&quorum=true\n\n",
+            "PUT\n/a%2Fb\nprevExist=false&noValueOnSuccess=true\n\nvalue=a+b%26c&ttl=5&dir=false\n",
+            "PUT\n/a\nprevValue=x&prevIndex=18446744073709551615\n\nttl=18446744073709551615&refresh=1",
+            "POST\n/a\n\n\nvalue=1",
+            "DELETE\n/a\ndir=true&recursive=true&prevValue=x\n\n",
+        ];
+        let words = ["&", "=", "%", "%00", "+", "true", "ttl=", "refresh=true", "prevIndex="];
+        Fuzz::new("v2-requests").seeds(seeds).words(words).run(|input| {
+            let mut lines = input.splitn(5, |byte| *byte == b'\n');
+            let mut line = || lines.next().unwrap_or_default();
+            let method = Method::from_bytes(line()).unwrap_or(Method::GET);
+            let text = |line: &[u8]| String::from_utf8_lossy(line).into_owned();
+            let (path, query) = (super::super::form::decoded(&text(line())), text(line()));
+            let _ = HeaderValue::from_bytes(line()).map(|login| basic(&login));
+            let asked = Asked { method, path, query, body: line().to_vec(), is_json: false };
+            let form = Form::of(&asked);
+            if let Ok((Request::Call(RouterRequest::V2Change(change)), _)) =
+                read(&asked.method, v2_path(&asked.path), &form, now())
+                && let Some(Change::Put(V2Put { expiration, value, .. })) = change.change
+            {
+                let node = V2Node {
+                    path: change.path,
+                    value: Some(value),
+                    expiration,
+                    ..V2Node::default()
+                };
+                let event = V2Event { node: Some(node), ..V2Event::default() };
+                assert!(json(&event).ends_with('\n'));
+            }
+        });
+    }
+}

@@ -1,0 +1,148 @@
+//! Version 2 of etcd's API, for clients of its time and for the discovery of founding members.
+//!
+//! ```text
+//!   /v2/keys/PATH       GET PUT POST DELETE    a key or a directory                      keys.rs
+//!                       GET ?wait=true         answered with its next change             wait.rs
+//!   /v2/members[/ID]    GET POST PUT DELETE    the members                               members.rs
+//!   /v2/machines        GET                    the URLs of clients, separated by commas
+//!   /v2/stats/..        GET                    self, leader, store                       stats.rs
+//! ```
+//! Its keys have nothing to do with those of version 3. While users are checked, only root may use all
+//! this: the rights of users are about keys of version 3. A client shows a token as with the JSON gateway, or
+//! a name and a password.
+//!
+//! Not here: what happens to the keys (core's `store/v2`), when they end (core's `actors/v2_expiry`).
+
+mod expiry;
+mod form;
+mod keys;
+mod members;
+mod stats;
+mod wait;
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use http::header::{AUTHORIZATION, ORIGIN};
+use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use hyper::body::Incoming;
+use quorate_common::grpc::request_body::Share;
+use quorate_common::http::response::{NOT_FOUND, TEXT, text, with_type};
+use quorate_common::net::remote::Remote;
+use quorate_core::api::{Credentials, Failure};
+use quorate_core::router::{Call, Caller, Request as RouterRequest, Response as RouterResponse};
+use tonic::body::Body;
+
+use crate::auth::PasswordCheck;
+use crate::link::Peers;
+use crate::member::Member;
+
+pub use self::expiry::end_keys;
+
+/// The API of one member, for the client of one request.
+struct Session {
+    member: Arc<Member>,
+    credentials: Credentials,
+}
+
+/// A request with its body, as text.
+struct Asked {
+    method: Method,
+    path: String,
+    query: String,
+    body: Vec<u8>,
+    is_json: bool,
+}
+
+/// Whether a path belongs to this API.
+pub fn is_of_v2(path: &str) -> bool {
+    path == "/v2" || path.starts_with("/v2/")
+}
+
+/// Answers a request. Its body has `limit` bytes at most, and waits until there is room for it.
+pub async fn answer(
+    (member, peers): (Arc<Member>, Arc<Peers>),
+    request: Request<Incoming>,
+    remote: Arc<Remote>,
+    (share, limit): (Share, usize),
+) -> Response<Body> {
+    let (head, body) = request.into_parts();
+    let body = match form::read(&head.headers, body, &share, limit).await {
+        Ok(body) => body,
+        Err((status, why)) => return with_type(status, TEXT, why),
+    };
+    let credentials = match credentials(&member, &head.headers, remote).await {
+        Ok(credentials) => credentials,
+        Err(why) => return keys::failure(&why, 0),
+    };
+    let asked = Asked {
+        path: form::decoded(head.uri.path()),
+        query: head.uri.query().unwrap_or_default().to_owned(),
+        is_json: form::is_json(&head.headers),
+        method: head.method,
+        body,
+    };
+    let session = Session { member, credentials };
+    let path = asked.path.trim_start_matches("/v2/").to_owned();
+    match path.split_once('/').unwrap_or((&path, "")) {
+        ("keys", key) => keys::answer(session, &asked, key).await,
+        ("members", id) => members::answer(&session, &asked, id).await,
+        ("machines", "") => members::machines(&session, &asked).await,
+        ("stats", which) => stats::answer(&session, &peers, &asked, which).await,
+        _ => text(StatusCode::NOT_FOUND, NOT_FOUND),
+    }
+}
+
+impl Session {
+    async fn call(&self, request: RouterRequest) -> Result<RouterResponse, Failure> {
+        let (needs_leader, credentials) = (false, self.credentials.clone());
+        self.member
+            .call(Call { caller: Caller::Client { needs_leader, credentials }, request })
+            .await
+    }
+}
+
+/// Who asks. A name and a password are checked now; they give no token.
+async fn credentials(
+    member: &Member,
+    headers: &HeaderMap,
+    remote: Arc<Remote>,
+) -> Result<Credentials, Failure> {
+    if let Some((user, password)) = headers.get(AUTHORIZATION).and_then(basic) {
+        if !member.auth.is_enabled() {
+            return Ok(Credentials::None);
+        }
+        let from = remote.address.map(|address| address.ip());
+        let request = RouterRequest::LogIn { user: user.clone(), token: None };
+        let caller = Caller::Client { needs_leader: false, credentials: Credentials::None };
+        let check = PasswordCheck { from, user, password };
+        return match member.log_in(Call { caller, request }, check).await? {
+            RouterResponse::LoggedIn(_, login) => Ok(Credentials::Signed(login)),
+            other => crate::grpc::unexpected("log-in", &other),
+        };
+    }
+    // A browser sends the certificate of its user along with the request of any site.
+    let is_from_site = headers.contains_key(ORIGIN);
+    let remote = if is_from_site { remote.without_certificate() } else { remote };
+    let mut extensions = Extensions::new();
+    extensions.insert(remote);
+    Ok(member.auth.credentials(headers, &extensions))
+}
+
+/// The name and the password in a header.
+fn basic(value: &HeaderValue) -> Option<(String, String)> {
+    let (kind, login) = value.to_str().ok()?.split_once(' ')?;
+    let login =
+        BASE64_STANDARD.decode(login.trim()).ok().filter(|_| kind.eq_ignore_ascii_case("basic"));
+    let login = String::from_utf8(login?).ok()?;
+    let (user, password) = login.split_once(':')?;
+    Some((user.to_owned(), password.to_owned()))
+}
+
+/// The response to a method that a path does not have.
+fn not_allowed(methods: &'static str) -> Response<Body> {
+    let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
+    response.headers_mut().insert(http::header::ALLOW, HeaderValue::from_static(methods));
+    response
+}

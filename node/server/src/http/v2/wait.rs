@@ -1,0 +1,107 @@
+//! Requests that wait for a change: `GET /v2/keys/PATH?wait=true`.
+//!
+//! The head of the response is sent at once, with the present index, so that a client knows that it will
+//! miss nothing. The change follows when it comes; after five minutes the response ends without one, and the
+//! client asks again.
+//!
+//! Not here: which changes count (core's `store/v2/history.rs`).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream;
+use http::{Response, StatusCode};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use quorate_common::http::response::json as page;
+use quorate_core::api::{Failure, V2Answer};
+use quorate_core::router::{Request as RouterRequest, Response as RouterResponse, V2Wait};
+use tokio::sync::watch::Receiver;
+use tokio::time::{Instant, timeout_at};
+use tonic::Status;
+use tonic::body::Body;
+
+use super::Session;
+use super::keys::{add_headers, failure, json, refused};
+use crate::metrics::v2;
+
+/// As long as etcd keeps such a request open.
+const LONGEST: Duration = Duration::from_secs(300);
+
+struct Waiter {
+    session: Session,
+    wait: V2Wait,
+    /// Told whenever something may have changed; true: nothing will any more.
+    changes: Receiver<bool>,
+    /// What the last look has found, if it was not told yet.
+    found: Option<V2Answer>,
+    until: Instant,
+    /// Whether more is told than one change.
+    is_stream: bool,
+    has_ended: bool,
+    _counted: v2::Waiting,
+}
+
+/// Answers such a request.
+pub async fn answer(session: Session, wait: V2Wait, is_stream: bool) -> Response<Body> {
+    // Before the first look: what comes between the two is noticed.
+    let changes = session.member.v2_changes.subscribe();
+    let _counted = session.member.v2_counts.begin_wait();
+    let until = Instant::now() + LONGEST;
+    let (found, has_ended) = (None, false);
+    let mut waiter =
+        Waiter { session, wait, changes, found, until, is_stream, has_ended, _counted };
+    let first = match waiter.look().await {
+        Ok(first) => first,
+        Err(why) => return failure(&why, waiter.session.member.store().v2_index()),
+    };
+    if let Err(refusal) = &first.outcome {
+        return refused(refusal, first.index);
+    }
+    let (index, member) = (first.index, std::sync::Arc::clone(&waiter.session.member));
+    waiter.found = Some(first);
+    let events = stream::unfold(waiter, |mut waiter| async move {
+        let event = waiter.next().await?;
+        Some((Ok::<_, Status>(Frame::data(event)), waiter))
+    });
+    let mut response = page(StatusCode::OK, Body::new(StreamBody::new(events)));
+    add_headers(&mut response, &member, index);
+    response
+}
+
+impl Waiter {
+    /// Looks for the next event. The caller's rights are checked each time.
+    async fn look(&mut self) -> Result<V2Answer, Failure> {
+        match self.session.call(RouterRequest::V2Wait(self.wait.clone())).await? {
+            RouterResponse::V2(answer) => {
+                self.wait.since = answer.go_on(self.wait.since);
+                Ok(*answer)
+            }
+            other => crate::grpc::unexpected("call of version 2", &other),
+        }
+    }
+
+    /// The next event as text; none if the response is to end.
+    async fn next(&mut self) -> Option<Bytes> {
+        while !self.has_ended {
+            let answer = match self.found.take() {
+                Some(answer) => answer,
+                None => {
+                    let changed = timeout_at(self.until, self.changes.changed()).await;
+                    if !matches!(changed, Ok(Ok(()))) || *self.changes.borrow_and_update() {
+                        return None;
+                    }
+                    self.look().await.ok()?
+                }
+            };
+            // An error: the client was too slow for the events that are kept, and must begin anew.
+            if let Some(event) = answer.outcome.ok()? {
+                self.has_ended = !self.is_stream;
+                // There may be more already.
+                self.found = if self.is_stream { Some(self.look().await.ok()?) } else { None };
+                return Some(json(&event).into());
+            }
+        }
+        None
+    }
+}

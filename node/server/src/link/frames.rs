@@ -1,0 +1,330 @@
+//! Envelopes on a stream of bytes: each behind its length.
+//!
+//! ```text
+//!   | length: 4 bytes, the highest first | envelope | length | envelope | ..
+//!   | length with the bit of a beat      | numbers of 8 bytes | ..            from protocol 3 on
+//!   | length with the bits of a farewell | text |                             from protocol 3 on
+//!   | length with the bits of a probe    | 0: question, 1: answer | time |    from protocol 4 on
+//! ```
+//!
+//! Invariants:
+//! - F1. Envelopes come out whole, once and in order, however the stream is cut into reads.
+//! - F2. Memory is taken for bytes that have come, never for a length that was only announced.
+//!
+//! Not here: decoding an envelope, and whether it may be on this stream (`peer/reader.rs`).
+
+use std::{fmt, io};
+
+use bytes::{Buf, BytesMut};
+use quorate_core::link::{Beat, MOST};
+use quorate_core::raft::{Envelope, MAX_CHUNK_BYTES};
+use quorate_core::request::LARGEST_REQUEST_BYTES;
+use tokio::io::{AsyncRead, AsyncReadExt};
+
+/// The largest envelope that is accepted, in bytes: with a part of a snapshot, or with an append of
+/// 1 MiB of commands or of a single one.
+const LARGEST: usize = MAX_CHUNK_BYTES + (1 << 20);
+const _: () = assert!(LARGEST > LARGEST_REQUEST_BYTES + (1 << 20));
+const HEAD: usize = size_of::<u32>();
+/// Marks a beat or a farewell,
+const IS_OTHER: u32 = 1 << 31;
+/// and this with it a farewell.
+const IS_FAREWELL: u32 = 1 << 30;
+/// With the bit of a beat it marks a probe.
+const IS_PROBE: u32 = 1 << 29;
+/// Which of both it is, and a time.
+const PROBE: usize = 1 + NUMBER;
+/// A beat holds the name of its connection, and of those on which something was heard.
+const LARGEST_BEAT: usize = (1 + MOST) * NUMBER;
+const NUMBER: usize = size_of::<u64>();
+/// Bytes that are read at once, if they are there.
+const READ: usize = 64 << 10;
+/// A buffer that has grown beyond this is given back when it is empty.
+const KEEP: usize = 1 << 20;
+
+/// Appends the frame of an envelope to `out`; returns the bytes of the envelope alone.
+pub fn put(envelope: &Envelope, out: &mut Vec<u8>) -> usize {
+    let head = out.len();
+    out.extend([0; HEAD]);
+    let start = out.len();
+    envelope.encode(out);
+    let length = out.len() - start;
+    assert!(length <= LARGEST, "an envelope of {length} bytes: {envelope}");
+    out[head..start].copy_from_slice(&(length as u32).to_be_bytes());
+    length
+}
+
+/// The frame of a beat.
+pub fn beat(beat: &Beat) -> Vec<u8> {
+    let numbers = std::iter::once(&beat.name).chain(&beat.heard);
+    other(IS_OTHER, &numbers.flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>())
+}
+
+/// The frame of a probe.
+pub fn probe(probe: Probe) -> Vec<u8> {
+    let (kind, time) = match probe {
+        Probe::Question(time) => (0, time),
+        Probe::Answer(time) => (1, time),
+    };
+    other(IS_OTHER | IS_PROBE, &[&[kind][..], &time.to_be_bytes()].concat())
+}
+
+/// The frame that tells the other side why a connection ends. Before protocol 3 it is bare text.
+pub fn farewell(why: &str, two_way: bool) -> Vec<u8> {
+    if two_way { other(IS_OTHER | IS_FAREWELL, why.as_bytes()) } else { why.as_bytes().to_vec() }
+}
+
+fn other(kind: u32, content: &[u8]) -> Vec<u8> {
+    [&(kind | content.len() as u32).to_be_bytes(), content].concat()
+}
+
+/// What measures how long a message and its answer take.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Probe {
+    /// The time of the side that asks, by a clock of its own.
+    Question(u64),
+    /// The same time, sent back.
+    Answer(u64),
+}
+
+/// A frame that has come.
+#[derive(Debug)]
+pub enum Frame<'a> {
+    /// The bytes of an envelope.
+    Envelope(&'a [u8]),
+    /// On which connections the other side hears us.
+    Beat(Beat),
+    /// A measurement.
+    Probe(Probe),
+    /// Why the other side ends the connection.
+    Farewell(String),
+}
+
+/// The receiving side of one stream.
+#[derive(Debug)]
+pub struct Frames {
+    /// Whether there may be anything but envelopes.
+    two_way: bool,
+    buffer: BytesMut,
+    /// The capacity of the buffer at the last read. It shrinks as frames are taken out.
+    size: usize,
+}
+
+/// A frame that is larger than any of its kind may be, or malformed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Refused {
+    /// An envelope of so many bytes.
+    Envelope(usize),
+    /// A beat of so many bytes.
+    Beat(usize),
+    /// A probe of so many bytes.
+    Probe(usize),
+}
+
+impl Frames {
+    /// A stream of which these bytes have come. `two_way`: from protocol 3 on.
+    pub fn new(two_way: bool, said: &[u8]) -> Self {
+        Self { two_way, buffer: said.into(), size: 0 }
+    }
+
+    /// Waits for more bytes; returns how many came, 0 at the end of the stream.
+    pub async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
+        if self.buffer.is_empty() && self.size > KEEP {
+            self.buffer = BytesMut::new();
+        }
+        self.buffer.reserve(READ);
+        self.size = self.buffer.capacity();
+        stream.read_buf(&mut self.buffer).await
+    }
+
+    /// Calls `take` with each frame that has come whole.
+    pub fn each<E: From<Refused>>(
+        &mut self,
+        mut take: impl FnMut(Frame<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        while let Some((head, rest)) = self.buffer.split_first_chunk() {
+            let head = u32::from_be_bytes(*head);
+            let is_other = self.two_way && head & IS_OTHER != 0;
+            let marks = if is_other { IS_OTHER | IS_FAREWELL | IS_PROBE } else { 0 };
+            let length = (head & !marks) as usize;
+            let is_probe = is_other && head & IS_PROBE != 0;
+            let is_beat = is_other && !is_probe && head & IS_FAREWELL == 0;
+            if is_probe && length != PROBE {
+                return Err(Refused::Probe(length).into());
+            } else if is_beat
+                && (length > LARGEST_BEAT || !length.is_multiple_of(NUMBER) || length == 0)
+            {
+                return Err(Refused::Beat(length).into());
+            } else if length > LARGEST {
+                return Err(Refused::Envelope(length).into());
+            }
+            let Some(content) = rest.get(..length) else { break };
+            take(if is_beat {
+                Frame::Beat(read_beat(content))
+            } else if is_probe {
+                Frame::Probe(read_probe(content))
+            } else if is_other {
+                Frame::Farewell(String::from_utf8_lossy(content).into_owned())
+            } else {
+                Frame::Envelope(content)
+            })?;
+            self.buffer.advance(HEAD + length);
+        }
+        Ok(())
+    }
+
+    /// The bytes of a frame that has not come whole.
+    pub fn rest(&self) -> &[u8] {
+        &self.buffer
+    }
+}
+
+fn read_beat(content: &[u8]) -> Beat {
+    let (numbers, _) = content.as_chunks::<NUMBER>();
+    let mut numbers = numbers.iter().map(|number| u64::from_be_bytes(*number));
+    Beat { name: numbers.next().unwrap_or_default(), heard: numbers.collect() }
+}
+
+fn read_probe(content: &[u8]) -> Probe {
+    let time = content.last_chunk().map_or(0, |time| u64::from_be_bytes(*time));
+    if content.first() == Some(&0) { Probe::Question(time) } else { Probe::Answer(time) }
+}
+
+impl fmt::Display for Refused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Envelope(bytes) => {
+                write!(f, "an envelope of {bytes} bytes, where {LARGEST} are the most")
+            }
+            Self::Beat(bytes) => write!(f, "not a beat of this protocol: {bytes} bytes"),
+            Self::Probe(bytes) => write!(f, "not a probe of this protocol: {bytes} bytes"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::raft::Message;
+    use quorate_core::types::{NodeId, Term};
+
+    use super::*;
+
+    /// Envelopes of many sizes, with what they look like on the way.
+    fn sample() -> (Vec<Vec<u8>>, Vec<u8>) {
+        let (mut envelopes, mut stream) = (Vec::new(), Vec::new());
+        for n in [0, 1, 127, 300, 9000, 70_000] {
+            let message = Message::Forward { command: vec![7; n].into() };
+            let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: Term(3), message };
+            let mut encoded = Vec::new();
+            envelope.encode(&mut encoded);
+            assert_eq!(put(&envelope, &mut stream), encoded.len());
+            envelopes.push(encoded);
+        }
+        (envelopes, stream)
+    }
+
+    fn content<'a>(frame: &Frame<'a>) -> &'a [u8] {
+        let Frame::Envelope(bytes) = frame else { panic!("{frame:?}") };
+        bytes
+    }
+
+    /// What comes out when the stream comes in pieces of these sizes, one after the other.
+    async fn heard(stream: &[u8], sizes: &[usize]) -> Result<(Vec<Vec<u8>>, usize), Refused> {
+        let (mut frames, mut heard) = (Frames::new(false, &[]), Vec::new());
+        let (mut rest, mut sizes) = (stream, sizes.iter().cycle());
+        while !rest.is_empty() {
+            let size = *sizes.next().unwrap();
+            let (mut piece, behind) = rest.split_at(size.min(rest.len()));
+            rest = behind;
+            while frames.read(&mut piece).await.unwrap() > 0 {
+                frames.each(|frame| {
+                    heard.push(content(&frame).to_vec());
+                    Ok::<_, Refused>(())
+                })?;
+            }
+        }
+        Ok((heard, frames.rest().len()))
+    }
+
+    #[tokio::test]
+    async fn envelopes_come_out_wherever_the_stream_was_cut() {
+        let (envelopes, stream) = sample();
+        for sizes in [&[1][..], &[3, 4, 5], &[4], &[127, 1], &[8192], &[stream.len()]] {
+            assert_eq!(heard(&stream, sizes).await, Ok((envelopes.clone(), 0)), "{sizes:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_end_within_an_envelope_is_seen() {
+        let (mut envelopes, stream) = sample();
+        let last = envelopes.pop().unwrap();
+        let (out, left) = heard(&stream[..stream.len() - 1], &[1000]).await.unwrap();
+        assert_eq!((out, left), (envelopes, HEAD + last.len() - 1));
+    }
+
+    #[tokio::test]
+    async fn a_length_takes_no_memory_and_too_large_a_one_ends_the_stream() {
+        let announced = u32::try_from(LARGEST).unwrap();
+        let mut frames = Frames::new(false, &[]);
+        let mut bytes = &announced.to_be_bytes()[..];
+        frames.read(&mut bytes).await.unwrap();
+        frames.each(|_| Err(Refused::Envelope(0))).unwrap();
+        assert!(frames.buffer.capacity() <= 2 * READ, "{}", frames.buffer.capacity());
+        let most = heard(&(announced + 1).to_be_bytes(), &[1]).await;
+        assert_eq!(most, Err(Refused::Envelope(LARGEST + 1)));
+    }
+
+    #[test]
+    fn beats_probes_and_farewells_stand_between_envelopes() {
+        let (envelopes, stream) = sample();
+        let beat = Beat { name: 1 << 60, heard: vec![7; MOST] };
+        let probes = [Probe::Question(1 << 40), Probe::Answer(7)];
+        let said = [&stream[..], &super::beat(&beat), &probes.map(probe).concat()].concat();
+        let said = [said, farewell("enough", true)].concat();
+        let mut told = Vec::new();
+        let mut frames = Frames::new(true, &said);
+        let take = |frame: Frame<'_>| {
+            told.push(format!("{frame:?}"));
+            Ok::<_, Refused>(())
+        };
+        frames.each(take).unwrap();
+        let [question, answer] = probes.map(Frame::Probe);
+        let others = [Frame::Beat(beat), question, answer, Frame::Farewell("enough".to_owned())];
+        assert_eq!(told[envelopes.len()..], others.map(|frame| format!("{frame:?}")));
+        assert!(frames.rest().is_empty());
+
+        assert_eq!(farewell("enough", false), b"enough");
+        for (two_way, length, refused) in [
+            (true, 0, Refused::Beat(0)),
+            (true, 9, Refused::Beat(9)),
+            (true, LARGEST_BEAT + NUMBER, Refused::Beat(LARGEST_BEAT + NUMBER)),
+            (false, 8, Refused::Envelope(IS_OTHER as usize + 8)),
+        ] {
+            let bytes = other(IS_OTHER, &vec![0; length]);
+            assert_eq!(Frames::new(two_way, &bytes).each(|_| Ok(())), Err(refused));
+        }
+        let short = other(IS_OTHER | IS_PROBE, &[0; PROBE - 1]);
+        assert_eq!(Frames::new(true, &short).each(|_| Ok(())), Err(Refused::Probe(PROBE - 1)));
+    }
+
+    #[tokio::test]
+    async fn a_buffer_that_has_grown_is_given_back() {
+        for size in [KEEP, KEEP * 3 / 2, 4 * KEEP] {
+            let message = Message::Forward { command: vec![7; size].into() };
+            let envelope = Envelope { from: NodeId(1), to: NodeId(2), term: Term(3), message };
+            let mut stream = Vec::new();
+            put(&envelope, &mut stream);
+            let (mut frames, mut rest, mut heard) =
+                (Frames::new(true, &[]), &stream[..], Vec::new());
+            while frames.read(&mut rest).await.unwrap() > 0 {
+                let take = |frame: Frame<'_>| {
+                    heard.push(content(&frame).len());
+                    Ok::<_, Refused>(())
+                };
+                frames.each(take).unwrap();
+            }
+            assert_eq!(heard, [stream.len() - HEAD]);
+            assert!(frames.size <= KEEP, "{} after {size}", frames.size);
+        }
+    }
+}

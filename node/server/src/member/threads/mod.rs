@@ -1,0 +1,278 @@
+//! The threads of a member, and what goes from one to the other.
+//!
+//! ```text
+//!   inbox --> consensus --> writes  --> log -------------------------+
+//!     ^           +-------> entries --> apply --> batches --> storage
+//!     |           |                       +-----> changes --> hub    |
+//!     |           +-------> orders  --> snapshots -------------------+
+//!     +--- receipts, applied and stored indexes, parts of snapshots -+
+//! ```
+//!
+//! Not here: the runtimes' threads, which serve connections (`server/mod.rs`).
+
+pub mod apply;
+pub mod closer;
+pub mod consensus;
+pub mod hub;
+pub mod preallocate;
+mod reclaim;
+pub mod snapshots;
+mod storage;
+pub mod wal;
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, Hasher, RandomState};
+use std::path::PathBuf;
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use quorate_common::version;
+use quorate_core::actors::{self, Consensus};
+use quorate_core::member::{Config as MemberConfig, FORWARDS, Input};
+use quorate_core::raft::{RETENTION_BYTES, WINDOW_BYTES};
+use quorate_core::snap::SnapshotFiles;
+use quorate_core::snapshotter::Snapshotter;
+use quorate_core::startup::Started;
+use quorate_core::store::Image;
+use quorate_core::types::{Index, Ticks};
+use quorate_core::wal::{Identity, Wal};
+
+use self::apply::{Applier, ApplyThread};
+use self::closer::Closer;
+use self::consensus::{Driver, Next};
+use self::hub::HubThread;
+use self::preallocate::Preallocator;
+use self::snapshots::{PART_BYTES, SnapshotThread, Snapshots};
+use self::storage::StorageThread;
+use self::wal::WalThread;
+use super::Member;
+use super::queues::inbox::Inbox;
+use super::queues::responses::AnswerQueue;
+use super::queues::waiters::Waiters;
+use crate::auth::Authenticator;
+use crate::backend::Storage;
+use crate::backend::space::{Directories, Space};
+use crate::config::Config;
+use crate::datadir::identity::DirectoryIdentity;
+use crate::diagnostics::slow::SlowLog;
+use crate::diagnostics::status::MemberStatus;
+use crate::disk::Disk;
+use crate::link::Peers;
+use crate::metrics::Metrics;
+use crate::supervisor::spawn;
+
+/// Batches of rows that may wait for the storage thread. Then applying waits.
+const BATCHES: usize = 1;
+
+/// How often the leader puts the remaining time of long leases into the log (LE-14).
+const LEASE_CHECKPOINT: Ticks = Ticks::from_millis(300_000);
+
+/// The running threads.
+pub struct Threads {
+    consensus: JoinHandle<()>,
+    wal: JoinHandle<()>,
+    apply: JoinHandle<()>,
+    storage: JoinHandle<()>,
+    hub: JoinHandle<()>,
+    snapshotter: JoinHandle<()>,
+}
+
+impl Threads {
+    /// Starts a member with the state that was read from its disk. Its ports are opened later.
+    pub fn start(
+        config: &Config,
+        state: DurableState,
+        snap: PathBuf,
+        peers: &Arc<Peers>,
+        answers: AnswerQueue,
+    ) -> Result<(Arc<Member>, Self), String> {
+        let boot = fresh();
+        let settings = settings(config, &state, boot);
+        let hub = hub::settings(
+            state.started.wal.identity,
+            config.watch_progress,
+            config.election,
+            config.requests.message_bytes(),
+            fresh(),
+        );
+        let DurableState { started, storage, disk, snap: files, directory } = state;
+        let givers = started.keyspace_sources();
+        let Started { wal: mut recovered, store, lacks_store, quota, .. } = started;
+        let identity = recovered.identity;
+        let snapshotter = Snapshotter::new(identity, PART_BYTES, SnapshotFiles::default(), None);
+        let loaded = store.applied().index;
+        let consensus = actors::start(settings, &mut recovered, &store, givers)?;
+        let consensus = Consensus::new(consensus);
+        let status = MemberStatus::new(consensus.view());
+        let waiters = Waiters::new(identity.member, boot, answers);
+        let auth = Authenticator::new(&config.auth, identity.cluster)?;
+        let directories = Directories { data: snap.clone(), log: disk.directory().to_owned() };
+        let (stops, tables) = (config.space.stops_for_defragmentation, storage.tables());
+        let space = Space::new(identity.member, quota, stops, tables, &store, directories);
+        let member = Arc::new(Member::new(
+            (&settings, config),
+            directory,
+            waiters,
+            status,
+            (auth, space, SlowLog::new(config.slow)),
+            (store, Metrics::new(config.extensive_metrics), lacks_store),
+        ));
+        member.inbox.push_all(member.waiters.catch_up().into_iter().collect());
+        member.inbox.push(Input::Runs(identity.member, Some(version::RELEASE)));
+        let hub = HubThread::new(hub, Arc::clone(&member));
+        let wal = recovered.wal;
+        let parts = Parts {
+            consensus,
+            heartbeat: config.heartbeat,
+            wal,
+            disk,
+            storage,
+            loaded,
+            hub,
+            snap,
+            files,
+            snapshotter,
+        };
+        let threads = parts.spawn(&member, peers)?;
+        Ok((member, threads))
+    }
+
+    /// Ends the threads in the order of the picture: each finishes what the one before has left.
+    pub fn stop(self, member: &Member) {
+        member.space.close();
+        member.inbox.close();
+        for thread in [self.consensus, self.wal, self.apply, self.storage, self.snapshotter] {
+            // A thread that panicked has ended the process.
+            let _ = thread.join();
+        }
+        // The last to end: nothing is applied any more, and the ports are closed.
+        member.watchers.inbox.close();
+        let _ = self.hub.join();
+    }
+}
+
+/// What the threads will own.
+struct Parts {
+    consensus: Consensus,
+    heartbeat: Ticks,
+    wal: Wal,
+    disk: Disk,
+    storage: Storage,
+    loaded: Index,
+    hub: HubThread,
+    snap: PathBuf,
+    files: Disk,
+    snapshotter: Snapshotter,
+}
+
+impl Parts {
+    fn spawn(self, member: &Arc<Member>, peers: &Arc<Peers>) -> Result<Threads, String> {
+        let Self {
+            consensus,
+            heartbeat,
+            wal,
+            disk,
+            storage,
+            loaded,
+            hub,
+            snap,
+            files,
+            snapshotter,
+        } = self;
+        let share = || Arc::clone(member);
+        // No limit: consensus itself bounds how much it has under way.
+        let writes = Arc::new(Inbox::new(0));
+        let work = Arc::new(Inbox::new(0));
+        let orders = Arc::new(Inbox::new(0));
+        let (tasks, taken) = sync_channel(BATCHES);
+        let snapshots = Snapshots::new(snapshotter);
+        let history = storage.history().of_next(&mut member.store_mut());
+        history.note(member.store().revision());
+        let storage = StorageThread {
+            storage,
+            history: Arc::clone(&history),
+            unflushed: 0,
+            work: Arc::clone(&work),
+            loaded,
+            tasks: taken,
+            snap,
+            member: share(),
+        };
+        let snapshotter = SnapshotThread {
+            snapshots: snapshots.clone(),
+            disk: files,
+            orders: Arc::clone(&orders),
+            member: share(),
+            peers: Arc::clone(peers),
+            outgoing: BTreeMap::new(),
+            incoming: None,
+        };
+        let apply = Arc::new(Mutex::new(ApplyThread {
+            image: Image::new(None),
+            member: share(),
+            work,
+            rows_due: None,
+            sweep_due: Some(Instant::now()),
+            sweeping: None,
+            history,
+            archiving: None,
+            snapshots,
+            tasks,
+        }));
+        let preallocator = Preallocator::start(disk.directory())?;
+        let (log, member) = (Arc::clone(&writes), share());
+        let closer = Closer::start()?;
+        let wal = WalThread { wal, disk, preallocator, closer, writes: log, member };
+        let next = Next { writes, apply: Applier::of(&apply), orders };
+        let driver = Driver::new(consensus, next, Arc::clone(peers), heartbeat);
+        let member = share();
+        Ok(Threads {
+            storage: spawn("storage", move || storage.run())?,
+            apply: spawn("apply", move || apply::run(&apply))?,
+            wal: spawn("wal", move || wal.run())?,
+            hub: spawn("hub", move || hub.run())?,
+            snapshotter: spawn("snapshots", move || snapshotter.run())?,
+            consensus: spawn("consensus", move || member.run_consensus(driver))?,
+        })
+    }
+}
+
+fn settings(config: &Config, state: &DurableState, boot: u64) -> MemberConfig {
+    let Identity { cluster, member } = state.started.wal.identity;
+    MemberConfig {
+        id: member,
+        cluster,
+        boot,
+        heartbeat: config.heartbeat,
+        election: config.election,
+        discard_batch: config.snapshot_count,
+        lease_checkpoint: LEASE_CHECKPOINT,
+        kept_tail: config.catchup_entries,
+        window: WINDOW_BYTES,
+        retention: RETENTION_BYTES,
+        forwards: FORWARDS,
+        seed: fresh(),
+        planted: None,
+    }
+}
+
+/// A random number that is not 0. With 64 bits, it was never used before.
+pub fn fresh() -> u64 {
+    RandomState::new().build_hasher().finish().max(1)
+}
+
+/// A member's state, and the open files that hold it.
+pub struct DurableState {
+    /// What the planner has read and decided.
+    pub started: Started,
+    /// The backend.
+    pub storage: Storage,
+    /// The WAL directory.
+    pub disk: Disk,
+    /// The directory of received snapshots.
+    pub snap: Disk,
+    /// The identity file.
+    pub directory: Arc<DirectoryIdentity>,
+}

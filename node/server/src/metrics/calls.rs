@@ -1,0 +1,380 @@
+//! Metrics of gRPC calls: each method's, by the code with which they ended.
+//!
+//! ```text
+//!   begin ---> Call ---> answered with a status     begun 1, ended 1 by code
+//!                |-----> answered with a stream     its messages count; ended by its trailers
+//!                \-----> dropped: the client has gone, or does not wait any more
+//! ```
+//! A unary call costs two additions, a look at one header, and no clock: its messages follow from
+//! how it began and ended, as in etcd. The times of calls are taken only with
+//! `--metrics=extensive`.
+//!
+//! **Departure**: a request that cannot be decoded counts, too. etcd passes over it.
+//!
+//! Not here: where the messages of a stream begin (`node/common/src/grpc/framing.rs`).
+
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use http::{HeaderMap, HeaderName};
+use quorate_common::grpc::methods::{METHODS, Method};
+use quorate_common::metrics::exposition::{Page, escaped};
+use quorate_common::metrics::values::{By, Counter, Label};
+use quorate_common::net::remote::VersionPlace;
+use tonic::{Code, Status};
+
+use super::Metrics;
+use super::histogram::{self, Histogram};
+
+/// The codes of gRPC, in the order of their numbers.
+const CODES: [&str; 17] = [
+    "OK",
+    "Canceled",
+    "Unknown",
+    "InvalidArgument",
+    "DeadlineExceeded",
+    "NotFound",
+    "AlreadyExists",
+    "PermissionDenied",
+    "ResourceExhausted",
+    "FailedPrecondition",
+    "Aborted",
+    "OutOfRange",
+    "Unimplemented",
+    "Internal",
+    "Unavailable",
+    "DataLoss",
+    "Unauthenticated",
+];
+const OK: usize = 0;
+const CANCELED: usize = 1;
+const UNKNOWN: usize = 2;
+const DEADLINE_EXCEEDED: usize = 4;
+
+/// A client's deadline is at most so many milliseconds earlier than it seems: its clock began
+/// before the request came, and ours is read every 10 ms.
+const GRACE: u64 = 30;
+
+/// Versions of clients that are told apart.
+const VERSIONS: usize = 32;
+/// Bytes of one, at most.
+const LONGEST_VERSION: usize = 64;
+
+/// How long the client of a call waits.
+pub static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-api-version");
+
+/// The kind of calls with one message each way.
+const UNARY: &str = "unary";
+
+/// What is counted for one method. It has its own lines of the processor's cache.
+#[derive(Debug, Default)]
+#[repr(align(64))]
+struct Counts {
+    begun: Counter,
+    ended: [Counter; CODES.len()],
+    /// Messages of streams; those of unary calls follow from the others.
+    received: Arc<Counter>,
+    sent: Counter,
+}
+
+/// All gRPC calls.
+#[derive(Debug)]
+pub struct Calls {
+    methods: [Counts; METHODS.len()],
+    /// None, if times are not counted.
+    times: Option<Vec<Histogram<histogram::Calls>>>,
+    versions: [Version; VERSIONS],
+    /// Streams of clients that sent something that is no message of theirs.
+    bad_streams: By<StreamKind, Counter>,
+}
+
+/// A version that clients have told, and their calls.
+#[derive(Debug, Default)]
+struct Version {
+    name: OnceLock<Box<str>>,
+    /// Unary ones, and streams.
+    calls: [Counter; 2],
+}
+
+/// A stream that a client both reads and writes.
+#[derive(Clone, Copy, Debug)]
+pub enum StreamKind {
+    /// Of keep-alives.
+    KeepAlive,
+    /// Of watchers.
+    Watch,
+}
+
+/// A call that is under way. Dropped, it counts as given up by its client.
+#[derive(Debug)]
+pub struct Call {
+    metrics: Arc<Metrics>,
+    method: usize,
+    begin: Option<Instant>,
+    /// When it began by the clock of the metrics, and how long its client waits.
+    timeout: Option<(u64, Timeout)>,
+    has_ended: bool,
+}
+
+impl Call {
+    /// Counts a call that begins; none if there is no such method. The first call of a connection
+    /// tells the `version` of its client, for all of them.
+    pub fn begin(
+        metrics: &Arc<Metrics>,
+        path: &str,
+        headers: &HeaderMap,
+        version: &OnceLock<VersionPlace>,
+    ) -> Option<Self> {
+        let method = METHODS.iter().position(|method| method.path == path)?;
+        let calls = &metrics.calls;
+        calls.methods[method].begun.add(1);
+        let version = version.get_or_init(|| {
+            let version = headers.get(&CLIENT_VERSION).and_then(|version| version.to_str().ok());
+            calls.version(version.unwrap_or("unknown"))
+        });
+        let is_stream = METHODS[method].kind != UNARY;
+        calls.versions[version.0].calls[usize::from(is_stream)].add(1);
+        let timeout = headers.get(&TIMEOUT).and_then(|timeout| Timeout::keep(timeout.as_bytes()));
+        let timeout = timeout.map(|timeout| (metrics.clock.get(), timeout));
+        let begin = calls.times.is_some().then(Instant::now);
+        Some(Self { metrics: Arc::clone(metrics), method, begin, timeout, has_ended: false })
+    }
+
+    /// Whether its answer is a stream.
+    pub fn is_stream(&self) -> bool {
+        METHODS[self.method].kind != UNARY
+    }
+
+    /// Counts messages that the client has sent.
+    pub fn received(&self) -> Arc<Counter> {
+        Arc::clone(&self.metrics.calls.methods[self.method].received)
+    }
+
+    /// Counts messages that the client was sent.
+    pub fn sent(&self, messages: u64) {
+        self.metrics.calls.methods[self.method].sent.add(messages);
+    }
+
+    /// Counts its end with the code of this number.
+    pub fn end(mut self, code: usize) {
+        self.count_end(code);
+    }
+
+    fn count_end(&mut self, code: usize) {
+        self.has_ended = true;
+        let calls = &self.metrics.calls;
+        let code = if code < CODES.len() { code } else { UNKNOWN };
+        calls.methods[self.method].ended[code].add(1);
+        if let (Some(times), Some(begin)) = (&calls.times, self.begin) {
+            times[self.method].observe(begin.elapsed());
+        }
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            let time = |begin: u64| self.metrics.clock.get() - begin + GRACE;
+            let is_late = self.timeout.is_some_and(|(begin, timeout)| {
+                timeout.milliseconds().is_some_and(|timeout| time(begin) >= timeout)
+            });
+            self.count_end(if is_late { DEADLINE_EXCEEDED } else { CANCELED });
+        }
+    }
+}
+
+/// A time as gRPC writes it: `500m` is half a second. Few calls are not awaited, so it is only read
+/// when that happens.
+#[derive(Clone, Copy, Debug)]
+struct Timeout([u8; 9]);
+
+impl Timeout {
+    /// Keeps the text; none if it is too long.
+    fn keep(text: &[u8]) -> Option<Self> {
+        let mut kept = [0; 9];
+        kept.get_mut(..text.len())?.copy_from_slice(text);
+        Some(Self(kept))
+    }
+
+    fn milliseconds(self) -> Option<u64> {
+        read_timeout(self.0.split(|byte| *byte == 0).next()?)
+    }
+}
+
+/// How long the client of a call waits; none if it does not say, or not in gRPC's way.
+pub fn timeout(headers: &HeaderMap) -> Option<Duration> {
+    read_timeout(headers.get(&TIMEOUT)?.as_bytes()).map(Duration::from_millis)
+}
+
+fn read_timeout(text: &[u8]) -> Option<u64> {
+    let (unit, digits) = text.split_last()?;
+    let count: u64 = std::str::from_utf8(digits).ok()?.parse().ok()?;
+    let time = match unit {
+        b'H' => Duration::from_secs(count.checked_mul(3600)?),
+        b'M' => Duration::from_secs(count.checked_mul(60)?),
+        b'S' => Duration::from_secs(count),
+        b'm' => Duration::from_millis(count),
+        b'u' => Duration::from_micros(count),
+        b'n' => Duration::from_nanos(count),
+        _ => return None,
+    };
+    u64::try_from(time.as_millis()).ok()
+}
+
+impl Calls {
+    /// None yet. `is_timed`: their times will be counted.
+    pub fn new(is_timed: bool) -> Self {
+        let times = || METHODS.iter().map(|_| Histogram::default()).collect();
+        Self {
+            methods: std::array::from_fn(|_| Counts::default()),
+            times: is_timed.then(times),
+            versions: std::array::from_fn(|_| Version::default()),
+            bad_streams: By::default(),
+        }
+    }
+
+    /// The place of a client's version. When all places are taken, the last one counts for all
+    /// others, as it does for a text that is too long for a version.
+    fn version(&self, version: &str) -> VersionPlace {
+        let last = VERSIONS - 1;
+        let is_its = |place: &Version| match place.name.get() {
+            Some(name) => **name == *version,
+            None => **place.name.get_or_init(|| version.into()) == *version,
+        };
+        let places = if version.len() <= LONGEST_VERSION { last } else { 0 };
+        VersionPlace(self.versions[..places].iter().position(is_its).unwrap_or_else(|| {
+            self.versions[last].name.get_or_init(|| "other".into());
+            last
+        }))
+    }
+
+    /// Counts a stream that has ended for this reason, if the client has sent what is no message.
+    /// Most streams end because their clients go.
+    pub fn count_bad_stream(&self, kind: StreamKind, why: &Status) {
+        if matches!(why.code(), Code::Internal | Code::OutOfRange) {
+            self.bad_streams.of(kind).add(1);
+        }
+    }
+
+    /// Adds them to the page.
+    pub fn show(&self, page: &mut Page) {
+        let received = |method: &Method, counts: &Counts| match method.kind {
+            UNARY => counts.begun.get(),
+            _ => counts.received.get(),
+        };
+        let sent = |method: &Method, counts: &Counts| match method.kind {
+            UNARY => counts.ended[OK].get(),
+            _ => counts.sent.get(),
+        };
+        self.show_number(page, "started", "Calls that began.", |_, counts| counts.begun.get());
+        self.show_number(page, "msg_received", "Messages of calls that were received.", received);
+        self.show_number(page, "msg_sent", "Messages of calls that were sent.", sent);
+        page.head("grpc_server_handled_total", "counter", "Calls that ended, by code.");
+        for (method, counts) in METHODS.iter().zip(&self.methods) {
+            for (code, ended) in CODES.iter().zip(&counts.ended) {
+                let labels = format!("grpc_code=\"{code}\",{}", method.labels());
+                page.sample("grpc_server_handled_total", &labels, ended.get());
+            }
+        }
+        if let Some(times) = &self.times {
+            let labels: Vec<String> = METHODS.iter().map(Method::labels).collect();
+            let each = labels.iter().map(String::as_str).zip(times);
+            page.counted("grpc_server_handling_seconds", "Time of calls.", each);
+        }
+        self.show_versions(page);
+        let name = "etcd_network_server_stream_failures_total";
+        let help = "Streams of clients that ended because something could not be read.";
+        page.counted(name, help, std::iter::once(("", &self.bad_streams)));
+    }
+
+    /// A number for each method, from the start on.
+    fn show_number(
+        &self,
+        page: &mut Page,
+        name: &str,
+        help: &str,
+        number: impl Fn(&Method, &Counts) -> u64,
+    ) {
+        let name = format!("grpc_server_{name}_total");
+        page.head(&name, "counter", help);
+        for (method, counts) in METHODS.iter().zip(&self.methods) {
+            page.sample(&name, &method.labels(), number(method, counts));
+        }
+    }
+
+    fn show_versions(&self, page: &mut Page) {
+        let name = "etcd_server_client_requests_total";
+        let known = |version: &Version| {
+            Some((escaped(version.name.get()?), version.calls.each_ref().map(Counter::get)))
+        };
+        let known: Vec<_> = self.versions.iter().filter_map(known).collect();
+        if !known.is_empty() {
+            page.head(name, "counter", "Calls by the version that clients tell.");
+        }
+        for (version, calls) in known {
+            for (kind, count) in ["unary", "stream"].iter().zip(calls).filter(|(_, n)| *n > 0) {
+                let labels = format!("client_api_version=\"{version}\",type=\"{kind}\"");
+                page.sample(name, &labels, count);
+            }
+        }
+    }
+}
+
+impl Label for StreamKind {
+    const COUNT: usize = 2;
+
+    fn place(self) -> usize {
+        self as usize
+    }
+
+    fn text(place: usize) -> String {
+        let api = ["lease-keepalive", "watch"][place];
+        format!("API=\"{api}\",Type=\"receive\"")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_reached::fuzz::Fuzz;
+
+    use super::*;
+
+    #[test]
+    fn deadlines_are_read_as_grpc_writes_them() {
+        for (text, read) in [("5S", Some(5000)), ("1500m", Some(1500)), ("2000000u", Some(2000))] {
+            let timeout = Timeout::keep(text.as_bytes()).unwrap();
+            assert_eq!(timeout.milliseconds(), read, "{text}");
+        }
+        for text in ["", "S", "5", "-1S", "5x"] {
+            assert_eq!(Timeout::keep(text.as_bytes()).unwrap().milliseconds(), None, "{text}");
+        }
+        assert!(Timeout::keep(b"999999999S").is_none());
+    }
+
+    #[test]
+    fn versions_have_places_and_the_rest_share_one() {
+        let calls = Calls::new(false);
+        let versions = (0..100).map(|n| n.to_string()).chain(["3".to_owned()]);
+        for version in ["9".repeat(65)].into_iter().chain(versions) {
+            calls.versions[calls.version(&version).0].calls[0].add(1);
+        }
+        let mut page = Page::default();
+        calls.show_versions(&mut page);
+        let page = page.into_text();
+        assert!(page.contains("{client_api_version=\"3\",type=\"unary\"} 2\n"), "{page}");
+        assert!(page.contains("{client_api_version=\"other\",type=\"unary\"} 70\n"), "{page}");
+        assert!(!page.contains("999"), "{page}");
+    }
+
+    #[test]
+    fn fuzz_timeouts() {
+        let seeds = ["5S", "1500m", "2000000u", "99999999H", "18446744073709551615n"];
+        Fuzz::new("timeouts").seeds(seeds).run(|text| {
+            if let Some(kept) = Timeout::keep(text) {
+                let _ = kept.milliseconds();
+            }
+            let _ = read_timeout(text);
+        });
+    }
+}

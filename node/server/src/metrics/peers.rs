@@ -1,0 +1,99 @@
+//! Metrics of the other members, of which each link has its own set.
+//!
+//! Not here: the links (`link/mod.rs`).
+
+use std::time::Instant;
+
+use quorate_common::metric_group;
+use quorate_common::metrics::values::{Counter, Gauge};
+
+use super::histogram::{Histogram, Network, Snapshots};
+
+/// What is counted for one other member.
+#[derive(Debug, Default)]
+pub struct PeerMetrics {
+    /// Of its connections.
+    pub connections: Connections,
+    /// Of what it is sent.
+    pub sent: Sent,
+    /// Of what it sends.
+    pub received: Received,
+}
+
+metric_group! {
+    /// What became of the connections to a member.
+    pub struct Connections {
+        /// How often no connection to the peer was left.
+        lost: Counter = "etcd_network_disconnected_peers_total",
+    }
+}
+
+metric_group! {
+    /// What a member was sent.
+    pub struct Sent {
+        /// Bytes sent to the peer.
+        bytes: Counter = "etcd_network_peer_sent_bytes_total",
+        /// Messages to the peer that were dropped.
+        dropped: Counter = "etcd_network_peer_sent_failures_total",
+        /// Time from a probe of the connection to the peer's answer.
+        round_trips: Histogram<Network> = "etcd_network_peer_round_trip_time_seconds",
+        /// Snapshots that the peer has taken over.
+        snapshots: Counter = "etcd_network_snapshot_send_success",
+        /// Snapshots for the peer that were given up.
+        lost_snapshots: Counter = "etcd_network_snapshot_send_failures",
+        /// Snapshots that the peer is being sent.
+        open_snapshots: Gauge = "etcd_network_snapshot_send_inflights_total",
+        /// Time from the first part of a snapshot until the peer has taken it over.
+        snapshot_times: Histogram<Snapshots> = "etcd_network_snapshot_send_total_duration_seconds",
+    }
+}
+
+metric_group! {
+    /// What a member has sent.
+    pub struct Received {
+        /// Bytes received from the peer.
+        bytes: Counter = "etcd_network_peer_received_bytes_total",
+        /// Messages of the peer that were dropped, or could not be read.
+        dropped: Counter = "etcd_network_peer_received_failures_total",
+        /// Snapshots that the peer has sent whole.
+        snapshots: Counter = "etcd_network_snapshot_receive_success",
+        /// Snapshots of the peer that were damaged, or have not come whole.
+        lost_snapshots: Counter = "etcd_network_snapshot_receive_failures",
+        /// Snapshots that the peer is sending.
+        open_snapshots: Gauge = "etcd_network_snapshot_receive_inflights_total",
+        /// Time from the first part of a snapshot until it is whole.
+        snapshot_times: Histogram<Snapshots> =
+            "etcd_network_snapshot_receive_total_duration_seconds",
+    }
+}
+
+impl Sent {
+    /// A snapshot that began then is over.
+    pub fn end_snapshot(&self, begin: Instant, has_arrived: bool) {
+        self.open_snapshots.sub(1);
+        let counts = (&self.snapshots, &self.lost_snapshots, &self.snapshot_times);
+        count_snapshot(counts, begin, has_arrived);
+    }
+}
+
+impl Received {
+    /// The same for one of the peer's.
+    pub fn end_snapshot(&self, begin: Instant, is_whole: bool) {
+        self.open_snapshots.sub(1);
+        let counts = (&self.snapshots, &self.lost_snapshots, &self.snapshot_times);
+        count_snapshot(counts, begin, is_whole);
+    }
+}
+
+fn count_snapshot(
+    (good, bad, times): (&Counter, &Counter, &Histogram<Snapshots>),
+    begin: Instant,
+    is_good: bool,
+) {
+    if is_good {
+        good.add(1);
+        times.observe(begin.elapsed());
+    } else {
+        bad.add(1);
+    }
+}

@@ -1,0 +1,250 @@
+//! Metrics of consensus, of applying what it agreed on, and of health.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
+
+use quorate_common::metric_group;
+use quorate_common::metrics::exposition::Page;
+use quorate_common::metrics::values::{By, Counter, Gauge, Label, Metric};
+use quorate_core::api::Refusal;
+use quorate_core::request::Answer;
+use quorate_core::store::Operation;
+
+use super::histogram::{Histogram, Memory};
+
+/// Confirmations that take longer are slow: etcd asks for them again then.
+const SLOW_READ: Duration = Duration::from_millis(500);
+
+metric_group! {
+    /// What a member did as part of its cluster.
+    pub struct Server {
+        /// Proposals that ended without an answer of the store.
+        failed_proposals: Counter = "etcd_server_proposals_failed_total",
+        /// Reads that could not be confirmed.
+        failed_reads: Counter = "etcd_server_read_indexes_failed_total",
+        /// Reads whose confirmation took more than 500 ms.
+        slow_reads: Counter = "etcd_server_slow_read_indexes_total",
+        /// Heartbeats that this member sent too late as the leader.
+        late_heartbeats: Counter = "etcd_server_heartbeat_send_failures_total",
+        /// Time of applying an entry of the log.
+        applies: By<Op, By<Outcome, Histogram<Memory>>> =
+            "etcd_server_apply_duration_seconds",
+        /// Time of reading a range from the store.
+        ranges: By<bool, Histogram<Memory>> = "etcd_server_range_duration_seconds",
+        /// 1 while a received snapshot takes the place of the store.
+        installing: Gauge = "etcd_server_snapshot_apply_in_progress_total",
+        /// Learners that this member promoted as the leader.
+        promotions: Counter = "etcd_server_learner_promote_successes",
+        /// Promotions that it refused as the leader, by the reason.
+        refused_promotions: By<NotPromoted, Counter> = "etcd_server_learner_promote_failures",
+        /// Good answers of /health.
+        healthy: Counter = "etcd_server_health_success",
+        /// Bad answers of /health.
+        unhealthy: Counter = "etcd_server_health_failures",
+        /// The latest result of each check of /livez and /readyz: 1 is good.
+        checks: By<HealthCheck, LastResult> = "etcd_server_healthcheck",
+        /// Checks of /livez and /readyz, by result.
+        checked: By<HealthCheck, By<CheckStatus, Counter>> = "etcd_server_healthchecks_total",
+    }
+}
+
+/// Whether an entry had an effect. A second label says which of etcd's API it belongs to.
+#[derive(Clone, Copy, Debug)]
+pub struct Outcome(pub bool);
+
+/// What consensus was asked for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Asked {
+    /// To put a command into the log.
+    Proposal,
+    /// To confirm that a read sees the newest state.
+    Read,
+    /// Something that etcd does not count.
+    Other,
+}
+
+/// Why a learner was not promoted.
+#[derive(Clone, Copy, Debug)]
+pub struct NotPromoted(Refusal);
+
+/// All reasons that there are (CL-9).
+const NOT_PROMOTED: [Refusal; 4] = [
+    Refusal::MemberNotFound,
+    Refusal::NotLearner,
+    Refusal::LearnerNotReady,
+    Refusal::NotEnoughStarted,
+];
+
+/// A check of health, and whether it was asked for on `/readyz`; else it was on `/livez`.
+#[derive(Clone, Copy, Debug)]
+pub struct HealthCheck {
+    /// The check.
+    pub check: Check,
+    /// Whether it was on `/readyz`.
+    pub of_ready: bool,
+}
+
+/// The result of a check.
+#[derive(Clone, Copy, Debug)]
+pub struct CheckStatus(bool);
+
+/// 0 before the first result, then 1 if the latest was bad, and 2 if it was good.
+#[derive(Debug, Default)]
+pub struct LastResult(AtomicU8);
+
+/// A request that waits for consensus. A proposal whose client gives up has failed, as in etcd.
+pub struct Unanswered<'a> {
+    server: &'a Server,
+    asked: Asked,
+    /// True until it has a good answer.
+    has_failed: bool,
+}
+
+impl Unanswered<'_> {
+    /// Counts its answer, which took so long.
+    pub fn answered(mut self, answer: &Answer, time: Duration) {
+        self.has_failed = matches!(answer, Answer::Failed(_));
+        if self.asked == Asked::Read && self.has_failed {
+            self.server.failed_reads.add(1);
+        }
+        if self.asked == Asked::Read && time > SLOW_READ {
+            self.server.slow_reads.add(1);
+        }
+    }
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if self.asked == Asked::Proposal && self.has_failed {
+            self.server.failed_proposals.add(1);
+        }
+    }
+}
+
+impl Server {
+    /// Consensus was asked for something.
+    pub fn ask(&self, asked: Asked) -> Unanswered<'_> {
+        Unanswered { server: self, asked, has_failed: true }
+    }
+
+    /// Counts a promotion, which the leader does.
+    pub fn count_promotion(&self, done: Result<(), Refusal>) {
+        match done {
+            Ok(()) => self.promotions.add(1),
+            Err(why) => self.refused_promotions.of(NotPromoted(why)).add(1),
+        }
+    }
+
+    /// Counts a check of health.
+    pub fn count_check(&self, check: HealthCheck, is_good: bool) {
+        self.checks.of(check).0.store(1 + u8::from(is_good), Ordering::Relaxed);
+        self.checked.of(check).of(CheckStatus(is_good)).add(1);
+    }
+}
+
+/// The `op` label.
+#[derive(Clone, Copy, Debug)]
+pub struct Op(pub Operation);
+
+impl Label for Op {
+    const COUNT: usize = Operation::ALL.len();
+
+    fn place(self) -> usize {
+        self.0 as usize
+    }
+
+    fn text(place: usize) -> String {
+        format!("op=\"{:?}\"", Operation::ALL[place])
+    }
+}
+
+impl Label for Outcome {
+    const COUNT: usize = 2;
+
+    fn place(self) -> usize {
+        self.0.place()
+    }
+
+    fn text(place: usize) -> String {
+        format!("{},version=\"v3\"", bool::text(place))
+    }
+}
+
+impl Label for NotPromoted {
+    const COUNT: usize = NOT_PROMOTED.len();
+
+    fn place(self) -> usize {
+        let place = NOT_PROMOTED.iter().position(|why| *why == self.0);
+        place.unwrap_or_else(|| unreachable!("{:?} is no reason not to promote", self.0))
+    }
+
+    fn text(place: usize) -> String {
+        format!("Reason=\"{}\"", NOT_PROMOTED[place].status().1)
+    }
+}
+
+impl Label for HealthCheck {
+    const COUNT: usize = 2 * READY.len();
+
+    fn place(self) -> usize {
+        2 * self.check as usize + usize::from(self.of_ready)
+    }
+
+    fn text(place: usize) -> String {
+        let page = if place % 2 == 1 { "readyz" } else { "livez" };
+        format!("name=\"{}\",type=\"{page}\"", READY[place / 2].name())
+    }
+}
+
+impl Label for CheckStatus {
+    const COUNT: usize = 2;
+
+    fn place(self) -> usize {
+        usize::from(self.0)
+    }
+
+    fn text(place: usize) -> String {
+        format!("status=\"{}\"", if place == 1 { "success" } else { "error" })
+    }
+}
+
+impl Metric for LastResult {
+    const KIND: &'static str = "gauge";
+
+    fn is_untouched(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == 0
+    }
+
+    fn show(&self, name: &str, labels: &str, page: &mut Page) {
+        page.sample(name, labels, self.0.load(Ordering::Relaxed).saturating_sub(1));
+    }
+}
+
+/// A check of the member's health.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Check {
+    /// That no alarm reports damaged data.
+    DataCorruption,
+    /// That the member reads from its own data.
+    SerializableRead,
+    /// That a quorum confirms a read.
+    LinearizableRead,
+    /// That the member is no learner.
+    NonLearner,
+}
+
+impl Check {
+    /// Its name in paths, queries and metrics.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::DataCorruption => "data_corruption",
+            Self::SerializableRead => "serializable_read",
+            Self::LinearizableRead => "linearizable_read",
+            Self::NonLearner => "non_learner",
+        }
+    }
+}
+
+/// The checks of `/readyz`: all there are, in their order.
+pub const READY: [Check; 4] =
+    [Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];

@@ -1,0 +1,214 @@
+//! Metrics of what is stored: keys, leases, alarms, watchers, and the room that they take.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use quorate_common::metric_group;
+use quorate_common::metrics::exposition::Page;
+use quorate_common::metrics::values::{Counter, Gauge, Total};
+use quorate_core::api::Response;
+use quorate_core::api::etcdserverpb::response_op::Response as Operation;
+use quorate_core::api::etcdserverpb::{AlarmMember, ResponseOp, TxnResponse};
+use quorate_core::router::Response as RouterResponse;
+use quorate_core::store::{Fact, alarm_name};
+use quorate_core::types::NodeId;
+
+use super::histogram::{Compactions, Hashes, Histogram, IndexPauses, Pauses, Ttls};
+
+metric_group! {
+    /// What was done with keys.
+    pub struct KeySpace {
+        /// Puts applied.
+        puts: Counter = "etcd_mvcc_put_total",
+        /// Deletes applied, with or without a key to delete.
+        deletes: Counter = "etcd_mvcc_delete_total",
+        /// Ranges served.
+        ranges: Counter = "etcd_mvcc_range_total",
+        /// Transactions of more than one operation.
+        txns: Counter = "etcd_mvcc_txn_total",
+        /// Bytes of the keys and values that were put.
+        put_bytes: Total = "etcd_debugging_mvcc_total_put_size_in_bytes",
+        /// Stored revisions that compaction gave up and that are removed.
+        removed: Counter = "etcd_debugging_mvcc_db_compaction_keys_total",
+        /// When the latest compaction had removed everything, in Unix time.
+        last_compaction: Gauge = "etcd_debugging_mvcc_db_compaction_last",
+        /// Time for which a step of a compaction keeps others from the store, in milliseconds.
+        pauses: Histogram<Pauses> =
+            "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
+        /// The same for the index of the keys, which is compacted in the same steps.
+        index_pauses: Histogram<IndexPauses> =
+            "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
+        /// Time from a compaction until everything is removed, in milliseconds.
+        compactions: Histogram<Compactions> =
+            "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
+        /// Time of a hash of everything that is stored.
+        hashes: Histogram<Hashes> = "etcd_mvcc_hash_duration_seconds",
+        /// Time of a hash of the keys up to a revision.
+        revision_hashes: Histogram<Hashes> = "etcd_mvcc_hash_rev_duration_seconds",
+    }
+}
+
+metric_group! {
+    /// What became of leases. Their time is kept by consensus, which counts for itself.
+    pub struct Leases {
+        /// Leases granted.
+        granted: Counter = "etcd_debugging_lease_granted_total",
+        /// Leases that were revoked or have expired.
+        revoked: Counter = "etcd_debugging_lease_revoked_total",
+        /// TTLs of the granted leases, in seconds.
+        ttls: Histogram<Ttls> = "etcd_debugging_lease_ttl_total",
+    }
+}
+
+impl KeySpace {
+    /// Counts what an applied command did.
+    pub fn count_applied(&self, response: &Response) {
+        match response {
+            Response::Put(_) => self.puts.add(1),
+            Response::DeleteRange(_) => self.deletes.add(1),
+            Response::Txn(done) => self.count_txn(done),
+            Response::Compact(_)
+            | Response::LeaseGrant(_)
+            | Response::LeaseRevoke(_)
+            | Response::Auth(_)
+            | Response::LoggedIn { .. }
+            | Response::Alarm(_)
+            | Response::Downgrade(_)
+            | Response::Members { .. }
+            | Response::V2(_)
+            | Response::Done => {}
+        }
+    }
+
+    /// Counts a read that the store answered.
+    pub fn count_read(&self, told: &RouterResponse) {
+        match told {
+            RouterResponse::Range(_) => self.ranges.add(1),
+            RouterResponse::Txn(found) => {
+                self.ranges.add(found.ranges() as u64);
+                self.txns.add(u64::from(found.ranges() > 1));
+            }
+            RouterResponse::Applied(_)
+            | RouterResponse::KeepAlive(_)
+            | RouterResponse::TimeToLive(_)
+            | RouterResponse::Leases(_)
+            | RouterResponse::Members(_)
+            | RouterResponse::Status(_)
+            | RouterResponse::Hash(_)
+            | RouterResponse::HashKv(_)
+            | RouterResponse::Alarms(_)
+            | RouterResponse::Moved
+            | RouterResponse::Permitted
+            | RouterResponse::Stream(_)
+            | RouterResponse::LoggedIn(..)
+            | RouterResponse::AuthStatus(_)
+            | RouterResponse::Users(_)
+            | RouterResponse::User(_)
+            | RouterResponse::Roles(_)
+            | RouterResponse::Role(_)
+            | RouterResponse::V2(_) => {}
+        }
+    }
+
+    /// Counts the keys that were deleted with a lease. As with etcd, each is a delete, and several
+    /// of them are a transaction.
+    pub fn count_released(&self, keys: usize) {
+        self.deletes.add(keys as u64);
+        self.txns.add(u64::from(keys > 1));
+    }
+
+    /// Counts a step of removal, and with its last one the `compaction` that began then.
+    pub fn count_sweep(&self, removed: usize, pause: Duration, compaction: Option<Instant>) {
+        self.removed.add(removed as u64);
+        if let Some(begin) = compaction {
+            self.compactions.observe(begin.elapsed());
+            let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+            self.last_compaction.set(now.map_or(0, |now| now.as_secs()));
+        }
+        if removed > 0 {
+            self.pauses.observe(pause);
+            self.index_pauses.observe(pause);
+        }
+    }
+
+    /// Counts what a transaction did, on all its levels.
+    fn count_txn(&self, txn: &TxnResponse) {
+        if self.count_operations(txn) > 1 {
+            self.txns.add(1);
+        }
+    }
+
+    fn count_operations(&self, txn: &TxnResponse) -> usize {
+        let count = |operation: &ResponseOp| match &operation.response {
+            Some(Operation::ResponseTxn(nested)) => self.count_operations(nested),
+            Some(Operation::ResponseRange(_)) => {
+                self.ranges.add(1);
+                1
+            }
+            Some(Operation::ResponsePut(_)) => {
+                self.puts.add(1);
+                1
+            }
+            Some(Operation::ResponseDeleteRange(_)) => {
+                self.deletes.add(1);
+                1
+            }
+            None => 0,
+        };
+        txn.responses.iter().map(count).sum()
+    }
+}
+
+impl Leases {
+    /// Counts what an applied command meant for leases.
+    pub fn count(&self, fact: &Fact) {
+        match fact {
+            Fact::LeaseGranted(_, span) => {
+                self.granted.add(1);
+                self.ttls.count(span.ttl.0.unsigned_abs());
+            }
+            Fact::LeaseRevoked(_) | Fact::LeaseExpired(_) => self.revoked.add(1),
+            Fact::LeaseRemaining(..)
+            | Fact::Restored
+            | Fact::MemberListed(..)
+            | Fact::MemberRemoved(_)
+            | Fact::Version(_) => {}
+        }
+    }
+}
+
+/// The alarms that were raised since the start. As in etcd, one that is disarmed is shown as 0.
+#[derive(Debug, Default)]
+pub struct RaisedAlarms(Mutex<BTreeSet<(u64, i32)>>);
+
+/// Beyond so many, those that are disarmed are forgotten: a client may raise one for any id.
+const REMEMBERED: usize = 100;
+
+impl RaisedAlarms {
+    /// Notes which are raised now.
+    pub fn note(&self, alarms: &[AlarmMember]) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() > REMEMBERED {
+            known.clear();
+        }
+        known.extend(alarms.iter().map(place));
+    }
+
+    pub fn show(&self, now: &[AlarmMember], page: &mut Page) {
+        self.note(now);
+        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let now: BTreeSet<_> = now.iter().map(place).collect();
+        let value = |alarm: &(u64, i32)| {
+            let (member, kind) = (NodeId(alarm.0), alarm_name(alarm.1));
+            let labels = format!("alarm_type=\"{kind}\",server_id=\"{member}\"");
+            (labels, u8::from(now.contains(alarm)))
+        };
+        let help = "1 for each alarm that is raised, 0 for one that was.";
+        page.gauges("etcd_debugging_server_alarms", help, known.iter().map(value));
+    }
+}
+
+fn place(alarm: &AlarmMember) -> (u64, i32) {
+    (alarm.member_id, alarm.alarm)
+}

@@ -1,0 +1,85 @@
+//! Operation counts for `/v2/stats`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use quorate_common::clock::now;
+use quorate_core::api::wire::V2Action;
+use serde_json::{Map, Value};
+
+/// The kinds of changes, each with the beginning of its names.
+const CHANGES: [(V2Action, &str); 6] = [
+    (V2Action::V2Set, "sets"),
+    (V2Action::V2Delete, "delete"),
+    (V2Action::V2Update, "update"),
+    (V2Action::V2Create, "create"),
+    (V2Action::V2CompareAndSwap, "compareAndSwap"),
+    (V2Action::V2CompareAndDelete, "compareAndDelete"),
+];
+
+/// What was done to the keys since the member started: for each kind, how often it had no effect, and how
+/// often it had one.
+#[derive(Debug)]
+pub struct Counts {
+    pub start: (Instant, i64),
+    gets: [AtomicU64; 2],
+    changes: [[AtomicU64; 2]; CHANGES.len()],
+    ended: AtomicU64,
+    waiting: AtomicU64,
+}
+
+impl Counts {
+    /// Those of a member that starts. A process has one of them.
+    pub fn new() -> Arc<Self> {
+        Arc::new(Self {
+            start: (Instant::now(), now()),
+            gets: Default::default(),
+            changes: Default::default(),
+            ended: AtomicU64::default(),
+            waiting: AtomicU64::default(),
+        })
+    }
+
+    /// Counts a read.
+    pub fn note_get(&self, is_good: bool) {
+        self.gets[usize::from(is_good)].fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts a change that was applied, whoever has asked for it.
+    pub fn note_change(&self, (action, is_good): (V2Action, bool)) {
+        match CHANGES.iter().position(|(counted, _)| *counted == action) {
+            Some(at) => &self.changes[at][usize::from(is_good)],
+            None => &self.ended,
+        }
+        .fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts a request that waits.
+    pub fn begin_wait(self: &Arc<Self>) -> Waiting {
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        Waiting(Arc::clone(self))
+    }
+
+    pub fn json(&self) -> Value {
+        let number = |counter: &AtomicU64| Value::from(counter.load(Ordering::Relaxed));
+        let mut all = Map::new();
+        let changes = CHANGES.iter().zip(&self.changes).map(|((_, name), counts)| (*name, counts));
+        for (name, [bad, good]) in [("gets", &self.gets)].into_iter().chain(changes) {
+            all.insert(format!("{name}Success"), number(good));
+            all.insert(format!("{name}Fail"), number(bad));
+        }
+        all.insert("expireCount".to_owned(), number(&self.ended));
+        all.insert("watchers".to_owned(), number(&self.waiting));
+        all.into()
+    }
+}
+
+/// A request that waits. It is counted until it is dropped.
+pub struct Waiting(Arc<Counts>);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.0.waiting.fetch_sub(1, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,177 @@
+//! Keeps connections to all other members, and accepts theirs.
+//!
+//! ```text
+//!   the list of members changes --> connections begin, get other URLs, or end
+//!   a greeting --> of a member                   its connections take this one
+//!                  of somebody who is not known  the same: this member may be behind, and the others
+//!                                                may have added him
+//!                  of a removed member           refused, and told so
+//! ```
+//! Not here: what a greeting must say (`handshake.rs`), how long a connection is kept
+//! (`connections.rs`).
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response, StatusCode, Version};
+use hyper::body::Incoming;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use hyper_util::server::conn::auto;
+use quorate_common::net::tcp;
+use quorate_common::net::wire::Wire;
+use quorate_common::stream::Stream;
+use quorate_core::types::NodeId;
+use tokio::time::sleep;
+use tonic::body::Body;
+
+use super::connections::PeerConnections;
+use super::handshake::{self, Greeting, Refusal};
+use super::{identity_check, release_headers};
+use crate::link::Peers;
+use crate::member::Member;
+
+/// How long the connections to a removed member stay: it is to learn of that over them.
+const FAREWELL: Duration = Duration::from_secs(3);
+/// So many members that are not in the list may be connected.
+const UNLISTED: usize = 16;
+
+/// The connections of this member to all others.
+pub struct Acceptor {
+    member: Arc<Member>,
+    peers: Arc<Peers>,
+    open: Mutex<BTreeMap<NodeId, Arc<PeerConnections>>>,
+}
+
+impl Acceptor {
+    /// Connects to all peers. Must be called inside the runtime.
+    pub fn new(member: Arc<Member>, peers: Arc<Peers>) -> Arc<Self> {
+        let begin = |link| PeerConnections::begin(link, Arc::clone(&member));
+        let links = peers.links();
+        let open = links.iter().map(|(peer, link)| (*peer, begin(Arc::clone(link)))).collect();
+        let acceptor = Arc::new(Self { member, peers, open: Mutex::new(open) });
+        acceptor.follow_members();
+        acceptor
+    }
+
+    /// Connects to members that were added, and at their present URLs; leaves those that were removed.
+    /// Must be called inside the runtime.
+    pub fn follow_members(&self) {
+        let (members, removed) = {
+            let store = self.member.store();
+            let removed = |peer: &NodeId| store.has_removed(*peer);
+            let gone = self.peers.links().keys().copied().filter(removed).collect::<Vec<_>>();
+            (store.members().to_vec(), gone)
+        };
+        let mut open = self.lock();
+        for peer in removed {
+            let Some(connections) = open.remove(&peer) else { continue };
+            tracing::info!(%peer, "it was removed from the cluster");
+            // It is not dialled any more.
+            self.peers.add(peer, Vec::new());
+            connections.readdress();
+            let peers = Arc::clone(&self.peers);
+            tokio::spawn(async move {
+                sleep(FAREWELL).await;
+                connections.end();
+                peers.remove(peer);
+            });
+        }
+        let others = members.into_iter().filter(|it| it.id != self.member.identity.member.0);
+        for member in others {
+            let (peer, urls) = (NodeId(member.id), member.peer_ur_ls);
+            if self.peers.urls(peer).as_ref() == Some(&urls) && open.contains_key(&peer) {
+                continue;
+            }
+            tracing::info!(%peer, urls = urls.join(","), "connecting to a member");
+            let link = self.peers.add(peer, urls);
+            match open.get(&peer) {
+                Some(connections) => connections.readdress(),
+                None => {
+                    open.insert(peer, PeerConnections::begin(link, Arc::clone(&self.member)));
+                }
+            }
+        }
+    }
+
+    /// Keeps the connection of a peer that has passed the identity check.
+    fn accept(
+        &self,
+        greeting: Greeting,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, Refusal> {
+        // Release 0.1.0 takes no part in the identity check.
+        let removed = self.member.store().has_removed(greeting.from);
+        let connections = (!removed).then(|| self.connections(greeting.from)).flatten();
+        let connections = connections.ok_or_else(|| greeting.unknown_member())?;
+        release_headers::meet(&self.member, greeting.from, request.headers())?;
+        connections.accept(hyper::upgrade::on(request), greeting.protocol);
+        let mut agreed = Response::new(Body::empty());
+        *agreed.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+        handshake::agree(agreed.headers_mut());
+        release_headers::write(agreed.headers_mut());
+        Ok(agreed)
+    }
+
+    /// The connections to a peer. One that is not in the list gets some, too, unless there are many.
+    fn connections(&self, peer: NodeId) -> Option<Arc<PeerConnections>> {
+        let mut open = self.lock();
+        if let Some(connections) = open.get(&peer) {
+            return Some(Arc::clone(connections));
+        }
+        let unlisted = self.peers.links().values().filter(|link| link.urls().is_empty()).count();
+        if peer == self.member.identity.member || unlisted >= UNLISTED {
+            return None;
+        }
+        tracing::info!(%peer, "it is not in the list of members yet, and is heard all the same");
+        let link = self.peers.add(peer, Vec::new());
+        let connections = PeerConnections::begin(link, Arc::clone(&self.member));
+        open.insert(peer, Arc::clone(&connections));
+        Some(connections)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Arc<PeerConnections>>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Responds to a handshake. The identity check runs even before there is an `acceptor`.
+pub fn answer(
+    member: &Member,
+    acceptor: Option<&Acceptor>,
+    request: Request<Incoming>,
+) -> Result<Response<Body>, Refusal> {
+    // HTTP/2 cannot upgrade a whole connection.
+    if request.version() != Version::HTTP_11 {
+        let text = format!("members speak HTTP/1.1 first, not {:?}", request.version());
+        return Err(handshake::refuse(StatusCode::HTTP_VERSION_NOT_SUPPORTED, text));
+    }
+    let greeting = Greeting::parse(request.headers())?;
+    // A handshake for another member can also show that this one is stale.
+    let checked =
+        identity_check::check(member, greeting.from, greeting.recipient(), request.headers());
+    greeting.check(member.identity)?;
+    let mut response = checked
+        .and_then(|()| acceptor.ok_or_else(|| identity_check::not_joined(greeting.to)))
+        .and_then(|acceptor| acceptor.accept(greeting, request))
+        .unwrap_or_else(Refusal::into_response);
+    identity_check::write(member, greeting.from, response.headers_mut());
+    Ok(response)
+}
+
+/// The connection below HTTP, and the bytes that have come on it behind the greeting.
+pub async fn upgraded(upgrade: OnUpgrade) -> Result<(Stream, Bytes), String> {
+    let upgraded = upgrade.await.map_err(|error| error.to_string())?;
+    let parts = auto::upgrade::downcast::<TokioIo<Wire>>(upgraded);
+    let parts = parts.map_err(|_| "the connection is not the one that came in".to_owned())?;
+    let (stream, rest) = parts.io.into_inner().into_stream();
+    if let Some(socket) = stream.tcp() {
+        tcp::configure(socket).map_err(|error| format!("cannot set the socket up: {error}"))?;
+    }
+    Ok((stream, [&parts.read_buf, &rest[..]].concat().into()))
+}
+
+/// Accepts the connections of other members; set when this one has joined.
+pub type OnceJoined = Arc<OnceLock<Arc<Acceptor>>>;

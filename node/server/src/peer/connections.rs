@@ -1,0 +1,299 @@
+//! The connections to one other member: carries out what core's link decides, and reports back.
+//!
+//! ```text
+//!   dial.rs, acceptor.rs, reader.rs, clock --Input--> core's Link --Output--> dial, close ..
+//! ```
+//! There is no task for the machine: whichever task has an input locks the state, steps the machine
+//! and carries out its outputs. Only the clock has a task of its own.
+//!
+//! Not here: any decision.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Instant;
+
+use bytes::Bytes;
+use hyper::upgrade::OnUpgrade;
+use quorate_common::clock::{TICK, passed};
+use quorate_common::stream::Stream;
+use quorate_core::link::{self, ConnectionId, Input, News, Output, PROBES, TWO_WAY};
+use quorate_core::member;
+use quorate_core::types::Ticks;
+use tokio::io::AsyncRead;
+use tokio::sync::Notify;
+use tokio::task::AbortHandle;
+use tokio::time::sleep;
+
+use super::reader::Reader;
+use super::{acceptor, dial, probe};
+use crate::link::Link;
+use crate::link::frames::{self, Probe};
+use crate::link::writer::{Sink, Writer};
+use crate::member::Member;
+
+/// All connections to one member.
+pub struct PeerConnections {
+    link: Arc<Link>,
+    member: Arc<Member>,
+    state: Mutex<State>,
+    /// The machine was stepped: it may need its next tick earlier.
+    changed: Notify,
+    /// The task that tells it the time.
+    clock: OnceLock<AbortHandle>,
+}
+
+struct State {
+    machine: link::Link,
+    open: BTreeMap<ConnectionId, Connection>,
+    /// How many connections the peer has made.
+    accepted: u64,
+    /// The end of the last tick that the machine was told of.
+    clock: Instant,
+}
+
+/// A connection, or an attempt to make one.
+struct Connection {
+    task: AbortHandle,
+    /// None until both sides have greeted.
+    writer: Option<Arc<Writer>>,
+    /// Whether anything came since the last tick.
+    heard: Arc<AtomicBool>,
+    /// Whether the peer answers probes.
+    is_probed: bool,
+}
+
+impl PeerConnections {
+    /// Keeps connections to a member from here on. Must be called inside the runtime.
+    pub fn begin(link: Arc<Link>, member: Arc<Member>) -> Arc<Self> {
+        let state = State {
+            machine: link::Link::new(link.urls().len(), None).with_prompt_redial(),
+            open: BTreeMap::new(),
+            accepted: 0,
+            clock: Instant::now(),
+        };
+        let (state, changed, clock) = (Mutex::new(state), Notify::new(), OnceLock::new());
+        let connections = Arc::new(Self { link, member, state, changed, clock });
+        let clock = tokio::spawn(Arc::clone(&connections).run_clock());
+        connections.clock.get_or_init(|| clock.abort_handle());
+        connections
+    }
+
+    /// The URLs of the peer have changed.
+    pub fn readdress(self: &Arc<Self>) {
+        self.step(Input::Addresses(self.link.urls().len()));
+    }
+
+    /// Closes all connections for good.
+    pub fn end(&self) {
+        self.clock.get().inspect(|clock| clock.abort());
+        for (_, connection) in std::mem::take(&mut self.lock().open) {
+            connection.task.abort();
+        }
+        self.link.set_route(None);
+    }
+
+    /// Takes over a connection that the peer has made. It has greeted, and is being answered.
+    pub fn accept(self: &Arc<Self>, upgrade: OnUpgrade, protocol: u64) {
+        let mut state = self.lock();
+        state.accepted += 1;
+        let number = state.accepted;
+        let task = tokio::spawn(Arc::clone(self).serve_accepted(number, upgrade, protocol));
+        state.open.insert(ConnectionId::Accepted(number), Connection::new(task.abort_handle()));
+    }
+
+    /// Steps the machine and carries out its outputs.
+    pub fn step(self: &Arc<Self>, input: Input) {
+        self.step_in(&mut self.lock(), input);
+        self.changed.notify_one();
+    }
+
+    fn step_in(self: &Arc<Self>, state: &mut State, input: Input) {
+        let mut outputs = Vec::new();
+        state.machine.step(input, &mut outputs);
+        outputs.into_iter().for_each(|output| self.execute(state, output));
+    }
+
+    fn execute(self: &Arc<Self>, state: &mut State, output: Output) {
+        match output {
+            Output::Dial { attempt, address } => {
+                let task = tokio::spawn(Arc::clone(self).dial(attempt, address));
+                let connection = Connection::new(task.abort_handle());
+                state.open.insert(ConnectionId::Dialled(attempt), connection);
+            }
+            Output::Route(id) => {
+                tracing::debug!(peer = %self.link.peer, "messages go over {id:?}");
+                self.link.set_route(id.and_then(|id| state.open.get(&id)?.writer.clone()));
+                if id.is_none() {
+                    self.member.inbox.push(member::Input::CutOff(self.link.peer));
+                }
+            }
+            Output::Beat(id, beat) => {
+                let connection = state.open.get(&id);
+                if let Some(writer) = connection.and_then(|open| open.writer.as_ref()) {
+                    let mut bytes = frames::beat(&beat);
+                    if connection.is_some_and(|open| open.is_probed) {
+                        bytes.extend(frames::probe(Probe::Question(probe::now())));
+                    }
+                    // It may be dropped because much is waiting: those bytes show as well that the
+                    // connection lives.
+                    let _ = writer.send(bytes);
+                }
+            }
+            Output::Close(id) => {
+                if let Some(connection) = state.open.remove(&id) {
+                    connection.task.abort();
+                }
+            }
+            Output::Tell(news) => self.log(news),
+        }
+    }
+
+    fn log(&self, news: News) {
+        let peer = self.link.peer;
+        match news {
+            News::Unreached { address, why } => {
+                let url = self.link.urls().get(address).cloned();
+                tracing::warn!(%peer, url, "no connection: {why}");
+            }
+            News::Detour => {
+                tracing::info!(%peer, "messages go over the connection that this member has made");
+            }
+            News::Reached => tracing::info!(%peer, "connected"),
+            News::Lost(why) => tracing::info!(%peer, "connection lost: {why}"),
+            News::OneWay => tracing::warn!(
+                %peer,
+                "it is reached, but has not connected to this member for 10 s: do the URLs of \
+                 --initial-advertise-peer-urls lead here?"
+            ),
+        }
+    }
+
+    async fn run_clock(self: Arc<Self>) {
+        loop {
+            let idle = self.tick();
+            tokio::select! {
+                () = sleep(TICK * u32::try_from(idle.0.max(1)).unwrap_or(u32::MAX)) => {}
+                () = self.changed.notified() => {}
+            }
+        }
+    }
+
+    /// Tells the machine the time; returns how long it needs no tick.
+    fn tick(self: &Arc<Self>) -> Ticks {
+        let mut state = self.lock();
+        // First what was heard: a connection must not time out for bytes that came in time.
+        let heard = |(id, connection): (&ConnectionId, &Connection)| {
+            connection.heard.swap(false, Ordering::Relaxed).then_some(*id)
+        };
+        for id in state.open.iter().filter_map(heard).collect::<Vec<_>>() {
+            self.step_in(&mut state, Input::Heard(id));
+        }
+        let ticks = passed(&mut state.clock);
+        self.step_in(&mut state, Input::Tick(ticks));
+        state.machine.rest()
+    }
+
+    async fn dial(self: Arc<Self>, attempt: u64, address: usize) {
+        let urls = self.link.urls();
+        // None: they have just changed, and the next attempt takes a new one.
+        let url = urls.get(address).map_or("", String::as_str);
+        let reached = || self.step(Input::Reached(attempt));
+        let place = (url, self.link.tls.as_deref());
+        match dial::connect(place, self.link.peer, &self.member, reached).await {
+            Ok((stream, said, protocol)) => {
+                let id = ConnectionId::Dialled(attempt);
+                self.serve(id, Input::Dialled(attempt, protocol), protocol, stream, said).await;
+            }
+            Err(why) => {
+                tracing::debug!(peer = %self.link.peer, "attempt {attempt}: {why}");
+                self.lock().open.remove(&ConnectionId::Dialled(attempt));
+                self.step(Input::Failed(attempt, why));
+            }
+        }
+    }
+
+    async fn serve_accepted(self: Arc<Self>, number: u64, upgrade: OnUpgrade, protocol: u64) {
+        let id = ConnectionId::Accepted(number);
+        match acceptor::upgraded(upgrade).await {
+            Ok((stream, said)) => {
+                self.serve(id, Input::Accepted(number, protocol), protocol, stream, said).await;
+            }
+            Err(why) => {
+                tracing::debug!(peer = %self.link.peer, "greeted and left: {why}");
+                self.lock().open.remove(&id);
+            }
+        }
+    }
+
+    /// Sends and receives on a connection until it ends.
+    async fn serve(
+        self: &Arc<Self>,
+        id: ConnectionId,
+        opened: Input,
+        protocol: u64,
+        stream: Stream,
+        said: Bytes,
+    ) {
+        let (read, writer, mut sink) = split(stream);
+        let writer = Arc::new(writer);
+        let heard = {
+            let mut state = self.lock();
+            // None: the machine has closed it in the meantime.
+            let Some(connection) = state.open.get_mut(&id) else { return };
+            connection.writer = Some(Arc::clone(&writer));
+            connection.is_probed = protocol >= PROBES;
+            let heard = Arc::clone(&connection.heard);
+            self.step_in(&mut state, opened);
+            heard
+        };
+        self.changed.notify_one();
+        let peer = self.link.peer;
+        tracing::debug!(%peer, "{id} is open, protocol {protocol}");
+        self.member.releases.note_protocol(peer, protocol);
+        let mut reader = Reader::new(&self.member, &self.link, protocol >= TWO_WAY, &said);
+        let ended = async {
+            match id {
+                // Before protocol 3, envelopes go one way only: all that comes back on a connection
+                // that we have made is the reason why the peer closes it.
+                ConnectionId::Dialled(_) if protocol < TWO_WAY => reader.read_reason(read).await,
+                ConnectionId::Dialled(_) | ConnectionId::Accepted(_) => {
+                    reader.listen(read, &writer, &heard, |input| self.step(input), id).await
+                }
+            }
+        };
+        let why = tokio::select! {
+            // If both are ready, the reason that the peer gives says more than a failed write.
+            biased;
+            why = ended => why,
+            Err(broken) = writer.drain(&mut sink) => broken.to_string(),
+        };
+        tracing::debug!(%peer, "{id} has ended: {why}");
+        self.lock().open.remove(&id);
+        self.step(Input::Broken(id, why));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The two directions of a connection.
+fn split(stream: Stream) -> (Box<dyn AsyncRead + Send + Unpin>, Writer, Sink) {
+    match stream {
+        Stream::Tcp(stream) => {
+            let (read, write) = stream.into_split();
+            (Box::new(read), Writer::direct(write), Sink::Socket)
+        }
+        other => {
+            let (read, write) = tokio::io::split(other);
+            (Box::new(read), Writer::queued(), Sink::Stream(write))
+        }
+    }
+}
+
+impl Connection {
+    fn new(task: AbortHandle) -> Self {
+        Self { task, writer: None, heard: Arc::default(), is_probed: false }
+    }
+}

@@ -1,0 +1,97 @@
+//! The handshake header that carries what a member has recorded about its peer.
+//!
+//! ```text
+//!   quorate-evidence: voters=8e9e.91bc cut-off= known=5f3a.7.91c0 joined published
+//! ```
+//! Older releases neither send nor read it. Unknown words are ignored.
+
+use std::collections::BTreeSet;
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use quorate_core::startup::{Evidence, Known};
+use quorate_core::types::NodeId;
+
+use super::directory_headers::{start, start_text};
+use super::handshake::{Refusal, malformed};
+
+const EVIDENCE: HeaderName = HeaderName::from_static("quorate-evidence");
+/// The maximum number of IDs in a list. Leaving one out only withholds evidence.
+const MAX_IDS: usize = 128;
+
+/// Adds the header.
+pub fn write(evidence: &Evidence, headers: &mut HeaderMap) {
+    let ids = |ids: &BTreeSet<NodeId>| {
+        ids.iter().take(MAX_IDS).map(NodeId::to_string).collect::<Vec<_>>().join(".")
+    };
+    let mut text = format!("voters={} cut-off={}", ids(&evidence.voters), ids(&evidence.cut_off));
+    text.extend(evidence.known.map(|known| format!(" known={}", start_text(known.start))));
+    let flags = [
+        (" joined", evidence.known.is_some_and(|known| known.joined)),
+        (" published", evidence.published),
+        (" removed", evidence.removed),
+        (" listening", evidence.listening),
+        (" sole-voter", evidence.sole_voter),
+    ];
+    text.extend(flags.into_iter().filter_map(|(word, is_set)| is_set.then_some(word)));
+    // Printable ASCII is always valid in a header.
+    if let Ok(value) = HeaderValue::try_from(text) {
+        headers.insert(EVIDENCE, value);
+    }
+}
+
+/// Reads the header; `None` if the peer's release does not send it.
+pub fn read(headers: &HeaderMap) -> Result<Option<Evidence>, Refusal> {
+    let parse = |value: &HeaderValue| parse(value.to_str().ok()?);
+    headers.get(EVIDENCE).map(|value| parse(value).ok_or_else(|| malformed(&EVIDENCE))).transpose()
+}
+
+fn parse(text: &str) -> Option<Evidence> {
+    let ids = |list: &str| {
+        let ids = list.split_terminator('.').take(MAX_IDS);
+        ids.map(|id| u64::from_str_radix(id, 16).ok().map(NodeId)).collect::<Option<_>>()
+    };
+    let mut evidence = Evidence::default();
+    for word in text.split(' ') {
+        match word.split_once('=').unwrap_or((word, "")) {
+            ("voters", list) => evidence.voters = ids(list)?,
+            ("cut-off", list) => evidence.cut_off = ids(list)?,
+            ("known", known) => {
+                evidence.known =
+                    Some(Known { start: start(known)?, founder: false, joined: false });
+            }
+            ("joined", _) => evidence.known.as_mut()?.joined = true,
+            ("published", _) => evidence.published = true,
+            ("removed", _) => evidence.removed = true,
+            ("listening", _) => evidence.listening = true,
+            ("sole-voter", _) => evidence.sole_voter = true,
+            _ => {}
+        }
+    }
+    Some(evidence)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn evidence_reads_back() {
+        for text in [
+            "voters= cut-off=",
+            "voters=1.ff cut-off=3 known=a.2.b removed",
+            "voters=1 cut-off= known=a.2.b joined published listening sole-voter",
+        ] {
+            let mut headers = HeaderMap::new();
+            write(&parse(&format!("{text} future=1")).unwrap(), &mut headers);
+            assert_eq!(headers[EVIDENCE], text);
+        }
+        assert_eq!(read(&HeaderMap::new()), Ok(None));
+    }
+
+    #[test]
+    fn malformed_evidence_is_an_error() {
+        for text in ["voters=x", "known=1.2", "joined", "cut-off=1..2"] {
+            assert_eq!(parse(text), None, "{text}");
+        }
+    }
+}

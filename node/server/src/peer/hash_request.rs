@@ -1,0 +1,130 @@
+//! How a member asks another one for the hash of its keys.
+//!
+//! ```text
+//!   GET /quorate/hash HTTP/1.1          HTTP/1.1 200 OK               404: an earlier release
+//!   the headers of a greeting      -->  quorate-hash: 7c21..          416: it has no such revision
+//!   quorate-revision: 2f                quorate-compacted: 11              (any more, or yet)
+//! ```
+//!
+//! Not here: when that is done, and what follows (core's `Comparison`).
+
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use quorate_common::net::tcp::{describe, open};
+use quorate_common::url::Url;
+use quorate_core::router::{Call, Caller, Request as RouterRequest, Response as RouterResponse};
+use quorate_core::store::KvHash;
+use quorate_core::types::NodeId;
+use tonic::body::Body;
+
+use super::dial::{refusal, request};
+use super::handshake::{Greeting, Refusal, number};
+use crate::link::Peers;
+use crate::member::Member;
+
+/// The path of the request.
+pub const PATH: &str = "/quorate/hash";
+
+const REVISION: HeaderName = HeaderName::from_static("quorate-revision");
+const HASH: HeaderName = HeaderName::from_static("quorate-hash");
+const COMPACTED: HeaderName = HeaderName::from_static("quorate-compacted");
+
+/// The own hash of the keys up to a revision.
+pub async fn own(member: &Member, revision: i64) -> Result<KvHash, String> {
+    // A health check is answered before the member is ready, too.
+    let call = Call { caller: Caller::Health, request: RouterRequest::HashKv(revision) };
+    match member.call(call).await {
+        Ok(RouterResponse::HashKv(told)) => Ok(KvHash {
+            hash: told.hash,
+            revision,
+            compacted: told.compact_revision,
+            current: revision,
+        }),
+        Ok(other) => Err(format!("an answer to something else: {other:?}")),
+        Err(why) => Err(why.to_string()),
+    }
+}
+
+/// Answers the request of another member. Calls `stay` once it is known to be one: the connection must last from then on.
+pub async fn answer(
+    headers: HeaderMap,
+    member: &Member,
+    peers: &Peers,
+    stay: impl FnOnce(),
+) -> Response<Body> {
+    match receive(&headers, member, peers, stay).await {
+        Ok(hash) => {
+            let mut response = Response::new(Body::empty());
+            for (name, value) in
+                [(HASH, u64::from(hash.hash)), (COMPACTED, hash.compacted.cast_unsigned())]
+            {
+                // Hex digits are always valid in a header.
+                if let Ok(value) = HeaderValue::try_from(format!("{value:x}")) {
+                    response.headers_mut().insert(name, value);
+                }
+            }
+            response
+        }
+        Err(refusal) => refusal.into_response(),
+    }
+}
+
+async fn receive(
+    headers: &HeaderMap,
+    member: &Member,
+    peers: &Peers,
+    stay: impl FnOnce(),
+) -> Result<KvHash, Refusal> {
+    let greeting = Greeting::read(headers, member.identity)?;
+    peers.urls(greeting.from).ok_or_else(|| greeting.unknown_member())?;
+    stay();
+    let refuse = |status, text| Refusal { status, text, directory: None };
+    let revision = number(headers, &REVISION).map(u64::cast_signed);
+    let revision = revision
+        .ok_or_else(|| refuse(StatusCode::BAD_REQUEST, "up to which revision?".to_owned()))?;
+    own(member, revision).await.map_err(|why| refuse(StatusCode::RANGE_NOT_SATISFIABLE, why))
+}
+
+/// Asks `peer`, at the first of its URLs that answers, for the hash of its keys up to a revision. The caller bounds the time.
+pub async fn send(
+    member: &Member,
+    peers: &Peers,
+    peer: NodeId,
+    revision: i64,
+) -> Result<KvHash, String> {
+    let mut trouble = "it has no address".to_owned();
+    for url in peers.urls(peer).unwrap_or_default() {
+        match send_to(&url.parse()?, member, peers, peer, revision).await {
+            Ok(hash) => return Ok(hash),
+            Err(error) => trouble = error,
+        }
+    }
+    Err(trouble)
+}
+
+async fn send_to(
+    url: &Url,
+    member: &Member,
+    peers: &Peers,
+    peer: NodeId,
+    revision: i64,
+) -> Result<KvHash, String> {
+    let stream = open(url, peers.tls()).await?;
+    let (mut sender, connection) =
+        http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
+    let connection = tokio::spawn(connection);
+    let mut question = request(url, PATH, peer, &member.directory)?;
+    let up_to = HeaderValue::try_from(format!("{revision:x}")).map_err(|why| why.to_string())?;
+    question.headers_mut().insert(REVISION, up_to);
+    let response = sender.send_request(question).await.map_err(|error| describe(&error))?;
+    let told = |name| number(response.headers(), name);
+    let told = match (told(&HASH).map(u32::try_from), told(&COMPACTED)) {
+        (Some(Ok(hash)), Some(compacted)) if response.status() == StatusCode::OK => {
+            Ok(KvHash { hash, revision, compacted: compacted.cast_signed(), current: revision })
+        }
+        _ => Err(refusal(response).await),
+    };
+    connection.abort();
+    told
+}

@@ -1,0 +1,62 @@
+//! Carries the core's identity check (`startup::Hello`) in the headers of a handshake.
+
+use http::{HeaderMap, StatusCode};
+use quorate_core::startup::{HandshakeError, Hello};
+use quorate_core::types::NodeId;
+use quorate_core::wal::Identity;
+
+use super::handshake::{Refusal, forbid, refuse};
+use super::{directory_headers, evidence_header};
+use crate::member::Member;
+
+/// Adds this member's half of the check to a request or a response.
+pub fn write(member: &Member, peer: NodeId, headers: &mut HeaderMap) {
+    let hello = member.directory.with(|admission| admission.hello(peer, &member.store()));
+    directory_headers::write(&hello.from, headers);
+    evidence_header::write(&hello.evidence, headers);
+}
+
+/// Evaluates the half that `peer` has addressed to `to`. Release 0.1.0 sends none.
+pub fn check(
+    member: &Member,
+    peer: NodeId,
+    to: Identity,
+    headers: &HeaderMap,
+) -> Result<(), Refusal> {
+    let Some(from) = directory_headers::read(headers, peer)? else { return Ok(()) };
+    let hello = Hello::new(to, from, evidence_header::read(headers)?.unwrap_or_default());
+    let outcome = member.directory.with(|admission| admission.on_hello(&hello, &member.store()));
+    let own = member.identity.member;
+    outcome.map_err(|error| match error {
+        HandshakeError::PeerStale(reason) => directory_headers::refusal(peer, reason),
+        HandshakeError::NotJoined => {
+            not_joined(if member.directory.is_admitted() { peer } else { own })
+        }
+        HandshakeError::WrongRecipient => {
+            forbid(format!("{peer} is no other member of this cluster"))
+        }
+        HandshakeError::Stale(_) => forbid(format!("member {own} was rejected, and exits")),
+        HandshakeError::Disputed => forbid(format!(
+            "the data directories of members {own} and {peer} are from different clusters with \
+             the same ID: stop the member whose directory is left over from the earlier cluster"
+        )),
+    })
+}
+
+/// Evaluates the response of a peer that this member has dialed.
+pub fn check_response(member: &Member, peer: NodeId, headers: &HeaderMap) -> Result<(), Refusal> {
+    if let (Some(reason), None) =
+        (directory_headers::read_refusal(headers), evidence_header::read(headers)?)
+    {
+        member.directory.with(|admission| admission.on_refusal(peer, reason));
+    }
+    check(member, peer, member.identity, headers)
+}
+
+/// The response while `member` accepts no connections yet.
+pub fn not_joined(member: NodeId) -> Refusal {
+    refuse(
+        StatusCode::SERVICE_UNAVAILABLE,
+        format!("member {member} has not joined its cluster yet"),
+    )
+}

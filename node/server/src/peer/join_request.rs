@@ -1,0 +1,131 @@
+//! How a member with a new data directory asks the others whether it may join.
+//!
+//! ```text
+//!   GET /quorate/directory HTTP/1.1     HTTP/1.1 200 OK              412: known with another one
+//!   the headers of a greeting      -->  quorate-directory: ..        404: an earlier release
+//!   quorate-directory: ..               quorate-founder: 1
+//! ```
+//!
+//! Not here: who is asked when, and what follows (core's `startup/`).
+
+use std::time::Duration;
+
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use quorate_common::net::tcp::{describe, open};
+use quorate_common::stream::Stream;
+use quorate_common::tls::client::Client;
+use quorate_common::url::Url;
+use quorate_core::startup::{self, Introduction};
+use quorate_core::types::NodeId;
+use tokio::time::timeout;
+use tonic::body::Body;
+
+use super::dial::{refusal, request};
+use super::handshake::{Greeting, Refusal};
+use super::{directory_headers, release_headers};
+use crate::datadir::identity::DirectoryIdentity;
+use crate::member::Member;
+
+/// How long a member may take to answer. Looking its name up does not count: a resolver may wait as long
+/// for its first server.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The path of the request.
+pub const PATH: &str = "/quorate/directory";
+
+/// Set if the answering member had neither voted nor acknowledged anything when it first heard of
+/// the asking one: then the two can found a cluster together.
+const FOUNDER: HeaderName = HeaderName::from_static("quorate-founder");
+
+/// Answers the request of another member.
+pub fn answer(headers: &HeaderMap, member: &Member) -> Response<Body> {
+    match receive(headers, member) {
+        Ok(reply) => {
+            let mut response = Response::new(Body::empty());
+            let headers = response.headers_mut();
+            directory_headers::write(&member.directory.introduce(), headers);
+            if let startup::JoinReply::Remembered { founder: true, .. } = reply {
+                headers.insert(FOUNDER, HeaderValue::from_static("1"));
+            }
+            response
+        }
+        Err(refusal) => refusal.into_response(),
+    }
+}
+
+/// A member that this one does not know yet may have been added.
+fn receive(headers: &HeaderMap, member: &Member) -> Result<startup::JoinReply, Refusal> {
+    let from = Greeting::read(headers, member.identity)?.from;
+    let Some(said) = directory_headers::read(headers, from)? else {
+        let text = "which data directory?".to_owned();
+        return Err(Refusal { status: StatusCode::BAD_REQUEST, text, directory: None });
+    };
+    release_headers::meet(member, from, headers)?;
+    let term = member.status.view().term;
+    match member.directory.with(|it| it.on_join_request(&said, &member.store(), term)) {
+        startup::JoinReply::Refused(why) => {
+            let refusal = directory_headers::refusal(from, why);
+            tracing::warn!(peer = %from, "rejected a join request: {}", refusal.text);
+            Err(refusal)
+        }
+        reply => Ok(reply),
+    }
+}
+
+/// Sends the request to `peer`, at the first of its URLs that answers. An error: it was not
+/// reached, or did not understand the request.
+pub async fn send(
+    (urls, tls): (&[String], Option<&Client>),
+    peer: NodeId,
+    directory: &DirectoryIdentity,
+) -> Result<startup::JoinReply, String> {
+    let mut trouble = "it has no address".to_owned();
+    for url in urls {
+        let url = url.parse()?;
+        let answered = async {
+            let stream = open(&url, tls).await?;
+            let answered = timeout(TIMEOUT, send_to((stream, &url), peer, directory)).await;
+            answered.map_err(|_| format!("no answer within {TIMEOUT:?}"))?
+        };
+        match answered.await {
+            Ok((answer, said)) => {
+                let met = said.map(|said| directory.with(|it| it.on_join_response(&said)));
+                if !matches!(met, Some(Err(_))) {
+                    return Ok(answer);
+                }
+                trouble = "it has another data directory than before".to_owned();
+            }
+            Err(error) => trouble = error,
+        }
+    }
+    Err(trouble)
+}
+
+async fn send_to(
+    (stream, url): (Stream, &Url),
+    peer: NodeId,
+    directory: &DirectoryIdentity,
+) -> Result<(startup::JoinReply, Option<Introduction>), String> {
+    let (mut sender, connection) =
+        http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
+    let connection = tokio::spawn(connection);
+    let response = sender.send_request(request(url, PATH, peer, directory)?).await;
+    let response = response.map_err(|error| describe(&error))?;
+    let (status, headers) = (response.status(), response.headers());
+    let answered =
+        match (directory_headers::read_refusal(headers), directory_headers::read(headers, peer)) {
+            (Some(why), _) => Ok((startup::JoinReply::Refused(why), None)),
+            (None, Ok(Some(said))) if status == StatusCode::OK => {
+                let founder = headers.contains_key(FOUNDER);
+                Ok((startup::JoinReply::Remembered { founder, joined: said.joined }, Some(said)))
+            }
+            (None, _) if status == StatusCode::NOT_FOUND => {
+                Ok((startup::JoinReply::CannotTell, None))
+            }
+            (None, _) => Err(refusal(response).await),
+        };
+    connection.abort();
+    answered
+}

@@ -1,0 +1,103 @@
+//! How a machine that is to join a running cluster finds out who the members are, and which of them it
+//! is itself.
+//!
+//! ```text
+//!   GET /quorate/members HTTP/1.1  -->  quorate-cluster: 7c21..    and the members, encoded as a
+//!                                                                  Configuration of log.proto
+//! ```
+//! Not here: whether it may take part (`join_request.rs`).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::HOST;
+use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use prost::Message;
+use quorate_common::http::response::unavailable;
+use quorate_common::net::tcp::{describe, open};
+use quorate_common::stream::Stream;
+use quorate_common::tls::client::Client;
+use quorate_common::url::Url;
+use quorate_core::api::wire::{Configuration, Voters};
+use quorate_core::startup::RunningCluster;
+use quorate_core::types::{ClusterId, NodeId};
+use quorate_core::version::{ClusterVersion, Release};
+use tokio::time::timeout;
+use tonic::body::Body;
+
+use super::dial::refusal;
+use super::handshake::number;
+use crate::member::Member;
+
+/// The path of the request.
+pub const PATH: &str = "/quorate/members";
+
+const CLUSTER: HeaderName = HeaderName::from_static("quorate-cluster");
+/// The version of the cluster.
+const VERSION: HeaderName = HeaderName::from_static("quorate-cluster-version");
+/// How long a member may take to answer. Looking its name up does not count: a resolver may wait as long
+/// for its first server.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The largest answer.
+const MOST_BYTES: usize = 1 << 20;
+
+/// Answers the request of whoever reaches this port.
+pub fn answer(member: &Member) -> Response<Body> {
+    let (table, version) = {
+        let store = member.store();
+        let Some(RunningCluster { members, .. }) =
+            RunningCluster::of(member.identity.cluster, &store)
+        else {
+            return unavailable("this member has not heard yet who the members are".to_owned());
+        };
+        let voters = Some(Voters::from(store.configuration()));
+        (Configuration { members, voters, ..Configuration::default() }, store.version().release)
+    };
+    let mut response =
+        Response::new(Body::new(http_body_util::Full::new(Bytes::from(table.encode_to_vec()))));
+    // Hex digits are always valid in a header.
+    if let Ok(cluster) = HeaderValue::try_from(member.identity.cluster.to_string()) {
+        response.headers_mut().insert(CLUSTER, cluster);
+    }
+    if let Ok(version) = HeaderValue::try_from(version.to_string()) {
+        response.headers_mut().insert(VERSION, version);
+    }
+    response
+}
+
+/// Asks the member at a URL.
+pub async fn send(
+    url: &Url,
+    tls: Option<&Client>,
+) -> Result<(RunningCluster, ClusterVersion), String> {
+    let stream = open(url, tls).await?;
+    let answered = timeout(TIMEOUT, send_to(stream, url)).await;
+    answered.map_err(|_| format!("no answer within {TIMEOUT:?}"))?
+}
+
+async fn send_to(stream: Stream, url: &Url) -> Result<(RunningCluster, ClusterVersion), String> {
+    let (mut sender, connection) =
+        http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
+    let connection = tokio::spawn(connection);
+    let (host, port) = url.address();
+    let question = Request::get(PATH).header(HOST, format!("{host}:{port}"));
+    let question = question.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
+    let response = sender.send_request(question).await.map_err(|error| describe(&error))?;
+    let id = number(response.headers(), &CLUSTER).map(ClusterId);
+    let Some(id) = id.filter(|_| response.status() == StatusCode::OK) else {
+        return Err(refusal(response).await);
+    };
+    let version = response.headers().get(VERSION).and_then(|value| value.to_str().ok());
+    let release = version.and_then(Release::parse).unwrap_or(Release::FIRST);
+    let version = ClusterVersion { release, target: None };
+    let body = Limited::new(response.into_body(), MOST_BYTES).collect().await;
+    connection.abort();
+    let bytes = body.map_err(|error| error.to_string())?.to_bytes();
+    let table = Configuration::decode(bytes).map_err(|error| error.to_string())?;
+    let voters = table.voters.unwrap_or_default().voters;
+    let voters = voters.into_iter().map(NodeId).collect();
+    Ok((RunningCluster::new(id, table.members, voters), version))
+}

@@ -1,0 +1,159 @@
+//! Reads from a connection between members: decodes envelopes and hands them to consensus.
+//!
+//! Bytes that are no valid message of this peer end the connection, and it is told why.
+//!
+//! Not here: how a stream is cut into envelopes (`link/frames.rs`), how many may wait (core's `Inbox`).
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use quorate_common::net::tcp::describe;
+use quorate_core::link::{self, ConnectionId};
+use quorate_core::raft::{CodecError, Envelope};
+use quorate_core::types::NodeId;
+use tokio::io::{AsyncRead, AsyncReadExt};
+
+use super::dial::REASON;
+use super::probe::age;
+use crate::link::Link;
+use crate::link::frames::{self, Frame, Frames, Probe, Refused};
+use crate::link::writer::Writer;
+use crate::member::Member;
+
+/// Reads what one peer sends on one connection.
+pub struct Reader<'a> {
+    member: &'a Member,
+    link: &'a Link,
+    /// Whether envelopes go both ways: so it is from protocol 3 on.
+    two_way: bool,
+    frames: Frames,
+}
+
+/// Why a connection ended, if the peer has not just closed it.
+#[derive(Debug)]
+enum Ended {
+    /// The peer has sent something that is not allowed by the protocol.
+    Invalid(String),
+    /// The peer has closed it and said why.
+    Farewell(String),
+    /// The connection broke.
+    Broken(io::Error),
+}
+
+impl<'a> Reader<'a> {
+    /// Reads from the peer of `link`. The bytes in `said` have come already.
+    pub fn new(member: &'a Member, link: &'a Link, two_way: bool, said: &[u8]) -> Self {
+        Self { member, link, two_way, frames: Frames::new(two_way, said) }
+    }
+
+    /// Receives envelopes until the connection ends; returns why it has ended. `heard` is set
+    /// whenever bytes come.
+    pub async fn listen(
+        &mut self,
+        mut stream: impl AsyncRead + Unpin,
+        writer: &Writer,
+        heard: &AtomicBool,
+        tell: impl Fn(link::Input),
+        id: ConnectionId,
+    ) -> String {
+        match self.receive(&mut stream, writer, heard, tell, id).await {
+            Ok(()) => "it was closed".to_owned(),
+            Err(Ended::Farewell(why)) => why,
+            Err(Ended::Broken(error)) => describe(&error),
+            Err(Ended::Invalid(what)) => {
+                self.link.metrics.received.dropped.add(1);
+                tracing::warn!(peer = %self.link.peer, "ended a member's stream: {what}");
+                // For the peer's log. If this is dropped, it still sees that the connection ends.
+                let _ = writer.send(frames::farewell(&what, self.two_way));
+                what
+            }
+        }
+    }
+
+    /// Reads why the peer closes a connection on which it sends nothing else.
+    pub async fn read_reason(&mut self, stream: impl AsyncRead + Unpin) -> String {
+        let mut reason = self.frames.rest().to_vec();
+        let result = stream.take(REASON as u64).read_to_end(&mut reason).await;
+        // If a reason came before the connection broke, it is the better answer.
+        match result {
+            Ok(_) if reason.is_empty() => "it was closed".to_owned(),
+            Err(error) if reason.is_empty() => describe(&error),
+            Ok(_) | Err(_) => String::from_utf8_lossy(&reason).into_owned(),
+        }
+    }
+
+    async fn receive(
+        &mut self,
+        stream: &mut (impl AsyncRead + Unpin),
+        writer: &Writer,
+        heard: &AtomicBool,
+        tell: impl Fn(link::Input),
+        id: ConnectionId,
+    ) -> Result<(), Ended> {
+        let (own, peer, mut is_first) = (self.member.identity.member, self.link.peer, true);
+        let (sent, counted) = (&self.link.metrics.sent, &self.link.metrics.received);
+        let mut envelopes = Vec::new();
+        // Some bytes may have come together with the greeting.
+        let mut received = self.frames.rest().len();
+        loop {
+            // The first bytes may decide which connection is used. Later ones are reported with the
+            // next tick (`connections.rs`).
+            if received > 0 && std::mem::take(&mut is_first) {
+                tell(link::Input::Heard(id));
+            } else if received > 0 && !heard.load(Ordering::Relaxed) {
+                heard.store(true, Ordering::Relaxed);
+            }
+            self.frames.each(|frame| {
+                match frame {
+                    Frame::Envelope(bytes) => {
+                        counted.bytes.add(bytes.len() as u64);
+                        envelopes.push(decode(bytes, peer, own)?);
+                    }
+                    Frame::Beat(beat) => tell(link::Input::Beat(id, beat)),
+                    Frame::Probe(Probe::Question(time)) => {
+                        // Without an answer, this measurement is left out.
+                        let _ = writer.send(frames::probe(Probe::Answer(time)));
+                    }
+                    Frame::Probe(Probe::Answer(time)) => sent.round_trips.count(age(time)),
+                    Frame::Farewell(why) => return Err(Ended::Farewell(why)),
+                }
+                Ok::<_, Ended>(())
+            })?;
+            counted.dropped.add(self.member.receive(peer, &mut envelopes) as u64);
+            received = self.frames.read(stream).await?;
+            if received == 0 {
+                break;
+            }
+        }
+        if !self.frames.rest().is_empty() {
+            return Err(Ended::Broken(io::ErrorKind::UnexpectedEof.into()));
+        }
+        Ok(())
+    }
+}
+
+impl From<io::Error> for Ended {
+    fn from(error: io::Error) -> Self {
+        Self::Broken(error)
+    }
+}
+
+impl From<Refused> for Ended {
+    fn from(what: Refused) -> Self {
+        Self::Invalid(what.to_string())
+    }
+}
+
+impl From<CodecError> for Ended {
+    fn from(error: CodecError) -> Self {
+        Self::Invalid(format!("not an envelope of this protocol: {error}"))
+    }
+}
+
+fn decode(bytes: &[u8], from: NodeId, to: NodeId) -> Result<Envelope, Ended> {
+    let envelope = Envelope::decode(bytes)?;
+    if envelope.from != from || envelope.to != to {
+        return Err(Ended::Invalid(format!("not on this stream: {envelope}")));
+    }
+    Ok(envelope)
+}

@@ -1,0 +1,55 @@
+//! Compacts history from time to time, if the flags ask for that.
+//!
+//! Not here: when, and up to which revision (core's `AutoCompaction`).
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use quorate_common::clock::{TICK, passed};
+use quorate_core::actors::{AutoCompaction, CompactionInput, CompactionStep, Retention};
+use quorate_core::api::etcdserverpb::CompactionRequest;
+use quorate_core::api::{Failure, Refusal};
+use quorate_core::raft::RoleKind;
+use quorate_core::router::{Call, Caller, Request};
+use quorate_core::types::Ticks;
+use tokio::time::sleep;
+
+use crate::member::Member;
+
+/// Does so for as long as the runtime runs.
+pub async fn compact_history(member: Arc<Member>, retention: Retention) {
+    let mut machine = AutoCompaction::new(retention, None);
+    let mut input = CompactionInput::Tick(Ticks(0));
+    let mut clock = Instant::now();
+    loop {
+        input = match machine.step(input) {
+            CompactionStep::Look => {
+                let leads = member.status.view().role == RoleKind::Leader;
+                CompactionInput::Seen { revision: member.store().revision(), leads }
+            }
+            CompactionStep::Compact(revision) => {
+                CompactionInput::Answered(compact(&member, revision).await)
+            }
+            CompactionStep::Wait(time) => {
+                sleep(TICK * u32::try_from(time.0).unwrap_or(u32::MAX)).await;
+                CompactionInput::Tick(passed(&mut clock))
+            }
+        };
+    }
+}
+
+/// Returns whether history is compacted up to there.
+async fn compact(member: &Member, revision: i64) -> bool {
+    let request = Request::Compact(CompactionRequest { revision, physical: false });
+    match member.call(Call { caller: Caller::System, request }).await {
+        Ok(_) => {
+            tracing::info!(revision, "compacted history");
+            true
+        }
+        Err(Failure::Refused(Refusal::Compacted)) => true,
+        Err(why) => {
+            tracing::warn!(revision, "cannot compact history yet: {why}");
+            false
+        }
+    }
+}

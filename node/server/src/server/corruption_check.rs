@@ -1,0 +1,144 @@
+//! Compares the keys of the members, if the flags ask for that.
+//!
+//! Not here: when, and who is wrong (core's `Comparison`), how others are asked
+//! (`peer/hash_request.rs`).
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_common::clock::passed;
+use quorate_common::logging::die;
+use quorate_core::actors::{
+    Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
+};
+use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
+use quorate_core::api::etcdserverpb::{AlarmRequest, AlarmType};
+use quorate_core::raft::RoleKind;
+use quorate_core::router::{Call, Caller, Request};
+use quorate_core::store::KvHash;
+use quorate_core::types::NodeId;
+use tokio::task::JoinSet;
+use tokio::time::{Interval, interval};
+
+use crate::link::Peers;
+use crate::member::Member;
+use crate::peer::hash_request;
+
+/// How often the core is told the time.
+const STEP: Duration = Duration::from_millis(200);
+
+/// Does so for as long as the runtime runs.
+pub async fn compare_members(member: Arc<Member>, peers: Arc<Peers>, when: Comparisons) {
+    let comparison = Comparison::new(everybody(&member, &peers), when);
+    let mut comparison = Running::new(member, peers, comparison);
+    loop {
+        for wrong in comparison.next().await {
+            raise(&comparison.member, wrong).await;
+        }
+    }
+}
+
+/// Compares this member with the others once, before it takes part. If its keys are wrong, the process
+/// ends.
+pub async fn compare_at_start(member: &Arc<Member>, peers: &Arc<Peers>) {
+    let revision = member.store().revision();
+    let comparison = Comparison::once(everybody(member, peers), revision);
+    let mut comparison = Running::new(Arc::clone(member), Arc::clone(peers), comparison);
+    let own = member.identity.member;
+    if comparison.next().await.contains(&own) {
+        die(format_args!(
+            "the keys of this member, {own}, differ from those of the others up to revision {revision}: \
+             it must not start with them; docs/operations.md tells what to do"
+        ));
+    }
+}
+
+fn everybody(member: &Member, peers: &Peers) -> Vec<NodeId> {
+    peers.links().keys().copied().chain([member.identity.member]).collect()
+}
+
+/// The machine, with what it needs to ask members.
+struct Running {
+    member: Arc<Member>,
+    peers: Arc<Peers>,
+    machine: Comparison,
+    clock: Interval,
+    /// Up to when time was handed in.
+    last: Instant,
+    /// The questions of the present comparison. They end with it, since a hash is much work.
+    asking: JoinSet<(HashQuestion, Option<KvHash>)>,
+}
+
+impl Running {
+    fn new(member: Arc<Member>, peers: Arc<Peers>, machine: Comparison) -> Self {
+        let (clock, last) = (interval(STEP), Instant::now());
+        Self { member, peers, machine, clock, last, asking: JoinSet::new() }
+    }
+
+    /// Waits for the end of a comparison. Returns the members whose keys are wrong.
+    async fn next(&mut self) -> Vec<NodeId> {
+        let (mut out, mut wrong) = (Vec::new(), Vec::new());
+        loop {
+            let input = tokio::select! {
+                _ = self.clock.tick() => {
+                    if self.machine.among(everybody(&self.member, &self.peers)) {
+                        self.asking = JoinSet::new();
+                    }
+                    ComparisonInput::Tick(passed(&mut self.last), sight(&self.member))
+                }
+                Some(Ok((question, hash))) = self.asking.join_next() => {
+                    ComparisonInput::Told(question, hash)
+                }
+            };
+            self.machine.step(input, &mut out);
+            for output in out.drain(..) {
+                match output {
+                    ComparisonOutput::Ask(question) => self.ask(question),
+                    ComparisonOutput::Differs(member) => {
+                        tracing::error!(%member, "its keys differ from those of other members");
+                        wrong.push(member);
+                    }
+                    ComparisonOutput::Compared(members) => {
+                        tracing::info!(members, wrong = wrong.len(), "compared the members' keys");
+                        self.asking = JoinSet::new();
+                        return wrong;
+                    }
+                }
+            }
+        }
+    }
+
+    fn ask(&mut self, question: HashQuestion) {
+        let HashQuestion { member: who, revision, .. } = question;
+        let (member, peers) = (Arc::clone(&self.member), Arc::clone(&self.peers));
+        self.asking.spawn(async move {
+            let hash = if who == member.identity.member {
+                hash_request::own(&member, revision).await
+            } else {
+                hash_request::send(&member, &peers, who, revision).await
+            };
+            let hash = hash.inspect_err(|why| {
+                tracing::info!(peer = %who, revision, "no hash to compare: {why}");
+            });
+            (question, hash.ok())
+        });
+    }
+}
+
+fn sight(member: &Member) -> Sight {
+    let leads = member.status.view().role == RoleKind::Leader;
+    let store = member.store();
+    Sight { leads, revision: store.revision(), compacted: store.compact_revision() }
+}
+
+async fn raise(member: &Member, wrong: NodeId) {
+    let request = AlarmRequest {
+        action: AlarmAction::Activate.into(),
+        member_id: wrong.0,
+        alarm: AlarmType::Corrupt.into(),
+    };
+    let call = Call { caller: Caller::System, request: Request::Alarm(request) };
+    if let Err(why) = member.call(call).await {
+        tracing::warn!(member = %wrong, "cannot raise an alarm about it: {why}");
+    }
+}

@@ -1,0 +1,59 @@
+//! What the log says first: how this member is set up, and who it is.
+//!
+//! Fields have the names of etcd's flags, or of the fields in its log.
+//!
+//! Not here: that the member is ready (`publish.rs`).
+
+use std::time::Duration;
+
+use quorate_common::clock::TICK;
+use quorate_common::url::Url;
+use quorate_common::version;
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::types::Ticks;
+use quorate_core::version::ClusterVersion;
+use quorate_core::wal::Identity;
+use tracing::field::display;
+
+use crate::config::{Config, texts};
+
+/// Says what the flags come to.
+pub fn configuration(config: &Config) {
+    let wal_dir = config.wal_dir.as_deref().map(|path| display(path.display()));
+    tracing::info!(
+        version = version::OWN,
+        "etcd-version" = version::ETCD,
+        name = config.name,
+        "data-dir" = %config.data_dir.display(),
+        "wal-dir" = wal_dir,
+        "heartbeat-interval" = ?time(config.heartbeat),
+        "election-timeout" = ?time(config.election),
+        "starting a member"
+    );
+    let urls = |urls: &[Url]| (!urls.is_empty()).then(|| texts(urls).join(","));
+    tracing::info!(
+        "listen-client-urls" = urls(&config.listen_client),
+        "advertise-client-urls" = urls(&config.advertise_client),
+        "listen-peer-urls" = urls(&config.listen_peer),
+        "listen-metrics-urls" = urls(&config.listen_metrics),
+        "its URLs"
+    );
+}
+
+/// Says who the member is, after its data was read.
+pub fn identity(identity: Identity, members: &[Member], version: ClusterVersion) {
+    let own = members.iter().find(|member| member.id == identity.member.0);
+    tracing::info!(
+        "local-member-id" = %identity.member,
+        "cluster-id" = %identity.cluster,
+        "cluster-version" = version.release.whole(),
+        members = members.len(),
+        // Those of the flags count only when a cluster is founded.
+        "advertise-peer-urls" = own.map(|own| own.peer_ur_ls.join(",")),
+        "read the data directory"
+    );
+}
+
+fn time(ticks: Ticks) -> Duration {
+    TICK * u32::try_from(ticks.0).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,133 @@
+//! A machine that looks for its running cluster: who the members are, and which of them it is.
+//!
+//! ```text
+//!   --initial-cluster --> URLs of others --GET /quorate/members--> who has my peer URLs?
+//!       nobody does yet        core's `Search` says whom to ask next, and when to give up;
+//!                              meanwhile the ports say what it waits for (waiting.rs)
+//! ```
+//! The ids come from the cluster, not from the flags: that of an added member has the time of its
+//! addition in it.
+//!
+//! Not here: whether it may take part with its data directory (`join.rs`).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_common::clock::TICK;
+use quorate_common::tls::client::Client;
+use quorate_common::url::{Url, same_places};
+use quorate_common::version;
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::startup::{RunningCluster, Search, SearchStep};
+use quorate_core::types::{ClusterId, NodeId};
+use quorate_core::wal::Identity;
+use tokio::sync::watch::Sender;
+use tokio::time::sleep;
+
+use crate::config::{Config, texts};
+use crate::diagnostics::waiting::Waiting;
+use crate::link::Peers;
+use crate::peer::members_request;
+
+/// Between two questions about who counts.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// This member's IDs, and the cluster that lists it.
+pub type Joining = (Identity, RunningCluster);
+
+/// Asks the other members until one of them lists this one.
+pub async fn find(
+    config: &Config,
+    tls: Option<&Client>,
+    own: Option<Identity>,
+    waiting: &Waiting,
+) -> Result<Joining, String> {
+    let others = others(config);
+    if others.is_empty() && own.is_some() {
+        return Err(
+            "if this member has others, name them with --initial-cluster, and it gets the key space from \
+             them; if it has none, restore a backup"
+                .to_owned(),
+        );
+    }
+    if others.is_empty() {
+        return Err(
+            "--initial-cluster-state is existing, but --initial-cluster names no other member to ask; \
+             quorate ctl member add prints what it should be"
+                .to_owned(),
+        );
+    }
+    let (mut search, mut trouble) = (Search::new(others.len()), Vec::new());
+    loop {
+        match search.step() {
+            SearchStep::Ask(place) => {
+                let url = others[place];
+                match members_request::send(url, tls).await {
+                    Ok((cluster, cluster_version)) => {
+                        cluster_version.admit(version::RELEASE).map_err(|why| why.to_string())?;
+                        if let Some(own) = cluster.identify(own, |it| is_advertised(config, it)) {
+                            return Ok((own, cluster));
+                        }
+                        search.not_listed();
+                    }
+                    Err(why) => trouble.push(format!("{url}: {why}")),
+                }
+            }
+            SearchStep::Pause(pause) => {
+                let trouble = std::mem::take(&mut trouble).join("; ");
+                if waiting.note(&trouble) && !trouble.is_empty() {
+                    tracing::warn!("looking for the other members: {trouble}");
+                }
+                sleep(TICK * u32::try_from(pause.0).unwrap_or(u32::MAX)).await;
+            }
+            SearchStep::GiveUp => return Err(no_member(config, own)),
+        }
+    }
+}
+
+fn no_member(config: &Config, own: Option<Identity>) -> String {
+    if let Some(Identity { member, cluster }) = own {
+        return format!(
+            "member {member} is no member of cluster {cluster} any more, or the other members are of \
+             another cluster"
+        );
+    }
+    let urls = texts(&config.advertise_peer).join(",");
+    format!(
+        "the cluster has no member with the peer URLs {urls}: add it with quorate ctl member add {} \
+         --peer-urls={urls}, and then start it",
+        config.name
+    )
+}
+
+/// Tells who counts in the cluster, again and again, until nobody wants to know any more.
+pub async fn follow_voters(peers: Arc<Peers>, own: ClusterId, told: Sender<BTreeSet<NodeId>>) {
+    while !told.is_closed() {
+        sleep(PAUSE).await;
+        let urls: Vec<String> = peers.links().values().flat_map(|link| link.urls()).collect();
+        for url in urls.iter().filter_map(|url| url.parse().ok()) {
+            // The address of a member that is down may belong to another cluster by now.
+            if let Ok((cluster, _)) = members_request::send(&url, peers.tls()).await
+                && cluster.id == own
+            {
+                told.send_if_modified(|voters| {
+                    std::mem::replace(voters, cluster.voters.clone()) != cluster.voters
+                });
+                break;
+            }
+        }
+    }
+}
+
+/// The URLs of the other members in `--initial-cluster`.
+pub fn others(config: &Config) -> Vec<&Url> {
+    let others = config.founders.iter().filter(|(name, _)| **name != config.listed_as);
+    others.flat_map(|(_, urls)| urls).collect()
+}
+
+/// Whether a member has the peer URLs that the flags advertise.
+pub fn is_advertised(config: &Config, member: &Member) -> bool {
+    let urls: Vec<Url> = member.peer_ur_ls.iter().filter_map(|url| url.parse().ok()).collect();
+    same_places(&urls, &config.advertise_peer)
+}

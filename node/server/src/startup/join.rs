@@ -1,0 +1,163 @@
+//! Drives the core's `Admission`, and then keeps the peer connections in step with the member list.
+//!
+//! Until a member is admitted, its clients wait as they do for any member that is not ready.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_common::clock::TICK;
+use quorate_core::startup::{self, Input, Newcomer};
+use quorate_core::types::{NodeId, Ticks};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+
+use crate::datadir::identity::DirectoryIdentity;
+use crate::link::Peers;
+use crate::member::Member;
+use crate::peer::acceptor::{Acceptor, OnceJoined};
+use crate::peer::handshake::OTHER_CLUSTER;
+use crate::peer::join_request;
+
+/// How often the core is told the time.
+const STEP: Ticks = Ticks(5);
+/// If joining takes longer, the log says which members it waits for.
+const SILENCE: Duration = Duration::from_secs(2);
+/// How long a rejected member waits for its handshake response to leave before it exits.
+const LAST_RESPONSE: Duration = Duration::from_millis(50);
+
+/// Joins, unless the member has joined in an earlier start; then keeps connections to the other members,
+/// for as long as the runtime runs.
+///
+/// `voters` are those of the running cluster that it was added to, if it was; they may change meanwhile.
+pub async fn join(
+    member: Arc<Member>,
+    peers: Arc<Peers>,
+    acceptor: OnceJoined,
+    voters: Option<watch::Receiver<BTreeSet<NodeId>>>,
+) {
+    let connect =
+        || acceptor.get_or_init(|| Acceptor::new(Arc::clone(&member), Arc::clone(&peers)));
+    if member.directory.introduce().joined {
+        connect(); // A sole voter dials its learners while it listens.
+    }
+    wait_for_admission(&member.directory, &peers, voters).await;
+    let accepting = connect();
+    loop {
+        member.members_changed.notified().await;
+        member.store_is_free().await;
+        accepting.follow_members();
+    }
+}
+
+/// Stops serving and exits as soon as this member is rejected.
+pub async fn exit_when_rejected(member: Arc<Member>) {
+    let rejection = member.directory.rejected().await;
+    member.waiters.stop();
+    sleep(LAST_RESPONSE).await;
+    member.directory.exit(rejection);
+}
+
+async fn wait_for_admission(
+    directory: &Arc<DirectoryIdentity>,
+    peers: &Arc<Peers>,
+    mut voters: Option<watch::Receiver<BTreeSet<NodeId>>>,
+) {
+    let (answers, mut answered) = mpsc::unbounded_channel();
+    let mut clock = interval(TICK * u32::try_from(STEP.0).unwrap_or(1));
+    // Time in which this thread did not run is not time in which it listened.
+    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut elapsed = Ticks(0); // The first tick is immediate.
+    let mut log = JoinLog::new();
+    while !directory.is_admitted() {
+        let input = tokio::select! {
+            _ = clock.tick() => match &mut voters {
+                Some(voters) if voters.has_changed().unwrap_or(false) => {
+                    Input::Voters(voters.borrow_and_update().clone())
+                }
+                Some(_) | None => Input::Tick(std::mem::replace(&mut elapsed, STEP)),
+            },
+            Some((peer, answer)) = answered.recv() => log.note(peer, answer),
+        };
+        let asked = directory.with(|admission| {
+            let asked = admission.step(input);
+            admission.newcomer().inspect(|newcomer| log.warn_if_slow(newcomer));
+            asked
+        });
+        for peer in asked {
+            let (directory, peers, answers) =
+                (Arc::clone(directory), Arc::clone(peers), answers.clone());
+            tokio::spawn(async move {
+                let urls = peers.urls(peer).unwrap_or_default();
+                let answer = join_request::send((&urls, peers.tls()), peer, &directory).await;
+                // An error: the decision was made without this response.
+                let _ = answers.send((peer, answer));
+            });
+        }
+    }
+}
+
+/// Logs which members were not reached, and, if joining takes long, which ones it waits for.
+struct JoinLog {
+    since: Instant,
+    /// The last warning, which is not repeated.
+    warned: String,
+    /// The last error of each member, which is not repeated either.
+    errors: BTreeMap<NodeId, String>,
+}
+
+impl JoinLog {
+    fn new() -> Self {
+        Self { since: Instant::now(), warned: String::new(), errors: BTreeMap::new() }
+    }
+
+    fn note(&mut self, peer: NodeId, answer: Result<startup::JoinReply, String>) -> Input {
+        match answer {
+            Ok(answer) => Input::Answered(peer, answer),
+            Err(error) => {
+                if self.errors.get(&peer) != Some(&error) {
+                    tracing::info!(%peer, "not asked yet: {error}");
+                    self.errors.insert(peer, error);
+                }
+                Input::Unreached(peer)
+            }
+        }
+    }
+
+    fn warn_if_slow(&mut self, newcomer: &Newcomer) {
+        if self.since.elapsed() < SILENCE || newcomer.verdict().is_some() {
+            return;
+        }
+        let others = newcomer.answers().map(|(peer, answer)| match answer {
+            None => match self.errors.get(&peer) {
+                Some(why) => format!("{peer} was not asked ({why})"),
+                None => format!("{peer} was not reached"),
+            },
+            Some(startup::JoinReply::Remembered { joined: true, .. }) => {
+                format!("{peer} has joined")
+            }
+            Some(startup::JoinReply::Remembered { joined: false, .. }) => {
+                format!("{peer} is new as well")
+            }
+            Some(startup::JoinReply::Refused(_)) => {
+                format!("{peer} knows it with another data directory")
+            }
+            Some(startup::JoinReply::CannotTell) => {
+                format!("{peer} runs a release that cannot tell")
+            }
+        });
+        let others = others.collect::<Vec<_>>().join(", ");
+        let added = if others.contains(OTHER_CLUSTER) {
+            "; if it was added to a running cluster, empty its --data-dir and start it with \
+             --initial-cluster-state existing"
+        } else {
+            ""
+        };
+        if others != self.warned {
+            tracing::warn!(
+                "this member is new and waits for a quorum before it joins: {others}{added}"
+            );
+            self.warned = others;
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Drives the core's startup planner with the flags, the data directory and the peers (BO).
+
+use std::sync::Arc;
+
+use quorate_common::version;
+use quorate_core::startup::{ErrorKind, Incarnation, Options, Planner, StartError, Step};
+use quorate_core::store::Store;
+use quorate_core::wal::{self, Layout};
+
+use super::existing::{is_advertised, others};
+use super::files::Files;
+use super::ignored_flags::name_ignored_flags;
+use super::peers::Others;
+use crate::backend::Recovery;
+use crate::config::Config;
+use crate::datadir::DataDir;
+use crate::datadir::identity::DirectoryIdentity;
+use crate::datadir::rejection::{Advice, replacement};
+use crate::diagnostics::waiting::NEEDS_STORE;
+use crate::disk::Disk;
+use crate::member::threads::{DurableState, fresh};
+
+/// The size of a WAL segment, which is preallocated: enough for some ten thousand small puts, and
+/// not too much for a member that holds next to nothing.
+const SEGMENT_BYTES: u64 = 8 << 20;
+pub const LAYOUT: Layout = Layout { segment_size: SEGMENT_BYTES, planted: None };
+
+const JOINS: &str = "it looks for the cluster that it is to join";
+
+/// Reads the data directory, after bootstrapping or joining a cluster if it is empty. A startup that
+/// fails leaves no new directory behind.
+pub fn load_or_found(
+    config: &Config,
+    data: &DataDir,
+    cluster: &dyn Others,
+) -> Result<DurableState, String> {
+    load(config, data, cluster).inspect_err(|_| data.founding().undo())
+}
+
+/// Rejects a cluster whose version is later than that of this member.
+pub fn check_release(store: &Store) -> Result<(), String> {
+    store.version().admit(version::RELEASE).map_err(|why| why.to_string())
+}
+
+fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<DurableState, String> {
+    let mut planner = Planner::new(options(config), Incarnation(fresh()), fresh());
+    let mut files = Files::new(data, Recovery::load_recent);
+    let started = loop {
+        let step = planner.step(&mut files, |member| is_advertised(config, member));
+        match step.map_err(|error| explain(config, &files.wal, &error))? {
+            Step::Execute(operations) => {
+                operations.into_iter().try_for_each(|it| files.execute(it))?;
+            }
+            Step::Bootstrap => {
+                let discovered = cluster.discover()?;
+                let initial = discovered.as_ref().unwrap_or(config).founders();
+                initial.check()?;
+                let members = initial.members();
+                planner.bootstrap(initial.identity(&members), members);
+            }
+            Step::FindCluster { own, corruption } => {
+                let (identity, found) = match corruption {
+                    None => cluster.find(own, JOINS)?,
+                    Some(cause) => {
+                        tracing::warn!("{cause}; asking the peers in --initial-cluster for theirs");
+                        let found = cluster.find(own, NEEDS_STORE);
+                        found.map_err(|why| format!("{cause}; nothing was changed; {why}"))?
+                    }
+                };
+                planner.cluster_found(identity, found);
+            }
+            Step::Start(started) => break *started,
+        }
+    };
+    let own = started.wal.identity.member;
+    if started.voters.is_none() {
+        name_ignored_flags(config, data.root(), own, &started.members);
+    }
+    let Files { member, mut wal, snapshots, storage, .. } = files;
+    wal.close_all(); // The WAL thread keeps the last files open, and a marker is not a segment.
+    let directory =
+        Arc::new(DirectoryIdentity::new(&started, data, member, Advice::new(config, own)));
+    let storage = storage.expect("the planner opens the backend");
+    Ok(DurableState { started, storage, disk: wal, snap: snapshots, directory })
+}
+
+fn options(config: &Config) -> Options {
+    let mut options = Options::new(LAYOUT, version::RELEASE);
+    options.joins_existing = !config.may_found;
+    options.names_peers = !others(config).is_empty();
+    options.force_new_cluster = config.force_new_cluster;
+    options.quota = config.space.quota;
+    options
+}
+
+/// Adds the commands that replace the member, where they help.
+fn explain(config: &Config, wal: &Disk, error: &StartError) -> String {
+    if let ErrorKind::Rejected(member, rejection) = error.kind {
+        Advice::new(config, member).exit(rejection, None);
+    }
+    let has_peers = !others(config).is_empty() || config.discovery.is_some();
+    if error.kind != ErrorKind::StateLost || !has_peers {
+        return error.to_string();
+    }
+    let commands = replacement(config, wal::owner(wal).map(|identity| identity.member));
+    format!("{error}; if that cannot be put right, replace the member: {commands}")
+}

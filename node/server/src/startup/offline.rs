@@ -1,0 +1,65 @@
+//! Reads or defragments the data directory of a stopped member, for `quorate utl`.
+
+use quorate_core::startup::{
+    Area, BackendError, Directory, Keyspace, Markers, StartError, replayed,
+};
+use quorate_core::store::Store;
+use quorate_core::types::{Index, LogId};
+use quorate_core::wal::{self, Found};
+
+use super::files::{Files, write_error};
+use super::load::LAYOUT;
+use crate::backend::space::{check_room_for_merge, measure};
+use crate::backend::{Recovery, StorageError};
+use crate::datadir::DataDir;
+
+/// Reads the keyspace with the effects of all entries in the WAL, committed or not. If a repair has
+/// lost acknowledged entries, also returns the last of them.
+pub fn read_stopped(data: &DataDir) -> Result<(Store, Option<LogId>), String> {
+    let mut files = Files::new(data, Recovery::load);
+    let path = files.path(Area::Wal);
+    let wal = match wal::recover(&files.wal, LAYOUT) {
+        Ok(Found::Log(wal)) => wal,
+        Ok(Found::Nothing) => return Err(format!("there is no log in {path}")),
+        Err(damage) => return Err(StartError::of_wal(damage, &path).to_string()),
+    };
+    let keyspace = Markers::read(&files)
+        .and_then(|markers| markers.check_owner(&files, wal.identity.cluster))
+        .and_then(|()| Keyspace::read(&mut files, &wal))
+        .map_err(|error| error.to_string())?;
+    Ok((replayed(keyspace.store, &wal), wal.promised))
+}
+
+/// Reads the key space of a stopped member alone, whatever has become of its log.
+pub fn read_without_log(data: &DataDir) -> Result<Store, String> {
+    let found = Recovery::read(&data.store()).map_err(|error| read_error(data, error))?;
+    let store = found.load().map_err(|error| read_error(data, error))?;
+    if store.applied().index == Index(0) {
+        return Err(format!("the key space in {} holds nothing yet", data.store().display()));
+    }
+    Ok(store)
+}
+
+/// Gives the room of what was deleted back to the file system, while the member does not run. Only the log could tell
+/// whether a flaw does harm, so a key space that has one is left as it is.
+pub fn defragment_stopped(data: &DataDir) -> Result<(), String> {
+    let found = Recovery::read(&data.store()).map_err(|error| read_error(data, error))?;
+    if let Some(flaw) = found.flaw() {
+        return Err(format!("{flaw}; nothing was changed; start the member first"));
+    }
+    if found.position().map_err(|error| read_error(data, error))?.is_none() {
+        return Ok(());
+    }
+    let (free, tables) = (|| measure(&data.store()).free, found.table_bytes());
+    // The records are only counted where that matters.
+    let store = (free() < tables).then(|| found.load_recent()).transpose();
+    let in_use = store.map_err(|error| read_error(data, error))?.map(|store| store.size_in_use());
+    let storage = found.open().map_err(|error| write_error(data, &error))?;
+    // To open it has removed what earlier merges had left.
+    check_room_for_merge(in_use.unwrap_or(0).min(tables), free())?;
+    storage.defragment().map_err(|error| write_error(data, &error))
+}
+
+fn read_error(data: &DataDir, error: StorageError) -> String {
+    BackendError::from(error).in_backend(&data.store().display().to_string()).to_string()
+}

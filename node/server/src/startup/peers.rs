@@ -1,0 +1,72 @@
+//! What a start may ask the other members, before there is a member that is connected to them.
+//!
+//! Not here: the questions themselves (`existing.rs`, `discovery/`).
+
+use std::sync::Arc;
+
+use quorate_common::tls::client::{Client, SharedClient};
+use quorate_common::url::Url;
+use quorate_core::wal::Identity;
+
+use super::existing::{self, Joining};
+use super::waiting::Doors;
+use crate::config::Config;
+use crate::config::discovery::Discovery;
+use crate::diagnostics::waiting::Waiting;
+use crate::discovery;
+
+/// The other members, as a start sees them.
+pub trait Others {
+    /// Finds those with whom this member founds a cluster, if the flags only say where they are found.
+    /// Returns the flags as if they had named them.
+    fn discover(&self) -> Result<Option<Config>, String> {
+        Ok(None)
+    }
+
+    /// Finds the running cluster of this member: the one that it was added to, or, if it knows who it is,
+    /// the one that it has always belonged to. Meanwhile its ports say `what` it waits for.
+    fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, String>;
+}
+
+/// Those that `--initial-cluster` names, or that are found as the flags say.
+pub struct NamedOthers<'a> {
+    /// Has their URLs, and tells clients meanwhile what this member waits for.
+    pub doors: Doors<'a>,
+}
+
+impl NamedOthers<'_> {
+    fn tls(&self, config: &Config) -> Result<Option<SharedClient>, String> {
+        let Doors { security, data, .. } = &self.doors;
+        if !config.founders.values().flatten().any(Url::is_secure) {
+            return Ok(None);
+        }
+        if let Some(client) = &security.to_members {
+            return Ok(Some(Arc::clone(client)));
+        }
+        let options = config.peer_tls.complete(data.root(), "peer")?;
+        Ok(Some(Arc::new(Client::new(options, b"")?)))
+    }
+}
+
+impl Others for NamedOthers<'_> {
+    fn discover(&self) -> Result<Option<Config>, String> {
+        let Doors { runtimes, config, .. } = &self.doors;
+        let Some(discovery) = &config.discovery else { return Ok(None) };
+        let waiting = Waiting::new("it looks for the founding members", None);
+        let _telling = self.doors.tell(&waiting)?;
+        let found = runtimes.members.block_on(discovery::find(config, discovery, &waiting));
+        found.map(Some)
+    }
+
+    fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, String> {
+        // A registry is for those who found a cluster. It may be gone by now.
+        let is_in_dns = matches!(self.doors.config.discovery, Some(Discovery::Domain(_)));
+        let found = if own.is_none() || is_in_dns { self.discover()? } else { None };
+        let Doors { runtimes, config, .. } = &self.doors;
+        let config = found.as_ref().unwrap_or(config);
+        let tls = self.tls(config)?;
+        let waiting = Waiting::new(what, own);
+        let _telling = self.doors.tell(&waiting)?;
+        runtimes.members.block_on(existing::find(config, tls.as_deref(), own, &waiting))
+    }
+}

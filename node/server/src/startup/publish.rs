@@ -1,0 +1,101 @@
+//! The first and the last thing that a running member does for others: it publishes its name and
+//! URLs, and before it stops it hands leadership over.
+//!
+//! Not here: when it asks, how often, and for how long it waits (core's `Publish` and `Resign`).
+
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+
+use quorate_common::clock::TICK;
+use quorate_common::systemd;
+use quorate_core::actors::{
+    Publish, PublishInput, PublishStep, Resign, ResignInput, ResignStep, Resigned,
+};
+use quorate_core::api::{Failure, Unavailable};
+use quorate_core::raft::RoleKind;
+use quorate_core::router::{Call, Caller, Request};
+use quorate_core::types::Ticks;
+use tokio::time::sleep;
+
+use crate::member::Member;
+
+/// Publishes this member's name and client URLs through the log, and again whenever the store does
+/// not list them. When they are applied for the first time and the member has caught up, it is
+/// ready.
+pub async fn publish(member: Arc<Member>, name: String, urls: Vec<String>) {
+    let mut machine = Publish::new(None);
+    let mut leader = member.status.leader();
+    let mut input = PublishInput::Led(leader.borrow_and_update().is_some());
+    let (id, mut ready) = (member.identity.member, false);
+    loop {
+        input = match machine.step(input) {
+            PublishStep::Look => PublishInput::Listed(member.store().lists(id, &name, &urls)),
+            PublishStep::Ask => {
+                let request = Request::Publish(name.clone(), urls.clone());
+                let answer = member.call(Call { caller: Caller::System, request }).await;
+                if let Err(failure) = &answer {
+                    tracing::warn!("cannot publish this member's name yet: {failure}");
+                } else if !ready && member.waiters.ready().await.is_ok() {
+                    ready = true;
+                    tracing::info!(name, urls = urls.join(","), "ready to serve client requests");
+                    systemd::notify(systemd::READY);
+                }
+                PublishInput::Answered(answer.is_ok())
+            }
+            PublishStep::Wait(time) => tokio::select! {
+                changed = leader.changed() => {
+                    if changed.is_err() {
+                        return; // The member has stopped.
+                    }
+                    PublishInput::Led(leader.borrow_and_update().is_some())
+                }
+                passed = wait(time) => PublishInput::Tick(passed),
+            },
+        };
+    }
+}
+
+/// Lets another member lead, if this one does.
+pub async fn resign(member: &Member) {
+    let leads = || member.status.view().role == RoleKind::Leader;
+    let mut machine = Resign::new(None);
+    let request = Call { caller: Caller::System, request: Request::Resign };
+    let mut answer = pin!(member.call(request));
+    let mut input = ResignInput::Told { leads: leads() };
+    let resigned = loop {
+        input = match machine.step(input) {
+            ResignStep::Stop(resigned) => break resigned,
+            // The request leaves when its answer is waited for.
+            ResignStep::Ask => ResignInput::Tick(Ticks(0)),
+            ResignStep::Wait(time) => tokio::select! {
+                biased;
+                answer = &mut answer => ResignInput::Answered(answer.map(drop).map_err(reason)),
+                passed = wait(Some(time)) => ResignInput::Tick(passed),
+            },
+        };
+    };
+    match resigned {
+        Resigned::Followed => {}
+        Resigned::HandedOver if leads() => {} // There is no other member.
+        Resigned::HandedOver => tracing::info!("handed leadership over"),
+        Resigned::Refused(why) => tracing::warn!("stopping as leader: {why}"),
+        Resigned::Late => {
+            tracing::warn!("stopping as leader: no other member took over in time");
+        }
+    }
+}
+
+/// Waits for this time and returns it; for ever, if there is none.
+async fn wait(time: Option<Ticks>) -> Ticks {
+    let Some(time) = time else { return pending().await };
+    sleep(TICK * u32::try_from(time.0).unwrap_or(u32::MAX)).await;
+    time
+}
+
+fn reason(failure: Failure) -> Unavailable {
+    match failure {
+        Failure::Unavailable(why) => why,
+        Failure::Refused(refusal) => unreachable!("the store was not asked: {refusal:?}"),
+    }
+}

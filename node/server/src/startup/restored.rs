@@ -1,0 +1,110 @@
+//! Makes the data directory of a member that goes on from a backup.
+//!
+//! ```text
+//!   <data-dir>/member.new/  wal/    begins behind the entry at which the store stands
+//!                           store/  all keys
+//!   whole and synced  -->   <data-dir>/member/
+//! ```
+//! So a directory that a crash has left half made never looks like a member. A start refuses it, and the
+//! next attempt removes it.
+//!
+//! The member has promised nothing, and asks the others before it votes, as one that founds a
+//! cluster. The cluster's id tells from which backup it comes.
+
+use std::path::{self, Path, PathBuf};
+use std::{fs, io};
+
+use quorate_common::fs::{make_directory, remove_all_if_there, sync_directory};
+use quorate_core::startup::Markers;
+use quorate_core::store::{RESTORED, Store};
+use quorate_core::wal::{Identity, Wal};
+
+use super::load::LAYOUT;
+use crate::backend::Storage;
+use crate::config::ids::restored_cluster_id;
+use crate::config::initial_cluster::Founders;
+use crate::datadir::LOST_AND_FOUND;
+use crate::disk::Disk;
+use crate::member::threads::fresh;
+
+/// What `member` is called until it is whole.
+pub const DRAFT: &str = "member.new";
+
+/// Where a restored member's data goes.
+#[derive(Clone, Debug)]
+pub struct Target {
+    /// The data directory.
+    pub data: PathBuf,
+    /// The directory of the log, if it is elsewhere.
+    pub wal: Option<PathBuf>,
+}
+
+impl Target {
+    /// Refuses directories that hold something.
+    pub fn check(&self) -> Result<(), String> {
+        let data = self.data.display();
+        let is_no_data =
+            |file: fs::DirEntry| file.file_name() == DRAFT || file.file_name() == LOST_AND_FOUND;
+        let is_free = match fs::read_dir(&self.data) {
+            Ok(mut files) => files.all(|file| file.is_ok_and(is_no_data)),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        if !is_free {
+            return Err(format!(
+                "data-dir \"{data}\" not empty or could not be read: a backup is restored into a new \
+                 directory"
+            ));
+        }
+        match self.wal.as_ref().filter(|wal| wal.exists()) {
+            Some(wal) => Err(format!("wal-dir \"{}\" exists", wal.display())),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes the directory of the member that `founders` describes. `store` is one that
+    /// [`Store::restore`] has made.
+    pub fn make(&self, founders: &Founders<'_>, store: &Store) -> Result<Identity, String> {
+        let founded = founders.identity(store.members());
+        let cluster = restored_cluster_id(founded.cluster, store.state_hash());
+        let identity = Identity { cluster, ..founded };
+        let made = self.write(identity, store);
+        made.inspect_err(|_| {
+            // The first error counts.
+            let _ = remove_all_if_there(&self.data.join(DRAFT));
+            let _ = self.wal.as_ref().map(|wal| remove_all_if_there(wal));
+        })?;
+        Ok(identity)
+    }
+
+    /// Where the log is written. One that is to be below `member` is below the draft until then.
+    fn wal_beside(&self, draft: &Path, member: &Path) -> PathBuf {
+        let Some(wal) = &self.wal else { return draft.join("wal") };
+        let below = || {
+            let (wal, member) = (path::absolute(wal).ok()?, path::absolute(member).ok()?);
+            Some(draft.join(wal.strip_prefix(member).ok()?))
+        };
+        below().unwrap_or_else(|| wal.clone())
+    }
+
+    fn write(&self, identity: Identity, store: &Store) -> Result<(), String> {
+        let (draft, member) = (self.data.join(DRAFT), self.data.join("member"));
+        let failed = |what: &Path, error: &dyn std::fmt::Display| {
+            format!("cannot write {}: {error}", what.display())
+        };
+        remove_all_if_there(&draft).map_err(|error| failed(&draft, &error))?;
+        let (wal, rows) = (self.wal_beside(&draft, &member), draft.join("store"));
+        for directory in [&draft, &wal, &rows, &draft.join("snap")] {
+            make_directory(directory).map_err(|error| failed(directory, &error))?;
+        }
+        Storage::create(&rows, identity.cluster, store).map_err(|error| failed(&rows, &error))?;
+        let marker = Markers::of_restored(identity.cluster, fresh());
+        let mut plan = marker.clone();
+        Wal::create_behind(identity, LAYOUT, RESTORED, &mut plan);
+        for (mut disk, ops) in [(Disk::new(&wal), plan), (Disk::new(&draft), marker)] {
+            ops.iter().try_for_each(|op| disk.execute(op)).map_err(|error| error.to_string())?;
+        }
+        let synced = sync_directory(&draft).and_then(|()| fs::rename(&draft, &member));
+        let synced = synced.and_then(|()| sync_directory(&self.data));
+        synced.map_err(|error| failed(&member, &error))
+    }
+}

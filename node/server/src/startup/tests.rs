@@ -1,0 +1,401 @@
+//! Damage of any file of a data directory: the start holds everything that was acknowledged, or it
+//! is refused with the path of that file and has changed nothing, so that whoever puts the file
+//! right again has everything back. With another member at hand, a damaged key space is replaced by its.
+//!
+//! ```text
+//!   at rest      identity, log, tables, journal
+//!   installing   the same with a received snapshot, behind which the log has begun anew
+//! ```
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::slice::from_ref;
+
+use bytes::Bytes;
+use quorate_core::api::etcdserverpb;
+use quorate_core::raft::Entry;
+use quorate_core::random::Random;
+use quorate_core::request;
+use quorate_core::snap::file_name;
+use quorate_core::startup::{RunningCluster, Started};
+use quorate_core::store::{Image, Store};
+use quorate_core::types::{Index, LogId, Term};
+use quorate_core::wal::{Identity, Recovered, Wal, Write};
+use tempfile::TempDir;
+
+use super::existing::Joining;
+use super::load::{LAYOUT, load_or_found};
+use super::offline::defragment_stopped;
+use super::peers::Others;
+use crate::backend::tests::writer::entry;
+use crate::backend::tests::{files, scratch, written};
+use crate::backend::{Recovery, Storage};
+use crate::config::{self, Config, Task};
+use crate::datadir::DataDir;
+use crate::disk::Disk;
+use crate::member::threads::DurableState;
+
+const SEED: u64 = 11;
+/// Entries before the log's head goes, and at the end.
+const HEAD: u64 = 60;
+const ENTRIES: u64 = 90;
+/// Bits that are flipped in each file, unless the variable `FLIPS` says otherwise.
+const FLIPS: u64 = 4;
+
+fn config(root: &Path) -> Box<Config> {
+    let flags = [OsString::from("--data-dir"), root.into()];
+    match config::read(&flags) {
+        Ok(Task::Serve(config)) => config,
+        _ => panic!("these flags start a member"),
+    }
+}
+
+/// A member that works without its threads.
+struct Member {
+    recovered: Recovered,
+    store: Store,
+    storage: Storage,
+    disk: Disk,
+    image: Image,
+    writes: u64,
+}
+
+/// The other members: which member this one is to them, and the store that they would give. None: there
+/// are none.
+type Given = Option<(Identity, Store)>;
+
+impl Others for Given {
+    fn find(&self, own: Option<Identity>, _: &str) -> Result<Joining, String> {
+        let (identity, store) = self.clone().ok_or("there is no other member")?;
+        assert_eq!(own, Some(identity));
+        Ok((identity, RunningCluster::of(identity.cluster, &store).unwrap()))
+    }
+}
+
+impl Member {
+    fn found(root: &Path, data: &DataDir) -> Self {
+        let DurableState {
+            started: Started { wal: recovered, mut store, .. }, storage, disk, ..
+        } = load_or_found(&config(root), data, &Given::None).unwrap();
+        let mut image = Image::new(None);
+        recovered.entries.iter().for_each(|entry| image.push(store.apply(from_ref(entry)).rows));
+        Self { recovered, store, storage, disk, image, writes: 0 }
+    }
+
+    fn persist(&mut self, entries: Vec<Entry>, discard: Option<LogId>) {
+        self.writes += 1;
+        let write = Write { number: self.writes, hard: self.recovered.hard, entries, discard };
+        let mut plan = Vec::new();
+        let receipt = self.recovered.wal.plan(&[write], &mut plan);
+        plan.iter().for_each(|op| self.disk.execute(op).unwrap());
+        receipt.synced();
+    }
+
+    /// Takes entries up to this one into the log, the store and its copy.
+    fn go_on(&mut self, last: u64) {
+        for index in self.store.applied().index.0 + 1..=last {
+            let entry = entry(SEED, index, &self.store);
+            self.persist(vec![entry.clone()], None);
+            self.image.push(self.store.apply(&[entry]).rows);
+        }
+        for batch in self.image.take(&self.store) {
+            self.storage.write(batch.rows).unwrap();
+        }
+    }
+
+    /// Its state, as other members would get it.
+    fn snapshot(&self) -> (LogId, Vec<u8>) {
+        let mut capture = self.store.capture(self.recovered.identity.cluster);
+        let (snapshot, mut bytes) = (capture.id(), Vec::new());
+        while {
+            let chunk = capture.next(&self.store, 4096);
+            bytes.extend(&chunk.bytes);
+            !chunk.last
+        } {}
+        (snapshot, bytes)
+    }
+
+    /// A snapshot of a later state came, and the log begins behind it. The copy is as it was.
+    fn receive_snapshot(&mut self, snap: &Path) {
+        for index in self.store.applied().index.0 + 1..=2 * ENTRIES {
+            self.store.apply(&[entry(SEED, index, &self.store)]);
+        }
+        let (snapshot, bytes) = self.snapshot();
+        fs::write(snap.join(file_name(snapshot)), bytes).unwrap();
+        self.persist(Vec::new(), Some(snapshot));
+    }
+}
+
+/// A data directory as a kill leaves it, what it holds, and what another member would give.
+fn killed(installing: bool) -> (TempDir, u64, Given) {
+    let directory = scratch();
+    let root = directory.path().join("data");
+    let data = DataDir::open(&root, None).unwrap();
+    let mut member = Member::found(&root, &data);
+    member.go_on(HEAD);
+    member.storage.rows.rotate_memtable_and_wait().unwrap();
+    member.storage.sync().unwrap();
+    member.persist(Vec::new(), Some(member.store.applied()));
+    member.go_on(ENTRIES);
+    if installing {
+        member.receive_snapshot(&data.snap());
+    }
+    let (hash, given) =
+        (member.store.full_hash(), (member.recovered.identity, member.store.clone()));
+    drop(member);
+    // The room that the engine keeps ahead would only be copied again and again.
+    let journal = data.store().join("0.jnl");
+    let used = written(&fs::read(&journal).unwrap());
+    File::options().write(true).open(journal).unwrap().set_len(used as u64 + 1).unwrap();
+    (directory, hash, Some(given))
+}
+
+/// The state that a start comes to, once all of the log is applied again.
+fn start(root: &Path, others: &Given) -> Result<u64, String> {
+    let data = DataDir::open(root, None)?;
+    let Started { wal: recovered, mut store, lacks_store, .. } =
+        load_or_found(&config(root), &data, others)?.started;
+    if let Some((_, given)) = others.as_ref().filter(|_| lacks_store) {
+        assert!(given.applied().index >= recovered.base.index, "a state that is of no use");
+        store = given.clone();
+    }
+    let applied = store.applied().index;
+    let replayed = recovered.entries.iter().filter(|entry| entry.index > applied);
+    replayed.for_each(|entry| drop(store.apply(from_ref(entry))));
+    Ok(store.full_hash())
+}
+
+/// It has ended while it caught up: its log has the founding entry, but not the one that adds it.
+#[test]
+fn an_added_member_that_its_own_log_does_not_list_asks_the_others() {
+    let (_other, _, given) = killed(false);
+    let (identity, store) = given.clone().unwrap();
+    let directory = scratch();
+    let root = directory.path().join("data");
+    let data = DataDir::open(&root, None).unwrap();
+    let founder = etcdserverpb::Member { id: 7, ..Default::default() };
+    let founding = Entry { index: Index(1), term: Term(1), command: request::found(vec![founder]) };
+    let (mut disk, mut plan) = (Disk::new(&data.wal()), Vec::new());
+    Wal::create(identity, LAYOUT, founding, &mut plan);
+    plan.iter().for_each(|op| disk.execute(op).unwrap());
+    let state = load_or_found(&config(&root), &data, &given).unwrap();
+    assert_eq!(state.started.members, store.members());
+}
+
+#[derive(Debug)]
+enum Damage {
+    Flip { at: u64, bit: u64 },
+    Cut { at: u64 },
+    Remove,
+}
+
+impl Damage {
+    fn some(random: &mut Random, bytes: &[u8]) -> Vec<Self> {
+        let used = written(bytes) as u64;
+        let count = std::env::var("FLIPS").map_or(FLIPS, |count| count.parse().unwrap());
+        let flips = (0..count).map(|_| Self::Flip { at: random.below(used), bit: random.below(8) });
+        let mut some: Vec<Self> = flips.collect();
+        some.extend([Self::Cut { at: random.below(used) }, Self::Remove]);
+        some
+    }
+
+    fn make(&self, path: &Path, bytes: &[u8]) {
+        let file = || File::options().write(true).open(path).unwrap();
+        match *self {
+            Self::Flip { at, bit } => {
+                file().write_all_at(&[bytes[at as usize] ^ 1 << bit], at).unwrap();
+            }
+            Self::Cut { at } => file().set_len(at).unwrap(),
+            Self::Remove => fs::remove_file(path).unwrap(),
+        }
+    }
+}
+
+/// Starts from a copy of the directory in which one file is damaged. Says whether it was refused,
+/// or what went wrong.
+fn try_with(
+    whole: &[(PathBuf, Bytes)],
+    path: &Path,
+    damage: &Damage,
+    (hash, others): (u64, &Given),
+) -> Result<bool, String> {
+    let directory = scratch();
+    let root = directory.path().join("data");
+    for (path, bytes) in whole {
+        fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
+        fs::write(root.join(path), &bytes[..written(bytes)]).unwrap();
+        File::options()
+            .write(true)
+            .open(root.join(path))
+            .unwrap()
+            .set_len(bytes.len() as u64)
+            .unwrap();
+    }
+    let file = root.join(path);
+    damage.make(&file, &fs::read(&file).unwrap());
+    // Where a directory lost its only file, nobody knows what that was called.
+    let directory = file.parent().unwrap();
+    let is_mark = |file: fs::DirEntry| file.file_name().as_encoded_bytes().starts_with(b"cluster-");
+    let is_empty = fs::read_dir(directory).unwrap().flatten().all(is_mark);
+    let name = if is_empty { directory } else { &file }.to_str().unwrap();
+    let before = files(&root);
+    match start(&root, others) {
+        Ok(found) if found == hash => Ok(false),
+        Ok(_) => Err("it starts without something".to_owned()),
+        Err(said) if !said.contains(name) => Err(format!("not named: {said}")),
+        Err(said) if files(&root) != before => Err(format!("files were changed: {said}")),
+        Err(_) => Ok(true),
+    }
+}
+
+/// Damages each file in some ways. Calls `check` with the path of each and whether the start was
+/// refused.
+fn damage_all(installing: bool, with_others: bool, mut check: impl FnMut(&Path, bool)) {
+    let (directory, hash, given) = killed(installing);
+    let others = given.filter(|_| with_others);
+    let root = directory.path().join("data");
+    let whole: Vec<(PathBuf, Bytes)> = files(&root)
+        .into_iter()
+        .map(|(path, bytes)| (path.strip_prefix(&root).unwrap().to_owned(), bytes.into()))
+        .collect();
+    let (mut random, mut wrong) = (Random::new(SEED), Vec::new());
+    for (path, bytes) in whole.iter().filter(|(_, bytes)| written(bytes) > 0) {
+        for damage in Damage::some(&mut random, bytes) {
+            match try_with(&whole, path, &damage, (hash, &others)) {
+                Ok(was_refused) => check(path, was_refused),
+                Err(what) => wrong.push(format!("{} {damage:?}: {what}", path.display())),
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "installing: {installing}\n{}", wrong.join("\n"));
+    assert_eq!(start(&root, &None), Ok(hash));
+}
+
+#[test]
+fn a_damaged_file_does_no_harm_or_is_named() {
+    for installing in [false, true] {
+        let mut refused = 0;
+        damage_all(installing, false, |_, was_refused| refused += usize::from(was_refused));
+        assert!(refused > 20, "only {refused} were refused");
+    }
+}
+
+#[test]
+fn a_damaged_key_space_is_replaced_by_that_of_another_member() {
+    for installing in [false, true] {
+        let mut started = 0;
+        damage_all(installing, true, |path, was_refused| {
+            let is_log = ["member/wal", "member/identity"].iter().any(|log| path.starts_with(log));
+            // A later release may have written a store of another version.
+            if !is_log && !path.ends_with("version") {
+                assert!(!was_refused, "{}", path.display());
+                started += 1;
+            }
+        });
+        assert!(started > 20, "only {started} files of the key space");
+    }
+}
+
+#[test]
+fn a_lost_key_space_comes_from_the_log_or_another_member() {
+    let (directory, hash, given) = killed(false);
+    let root = directory.path().join("data");
+    fs::remove_dir_all(root.join("member/store")).unwrap();
+    let alone = start(&root, &None).unwrap_err();
+    assert!(alone.contains("member/store"), "{alone}");
+    assert_eq!(start(&root, &given), Ok(hash));
+
+    let directory = scratch();
+    let root = directory.path().join("data");
+    let data = DataDir::open(&root, None).unwrap();
+    let mut member = Member::found(&root, &data);
+    member.go_on(HEAD);
+    let hash = member.store.full_hash();
+    drop((member, data));
+    fs::remove_dir_all(root.join("member/store")).unwrap();
+    assert_eq!(start(&root, &None), Ok(hash), "the log has everything");
+}
+
+#[test]
+fn only_a_later_format_keeps_a_key_space_from_being_replaced() {
+    for (version, is_replaced) in [("", true), ("FJL", true), ("GJL\x04", true), ("FJL\x04", false)]
+    {
+        let (directory, hash, given) = killed(false);
+        let root = directory.path().join("data");
+        fs::write(root.join("member/store/version"), version).unwrap();
+        assert_eq!(start(&root, &given).ok(), is_replaced.then_some(hash), "{version:?}");
+    }
+}
+
+#[test]
+fn a_key_space_with_a_flaw_is_not_defragmented() {
+    let (directory, hash, _) = killed(false);
+    let root = directory.path().join("data");
+    let (keyspace, away) = (root.join("member/store/keyspaces/1"), root.join("away"));
+    fs::rename(&keyspace, &away).unwrap();
+    let said = defragment_stopped(&DataDir::open(&root, None).unwrap()).unwrap_err();
+    assert!(said.contains("keyspaces/1/current is missing"), "{said}");
+    fs::rename(away, keyspace).unwrap();
+    assert_eq!(start(&root, &None), Ok(hash));
+}
+
+/// It may have filled the disk.
+#[test]
+fn half_a_snapshot_is_removed_before_the_key_space_is_read() {
+    let (directory, ..) = killed(false);
+    let root = directory.path().join("data");
+    let name = file_name(LogId { index: Index(200), term: Term(1) });
+    let draft = root.join("member/snap").join(name).with_extension("tmp");
+    fs::write(&draft, "half").unwrap();
+    fs::remove_dir_all(root.join("member/store")).unwrap();
+    assert!(start(&root, &None).is_err() && !draft.exists());
+}
+
+#[test]
+fn removing_unlisted_tables_spares_listed_tables_and_stray_files() {
+    let (directory, hash, _) = killed(false);
+    let root = directory.path().join("data");
+    let store = root.join("member/store");
+    fs::write(store.join("keyspaces/1/tables/notes"), "stray").unwrap();
+    let (before, left) = (files(&store), store.join("keyspaces/1/tables/99"));
+    fs::write(&left, "half").unwrap();
+    assert!(Recovery::read(&store).is_ok() && left.exists());
+    crate::backend::remove_unlisted(&store).unwrap();
+    assert!(files(&store) == before, "{:?}", files(&store).keys());
+    assert_eq!(start(&root, &None), Ok(hash));
+}
+
+/// A directory in its place stands for wrong rights, which do not hold root back.
+#[test]
+fn a_snapshot_that_cannot_be_read_is_not_given_up_like_one_that_is_cut_short() {
+    let (directory, _, given) = killed(true);
+    let root = directory.path().join("data");
+    let file = files(&root.join("member/snap")).into_keys().next().unwrap();
+    let file = root.join("member/snap").join(file);
+    let lacks_store = || {
+        let data = DataDir::open(&root, None)?;
+        load_or_found(&config(&root), &data, &given).map(|state| state.started.lacks_store)
+    };
+    fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
+    assert!(lacks_store().unwrap_err().contains("nothing was changed"));
+    fs::remove_dir(&file).and_then(|()| fs::write(&file, "Q")).unwrap();
+    assert_eq!(lacks_store(), Ok(true));
+}
+
+/// The flag may stay where it is, while the cluster grows again.
+#[test]
+fn a_new_cluster_that_was_forced_earlier_keeps_no_key_space_from_being_replaced() {
+    let (directory, _, given) = killed(false);
+    let root = directory.path().join("data");
+    fs::remove_dir_all(root.join("member/store")).unwrap();
+    let config = Config { force_new_cluster: true, ..*config(&root) };
+    let asks_others = || {
+        let data = DataDir::open(&root, None)?;
+        load_or_found(&config, &data, &given).map(|state| state.started.lacks_store)
+    };
+    assert!(asks_others().unwrap_err().contains("restore a backup"));
+    File::create(root.join("member/forced")).unwrap();
+    assert_eq!(asks_others(), Ok(true));
+}

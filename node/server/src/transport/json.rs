@@ -1,0 +1,118 @@
+//! Routes requests of the JSON gateway to the gRPC services.
+
+use std::sync::Arc;
+
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderName, ORIGIN};
+use http::{Method as Verb, Request, Response, Uri};
+use hyper::body::Incoming;
+use quorate_common::grpc::request_body::Source;
+use quorate_common::grpc::schema::Method;
+use quorate_common::http::websocket;
+use quorate_common::net::remote::Remote;
+use tokio::time::{Instant, timeout_at};
+use tonic::Status;
+use tonic::body::Body;
+
+use super::ClientPort;
+use crate::http::gateway::requests::{self, JsonRequests};
+use crate::http::gateway::{paths, responses};
+use crate::metrics::calls::{TIMEOUT, timeout};
+
+/// What stands before the name of a header of gRPC.
+const METADATA: &str = "grpc-metadata-";
+
+/// Carries out a request under one of the gateway's paths.
+pub async fn answer(
+    port: ClientPort,
+    request: Request<Incoming>,
+    mut remote: Arc<Remote>,
+) -> Response<Body> {
+    let (path, headers) = (request.uri().path(), request.headers());
+    let Some(method) = paths::method(path) else {
+        let text = format!("Not Found: there is no call {path}");
+        return responses::failure(&Status::not_found(text), false);
+    };
+    let mut metadata = metadata(headers);
+    if headers.contains_key(ORIGIN) {
+        remote = remote.without_certificate();
+    }
+    if websocket::is_wanted(headers) {
+        // A browser lets any script read from a websocket, whatever the headers of the response.
+        if headers.get(ORIGIN).is_some_and(|origin| !port.allows(origin)) {
+            let text = "--cors does not allow this web site to use the gateway";
+            return responses::failure(&Status::permission_denied(text), false);
+        }
+        websocket::read_token(headers, &mut metadata);
+        let limit = requests::letters(port.limit());
+        return websocket::open(request, (port.share(), limit), move |body| async move {
+            call(&port, method, metadata, (body, None), &remote).await
+        });
+    }
+    if request.method() != Verb::POST {
+        let text = format!("Method Not Allowed: {path} takes POST, not {}", request.method());
+        return responses::failure(&Status::unimplemented(text), false);
+    }
+    let length = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let body = Body::new(request.into_body());
+    call(&port, method, metadata, (body, length), &remote).await
+}
+
+/// Calls a method with the text of a body, whose length may be known.
+async fn call(
+    port: &ClientPort,
+    method: &'static Method,
+    metadata: HeaderMap,
+    (body, length): (Body, Option<usize>),
+    remote: &Arc<Remote>,
+) -> Response<Body> {
+    let due = match due(&metadata) {
+        Ok(due) => due,
+        Err(status) => return responses::failure(&status, false),
+    };
+    let requests = JsonRequests::new(body, method, port.limit(), length);
+    let mut call = Request::new(Source::Json(Box::new(requests)));
+    *call.uri_mut() = Uri::from_static(method.path);
+    *call.headers_mut() = metadata;
+    let response = async {
+        // There are no errors of this type.
+        let Ok(response) = port.call(call, remote).await;
+        responses::answer(response, method, due).await
+    };
+    match due {
+        Some(due) => timeout_at(due, response)
+            .await
+            .unwrap_or_else(|_| responses::failure(&responses::late(), method.is_stream)),
+        None => response.await,
+    }
+}
+
+/// When a client does not wait any more; none if it waits for ever.
+fn due(metadata: &HeaderMap) -> Result<Option<Instant>, Status> {
+    let Some(text) = metadata.get(&TIMEOUT).filter(|text| !text.is_empty()) else {
+        return Ok(None);
+    };
+    let Some(timeout) = timeout(metadata) else {
+        let text = String::from_utf8_lossy(text.as_bytes());
+        let text = format!(
+            "invalid grpc-timeout: {text}; it must be a number and one of H, M, S, m, u, n"
+        );
+        return Err(Status::invalid_argument(text));
+    };
+    // What is too far away to be told never comes.
+    Ok(Instant::now().checked_add(timeout))
+}
+
+/// What a gRPC client would send: its token, how long it waits, and whatever is marked as such.
+fn metadata(headers: &HeaderMap) -> HeaderMap {
+    let mut metadata = HeaderMap::new();
+    for (name, value) in headers {
+        let name = match name.as_str().strip_prefix(METADATA) {
+            Some(rest) => HeaderName::try_from(rest).ok(),
+            None => [&AUTHORIZATION, &TIMEOUT].into_iter().find(|own| *own == name).cloned(),
+        };
+        if let Some(name) = name {
+            metadata.insert(name, value.clone());
+        }
+    }
+    metadata
+}

@@ -1,0 +1,403 @@
+//! The two ports: which path leads to which service.
+//!
+//! ```text
+//!   client port   /etcdserverpb.KV/...   gRPC      grpc/
+//!                 /v3/...                JSON      http/gateway/, and from there as gRPC
+//!                 /v2/...                HTTP/1    http/v2/
+//!                 everything else        HTTP/1    http/mod.rs
+//!   peer port     /quorate/peer          upgrade   peer/
+//!                 /quorate/directory     HTTP/1    peer/join_request.rs
+//!                 /quorate/hash          HTTP/1    peer/hash_request.rs
+//!                 /quorate/members       HTTP/1    peer/members_request.rs
+//! ```
+//!
+//! A member without its key space serves nobody: what its ports say until it has one, and before there is a
+//! member, is in `starting.rs`.
+//!
+//! Not here: connections (`node/common/src/net/listener.rs`).
+
+mod json;
+pub mod sockets;
+pub mod starting;
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{self, Context, Poll};
+
+use http::header::ORIGIN;
+use http::{HeaderValue, Method, Request, Response, StatusCode};
+use hyper::body::Incoming;
+use quorate_common::grpc::protocol::{self, STREAMS, WAITING, correct_too_large, is_grpc};
+use quorate_common::grpc::request_body::{AllReceived, Share, Source};
+use quorate_common::grpc::stubs::etcdserverpb::auth_server::AuthServer;
+use quorate_common::grpc::stubs::etcdserverpb::cluster_server::ClusterServer;
+use quorate_common::grpc::stubs::etcdserverpb::lease_server::LeaseServer;
+use quorate_common::grpc::stubs::etcdserverpb::maintenance_server::MaintenanceServer;
+use quorate_common::grpc::stubs::health::health_server::HealthServer;
+use quorate_common::grpc::stubs::v3electionpb::election_server::ElectionServer;
+use quorate_common::grpc::stubs::v3lockpb::lock_server::LockServer;
+use quorate_common::http::response;
+use quorate_common::net::connections::Connections;
+use quorate_common::net::listener::{Handler, unprocessed};
+use quorate_common::net::remote::Remote;
+use tonic::body::Body;
+use tonic::codegen::{BoxFuture, Service};
+use tonic::{Code, Status};
+
+use self::starting::{StartingPort, Whose};
+use crate::diagnostics::slow;
+use crate::diagnostics::waiting::{NEEDS_STORE, Waiting};
+use crate::grpc::auth::Auth;
+use crate::grpc::cluster::Cluster;
+use crate::grpc::election::Election;
+use crate::grpc::health::Health;
+use crate::grpc::lease::Lease;
+use crate::grpc::lock::Lock;
+use crate::grpc::maintenance::Maintenance;
+use crate::grpc::{kv, tracking, watch};
+use crate::http as web;
+use crate::http::{gateway, v2};
+use crate::link::Peers;
+use crate::member::Member;
+use crate::metrics::calls::Call;
+use crate::peer::acceptor::{self, OnceJoined};
+use crate::peer::{handshake, hash_request, join_request, members_request};
+
+/// The service that needs to know where a client is.
+const AUTH: &str = "etcdserverpb.Auth";
+
+const METRICS: &str = "/metrics";
+
+/// The parts of the API that can be switched off.
+#[derive(Clone, Copy, Debug)]
+pub struct Apis {
+    /// The JSON gateway.
+    pub gateway: bool,
+    /// Version 2.
+    pub v2: bool,
+}
+
+/// The port of clients.
+#[derive(Clone)]
+pub struct ClientPort(Arc<ClientServices>);
+
+struct ClientServices {
+    lease: LeaseServer<Lease>,
+    cluster: ClusterServer<Cluster>,
+    maintenance: MaintenanceServer<Maintenance>,
+    auth: AuthServer<Auth>,
+    lock: LockServer<Lock>,
+    election: ElectionServer<Election>,
+    health: HealthServer<Health>,
+    pages: Arc<web::Pages>,
+    apis: Apis,
+    /// Bytes that a message of a client may have.
+    limit: usize,
+    received: AllReceived,
+    /// What a member says that has lost its key space.
+    without_store: Option<WithoutStore>,
+}
+
+struct WithoutStore {
+    waiting: Arc<Waiting>,
+    port: StartingPort,
+}
+
+/// A port with nothing but metrics and the pages about health.
+#[derive(Clone)]
+pub struct PagesPort(Arc<ClientServices>);
+
+/// The port of other members.
+#[derive(Clone)]
+pub struct PeerPort(Arc<PeerServices>);
+
+struct PeerServices {
+    member: Arc<Member>,
+    peers: Arc<Peers>,
+    acceptor: OnceJoined,
+    connections: Arc<Connections>,
+}
+
+/// A response to come. The generated services box theirs, so all others are boxed, too.
+pub struct ResponseFuture {
+    response: BoxFuture<Response<Body>, Infallible>,
+    /// Bytes that the request may have had.
+    limit: usize,
+    /// None if it is no call of gRPC, or has ended.
+    call: Option<Call>,
+    /// Held until the response is there.
+    _share: Option<Share>,
+    /// For the log, if the response takes too long.
+    remote: Option<SocketAddr>,
+}
+
+impl ClientPort {
+    /// The services of this member. `limit` is in bytes of one message.
+    pub fn new(
+        member: &Arc<Member>,
+        peers: Arc<Peers>,
+        (origins, profiles): (Vec<String>, bool),
+        apis: Apis,
+        limit: usize,
+    ) -> Self {
+        let lease = LeaseServer::new(Lease(Arc::clone(member)));
+        let cluster = ClusterServer::new(Cluster(Arc::clone(member)));
+        let maintenance = MaintenanceServer::new(Maintenance(Arc::clone(member)));
+        let auth = AuthServer::new(Auth(Arc::clone(member)));
+        let lock = LockServer::new(Lock(Arc::clone(member)));
+        let election = ElectionServer::new(Election(Arc::clone(member)));
+        let without_store = member.catching_up.lacks_store().then(|| {
+            let waiting = Waiting::new(NEEDS_STORE, Some(member.identity));
+            let port = StartingPort::new(Arc::clone(&waiting), Whose::Clients, &origins);
+            WithoutStore { waiting, port }
+        });
+        Self(Arc::new(ClientServices {
+            lease: lease.max_decoding_message_size(limit),
+            cluster: cluster.max_decoding_message_size(limit),
+            maintenance: maintenance.max_decoding_message_size(limit),
+            auth: auth.max_decoding_message_size(limit),
+            lock: lock.max_decoding_message_size(limit),
+            election: election.max_decoding_message_size(limit),
+            health: HealthServer::new(Health(Arc::clone(member))),
+            pages: Arc::new(web::Pages { member: Arc::clone(member), peers, origins, profiles }),
+            apis,
+            limit,
+            received: AllReceived::default(),
+            without_store,
+        }))
+    }
+
+    /// A place among the large requests. It takes no room yet.
+    pub fn share(&self) -> Share {
+        self.0.received.share()
+    }
+
+    /// Bytes that a message of a client may have.
+    pub fn limit(&self) -> usize {
+        self.0.limit
+    }
+
+    /// Whether the scripts of a web site may read the responses.
+    pub fn allows(&self, origin: &HeaderValue) -> bool {
+        self.0.pages.allows(origin)
+    }
+
+    fn answer_v2(
+        &self,
+        request: Request<Incoming>,
+        remote: &Arc<Remote>,
+    ) -> BoxFuture<Response<Body>, Infallible> {
+        let services = &self.0;
+        let member = (Arc::clone(&services.pages.member), Arc::clone(&services.pages.peers));
+        let (pages, remote) = (Arc::clone(&services.pages), Arc::clone(remote));
+        let room = (self.share(), services.limit);
+        Box::pin(async move {
+            let origin = request.headers().get(ORIGIN).cloned();
+            let mut response = v2::answer(member, request, remote, room).await;
+            pages.restrict(origin.as_ref(), response.headers_mut());
+            Ok(response)
+        })
+    }
+
+    /// Carries out a request, which may have come as JSON.
+    pub fn call(&self, mut request: Request<Source>, remote: &Arc<Remote>) -> ResponseFuture {
+        let services = &self.0;
+        let manages_users = service_of(request.uri().path()) == Some(AUTH);
+        if manages_users || remote.certificate.is_some() {
+            request.extensions_mut().insert(Arc::clone(remote));
+        }
+        let limit = services.limit;
+        let (mut head, body) = request.into_parts();
+        let metrics = &services.pages.member.metrics;
+        let call = Call::begin(metrics, head.uri.path(), &head.headers, &remote.version);
+        let counter = call.as_ref().filter(|call| call.is_stream()).map(Call::received);
+        let takes_stream = STREAMS.contains(&head.uri.path());
+        let (body, share) = services.received.receive(body, limit, takes_stream, counter);
+        let share = if WAITING.contains(&head.uri.path()) {
+            head.extensions.insert(share);
+            None
+        } else {
+            Some(share)
+        };
+        let request = Request::from_parts(head, body);
+        let response: BoxFuture<_, _> = match service_of(request.uri().path()) {
+            Some("etcdserverpb.KV") => {
+                kv::serve(Arc::clone(&services.pages.member), request, limit)
+            }
+            Some("etcdserverpb.Lease") => services.lease.clone().call(request),
+            Some("etcdserverpb.Cluster") => services.cluster.clone().call(request),
+            Some("etcdserverpb.Maintenance") => services.maintenance.clone().call(request),
+            Some(AUTH) => services.auth.clone().call(request),
+            Some("v3lockpb.Lock") => services.lock.clone().call(request),
+            Some("v3electionpb.Election") => services.election.clone().call(request),
+            Some("grpc.health.v1.Health") => services.health.clone().call(request),
+            Some("etcdserverpb.Watch") if request.uri().path() == watch::PATH => {
+                let member = Arc::clone(&services.pages.member);
+                Box::pin(async move { Ok(watch::answer(&member, request, limit).await) })
+            }
+            _ => ready(unknown_service(&request)),
+        };
+        let remote = remote.address;
+        ResponseFuture { response, limit, call, _share: share, remote }
+    }
+}
+
+impl Handler for ClientPort {
+    type Future = ResponseFuture;
+
+    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> ResponseFuture {
+        if let Some(port) = self.0.starting(request.uri().path()) {
+            return ResponseFuture::of(port.handle(request, remote));
+        }
+        if self.0.apis.v2
+            && v2::is_of_v2(request.uri().path())
+            && request.method() != Method::OPTIONS
+        {
+            return ResponseFuture::of(self.answer_v2(request, remote));
+        }
+        let is_json = self.0.apis.gateway && gateway::is_of_gateway(request.uri().path());
+        if self.0.pages.member.turns_away() && is_any_members(request.uri().path()) {
+            return ResponseFuture::of(ready(unprocessed()));
+        }
+        if !is_json || request.method() == Method::OPTIONS {
+            // Nothing else is a call: any web page can have a browser post text, with the certificate of its user.
+            if request.method() == Method::POST && is_grpc(request.headers()) {
+                return self.call(request.map(Source::Grpc), remote);
+            }
+            let (pages, request) = (Arc::clone(&self.0.pages), request.map(drop));
+            return ResponseFuture::of(Box::pin(async move { Ok(pages.answer(&request).await) }));
+        }
+        let (port, remote) = (self.clone(), Arc::clone(remote));
+        let response = Box::pin(async move {
+            let origin = request.headers().get(ORIGIN).cloned();
+            let mut response = json::answer(port.clone(), request, remote).await;
+            port.0.pages.restrict(origin.as_ref(), response.headers_mut());
+            Ok(response)
+        });
+        ResponseFuture::of(response)
+    }
+}
+
+impl ClientServices {
+    /// Who answers while the member has no key space. Its metrics are there all the same.
+    fn starting(&self, path: &str) -> Option<&StartingPort> {
+        let member = &self.pages.member;
+        let WithoutStore { waiting, port } =
+            self.without_store.as_ref().filter(|_| member.catching_up.lacks_store())?;
+        waiting.note(&member.catching_up.describe().unwrap_or_default());
+        (path != METRICS).then_some(port)
+    }
+}
+
+impl PagesPort {
+    /// The pages that the port of clients has.
+    pub fn of(port: &ClientPort) -> Self {
+        Self(Arc::clone(&port.0))
+    }
+}
+
+impl Handler for PagesPort {
+    type Future = ResponseFuture;
+
+    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> ResponseFuture {
+        let is_page = web::is_about_health(request.uri().path());
+        if is_page && let Some(port) = self.0.starting(request.uri().path()) {
+            return ResponseFuture::of(port.handle(request, remote));
+        }
+        let response: BoxFuture<_, _> = if is_page {
+            let pages = Arc::clone(&self.0.pages);
+            Box::pin(async move { Ok(pages.answer(&request).await) })
+        } else {
+            ready(response::text(StatusCode::NOT_FOUND, response::NOT_FOUND))
+        };
+        ResponseFuture::of(response)
+    }
+}
+
+impl ResponseFuture {
+    /// One that is no call of gRPC itself.
+    fn of(response: BoxFuture<Response<Body>, Infallible>) -> Self {
+        Self { response, limit: usize::MAX, call: None, _share: None, remote: None }
+    }
+}
+
+impl Future for ResponseFuture {
+    type Output = Result<Response<Body>, Infallible>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let remote = self.remote;
+        let polled = slow::serving(remote, || self.response.as_mut().poll(context));
+        let mut response = task::ready!(polled)?;
+        let mut status = protocol::status_code(response.headers());
+        if status == Some(Code::OutOfRange as usize) {
+            status = Some(correct_too_large(response.headers_mut(), self.limit) as usize);
+        }
+        Poll::Ready(Ok(match self.call.take() {
+            Some(call) => tracking::answered(call, status, response),
+            None => response,
+        }))
+    }
+}
+
+impl PeerPort {
+    /// The port of this member. Until `acceptor` is set, greetings are refused.
+    pub fn new(
+        member: &Arc<Member>,
+        peers: Arc<Peers>,
+        acceptor: OnceJoined,
+        connections: Arc<Connections>,
+    ) -> Self {
+        Self(Arc::new(PeerServices { member: Arc::clone(member), peers, acceptor, connections }))
+    }
+}
+
+impl Handler for PeerPort {
+    type Future = BoxFuture<Response<Body>, Infallible>;
+
+    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future {
+        let (services, number) = (Arc::clone(&self.0), remote.number);
+        Box::pin(async move { Ok(services.answer(request, number).await) })
+    }
+}
+
+impl PeerServices {
+    /// Answers a request that has come over the connection of this number.
+    async fn answer(&self, request: Request<Incoming>, number: u64) -> Response<Body> {
+        let Self { member, peers, connections, acceptor } = self;
+        member.store_is_free().await;
+        match request.uri().path() {
+            handshake::PATH => acceptor::answer(member, acceptor.get().map(Arc::as_ref), request)
+                .unwrap_or_else(handshake::Refusal::into_response),
+            join_request::PATH => join_request::answer(request.headers(), member),
+            members_request::PATH => members_request::answer(member),
+            hash_request::PATH => {
+                let (headers, stay) = (request.into_parts().0.headers, || connections.stay(number));
+                hash_request::answer(headers, member, peers, stay).await
+            }
+            _ if is_grpc(request.headers()) => unknown_service(&request),
+            _ => response::text(StatusCode::NOT_FOUND, response::NOT_FOUND),
+        }
+    }
+}
+
+/// Whether another member answers a call as well as this one.
+fn is_any_members(path: &str) -> bool {
+    let services = ["etcdserverpb.KV", "etcdserverpb.Lease", "etcdserverpb.Cluster", AUTH];
+    service_of(path).is_some_and(|service| services.contains(&service))
+}
+
+fn ready(response: Response<Body>) -> BoxFuture<Response<Body>, Infallible> {
+    Box::pin(std::future::ready(Ok(response)))
+}
+
+/// The service in `/package.Service/Method`.
+fn service_of(path: &str) -> Option<&str> {
+    path.strip_prefix('/')?.split_once('/').map(|(service, _)| service)
+}
+
+fn unknown_service<B>(request: &Request<B>) -> Response<Body> {
+    let service = service_of(request.uri().path()).unwrap_or_default();
+    Status::unimplemented(format!("unknown service {service}")).into_http()
+}

@@ -1,0 +1,201 @@
+//! The ports of a member whose start waits for others: they say why it does not serve.
+//!
+//! ```text
+//!   /livez, /version           good: a restart would not help
+//!   /health, /readyz           bad, with the reason
+//!   /metrics                   the process, and how far the state of another member has come
+//!   Maintenance/Status         the reason, in the field for errors
+//!   other calls of gRPC        not processed; and the reason, if the client knows no other member
+//!   everything else            503 with the reason
+//! ```
+//! Not here: what the reason is (`startup/waiting.rs`), and when a client is told it (core's
+//! `TurningAway`).
+
+use std::convert::Infallible;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use http::header::ORIGIN;
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use quorate_common::clock::TICK;
+use quorate_common::grpc::protocol::{STREAMS, is_grpc};
+use quorate_common::http::response::{self, unavailable, with_type};
+use quorate_common::net::listener::{Handler, unprocessed};
+use quorate_common::net::remote::Remote;
+use quorate_common::version;
+use quorate_core::actors::{TurnedAway, TurningAway};
+use quorate_core::api::etcdserverpb::{ResponseHeader, StatusResponse};
+use quorate_core::types::Ticks;
+use tokio::time::sleep;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::BoxFuture;
+
+use crate::diagnostics::waiting::Waiting;
+use crate::grpc::unary::respond;
+use crate::http as web;
+use crate::http::{gateway, metrics};
+use crate::metrics::server::Check;
+
+const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+/// Bytes of a request that are compared with those of another one.
+const COMPARED: usize = 64 << 10;
+
+/// Who connects to a port.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Whose {
+    /// Clients.
+    Clients,
+    /// Those who read the pages about health and the metrics.
+    Pages,
+    /// Other members.
+    Members,
+}
+
+/// A port of a member that cannot serve yet.
+#[derive(Clone)]
+pub struct StartingPort(Arc<State>);
+
+struct State {
+    waiting: Arc<Waiting>,
+    whose: Whose,
+    /// The web sites whose scripts may read the pages; if there are none, all.
+    origins: Vec<String>,
+    calls: Mutex<TurningAway>,
+}
+
+impl StartingPort {
+    /// A port that says what the start waits for.
+    pub fn new(waiting: Arc<Waiting>, whose: Whose, origins: &[String]) -> Self {
+        let (origins, calls) = (origins.to_vec(), Mutex::default());
+        Self(Arc::new(State { waiting, whose, origins, calls }))
+    }
+}
+
+impl Handler for StartingPort {
+    type Future = BoxFuture<Response<Body>, Infallible>;
+
+    fn handle(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Self::Future {
+        let (state, remote) = (Arc::clone(&self.0), Arc::clone(remote));
+        Box::pin(async move {
+            Ok(match state.whose {
+                Whose::Clients if is_grpc(request.headers()) => state.call(request, &remote).await,
+                Whose::Clients | Whose::Pages => state.page(&request),
+                Whose::Members => unavailable(state.waiting.reason()),
+            })
+        })
+    }
+}
+
+impl State {
+    /// The answer to a call of gRPC.
+    async fn call(&self, request: Request<Incoming>, remote: &Arc<Remote>) -> Response<Body> {
+        let path = request.uri().path().to_owned();
+        if path == STATUS {
+            return self.status();
+        }
+        let explained = || Status::unavailable(self.waiting.detailed_reason()).into_http();
+        // The libraries of their clients open them anew, with another member.
+        if STREAMS.contains(&&*path) {
+            return explained();
+        }
+        let mut digest = DefaultHasher::new();
+        // A connection has one `Remote`.
+        (Arc::as_ptr(remote) as usize, path).hash(&mut digest);
+        if let Ok(body) = Limited::new(request.into_body(), COMPARED).collect().await {
+            body.to_bytes().hash(&mut digest);
+        }
+        let (age, now) = (ticks_since(remote.since), ticks_since(self.waiting.since));
+        let turned_away = {
+            let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+            calls.call(digest.finish(), age, now)
+        };
+        match turned_away {
+            TurnedAway::Explained => explained(),
+            TurnedAway::Unprocessed(pause) => {
+                sleep(TICK * u32::try_from(pause.0).unwrap_or(u32::MAX)).await;
+                unprocessed()
+            }
+        }
+    }
+
+    fn status(&self) -> Response<Body> {
+        let header = self.waiting.identity.map(|own| ResponseHeader {
+            cluster_id: own.cluster.0,
+            member_id: own.member.0,
+            ..ResponseHeader::default()
+        });
+        let status = StatusResponse {
+            header: Some(header.unwrap_or_default()),
+            version: version::ETCD.to_owned(),
+            errors: vec![self.waiting.detailed_reason()],
+            ..StatusResponse::default()
+        };
+        respond(&status).unwrap_or_else(Status::into_http)
+    }
+
+    fn page(&self, request: &Request<Incoming>) -> Response<Body> {
+        let (is_get, path) = (request.method() == Method::GET, request.uri().path());
+        let mut response = match path {
+            _ if self.whose == Whose::Pages && !web::is_about_health(path) => {
+                response::text(StatusCode::NOT_FOUND, response::NOT_FOUND)
+            }
+            _ if gateway::is_of_gateway(path) => {
+                gateway::refusal(&Status::unavailable(self.waiting.detailed_reason()))
+            }
+            "/metrics" => {
+                with_type(StatusCode::OK, response::METRICS, metrics::page_of_start(&self.waiting))
+            }
+            "/version" if is_get => with_type(StatusCode::OK, response::JSON, version::json(None)),
+            "/health" if is_get => {
+                let answer = serde_json::json!({ "health": "false", "reason": self.waiting.detailed_reason() });
+                with_type(StatusCode::SERVICE_UNAVAILABLE, response::TEXT, format!("{answer}\n"))
+            }
+            _ => match web::checks_of(path).filter(|_| is_get) {
+                Some((checks, is_single)) => {
+                    let query = request.uri().query().unwrap_or_default();
+                    self.checks(path.starts_with("/livez"), query, (&checks, is_single))
+                }
+                None => unavailable(self.waiting.detailed_reason()),
+            },
+        };
+        if request.method() == Method::HEAD {
+            *response.body_mut() = Body::empty();
+        }
+        let origin = request.headers().get(ORIGIN);
+        web::restrict(&self.origins, origin, response.headers_mut());
+        response
+    }
+
+    /// `/livez` leaves out its check, since a restart would only begin everything again; `/readyz`
+    /// fails all.
+    fn checks(
+        &self,
+        is_live: bool,
+        query: &str,
+        (checks, is_single): (&[Check], bool),
+    ) -> Response<Body> {
+        let reason = self.waiting.detailed_reason();
+        let is_excluded = |check: &Check| {
+            !is_single && response::values(query, "exclude").any(|name| name == check.name())
+        };
+        let asked = checks.iter().filter(|check| !is_excluded(check));
+        let (sign, result) = if is_live { ('+', "excluded") } else { ('-', "failed") };
+        let lines: String =
+            asked.map(|check| format!("[{sign}]{} {result}: {reason}\n", check.name())).collect();
+        if !is_live && !lines.is_empty() {
+            return with_type(StatusCode::SERVICE_UNAVAILABLE, response::TEXT, lines + "\n");
+        }
+        let is_verbose = response::values(query, "verbose").next().is_some();
+        let lines = if is_verbose { lines } else { String::new() };
+        with_type(StatusCode::OK, response::TEXT, lines + "ok\n")
+    }
+}
+
+fn ticks_since(begin: Instant) -> Ticks {
+    let ticks = begin.elapsed().as_millis() / TICK.as_millis();
+    Ticks(u64::try_from(ticks).unwrap_or(u64::MAX))
+}
