@@ -12,7 +12,7 @@
 //!               +------> Send    --> another member's Input::Receive
 //! ```
 //!
-//! Reading order: [`types`] (a newtype per quantity), [`random`], [`mod@planted`]; [`api`] (the
+//! Reading order: [`types`] (a newtype per quantity), [`random`]; [`api`] (the
 //! wire messages and what a client may be refused), [`request`] (the life of a request),
 //! [`mod@entry`] (a record of the log), [`quorum`] (who counts), [`version`] (of the
 //! cluster); [`raft`] (consensus), [`member`] (consensus with its

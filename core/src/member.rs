@@ -29,7 +29,6 @@
 
 mod admission;
 mod border;
-mod bugs;
 mod forwards;
 mod lease;
 mod membership;
@@ -46,7 +45,6 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::api::Unavailable;
-use crate::planted;
 use crate::planted::Bug;
 use crate::quorum::Configuration;
 use crate::raft::{self, Bounds, Envelope, Message, Raft, Reader, Start, View};
@@ -101,7 +99,7 @@ pub struct Config {
     pub forwards: usize,
     /// Decides the randomised timeouts.
     pub seed: u64,
-    /// The bug that is planted, if any.
+    /// Ignored; see [`mod@crate::planted`].
     pub planted: Option<Bug>,
 }
 
@@ -136,7 +134,6 @@ pub struct Member {
     /// The request that is answered when this member is ready.
     catching_up: Option<u64>,
     replies: Vec<Output>,
-    planted: Option<Bug>,
 }
 
 impl Config {
@@ -151,9 +148,6 @@ impl Config {
     #[must_use]
     pub fn lease_floor(&self) -> Seconds {
         let ticks = (3 * self.election.0).div_ceil(2);
-        if planted!(self.planted, Bug::ShortestLeaseRoundedDown) {
-            return Seconds((ticks / Ticks::from_millis(1000).0).cast_signed());
-        }
         Seconds(ticks.div_ceil(Ticks::from_millis(1000).0).cast_signed())
     }
 }
@@ -165,8 +159,7 @@ impl Member {
         assert!(config.boot != 0, "boot must not be 0");
         let timeout = config.request_timeout();
         let boot = config.boot;
-        let planted = config.planted;
-        let leases = Leases::new(config.election, config.lease_checkpoint, planted);
+        let leases = Leases::new(config.election, config.lease_checkpoint);
         let raft = raft::Config {
             id: config.id,
             boot,
@@ -188,7 +181,7 @@ impl Member {
             deadlines: VecDeque::new(),
             unsent: BTreeMap::new(),
             repetitions: Repetitions::default(),
-            reads: Reads::new(config.heartbeat, planted),
+            reads: Reads::new(config.heartbeat),
             leases,
             moves: Moves::default(),
             membership: Membership::default(),
@@ -202,7 +195,6 @@ impl Member {
             changes: 0,
             catching_up: None,
             replies: Vec::new(),
-            planted,
         }
     }
 
@@ -380,8 +372,7 @@ impl Member {
     /// KV-35. A member still publishes its name: it is not ready before, and its store may lag for as long as others write.
     /// There is one such command at a time. That cannot be known of a peer's, so forwards have no such exception.
     fn refuses(&self, command: &[u8]) -> bool {
-        let all = planted!(self.planted, Bug::PublicationRefused);
-        self.is_overloaded() && (all || !publishes(command))
+        self.is_overloaded() && !publishes(command)
     }
 
     fn is_overloaded(&self) -> bool {
@@ -403,11 +394,7 @@ impl Member {
         if self.raft.leads() {
             self.admission.lead(self.raft.term());
         }
-        if planted!(self.planted, Bug::ProposedAgainAtOnce) {
-            self.propose_again(self.raft.term());
-        }
         self.leases.leader_changed();
-        self.catch_up_blindly();
         for n in self.reads.leader_changed() {
             if !self.retry_catch_up(n) {
                 self.pending.remove(n);
@@ -427,9 +414,7 @@ impl Member {
     }
 
     fn release_reads(&mut self, out: &mut Vec<Output>) {
-        let early = planted!(self.planted, Bug::ReadBeforeApplied);
-        let seen = if early { self.raft.log().committed() } else { self.raft.applied_index() };
-        for n in self.reads.readable(seen) {
+        for n in self.reads.readable(self.raft.applied_index()) {
             if self.pending.remove(n).is_some() {
                 out.push(Output::Readable(self.id(n)));
             }
@@ -442,9 +427,7 @@ impl Member {
         if pending.is_read {
             self.reads.forget(n);
         }
-        if !planted!(self.planted, Bug::TimedOutCommandKept) {
-            self.unsent.remove(&n);
-        }
+        self.unsent.remove(&n);
         let why = if self.leases.forget(n) {
             self.raft.leader().map_or(Unavailable::NoLeader, |_| Unavailable::Timeout) // LE-10
         } else if self.moves.forget(n) {

@@ -34,8 +34,6 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use crate::planted;
-use crate::planted::Bug;
 use crate::quorum::Configuration;
 use crate::types::{Index, LogId, NodeId, Term};
 use crate::wal::{FileOp, ReadDisk};
@@ -172,7 +170,6 @@ pub enum Clearing {
 /// The files of received snapshots, and the operations on them.
 #[derive(Debug, Default)]
 pub struct SnapshotFiles {
-    planted: Option<Bug>,
     draft: Option<LogId>,
     whole: BTreeSet<Place>,
 }
@@ -211,12 +208,6 @@ impl SnapshotFiles {
         Ok(list(disk, Form::Draft)?.map(|(_, name)| FileOp::Remove { name }).collect())
     }
 
-    /// The same with a planted bug, if any.
-    #[must_use]
-    pub fn with_planted(self, planted: Option<Bug>) -> Self {
-        Self { planted, ..self }
-    }
-
     /// Decides how a member starts. Its log begins behind `base`, and its store's durable copy ends
     /// at `stored`; none if the copy was being replaced, or is empty.
     pub fn decide(&self, base: LogId, stored: Option<LogId>) -> Result<Opening, String> {
@@ -249,11 +240,6 @@ impl SnapshotFiles {
         if chunk.last {
             self.draft = None;
             self.whole.insert((chunk.snapshot.index, chunk.snapshot.term));
-            if planted!(self.planted, Bug::SnapshotNamedBeforeSync) {
-                let to = name(chunk.snapshot, Form::Whole);
-                out.extend([FileOp::Rename { from: draft, to }, FileOp::SyncDir]);
-                return;
-            }
             out.extend([
                 FileOp::Sync { name: draft.clone() },
                 // Without this, the rename could become durable before the creation, and move the
@@ -282,8 +268,7 @@ impl SnapshotFiles {
     pub fn clear(&mut self) -> Vec<Clearing> {
         let mut files = Vec::new();
         self.drop_draft(&mut files);
-        let early = planted!(self.planted, Bug::SnapshotClearedEarly);
-        let first = (!self.whole.is_empty() && !early).then_some(Clearing::SyncStore);
+        let first = (!self.whole.is_empty()).then_some(Clearing::SyncStore);
         while let Some((index, term)) = self.whole.pop_first() {
             files.push(FileOp::Remove { name: name(LogId { index, term }, Form::Whole) });
             files.push(FileOp::SyncDir);

@@ -17,18 +17,16 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use crate::member::Input;
-use crate::planted;
 use crate::planted::Bug;
 use crate::snap::{Chunk, IncomingId, Kept, OutgoingId, Piece, SnapshotFiles, SnapshotRoom};
 use crate::store::{Capture, Damage, Loader, Reader, Store};
-use crate::types::LogId;
+use crate::types::{ClusterId, LogId};
 use crate::wal::{FileOp, Identity};
 
 /// Captures that are under way, and the snapshot that is received.
 #[derive(Debug)]
 pub struct Snapshotter {
-    identity: Identity,
-    planted: Option<Bug>,
+    cluster: ClusterId,
     /// Bytes of rows in a part.
     budget: usize,
     snapshot_files: SnapshotFiles,
@@ -82,18 +80,16 @@ impl Snapshotter {
         identity: Identity,
         budget: usize,
         snapshot_files: SnapshotFiles,
-        planted: Option<Bug>,
+        _: Option<Bug>,
     ) -> Self {
         let (captures, incoming, ready) = (BTreeMap::new(), None, None);
-        let snapshot_files = snapshot_files.with_planted(planted);
-        Self { identity, planted, budget, snapshot_files, captures, incoming, ready }
+        Self { cluster: identity.cluster, budget, snapshot_files, captures, incoming, ready }
     }
 
     /// The next part for an outgoing snapshot; none if the store was replaced since it began, which
     /// ends it. The store must not change during the call.
     pub fn capture(&mut self, store: &Store, outgoing: OutgoingId, offset: u64) -> Option<Input> {
-        let cluster = self.identity.cluster;
-        let capture = self.captures.entry(outgoing).or_insert_with(|| store.capture(cluster));
+        let capture = self.captures.entry(outgoing).or_insert_with(|| store.capture(self.cluster));
         if !capture.is_of(store) || capture.offset() < offset {
             return None;
         }
@@ -108,9 +104,6 @@ impl Snapshotter {
 
     /// An outgoing snapshot needs no more parts.
     pub fn release(&mut self, outgoing: OutgoingId) {
-        if planted!(self.planted, Bug::CaptureKept) {
-            return;
-        }
         self.captures.remove(&outgoing);
     }
 
@@ -154,9 +147,8 @@ impl Snapshotter {
 
     fn read(&mut self, incoming: IncomingId, chunk: &Chunk) -> Result<(), Damage> {
         if chunk.offset == 0 {
-            let Identity { cluster, member } = self.identity;
-            let loader = Loader::with_planted(self.planted, member);
-            self.incoming = Some((incoming, chunk.snapshot, Reader::new(cluster, loader)));
+            let reader = Reader::new(self.cluster, Loader::new());
+            self.incoming = Some((incoming, chunk.snapshot, reader));
         }
         let incoming = self.incoming.as_mut().filter(|(id, ..)| *id == incoming);
         // After a refusal, later chunks of the same incoming snapshot are refused as well.
@@ -191,9 +183,7 @@ impl Snapshotter {
 
     /// Frees what was made of a snapshot, and plans to remove what was kept of it.
     pub fn forget(&mut self, snapshot: LogId, out: &mut Vec<FileOp>) {
-        if !planted!(self.planted, Bug::HalfLoadedStoreStays) {
-            self.incoming.take_if(|(_, incoming, _)| *incoming == snapshot);
-        }
+        self.incoming.take_if(|(_, incoming, _)| *incoming == snapshot);
         self.ready.take_if(|(ready, _)| *ready == snapshot);
         self.snapshot_files.forget(snapshot, out);
     }

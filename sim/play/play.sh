@@ -9,9 +9,10 @@ cd "$(dirname "$0")/../.."
 TARGET=${CARGO_TARGET_DIR:-target}
 WASM=wasm32-unknown-unknown
 
+cargo build -q -p quorate-bugs
 build() {
-  RUSTFLAGS="--cfg planted" CARGO_TARGET_DIR=target-play \
-    cargo build -q --profile play --target $WASM -p quorate-play --lib "$@"
+  # The empty RUSTFLAGS drops --cfg madsim, because madsim does not compile for browsers.
+  RUSTFLAGS='' "$TARGET/debug/quorate-bugs" cargo build -q --profile play --target $WASM -p quorate-play --lib "$@"
 }
 
 linker=$(ls /usr/bin/wasm-ld /usr/bin/wasm-ld-* 2>/dev/null | tail -1 || true)
@@ -27,4 +28,4 @@ else
 fi
 [ -n "${ONCE:-}" ] || set -- --port "${PORT:-8000}"
 [ -n "${PLAY:-}" ] || cargo build -q -p quorate-play --bin quorate-play
-exec "${PLAY:-$TARGET/debug/quorate-play}" --core target-play/$WASM/play/quorate_play.wasm --out "$TARGET/play" "$@"
+exec "${PLAY:-$TARGET/debug/quorate-play}" --core "$TARGET/planted/$WASM/play/quorate_play.wasm" --out "$TARGET/play" "$@"

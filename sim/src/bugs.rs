@@ -7,7 +7,7 @@
 //!
 //! A hunt that begins with a recorded seed shows that the bug is found, but not how soon.
 //!
-//! Not here: the bugs themselves (`core/src/planted.rs`), what each breaks (`bugs/expected.rs`), the
+//! Not here: the bugs themselves (`sim/bugs`), what each breaks (`bugs/expected.rs`), the
 //! recorded seeds (`bugs/seeds.rs`).
 
 mod expected;
@@ -32,8 +32,8 @@ pub const fn is_planted() -> bool {
 }
 
 /// The error if it has none.
-pub const NOT_PLANTED: &str = "this build holds no planted bugs: use `make bugs`, or build with \
-    RUSTFLAGS=\"--cfg madsim --cfg planted\"";
+pub const NOT_PLANTED: &str =
+    "this build contains no planted bugs: use `make bugs`, or add BUG=name to the make command";
 
 /// The search for one bug.
 #[derive(Clone, Debug)]

@@ -16,7 +16,6 @@
 
 use alloc::collections::VecDeque;
 
-use crate::planted;
 use crate::planted::Bug;
 use crate::types::Ticks;
 
@@ -81,13 +80,12 @@ pub struct AutoCompaction {
     /// The last compact revision.
     last: i64,
     asked: Option<i64>,
-    planted: Option<Bug>,
 }
 
 impl AutoCompaction {
     /// That of a member that starts.
     #[must_use]
-    pub fn new(retention: Retention, planted: Option<Bug>) -> Self {
+    pub fn new(retention: Retention, _: Option<Bug>) -> Self {
         let (interval, rest, pause) = match retention {
             Retention::Time(time) => (Ticks((time.min(HOUR).0 / SAMPLES).max(1)), Ticks(0), time),
             Retention::Revisions(_, interval) => (interval, interval, Ticks(0)),
@@ -97,7 +95,7 @@ impl AutoCompaction {
             Retention::Revisions(..) => 0,
         };
         let (samples, since, last, asked) = (VecDeque::new(), Ticks(0), 0, None);
-        Self { retention, interval, rest, samples, most, since, pause, last, asked, planted }
+        Self { retention, interval, rest, samples, most, since, pause, last, asked }
     }
 
     /// Consumes one input; returns what to do.
@@ -132,9 +130,6 @@ impl AutoCompaction {
     /// The revision up to which history may be given up now (G1).
     fn due(&self, revision: i64) -> Option<i64> {
         match self.retention {
-            Retention::Time(_) if planted!(self.planted, Bug::RetentionNotWaitedFor) => {
-                self.samples.back().copied()
-            }
             Retention::Time(_) if self.samples.len() < self.most || self.since < self.pause => None,
             Retention::Time(_) => self.samples.front().copied(),
             Retention::Revisions(kept, _) => Some(revision - kept),

@@ -19,7 +19,6 @@
 
 use alloc::vec::Vec;
 
-use crate::planted;
 use crate::planted::Bug;
 use crate::store::{Store, Written};
 use crate::watch::WatchInput;
@@ -35,7 +34,6 @@ pub struct Backlog {
     waiting: Load,
     /// The compact revision that was handed over last.
     mark: i64,
-    planted: Option<Bug>,
 }
 
 /// The number and size of inputs that wait for an actor.
@@ -48,8 +46,8 @@ pub struct Load {
 impl Backlog {
     /// Closed and empty. `limit` is in bytes.
     #[must_use]
-    pub fn new(limit: usize, planted: Option<Bug>) -> Self {
-        Self { limit, open: false, waiting: Load::default(), mark: 0, planted }
+    pub fn new(limit: usize, _: Option<Bug>) -> Self {
+        Self { limit, open: false, waiting: Load::default(), mark: 0 }
     }
 
     /// Returns the input for the hub about applied entries, if there is one. The caller has just
@@ -59,7 +57,7 @@ impl Backlog {
         if !self.open || (changes.is_empty() && self.mark == mark) {
             return None;
         }
-        if self.waiting.bytes >= self.limit && !planted!(self.planted, Bug::BacklogNeverFull) {
+        if self.waiting.bytes >= self.limit {
             self.open = false; // B1
             return None;
         }
@@ -79,8 +77,7 @@ impl Backlog {
         if !watched {
             self.open = false;
         }
-        let waits = self.waiting.inputs > 0 && !planted!(self.planted, Bug::BacklogOpenedEarly);
-        watched && !self.open && !waits
+        watched && !self.open && self.waiting.inputs == 0
     }
 
     /// Opens it: everything behind the store's present revision will be handed over. The hub must

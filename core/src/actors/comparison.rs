@@ -22,8 +22,6 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::planted;
-use crate::planted::Bug;
 use crate::quorum::majority;
 use crate::store::KvHash;
 use crate::types::{NodeId, Ticks};
@@ -99,7 +97,6 @@ pub struct Comparison {
     /// How many have begun.
     rounds: u64,
     patience: Ticks,
-    planted: Option<Bug>,
 }
 
 #[derive(Debug)]
@@ -117,7 +114,7 @@ impl Comparison {
     #[must_use]
     pub fn new(members: Vec<NodeId>, when: Comparisons) -> Self {
         let (since, patience) = ((Ticks(0), Ticks(0)), PATIENCE);
-        Self { members, when, since, compacted: 0, round: None, rounds: 0, patience, planted: None }
+        Self { members, when, since, compacted: 0, round: None, rounds: 0, patience }
     }
 
     /// The same, with another time after which a member counts as not reached.
@@ -142,12 +139,6 @@ impl Comparison {
         self.round.take_if(|_| have_changed).is_some()
     }
 
-    /// The same with a planted bug, if any.
-    #[must_use]
-    pub fn with_planted(self, planted: Option<Bug>) -> Self {
-        Self { planted, ..self }
-    }
-
     /// Consumes one input; appends to `out` what the caller must do.
     pub fn step(&mut self, input: ComparisonInput, out: &mut Vec<ComparisonOutput>) {
         match input {
@@ -158,8 +149,7 @@ impl Comparison {
                 }
             }
             ComparisonInput::Told(question, hash) => {
-                let any = planted!(self.planted, Bug::OtherRoundsCompared);
-                let is_present = question.round == self.rounds || any; // V2
+                let is_present = question.round == self.rounds; // V2
                 let Some(round) = self.round.as_mut().filter(|_| is_present) else { return };
                 round.told.insert(question.member, hash);
             }
@@ -211,8 +201,7 @@ impl Comparison {
         let mut all: BTreeMap<i64, BTreeMap<u32, Vec<NodeId>>> = BTreeMap::new();
         for (member, hash) in told {
             if let Some(hash) = hash {
-                let mixed = planted!(self.planted, Bug::OtherCompactionsCompared);
-                let alike = all.entry(if mixed { 0 } else { hash.compacted }).or_default();
+                let alike = all.entry(hash.compacted).or_default();
                 alike.entry(hash.hash).or_default().push(member);
             }
         }

@@ -18,7 +18,6 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::planted;
 use crate::planted::Bug;
 use crate::types::Ticks;
 
@@ -125,9 +124,8 @@ impl Connections {
 
     /// For at most `share` connections on the port of members without a greeting.
     #[must_use]
-    pub fn of_members(share: usize, planted: Option<Bug>) -> Self {
-        let stay = planted!(planted, Bug::SilentConnectionsStay);
-        Self { timeout: (!stay).then_some(SILENCE), ..Self::of_clients(share) }
+    pub fn of_members(share: usize, _: Option<Bug>) -> Self {
+        Self { timeout: Some(SILENCE), ..Self::of_clients(share) }
     }
 
     /// Admits a connection, if there is room or another one can be closed. Each admitted connection

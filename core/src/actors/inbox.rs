@@ -15,7 +15,6 @@
 
 use super::Load;
 use crate::member::Input;
-use crate::planted;
 use crate::planted::Bug;
 use crate::raft::{Entry, Envelope, LeaseAnswer, LeaseQuestion, Message};
 
@@ -29,7 +28,6 @@ pub struct Inbox {
     waiting: Load,
     /// Whether it was reported that messages are dropped.
     reported: bool,
-    planted: Option<Bug>,
 }
 
 /// There is no room for a message.
@@ -42,15 +40,13 @@ pub struct Dropped {
 impl Inbox {
     /// Nothing waits. `limit` is in bytes.
     #[must_use]
-    pub fn new(limit: usize, planted: Option<Bug>) -> Self {
-        Self { limit, waiting: Load::default(), reported: false, planted }
+    pub fn new(limit: usize, _: Option<Bug>) -> Self {
+        Self { limit, waiting: Load::default(), reported: false }
     }
 
     /// Admits a message, if there is room (I1).
     pub fn admit(&mut self, envelope: &Envelope) -> Result<(), Dropped> {
-        let by_number = planted!(self.planted, Bug::InboxCountsMessages);
-        let waiting = if by_number { self.waiting.inputs } else { self.waiting.bytes };
-        if waiting >= self.limit {
+        if self.waiting.bytes >= self.limit {
             let news = !core::mem::replace(&mut self.reported, true);
             return Err(Dropped { news });
         }

@@ -22,7 +22,6 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use crate::planted;
 use crate::planted::Bug;
 use crate::types::{LeaseId, LeaseLife};
 
@@ -55,7 +54,6 @@ pub struct KeepAlives {
     asked: VecDeque<Question>,
     /// Answers to be read, in order.
     answers: VecDeque<KeptAlive>,
-    planted: Option<Bug>,
 }
 
 /// An answer to a client.
@@ -94,9 +92,9 @@ struct Place {
 impl KeepAlives {
     /// A stream without requests.
     #[must_use]
-    pub fn new(limits: KeepAliveLimits, planted: Option<Bug>) -> Self {
+    pub fn new(limits: KeepAliveLimits, _: Option<Bug>) -> Self {
         let (waiting, asked, answers) = (VecDeque::new(), VecDeque::new(), VecDeque::new());
-        Self { limits, places: BTreeMap::new(), waiting, asked, answers, planted }
+        Self { limits, places: BTreeMap::new(), waiting, asked, answers }
     }
 
     /// Whether another request may be read.
@@ -109,8 +107,11 @@ impl KeepAlives {
     pub fn request(&mut self, lease: LeaseId) {
         assert!(self.has_room(), "S3: a request was read without a place for it");
         if let Some(place) = self.places.get_mut(&lease) {
-            let late = place.is_asked && !planted!(self.planted, Bug::RepeatJoinsTheAsked);
-            *(if late { &mut place.later } else { &mut place.covered }) += 1;
+            if place.is_asked {
+                place.later += 1;
+            } else {
+                place.covered += 1;
+            }
             return;
         }
         self.places.insert(lease, Place { covered: 1, ..Place::default() });

@@ -13,7 +13,6 @@
 //!
 //! Not here: the request itself (`router.rs`), and when clients are served (`member/ready.rs`).
 
-use crate::planted;
 use crate::planted::Bug;
 use crate::types::Ticks;
 
@@ -51,7 +50,6 @@ pub enum PublishStep {
 pub struct Publish {
     led: bool,
     stage: Stage,
-    planted: Option<Bug>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,13 +64,12 @@ enum Stage {
 impl Publish {
     /// Nothing is published, and no leader is known.
     #[must_use]
-    pub const fn new(planted: Option<Bug>) -> Self {
-        Self { led: false, stage: Stage::Waiting(Ticks(0)), planted }
+    pub const fn new(_: Option<Bug>) -> Self {
+        Self { led: false, stage: Stage::Waiting(Ticks(0)) }
     }
 
     /// Consumes one input; returns what to do.
     pub fn step(&mut self, input: PublishInput) -> PublishStep {
-        let once = planted!(self.planted, Bug::PublishedOnce);
         self.stage = match (input, self.stage) {
             (PublishInput::Led(led), stage) => {
                 self.led = led;
@@ -81,14 +78,10 @@ impl Publish {
             (PublishInput::Tick(ticks), Stage::Waiting(left)) => Stage::Waiting(less(left, ticks)),
             (PublishInput::Tick(ticks), Stage::Known(left)) => Stage::Known(less(left, ticks)),
             (PublishInput::Tick(_), Stage::Asked) => Stage::Asked,
-            (PublishInput::Answered(applied), Stage::Asked) if applied || once => {
-                Stage::Known(CHECK_INTERVAL)
-            }
-            (PublishInput::Answered(_), Stage::Asked) => Stage::Waiting(PAUSE),
-            (PublishInput::Listed(listed), Stage::Known(_)) if listed || once => {
-                Stage::Known(CHECK_INTERVAL)
-            }
-            (PublishInput::Listed(_), Stage::Known(_)) => Stage::Waiting(Ticks(0)),
+            (PublishInput::Answered(true), Stage::Asked)
+            | (PublishInput::Listed(true), Stage::Known(_)) => Stage::Known(CHECK_INTERVAL),
+            (PublishInput::Answered(false), Stage::Asked) => Stage::Waiting(PAUSE),
+            (PublishInput::Listed(false), Stage::Known(_)) => Stage::Waiting(Ticks(0)),
             (PublishInput::Answered(_) | PublishInput::Listed(_), stage) => {
                 panic!("an answer without a request, in {stage:?}")
             }

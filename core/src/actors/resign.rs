@@ -12,7 +12,6 @@
 //! Not here: the choice of the next leader (`member.rs`), and the hand-over (`raft/handover.rs`).
 
 use crate::api::Unavailable;
-use crate::planted;
 use crate::planted::Bug;
 use crate::types::Ticks;
 
@@ -66,14 +65,13 @@ pub enum Resigned {
 #[derive(Debug)]
 pub struct Resign {
     left: Ticks,
-    planted: Option<Bug>,
 }
 
 impl Resign {
     /// For a member that is about to stop.
     #[must_use]
-    pub const fn new(planted: Option<Bug>) -> Self {
-        Self { left: TIMEOUT, planted }
+    pub const fn new(_: Option<Bug>) -> Self {
+        Self { left: TIMEOUT }
     }
 
     /// Consumes one input; returns what to do.
@@ -85,7 +83,7 @@ impl Resign {
             ResignInput::Answered(Err(why)) => ResignStep::Stop(Resigned::Refused(why)),
             ResignInput::Tick(ticks) => {
                 self.left.0 = self.left.0.saturating_sub(ticks.0);
-                if self.left > Ticks(0) || planted!(self.planted, Bug::StopWaitsForSuccessor) {
+                if self.left > Ticks(0) {
                     return ResignStep::Wait(self.left);
                 }
                 ResignStep::Stop(Resigned::Late)

@@ -17,8 +17,6 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::Load;
-use crate::planted;
-use crate::planted::Bug;
 use crate::store::Store;
 use crate::watch::{Audience, Ending, Fetch, Hub, Message, StreamId, WatchInput, WatchOutput};
 
@@ -103,8 +101,7 @@ impl Watching {
             let past = store.read(fetch, &self.hub.audience(fetch));
             self.step(past, &mut dispatch);
         }
-        let forgets = planted!(self.hub.planted(), Bug::HubForgetsTheRest);
-        dispatch.more = self.wanted.is_some() || (!inputs.is_empty() && !forgets);
+        dispatch.more = self.wanted.is_some() || !inputs.is_empty();
         dispatch
     }
 

@@ -13,8 +13,6 @@ use alloc::format;
 use alloc::string::String;
 
 use super::{News, Output};
-use crate::planted;
-use crate::planted::Bug;
 use crate::types::Ticks;
 
 /// The first pause after a failure, and the longest.
@@ -36,7 +34,6 @@ pub(super) struct Dialler {
     pub is_prompt: bool,
     /// The failure that was reported last of each address, until a connection has lasted.
     reported: BTreeMap<usize, String>,
-    planted: Option<Bug>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,7 +50,7 @@ pub(super) fn no_answer() -> String {
 }
 
 impl Dialler {
-    pub fn new(addresses: usize, planted: Option<Bug>) -> Self {
+    pub fn new(addresses: usize) -> Self {
         let (phase, pause) = (Phase::Resting(Ticks(0)), PAUSES.0);
         Self {
             addresses,
@@ -63,7 +60,6 @@ impl Dialler {
             pause,
             is_prompt: false,
             reported: BTreeMap::new(),
-            planted,
         }
     }
 
@@ -119,9 +115,7 @@ impl Dialler {
 
     /// A connection has lasted. Returns what to report.
     pub fn on_good(&mut self) -> Option<News> {
-        if !planted!(self.planted, Bug::PausesNeverReset) {
-            self.pause = PAUSES.0;
-        }
+        self.pause = PAUSES.0;
         (!core::mem::take(&mut self.reported).is_empty()).then_some(News::Reached)
     }
 
@@ -129,9 +123,7 @@ impl Dialler {
     /// reason, if that is to be reported.
     pub fn fail(&mut self, now: Ticks, why: String) -> Option<(usize, String)> {
         let address = self.address;
-        if !planted!(self.planted, Bug::SameAddressAgain) {
-            self.address = (address + 1) % self.addresses.max(1);
-        }
+        self.address = (address + 1) % self.addresses.max(1);
         self.rest(now);
         let before = self.reported.insert(address, why.clone());
         (before.as_ref() != Some(&why)).then_some((address, why))
@@ -139,14 +131,12 @@ impl Dialler {
 
     /// The next attempt comes after a pause, and the next pause is longer.
     pub fn rest(&mut self, now: Ticks) {
-        if self.is_prompt && !planted!(self.planted, Bug::PausesNeverReset) {
+        if self.is_prompt {
             // The addresses are tried in turn, so they share the pause.
             self.pause = self.pause.min(Ticks((REDIAL.0 / self.addresses.max(1) as u64).max(1)));
         }
         self.phase = Phase::Resting(Ticks(now.0 + self.pause.0));
-        let longest =
-            if planted!(self.planted, Bug::PausesNeverReset) { u64::MAX } else { PAUSES.1.0 };
-        self.pause = Ticks(self.pause.0.saturating_mul(2).min(longest));
+        self.pause = Ticks(self.pause.0 * 2).min(PAUSES.1);
     }
 
     /// The peer has other addresses from here on, or none.

@@ -41,7 +41,6 @@ use core::ops::RangeInclusive;
 
 use self::connection::Connection;
 use self::dial::Dialler;
-use crate::planted;
 use crate::planted::Bug;
 use crate::types::Ticks;
 
@@ -169,22 +168,20 @@ pub struct Link {
     detour: bool,
     /// Since when the peer has not dialled though it is reached; none if that was reported.
     undialled: Option<Ticks>,
-    planted: Option<Bug>,
 }
 
 impl Link {
     /// No connection to a peer that has so many addresses, and the first attempt due at once.
     #[must_use]
-    pub fn new(addresses: usize, planted: Option<Bug>) -> Self {
+    pub fn new(addresses: usize, _: Option<Bug>) -> Self {
         Self {
             now: Ticks(0),
-            dialler: Dialler::new(addresses, planted),
+            dialler: Dialler::new(addresses),
             open: Vec::new(),
             route: None,
             next_beat: BEAT,
             detour: false,
             undialled: Some(Ticks(0)),
-            planted,
         }
     }
 
@@ -304,13 +301,7 @@ impl Link {
         for former in self.open.extract_if(.., |each| only_greeted(each)) {
             out.push(Output::Close(former.id));
         }
-        let connection = Connection::greeted(id, protocol, self.now);
-        let trusted = planted!(self.planted, Bug::NewestConnectionWins);
-        self.open.push(if trusted {
-            Connection::heard(id, protocol, self.now)
-        } else {
-            connection
-        });
+        self.open.push(Connection::greeted(id, protocol, self.now));
         // A peer that dials is up, so dialling it will probably succeed.
         self.dialler.hurry(self.now);
     }
@@ -329,8 +320,7 @@ impl Link {
             connection.peers_name = Some(beat.name);
         }
         let ours = |each: &&mut Connection| beat.heard.contains(&each.name());
-        let most = if planted!(self.planted, Bug::OneConnectionConfirmed) { 1 } else { MOST };
-        self.open.iter_mut().filter(ours).take(most).for_each(|each| each.on_answered(now));
+        self.open.iter_mut().filter(ours).for_each(|each| each.on_answered(now));
     }
 
     fn on_broken(&mut self, id: ConnectionId, why: String, out: &mut Vec<Output>) {
@@ -375,10 +365,9 @@ impl Link {
 
     /// Prefers connections that work, then those that this member has dialled, then the newest.
     fn choose_route(&mut self, out: &mut Vec<Output>) {
-        let own_only = planted!(self.planted, Bug::OnlyDialledConnections);
-        let usable = |each: &&Connection| each.listens() && (each.is_dialled() || !own_only);
+        let usable = self.open.iter().filter(|each| each.listens());
         let merit = |each: &&Connection| (each.is_heard(self.now), each.id);
-        let best = self.open.iter().filter(usable).max_by_key(merit).map(|each| each.id);
+        let best = usable.max_by_key(merit).map(|each| each.id);
         if best != self.route {
             self.route = best;
             out.push(Output::Route(best));
@@ -387,11 +376,10 @@ impl Link {
 
     fn check_invariants(&self) {
         assert!(self.open.len() <= MOST, "C3: {:?}", self.open);
-        let own_only = planted!(self.planted, Bug::OnlyDialledConnections);
         let heard = |each: &&Connection| each.listens() && each.is_heard(self.now);
         let mut heard = self.open.iter().filter(heard).map(|each| Some(each.id)).peekable();
         let reliable = heard.peek().is_none() || heard.any(|each| each == self.route);
-        assert!(reliable || own_only, "C1: {:?} of {:?}", self.route, self.open);
+        assert!(reliable, "C1: {:?} of {:?}", self.route, self.open);
     }
 }
 

@@ -44,8 +44,6 @@ use crate::api::etcdserverpb::{
 use crate::api::v3electionpb::{CampaignRequest, CampaignResponse, LeaderKey};
 use crate::api::v3lockpb::{LockRequest, LockResponse};
 use crate::api::{Failure as CallFailure, Refusal, Response as Applied, Unavailable};
-use crate::planted;
-use crate::planted::Bug;
 use crate::router::{self, Request};
 use crate::types::LeaseId;
 
@@ -79,7 +77,6 @@ pub struct Contender {
     entered: Option<ResponseHeader>,
     has_given_up: bool,
     stage: Stage,
-    planted: Option<Bug>,
 }
 
 #[derive(Debug)]
@@ -103,19 +100,19 @@ enum Stage {
 
 impl Contender {
     /// Waits for a lock.
-    pub fn lock(request: LockRequest, planted: Option<Bug>) -> Self {
+    pub fn lock(request: LockRequest) -> Self {
         let LockRequest { name, lease } = request;
-        Self::new(Kind::Lock, &name, LeaseId(lease), planted)
+        Self::new(Kind::Lock, &name, LeaseId(lease))
     }
 
     /// Waits until elected.
-    pub fn campaign(request: CampaignRequest, planted: Option<Bug>) -> Self {
+    pub fn campaign(request: CampaignRequest) -> Self {
         let CampaignRequest { name, lease, value } = request;
-        Self::new(Kind::Campaign(Bytes::copy_from_slice(&value)), &name, LeaseId(lease), planted)
+        Self::new(Kind::Campaign(Bytes::copy_from_slice(&value)), &name, LeaseId(lease))
     }
 
     /// It may wait for long, so it keeps nothing of the buffer that its request came in.
-    fn new(kind: Kind, name: &[u8], lease: LeaseId, planted: Option<Bug>) -> Self {
+    fn new(kind: Kind, name: &[u8], lease: LeaseId) -> Self {
         let has_own_lease = lease.0 == 0;
         Self {
             kind,
@@ -127,7 +124,6 @@ impl Contender {
             entered: None,
             has_given_up: false,
             stage: if has_own_lease { Stage::Grant } else { Stage::Enter },
-            planted,
         }
     }
 
@@ -160,11 +156,6 @@ impl Contender {
             {
                 self.stage = Stage::Tell(Err(self.expired()));
             }
-            (Stage::Look, Err(why @ CallFailure::Unavailable(Unavailable::LeaderChanged)))
-                if planted!(self.planted, Bug::WaitEndsWithLeader) =>
-            {
-                self.stage = Stage::Tell(Err(why.into()));
-            }
             (Stage::Look, Err(why)) if takes_time(why) && !self.has_given_up => {}
             (Stage::Look, Err(_)) if self.has_given_up => self.stage = Stage::Leave,
             (Stage::Grant | Stage::Enter | Stage::Look, Err(why)) => {
@@ -180,14 +171,8 @@ impl Contender {
 
     /// One of the two keys was deleted, or the watch has ended: in any case it is time to look.
     pub fn watched(&mut self, message: &WatchResponse) {
-        let Stage::Wait(before, _) = &self.stage else { return };
-        let is_gone = |key: &Bytes| {
-            message.events.iter().any(|event| event.kv.as_ref().is_some_and(|kv| kv.key == *key))
-        };
-        if planted!(self.planted, Bug::LockAfterOneDelete) && is_gone(before) {
-            return self.grant(message.header);
-        }
-        if message.canceled || !message.events.is_empty() {
+        let has_news = message.canceled || !message.events.is_empty();
+        if has_news && matches!(self.stage, Stage::Wait(..)) {
             self.stage = Stage::Look;
         }
     }
@@ -198,8 +183,7 @@ impl Contender {
 
     pub fn told(&mut self, received: bool) {
         let Stage::Tell(result) = &self.stage else { panic!("{:?} tells nothing", self.stage) };
-        let untold = planted!(self.planted, Bug::UntoldLockStays);
-        let stays = result.is_ok() && (received || self.is_shared || untold);
+        let stays = result.is_ok() && (received || self.is_shared);
         let has_left = matches!(result, Err(Failure::SessionExpired | Failure::NotLeader));
         let has_nothing = self.place.is_none() || has_left;
         let has_lease = self.has_own_lease && self.lease.0 != 0;
@@ -255,17 +239,12 @@ impl Contender {
         let mut parts = keys::pairs(txn.responses);
         let (own, before) = (parts.next().flatten(), parts.next().flatten());
         let own = own.filter(|own| own.create_revision == created);
-        let is_there = own.is_some() || self.forgets_own_key();
-        let is_ours = own.is_none_or(|own| own.mod_revision == written);
         self.stage = match before {
-            _ if !is_there => Stage::Tell(Err(self.expired())),
+            _ if own.is_none() => Stage::Tell(Err(self.expired())),
             _ if self.has_given_up => Stage::Leave,
-            Some(before) if planted!(self.planted, Bug::WaitFromOwnKey) => {
-                Stage::Wait(before.key, written + 1)
-            }
             Some(before) => Stage::Wait(before.key, keys::revision(&txn.header) + 1),
             // Not while it waits: calls with one lease would take the key from each other without an end.
-            None if !is_ours => Stage::Enter,
+            None if own.is_some_and(|own| own.mod_revision != written) => Stage::Enter,
             None => return self.grant(txn.header),
         };
     }
@@ -311,20 +290,12 @@ impl Contender {
 
     /// Removes what this call has made, and nothing else (Y2).
     fn leave(&self) -> Request {
-        let key = self.key();
-        match &self.place {
-            _ if self.has_own_lease => {
-                Request::LeaseRevoke(LeaseRevokeRequest { id: self.lease.0 })
-            }
-            Some(_) if planted!(self.planted, Bug::LeaveByNameAlone) => {
-                Request::DeleteRange(keys::delete(&key))
-            }
-            place => {
-                let written = place.as_ref().map_or(0, |place| place.written);
-                let delete = Op::RequestDeleteRange(keys::delete(&key));
-                keys::only_if(keys::written(&key, written), delete)
-            }
+        if self.has_own_lease {
+            return Request::LeaseRevoke(LeaseRevokeRequest { id: self.lease.0 });
         }
+        let key = self.key();
+        let written = self.place.as_ref().map_or(0, |place| place.written);
+        keys::only_if(keys::written(&key, written), Op::RequestDeleteRange(keys::delete(&key)))
     }
 
     fn expired(&self) -> Failure {
@@ -332,11 +303,6 @@ impl Contender {
             Kind::Lock => Failure::SessionExpired,
             Kind::Campaign(_) => Failure::NotLeader,
         }
-    }
-
-    /// [`Bug::LockWithoutOwnKey`].
-    fn forgets_own_key(&self) -> bool {
-        planted!(self.planted, Bug::LockWithoutOwnKey)
     }
 }
 

@@ -42,7 +42,6 @@ use crate::api::v3electionpb::{
 };
 use crate::api::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use crate::api::{Failure as CallFailure, Unavailable};
-use crate::planted;
 use crate::planted::Bug;
 use crate::router;
 
@@ -104,7 +103,6 @@ pub enum Next {
 pub struct Work {
     kind: Kind,
     admission: Admission,
-    planted: Option<Bug>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -124,17 +122,17 @@ enum Kind {
 impl Work {
     /// Begins a call.
     #[must_use]
-    pub fn new(request: Request, planted: Option<Bug>) -> Self {
+    pub fn new(request: Request, _: Option<Bug>) -> Self {
         let kind = match request {
-            Request::Lock(lock) => Kind::Contender(Contender::lock(lock, planted)),
-            Request::Campaign(campaign) => Kind::Contender(Contender::campaign(campaign, planted)),
-            Request::Observe(observe) => Kind::Observer(Observer::new(&observe.name, planted)),
+            Request::Lock(lock) => Kind::Contender(Contender::lock(lock)),
+            Request::Campaign(campaign) => Kind::Contender(Contender::campaign(campaign)),
+            Request::Observe(observe) => Kind::Observer(Observer::new(&observe.name)),
             Request::Unlock(unlock) => Kind::Once(Once::unlock(&unlock)),
             Request::Proclaim(proclaim) => Kind::Once(Once::proclaim(proclaim)),
             Request::Leader(leader) => Kind::Once(Once::leader(&leader)),
             Request::Resign(resign) => Kind::Once(Once::resign(resign)),
         };
-        Self { kind, admission: Admission::Awaited, planted }
+        Self { kind, admission: Admission::Awaited }
     }
 
     /// What it needs next.
@@ -209,8 +207,7 @@ impl Work {
 
     /// The client has gone, or its time is over. A call that is in progress is still to be answered.
     pub fn give_up(&mut self) {
-        if self.admission == Admission::Awaited && !planted!(self.planted, Bug::AbandonedCallBegins)
-        {
+        if self.admission == Admission::Awaited {
             self.admission = Admission::Withdrawn; // Y3
         }
         match &mut self.kind {

@@ -22,8 +22,6 @@ use crate::api::mvccpb::KeyValue;
 use crate::api::mvccpb::event::EventType;
 use crate::api::v3electionpb::LeaderResponse;
 use crate::api::{Failure as CallFailure, Unavailable};
-use crate::planted;
-use crate::planted::Bug;
 use crate::router;
 
 /// The progress of one observer.
@@ -35,7 +33,6 @@ pub struct Observer {
     /// The key of the leader that was told last, and when it was written.
     last: Option<(Bytes, i64)>,
     stage: Stage,
-    planted: Option<Bug>,
 }
 
 #[derive(Debug)]
@@ -49,13 +46,12 @@ enum Stage {
 }
 
 impl Observer {
-    pub fn new(name: &[u8], planted: Option<Bug>) -> Self {
+    pub fn new(name: &[u8]) -> Self {
         Self {
             name: Bytes::copy_from_slice(name),
             news: VecDeque::new(),
             last: None,
             stage: Stage::Look,
-            planted,
         }
     }
 
@@ -114,20 +110,13 @@ impl Observer {
             let Some(kv) = &event.kv else { continue };
             let is_put = event.r#type() == EventType::Put;
             match &self.stage {
-                Stage::WaitForChange(..)
-                    if planted!(self.planted, Bug::NextCandidateLeads) && !is_put =>
-                {
-                    self.stage = Stage::WaitForLeader(kv.mod_revision + 1);
-                }
                 Stage::WaitForChange(..) if !is_put => self.stage = Stage::Look,
                 Stage::WaitForChange(..) => self.tell(message.header, kv.clone()),
                 Stage::WaitForLeader(_) if is_put => {
                     let revision = kv.mod_revision;
                     let header = message.header.map(|header| ResponseHeader { revision, ..header });
                     self.tell(header, kv.clone());
-                    let skips = planted!(self.planted, Bug::ObserverSkipsMessage);
-                    let seen = if skips { keys::revision(&message.header) } else { revision };
-                    self.stage = Stage::WaitForChange(kv.key.clone(), seen + 1);
+                    self.stage = Stage::WaitForChange(kv.key.clone(), revision + 1);
                     return; // The rest may be about others. The new watch tells what is about him.
                 }
                 Stage::WaitForLeader(_) => {}
@@ -160,10 +149,9 @@ impl Observer {
     }
 
     fn tell(&mut self, header: Option<ResponseHeader>, kv: KeyValue) {
-        let (this, before) = (Some((kv.key.clone(), kv.mod_revision)), self.last.take());
-        let is_older = before.as_ref().is_some_and(|(_, written)| *written > kv.mod_revision);
-        self.last.clone_from(&this);
-        if this != before && !(is_older && planted!(self.planted, Bug::OlderLeaderNotTold)) {
+        let this = Some((kv.key.clone(), kv.mod_revision));
+        if this != self.last {
+            self.last = this;
             self.news.push_back(Ok(Response::Leader(LeaderResponse { header, kv: Some(kv) })));
         }
     }

@@ -25,8 +25,6 @@ use prost::Message as _;
 use super::Member;
 use crate::api::wire::Command;
 use crate::api::wire::command::Action;
-use crate::planted;
-use crate::planted::Bug;
 use crate::raft::Message;
 use crate::request::{self, requester_of};
 use crate::types::{NodeId, RequestId, Term};
@@ -37,21 +35,16 @@ impl Member {
         let genuine = requester_of(&command).filter(|id| id.member == from);
         let Some(id) = genuine else { return };
         if !self.leads_term(term) {
-            let untaken = self.admission.never_admitted(term, id);
-            if untaken || planted!(self.planted, Bug::ReturnedThoughTaken) {
+            if self.admission.never_admitted(term, id) {
                 self.raft.send(from, Message::Returned { term, command });
             }
-        } else if !self.is_overloaded() && is_sound(&command) && self.takes(term, id) {
+        } else if !self.is_overloaded() && is_sound(&command) && self.admission.admit(term, id) {
             if self.raft.is_handing_over() {
                 self.held.push_back((from, term, command));
             } else {
                 self.append(command);
             }
         }
-    }
-
-    fn takes(&mut self, term: Term, id: RequestId) -> bool {
-        self.admission.admit(term, id) || planted!(self.planted, Bug::ForwardTakenTwice)
     }
 
     /// Whether this member leads that term. Once it does not, it never will again.
@@ -79,10 +72,10 @@ impl Member {
             return;
         }
         for (from, term, command) in core::mem::take(&mut self.held) {
-            if !self.leads_term(term) {
-                self.raft.send(from, Message::Returned { term, command });
-            } else if !planted!(self.planted, Bug::HeldForwardsForgotten) {
+            if self.leads_term(term) {
                 self.append(command);
+            } else {
+                self.raft.send(from, Message::Returned { term, command });
             }
         }
     }

@@ -57,7 +57,6 @@
 //!
 //! Not here: the deadlines (`clocks.rs`), the leases in the store (`store/lease.rs`).
 
-mod bugs;
 mod calls;
 mod clocks;
 mod rounds;
@@ -74,8 +73,6 @@ use self::rounds::{Batch, Call, Caller, Rounds};
 use super::{Member, Output};
 use crate::api::wire::command::Action;
 use crate::api::wire::{Command, LeaseCheckpoint, LeaseRemaining};
-use crate::planted;
-use crate::planted::Bug;
 use crate::raft::{LeaseAnswer, LeaseQuestion, Message, Reader};
 use crate::store::Fact;
 use crate::types::{Index, LeaseCounts, LeaseId, LeaseLife, NodeId, Term, Ticks};
@@ -100,22 +97,20 @@ pub struct Leases {
     /// The election timeout: a new leader adds it to every lease (LE-7), and no round may take
     /// longer.
     election: Ticks,
-    planted: Option<Bug>,
 }
 
 impl Leases {
     /// Nothing is known yet.
-    pub fn new(election: Ticks, interval: Ticks, planted: Option<Bug>) -> Self {
+    pub fn new(election: Ticks, interval: Ticks) -> Self {
         Self {
             facts: Vec::new(),
-            clocks: Clocks::new(interval, planted),
+            clocks: Clocks::new(interval),
             rounds: Rounds::default(),
             calls: Calls::default(),
             parked: BTreeMap::new(),
             answers: BTreeMap::new(),
             counts: LeaseCounts::default(),
             election,
-            planted,
         }
     }
 
@@ -158,15 +153,11 @@ impl Leases {
 
     /// Term or leader changed. Work under the former leader is void; calls that wait are repeated.
     pub fn leader_changed(&mut self) {
-        if !planted!(self.planted, Bug::EndByDeposedLeader) {
-            self.clocks.demote();
-        }
+        self.clocks.demote();
         self.rounds.clear();
         self.parked.clear();
         self.answers.clear();
-        if !planted!(self.planted, Bug::FormerLeaderAsked) {
-            self.calls.leader_changed();
-        }
+        self.calls.leader_changed();
     }
 }
 
@@ -186,7 +177,6 @@ impl Member {
             && let Some(round) = self.leases.rounds.ask(self.now)
         {
             self.raft.read_index(Reader::Leases { round });
-            self.confirm_blindly(round);
         }
         self.tell_peers();
         for (n, life) in self.leases.calls.take_ready(self.raft.applied_index()) {
@@ -239,8 +229,6 @@ impl Member {
     /// Answers of the leader, whose store had applied `index`.
     pub(super) fn on_tell_leases(&mut self, index: Index, answers: &[LeaseAnswer]) {
         let applied = self.raft.applied_index();
-        let hasty = planted!(self.planted, Bug::KeysOlderThanAnswer);
-        let index = if hasty { applied } else { index };
         for LeaseAnswer { n, life } in answers.iter().copied() {
             if self.leases.calls.answered(n, life, index, applied) {
                 self.answer_lease(n, life);
@@ -300,9 +288,6 @@ impl Member {
         if !due.checkpoints.is_empty() {
             self.propose_checkpoint(due.checkpoints);
         }
-        if planted!(self.leases.planted, Bug::EndByDeposedLeader) {
-            return self.forward_ends(&due.over);
-        }
         self.leases.rounds.over(due.over);
     }
 
@@ -310,7 +295,6 @@ impl Member {
         let Some(leader) = self.raft.leader() else { return };
         let questions = self.leases.calls.take_fresh(self.now);
         if leader != self.raft.id() {
-            let questions = self.keep_to_own_table(questions);
             if questions.is_empty() {
                 return; // Whoever asked has given up.
             }
@@ -328,9 +312,7 @@ impl Member {
         if self.raft.is_handing_over() {
             // Nothing can be proposed. Other renewals must not wait: if the hand-over fails, no new leader gives time.
             let Leases { clocks, rounds, .. } = &mut self.leases;
-            let all = planted!(self.planted, Bug::LeasesAwaitHandover);
-            let waits =
-                |call: &mut Call| all || (call.renew && clocks.needs_entry(call.lease, self.now));
+            let waits = |call: &mut Call| call.renew && clocks.needs_entry(call.lease, self.now);
             let calls = batch.calls.extract_if(.., waits).map(Call::covered);
             rounds.postpone(calls, core::mem::take(&mut batch.over));
         }
@@ -373,7 +355,7 @@ impl Member {
 
     fn park(&mut self, lease: LeaseId, caller: Caller) {
         let is_due = self.leases.clocks.has_entry_under_way(lease);
-        assert!(is_due || cfg!(planted), "N3: a renewal of lease {lease} waits for no entry");
+        assert!(is_due, "N3: a renewal of lease {lease} waits for no entry");
         self.leases.parked.entry(lease).or_default().insert(caller);
     }
 
@@ -409,7 +391,7 @@ impl Member {
 
     fn propose_end(&mut self, lease: LeaseId) {
         if let Some(end) = self.leases.clocks.end_of(lease) {
-            self.propose_own(self.by_id_alone(Action::LeaseEnd(end)));
+            self.propose_own(Action::LeaseEnd(end));
         }
     }
 
@@ -421,10 +403,7 @@ impl Member {
     pub(super) fn propose_own(&mut self, action: Action) {
         let command = Command { member: 0, boot: 0, n: 0, caller: None, action: Some(action) };
         let taken = self.raft.propose(Bytes::from(command.encode_to_vec()));
-        assert!(
-            taken.is_some() || cfg!(planted),
-            "N1, G1: a proposal by a member that does not lead"
-        );
+        assert!(taken.is_some(), "N1, G1: a proposal by a member that does not lead");
     }
 }
 

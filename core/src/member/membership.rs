@@ -37,8 +37,6 @@ use prost::Message as _;
 use super::Member;
 use crate::api::wire::command::Action;
 use crate::api::wire::{Command, Voters};
-use crate::planted;
-use crate::planted::Bug;
 use crate::quorum::Configuration;
 use crate::request::changes_members;
 use crate::store::{Fact, Standing};
@@ -50,8 +48,8 @@ const FAREWELLS: u64 = 2;
 /// The list of members, as far as consensus needs it.
 #[derive(Clone, Debug, Default)]
 pub struct Membership {
-    pub(super) listed: BTreeMap<NodeId, Standing>,
-    pub(super) removed: BTreeSet<NodeId>,
+    listed: BTreeMap<NodeId, Standing>,
+    removed: BTreeSet<NodeId>,
     /// Members that were removed lately, and until when they get the log.
     farewells: BTreeMap<NodeId, Ticks>,
     /// Whether the voters may differ from the list.
@@ -137,7 +135,6 @@ impl Member {
     pub(super) fn learn_of_members(&mut self, facts: &[Fact]) {
         let farewell = Ticks(self.now.0 + FAREWELLS * self.election.0);
         let news = facts.iter().filter(|fact| self.membership.learn(fact, farewell)).count();
-        self.take_back_removed();
         if news > 0 {
             self.list_members();
         }
@@ -165,13 +162,12 @@ impl Member {
 
     /// Takes the next step towards the voters that the list asks for, if one is due (G1).
     pub(super) fn steer_membership(&mut self) {
-        let hasty = planted!(self.planted, Bug::ChangeBeforeOwnEntry) && self.raft.leads();
         let may = self.raft.may_reconfigure() && self.has_applied_all_until(self.membership.asked);
-        if !self.membership.is_open || !(may || hasty) {
+        if !self.membership.is_open || !may {
             return;
         }
         let present = self.raft.configuration();
-        if !present.counts(self.raft.id()) && !planted!(self.planted, Bug::LeaderRemovesItself) {
+        if !present.counts(self.raft.id()) {
             // It had to win because the others lacked this very configuration.
             return self.leave_to(&present.voters.clone());
         }
@@ -187,23 +183,18 @@ impl Member {
     }
 
     fn next_step(&self, present: &Configuration) -> Step {
-        let (own, planted) = (self.raft.id(), self.planted);
-        let stays = |voters: &BTreeSet<NodeId>| {
-            voters.contains(&own) || planted!(planted, Bug::LeaderRemovesItself)
-        };
+        let own = self.raft.id();
         if present.is_joint() {
             let next = Configuration::of(present.voters.iter().copied());
-            return if stays(&next.voters) {
+            return if next.voters.contains(&own) {
                 Step::Change(next)
             } else {
                 Step::HandOver(next.voters)
             };
         }
-        let early = planted!(planted, Bug::VoterCountsAtOnce);
-        let is_ready = |node, started| early || (started && self.raft.has_caught_up(node));
+        let is_ready = |node, started| started && self.raft.has_caught_up(node);
         let mut voters = self.membership.wanted(present, is_ready);
-        self.count_learners(&mut voters);
-        if !stays(&voters) {
+        if !voters.contains(&own) {
             // It makes all other changes first, since its successor may be new.
             voters.insert(own);
             if voters == present.voters {
@@ -215,15 +206,10 @@ impl Member {
             return Step::Wait; // Somebody still catches up.
         }
         let answers = |node| self.raft.answering().any(|answering| answering == node);
-        if !Configuration::of(voters.iter().copied()).is_quorum(answers)
-            && !planted!(planted, Bug::ChangeNeedsTheAbsent)
-        {
+        if !Configuration::of(voters.iter().copied()).is_quorum(answers) {
             return Step::Wait; // G4
         }
-        let at_once = planted!(planted, Bug::ChangeWithoutJoint)
-            || planted!(planted, Bug::ChangeBeforeOwnEntry);
-        let outgoing = if at_once { BTreeSet::new() } else { present.voters.clone() };
-        Step::Change(Configuration { voters, outgoing })
+        Step::Change(Configuration { voters, outgoing: present.voters.clone() })
     }
 
     /// G3. One of those who stay is to lead.
@@ -241,8 +227,7 @@ impl Member {
     /// Takes a command into the leader's log. To a change of the members it adds what their checks need
     /// to know of the leader.
     pub(super) fn append(&mut self, command: Bytes) {
-        let blindly = planted!(self.planted, Bug::ChangeWithoutSight);
-        if !changes_members(&command) || blindly {
+        if !changes_members(&command) {
             self.raft.propose(command);
         } else if let Some(id) = self.raft.propose(self.with_sight(&command)) {
             self.membership.asked = id;

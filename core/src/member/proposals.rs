@@ -29,8 +29,6 @@ use bytes::Bytes;
 
 use super::{ASK_AGAIN, Member, Output};
 use crate::entry::Entry;
-use crate::planted;
-use crate::planted::Bug;
 use crate::raft::{self, Message};
 use crate::request::{Request, changes_members, requester_of};
 use crate::types::{Term, Ticks};
@@ -127,7 +125,7 @@ impl Member {
         let Some(leader) = self.raft.leader().filter(|leader| *leader != self.raft.id()) else {
             return;
         };
-        if now < self.repetitions.next_look || planted!(self.planted, Bug::ForwardedOnce) {
+        if now < self.repetitions.next_look {
             return;
         }
         self.repetitions.next_look = Ticks(now.0 + LOOK_AT_FORWARDS.0);
@@ -175,15 +173,12 @@ impl Member {
             self.pending.remove(id.n);
         } else if let Some(pending) = self.pending.get_mut(id.n) {
             pending.command = None;
-            if planted!(self.planted, Bug::LateChangeDenied) {
-                pending.proposed = None;
-            }
         }
     }
 
     /// M1: no entry of a term before this one can still be committed, so what was proposed in one and
     /// has not come by then is proposed again.
-    pub(super) fn propose_again(&mut self, term: Term) {
+    fn propose_again(&mut self, term: Term) {
         for (n, pending) in self.pending.iter_mut() {
             if pending.was_proposed_before(term)
                 && let Some(command) = pending.command.take()

@@ -12,8 +12,6 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use super::ASK_AGAIN;
-use crate::planted;
-use crate::planted::Bug;
 use crate::types::{Index, Ticks};
 
 /// Reads by their request number, each list in the order of their arrival.
@@ -28,13 +26,12 @@ pub struct Reads {
     pause: Ticks,
     first_pause: Ticks,
     ready: BTreeMap<Index, VecDeque<u64>>,
-    planted: Option<Bug>,
 }
 
 impl Reads {
     /// No reads, in a cluster with this time between two heartbeats.
-    pub fn new(heartbeat: Ticks, planted: Option<Bug>) -> Self {
-        Self { first_pause: doubled(heartbeat), planted, ..Self::default() }
+    pub fn new(heartbeat: Ticks) -> Self {
+        Self { first_pause: doubled(heartbeat), ..Self::default() }
     }
 
     /// A read arrives.
@@ -48,8 +45,7 @@ impl Reads {
     }
 
     fn begins_round(&self) -> bool {
-        let is_free = self.asked.is_empty() || planted!(self.planted, Bug::RoundReplacesRound);
-        is_free && !self.waiting.is_empty()
+        self.asked.is_empty() && !self.waiting.is_empty()
     }
 
     /// The round for which to request a read index now, if any.
@@ -75,7 +71,7 @@ impl Reads {
 
     /// The read index of `round`. That of an earlier round is ignored (M3).
     pub fn answered(&mut self, round: u64, index: Index) {
-        if round == self.round || planted!(self.planted, Bug::StaleReadAnswer) {
+        if round == self.round {
             let asked = core::mem::take(&mut self.asked);
             self.ready.entry(index).or_default().extend(asked);
             self.sent = None;

@@ -17,8 +17,6 @@ use alloc::collections::BTreeSet;
 
 use super::Member;
 use crate::api::wire::command::Action;
-use crate::planted;
-use crate::planted::Bug;
 use crate::store::Fact;
 use crate::types::{LogId, NodeId, Ticks};
 use crate::version::{ClusterVersion, Release, Releases, Running};
@@ -79,9 +77,7 @@ impl Member {
         }
         let heard: BTreeSet<NodeId> = self.raft.answering().collect();
         let Versions { cluster, told, .. } = &self.versions;
-        let ignores = planted!(self.planted, Bug::SilentMembersIgnored);
-        let asked = self.membership.listed().filter(|member| !ignores || heard.contains(member));
-        let running = told.running(asked, |member| heard.contains(&member));
+        let running = told.running(self.membership.listed(), |member| heard.contains(&member));
         let changes = |running: &Running| cluster.among(*running) != *cluster;
         if let Some(running) = running.filter(changes) {
             self.propose_own(Action::Running(running.into()));

@@ -16,8 +16,6 @@
 //!
 //! Not here: what an alarm forbids (`store/alarms.rs`).
 
-use crate::planted;
-use crate::planted::Bug;
 use crate::store::Store;
 use crate::types::NodeId;
 
@@ -73,9 +71,7 @@ impl Room {
     /// That of `member`.
     #[must_use]
     pub fn new(quota: Option<u64>, store: &Store, member: NodeId) -> Self {
-        let largest = planted!(store.planted(), Bug::RoomByLargestSize);
-        let used = if largest { store.size() } else { store.size_in_use() };
-        let left = quota.map_or(u64::MAX, |quota| quota.saturating_sub(used));
+        let left = quota.map_or(u64::MAX, |quota| quota.saturating_sub(store.size_in_use()));
         Self { left, is_told: store.is_without_room(member) }
     }
 

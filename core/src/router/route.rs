@@ -41,8 +41,6 @@ use crate::api::wire::auth_command::Change;
 use crate::api::wire::command::Action;
 use crate::api::wire::{self, AuthCommand};
 use crate::api::{Failure, Login, Method, Refusal, TokenId, short_header};
-use crate::planted;
-use crate::planted::Bug;
 use crate::raft::View;
 use crate::request::{
     self, Request as Question, TxnKind, check_range, check_streamed_range, check_txn,
@@ -289,9 +287,7 @@ impl Route {
         }
         self.permitted = true;
         if let Stage::Propose(action) = &self.stage {
-            let is_free = planted!(store.planted(), Bug::KeptValueIsFree);
-            self.kept =
-                Some(if is_free { 0 } else { kept_bytes(action, |key| store.value_len(key)) });
+            self.kept = Some(kept_bytes(action, |key| store.value_len(key)));
         } else if let Stage::Read(reading) = &mut self.stage
             && let Some(stage) = reading.go_on(store, self.access.subject(), view, limits.page)?
         {
@@ -323,8 +319,7 @@ impl Route {
             return true;
         }
         let View { alone, commit, .. } = view();
-        let early = planted!(store.planted(), Bug::LoneReadBeforeApply);
-        let is_recent = alone && (store.applied().index >= commit || early);
+        let is_recent = alone && store.applied().index >= commit;
         // It is what a confirmed read index tells.
         is_recent && self.answered(Answer::Readable).is_ok()
     }

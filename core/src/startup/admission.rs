@@ -77,13 +77,12 @@ pub struct Admission {
     has_data: bool,
     /// The members that dispute this directory; `None` once any peer has accepted it.
     objectors: Option<BTreeSet<NodeId>>,
-    planted: Option<Bug>,
 }
 
 impl Admission {
     /// The admission of a member that the planner has started.
     #[must_use]
-    pub fn new(started: &Started, planted: Option<Bug>) -> Self {
+    pub fn new(started: &Started, _: Option<Bug>) -> Self {
         let identity = started.wal.identity;
         let members: BTreeSet<NodeId> = started.members.iter().map(|it| NodeId(it.id)).collect();
         let former_voters = members::sole_voter(&started.store, &started.wal);
@@ -111,7 +110,6 @@ impl Admission {
             cut_off: started.cut_off.clone(),
             has_data: force::has_data(&started.wal),
             objectors: Some(BTreeSet::new()),
-            planted,
         }
     }
 
@@ -186,14 +184,14 @@ impl Admission {
             promised: term > Term(1),
             published: store.has_published(from.member),
             removed: store.has_removed(from.member),
-            planted: self.planted,
+            ..Status::default()
         };
         JoinReply::new(self.roster.meet(from, status), self.roster.has_joined())
     }
 
     /// Records a peer that has accepted a join request. If this fails, the response is ignored.
     pub fn on_join_response(&mut self, from: &Introduction) -> Result<(), Refusal> {
-        self.roster.meet(from, Status { planted: self.planted, ..Status::default() }).map(drop)
+        self.roster.meet(from, Status::default()).map(drop)
     }
 
     /// This member's half of a handshake with `peer`.
@@ -246,9 +244,9 @@ impl Admission {
         store: &Store,
     ) -> Result<(), HandshakeError> {
         // A quorum decides about a member whose earlier directory may never have joined.
-        let to_us = theirs.objection_to(ours, self.planted);
+        let to_us = theirs.objection_to(ours);
         let to_us = to_us.filter(|it| it.reason.is_certain() || !self.is_disposable());
-        let to_them = ours.objection_to(theirs, self.planted);
+        let to_them = ours.objection_to(theirs);
         Err(match (to_us, to_them) {
             (None, None) if ours.takes_part() && theirs.takes_part() => return Ok(()),
             (None, None) => HandshakeError::NotJoined,

@@ -16,7 +16,6 @@
 use alloc::collections::BTreeSet;
 
 use super::{Introduction, Known, Refusal, Status};
-use crate::planted::Bug;
 use crate::types::NodeId;
 use crate::wal::Identity;
 
@@ -78,14 +77,15 @@ impl Hello {
     }
 
     /// What the sender holds against the sender of `other`, its intended recipient.
-    pub(super) fn objection_to(&self, other: &Self, planted: Option<Bug>) -> Option<Objection> {
+    pub(super) fn objection_to(&self, other: &Self) -> Option<Objection> {
         // A directory that has not joined has recorded nothing that a quorum relies on.
         if !self.from.joined {
             return None;
         }
         let Evidence { known, published, removed, .. } = self.evidence;
         let is_cut_off = self.has_cut_off(other);
-        let status = Status { promised: true, published, removed: removed || is_cut_off, planted };
+        let removed = removed || is_cut_off;
+        let status = Status { promised: true, published, removed, ..Status::default() };
         let reason = match other.from.check(known, status) {
             Err(reason) => reason,
             Ok(()) if self.has_outgrown(other) => Refusal::Copy,

@@ -313,7 +313,7 @@ impl Planner {
             return Ok((Phase::ReplaceBackend(state, error), Some(find)));
         }
         self.ops.push(Operation::ClearBackend);
-        state.store = Store::with_planted(self.options.layout.planted, state.wal.identity.member);
+        state.store = Store::new();
         Ok((Phase::CheckMembers(state), None))
     }
 
@@ -388,9 +388,8 @@ impl Planner {
             ops.push(Operation::Report(Notice::ResumingSnapshot(snapshot)));
             ops.push(Operation::InstallSnapshot(cluster, snapshot));
         }
-        let files = SnapshotFiles::open(dir.disk(Area::Snapshots)).map_err(StartError::io)?;
-        let clearing = files.with_planted(options.layout.planted).clear();
-        ops.extend(clearing.into_iter().map(|step| match step {
+        let mut files = SnapshotFiles::open(dir.disk(Area::Snapshots)).map_err(StartError::io)?;
+        ops.extend(files.clear().into_iter().map(|step| match step {
             Clearing::SyncStore => Operation::SyncBackend,
             Clearing::Execute(op) => Operation::File(Area::Snapshots, op),
         }));

@@ -18,7 +18,6 @@
 use alloc::collections::BTreeMap;
 
 use super::{Incarnation, Start};
-use crate::planted;
 use crate::planted::Bug;
 use crate::types::NodeId;
 
@@ -84,7 +83,7 @@ pub struct Status {
     pub published: bool,
     /// Whether the asking member was removed from the cluster.
     pub removed: bool,
-    /// The bug that is planted, if any.
+    /// Ignored; see [`mod@crate::planted`].
     pub planted: Option<Bug>,
 }
 
@@ -163,7 +162,7 @@ impl Roster {
         let Introduction { start, joined, .. } = *said;
         let known = match known {
             None => Known { start, founder: !status.promised, joined },
-            Some(known) if said.has_directory_of(known, status.planted) => {
+            Some(known) if said.has_directory_of(known) => {
                 Known { start, joined: known.joined || joined, ..known }
             }
             Some(_) => Known { start, founder: false, joined },
@@ -179,11 +178,12 @@ impl Introduction {
         match known {
             _ if status.removed => Err(Refusal::Removed),
             None if status.published && !self.joined => Err(Refusal::Replaced),
-            Some(known) if self.has_directory_of(known, status.planted) => {
-                let is_copy = known.start.directory == self.start.directory
-                    && !self.goes_on_from(known.start, status.planted)
-                    && !planted!(status.planted, Bug::OlderCopyBelieved);
-                if is_copy { Err(Refusal::Copy) } else { Ok(()) }
+            Some(known) if self.has_directory_of(known) => {
+                if self.goes_on_from(known.start) {
+                    Ok(())
+                } else {
+                    Err(Refusal::Copy)
+                }
             }
             Some(known) if known.joined => Err(Refusal::Replaced),
             Some(_) if !self.joined => Err(Refusal::Seen),
@@ -191,19 +191,16 @@ impl Introduction {
         }
     }
 
-    fn has_directory_of(&self, known: Known, planted: Option<Bug>) -> bool {
+    fn has_directory_of(&self, known: Known) -> bool {
         known.start.directory == self.start.directory
-            || planted!(planted, Bug::NewDirectoryBelieved)
-            || planted!(planted, Bug::RemovedIdComesBack)
     }
 
     /// Whether this start came after one on the same directory, or is that one. Of two starts with
     /// the same number, only the first that introduced itself is accepted.
-    fn goes_on_from(&self, known: Start, planted: Option<Bug>) -> bool {
+    fn goes_on_from(&self, known: Start) -> bool {
         let Some(since) = self.start.number.checked_sub(known.number) else { return false };
         let then = match usize::try_from(since) {
             Ok(0) => Some(self.start.token),
-            Ok(_) if planted!(planted, Bug::CopyCountsOn) => None,
             Ok(since) => self.earlier.token(since),
             Err(_) => None,
         };

@@ -26,8 +26,6 @@ use crate::api::etcdserverpb::{AlarmMember, AlarmRequest, AlarmResponse, AlarmTy
 use crate::api::wire::command::Action;
 use crate::api::wire::v2_change;
 use crate::api::{Refusal, Response};
-use crate::planted;
-use crate::planted::Bug;
 use crate::request::cost;
 use crate::types::NodeId;
 
@@ -123,9 +121,6 @@ impl Store {
 
     /// Why a command has no effect: an alarm is raised.
     pub(super) fn check_alarms(&self, action: &Action) -> Result<(), Refusal> {
-        if planted!(self.planted, Bug::TxnNeedsNoRoom) && matches!(action, Action::Txn(_)) {
-            return Ok(());
-        }
         self.alarms.refusal(action).map_or(Ok(()), Err)
     }
 
@@ -157,9 +152,7 @@ impl Store {
     fn raise(&mut self, alarm: Alarm, effects: &mut Effects) {
         if self.alarms.0.insert(alarm) {
             effects.alarms = true;
-            if !planted!(self.planted, Bug::AlarmNotStored) {
-                effects.rows.push(alarm.row());
-            }
+            effects.rows.push(alarm.row());
         }
     }
 

@@ -39,8 +39,6 @@ use crate::api::wire::{Caller, Command, Configuration, Publish, V2Action};
 use crate::api::{KeyRange, Login, Refusal, Response, Subject, TokenId, Unavailable, short_header};
 use crate::digest::Digest;
 use crate::entry::Entry;
-use crate::planted;
-use crate::planted::Bug;
 use crate::request::{Answer, requester};
 use crate::types::{Index, LeaseId, NodeId, RequestId, Seconds};
 use crate::version::ClusterVersion;
@@ -195,16 +193,11 @@ impl Store {
 
     /// What users may do is decided here, at this position of the log (AU-7).
     fn permit_command(&self, caller: Option<&Caller>, action: &Action) -> Result<(), Refusal> {
-        if !self.auth.is_enabled() || planted!(self.planted, Bug::RightsOfProposal) {
+        if !self.auth.is_enabled() {
             return Ok(());
         }
         let Some((method, target)) = command_target(action) else { return Ok(()) };
-        match Subject::of_command(caller) {
-            Subject::System if planted!(self.planted, Bug::MembersAreNobody) => {
-                Err(Refusal::UserEmpty)
-            }
-            subject => self.permit(&subject, method, target),
-        }
+        self.permit(&Subject::of_command(caller), method, target)
     }
 
     fn act(

@@ -38,7 +38,7 @@ pub struct Cluster {
     voters: Configuration,
     /// Voters that are to go, each with the request that is answered then.
     leaving: Vec<(NodeId, RequestId)>,
-    pub(super) removed: BTreeSet<NodeId>,
+    removed: BTreeSet<NodeId>,
 }
 
 /// How a member stands in the list.

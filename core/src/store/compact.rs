@@ -27,8 +27,6 @@ use super::mvcc::{Left, Stored};
 use super::rows::{Row, RowKey};
 use crate::api::etcdserverpb::{CompactionRequest, CompactionResponse};
 use crate::api::{Refusal, Response};
-use crate::planted;
-use crate::planted::Bug;
 
 /// The result of a step of removal.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,8 +46,7 @@ impl Store {
     /// The compact revision up to which removal must be durable before a physical compaction may be
     /// answered (KV-26): the new one, or, if it was refused as compacted already, the present one.
     pub(super) fn awaits(&self, outcome: &Outcome) -> Option<i64> {
-        let hurries = planted!(self.planted, Bug::RefusedCompactionHurries) && outcome.is_err();
-        let waits = *outcome != Err(Refusal::FutureRevision) && !hurries;
+        let waits = *outcome != Err(Refusal::FutureRevision);
         self.space.removal().compacted().filter(|_| waits)
     }
 

@@ -15,10 +15,9 @@
 
 use alloc::vec::Vec;
 
+use super::Store;
 use super::rows::{Position, Row};
-use super::{Store, bugs};
 use crate::entry::Entry;
-use crate::planted;
 use crate::planted::Bug;
 use crate::types::LogId;
 
@@ -44,7 +43,6 @@ pub struct Image {
     full_rows: usize,
     /// The position of the last batch (I1).
     last: Option<Position>,
-    planted: Option<Bug>,
 }
 
 /// Rows to be written all or not at all, in order.
@@ -75,15 +73,8 @@ impl Store {
 impl Image {
     /// No rows.
     #[must_use]
-    pub fn new(planted: Option<Bug>) -> Self {
-        Self {
-            rows: Vec::new(),
-            bytes: 0,
-            commands: 0,
-            full_rows: FEWEST_ROWS,
-            last: None,
-            planted,
-        }
+    pub fn new(_: Option<Bug>) -> Self {
+        Self { rows: Vec::new(), bytes: 0, commands: 0, full_rows: FEWEST_ROWS, last: None }
     }
 
     /// Adds the rows of an applied entry, or of a step of removal.
@@ -99,9 +90,6 @@ impl Image {
 
     /// Drops all waiting rows: the store was replaced by a snapshot.
     pub fn clear(&mut self) {
-        if planted!(self.planted, Bug::RowsOutliveTheirStore) {
-            return;
-        }
         self.rows.clear();
         self.bytes = 0;
     }
@@ -133,13 +121,11 @@ impl Image {
         rows.push(position.encode());
         (self.bytes, self.commands) = (0, 0);
         let Position { applied, removed, revision, .. } = position;
-        let batch = Batch { rows, applied, revision, removed, large };
         let last = self.last.replace(position);
         assert!(
             last.is_none_or(|last| last.applied.index <= position.applied.index),
             "I1: the store is behind the last batch",
         );
-        let early = bugs::position_ahead(self.planted, last, &batch);
-        early.into_iter().chain([batch]).collect()
+        alloc::vec![Batch { rows, applied, revision, removed, large }]
     }
 }

@@ -25,7 +25,6 @@
 //! Not here: when a lease expires (`member/lease.rs`).
 
 mod apply;
-mod bugs;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -34,19 +33,15 @@ use core::ops::Bound;
 
 use bytes::Bytes;
 
-use super::bugs::Planted;
 use super::mvcc::{Record, Written};
 use super::rows::{Damage, Row, RowKey};
-use crate::planted;
-use crate::planted::Bug;
 use crate::request::MAX_TTL;
 use crate::types::{Index, LeaseId, Seconds};
 
 /// All leases, and the keys of each.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Leases {
     table: BTreeMap<LeaseId, Lease>,
-    planted: Planted,
 }
 
 #[derive(Clone, Debug)]
@@ -68,11 +63,6 @@ pub struct Span {
 }
 
 impl Leases {
-    /// No leases.
-    pub fn new(planted: Planted) -> Self {
-        Self { table: BTreeMap::new(), planted }
-    }
-
     /// Whether a lease exists.
     pub fn exists(&self, id: LeaseId) -> bool {
         self.table.contains_key(&id)
@@ -108,8 +98,7 @@ impl Leases {
     /// Removes a lease. Returns its keys in order, which are detached already and must be deleted
     /// with it.
     pub fn revoke(&mut self, id: LeaseId) -> Vec<Box<[u8]>> {
-        let keys = self.table.remove(&id).into_iter().flat_map(|lease| lease.keys);
-        self.in_order_of_end(keys.collect())
+        self.table.remove(&id).into_iter().flat_map(|lease| lease.keys).collect()
     }
 
     /// Sets the remaining time from which the next leader counts; none after a renewal.
@@ -134,23 +123,16 @@ impl Leases {
         if let Some(id) = before {
             let lease = self.table.get_mut(&id);
             let detached = lease.is_some_and(|lease| lease.keys.remove(key));
-            assert!(detached || self.loses_keys(), "T1: {written:?} was not attached to {id}");
+            assert!(detached, "T1: {written:?} was not attached to {id}");
         }
-        let lost = before.is_some() && planted!(self.planted.bug, Bug::AttachmentLost);
-        if let Some(id) = after.filter(|_| !lost) {
+        if let Some(id) = after {
             let attached = self.attach(id, key);
             assert!(attached, "T1: {written:?} names lease {id}, which does not exist");
         }
     }
 
-    /// Attaches a key that was loaded (T1). Returns whether the lease exists.
-    pub fn attach_again(&mut self, id: LeaseId, key: &[u8]) -> bool {
-        let forgotten = planted!(self.planted.bug, Bug::NegativeLeasesForgotten) && id.0 < 0;
-        forgotten || self.attach(id, key)
-    }
-
-    /// Attaches a key to a lease. Returns whether the lease exists.
-    fn attach(&mut self, id: LeaseId, key: &[u8]) -> bool {
+    /// Attaches a key to a lease (T1). Returns whether the lease exists.
+    pub fn attach(&mut self, id: LeaseId, key: &[u8]) -> bool {
         let lease = self.table.get_mut(&id);
         lease.map(|lease| lease.keys.insert(key.into())).is_some()
     }

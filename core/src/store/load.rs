@@ -29,16 +29,13 @@ use super::Store;
 use super::alarms::Alarms;
 use super::archive::hash_of_pair;
 use super::auth::Auth;
-use super::bugs::Planted;
 use super::cluster::Cluster;
 use super::lease::{Leases, Span};
 use super::mvcc::{KeySpace, Kind, Loading, Recent, Record, Removal, Revision, View};
 use super::rows::{Damage, Position, RowKey, Tally};
 use super::v2::V2Keys;
 use super::versions::Version;
-use crate::planted;
-use crate::planted::Bug;
-use crate::types::{LeaseId, NodeId};
+use crate::types::LeaseId;
 
 /// Builds a store from rows in key order.
 #[derive(Debug)]
@@ -47,7 +44,6 @@ pub struct Loader {
     last_key: Vec<u8>,
     /// How much replaced history stays in memory; none: all.
     recent: Option<Recent>,
-    planted: Planted,
 }
 
 /// The rows behind the position, as far as they are read.
@@ -67,21 +63,13 @@ struct Table {
     newest: Option<Revision>,
     /// Whether the position holds the sums of the rows (L5).
     is_summed: bool,
-    planted: Option<Bug>,
 }
 
 impl Loader {
     /// Before the first row.
     #[must_use]
     pub fn new() -> Self {
-        Self { table: None, last_key: Vec::new(), recent: None, planted: Planted::default() }
-    }
-
-    /// The same for a store with a planted bug, if any. Some bugs are only in the stores of some
-    /// members.
-    #[must_use]
-    pub fn with_planted(planted: Option<Bug>, member: NodeId) -> Self {
-        Self { planted: Planted { bug: planted, member: Some(member) }, ..Self::new() }
+        Self { table: None, last_key: Vec::new(), recent: None }
     }
 
     /// Has it keep only recent replaced pairs in memory, so that a start takes no more than the member did before. The
@@ -94,8 +82,7 @@ impl Loader {
     /// For rows that no store has written, so that nobody knows their sums yet. `position` tells all
     /// else that they must fit.
     pub(super) fn behind(position: Position) -> Self {
-        let table = Table::at(position, Leases::new(Planted::default()), None);
-        Self { table: Some(Table { is_summed: false, ..table }), ..Self::new() }
+        Self { table: Some(Table { is_summed: false, ..Table::at(position) }), ..Self::new() }
     }
 
     /// Takes the next row.
@@ -107,8 +94,7 @@ impl Loader {
         self.last_key.extend_from_slice(key);
         match (RowKey::parse(key)?, &mut self.table) {
             (RowKey::Position, _) => {
-                let leases = Leases::new(self.planted);
-                let mut table = Table::at(Position::parse(value)?, leases, self.planted.bug);
+                let mut table = Table::at(Position::parse(value)?);
                 if let Some(recent) = self.recent {
                     table.space.archive_in(Arc::new(Loading), recent);
                 }
@@ -147,8 +133,7 @@ impl Loader {
 
     /// Returns the store, if no row is missing. Without any row, it is empty.
     pub fn finish(self) -> Result<Store, Damage> {
-        let Self { table, planted, .. } = self;
-        table.map_or_else(|| Ok(Store::empty(planted)), Table::finish)
+        self.table.map_or_else(|| Ok(Store::new()), Table::finish)
     }
 }
 
@@ -159,18 +144,15 @@ impl Default for Loader {
 }
 
 impl Table {
-    fn at(position: Position, leases: Leases, planted: Option<Bug>) -> Self {
-        let finished = planted!(planted, Bug::RemovalTakenForFinished);
-        let removed = if finished { position.compacted } else { position.removed };
-        let removal = Removal::at(position.compacted, removed);
+    fn at(position: Position) -> Self {
+        let removal = Removal::at(position.compacted, position.removed);
         Self {
-            planted,
             position,
-            space: KeySpace::at(position.revision, removal, planted),
-            leases,
+            space: KeySpace::at(position.revision, removal),
+            leases: Leases::default(),
             attached: BTreeMap::new(),
             cluster: Cluster::default(),
-            auth: Auth::new(planted),
+            auth: Auth::new(),
             alarms: Alarms::default(),
             version: Version::default(),
             v2: V2Keys::default(),
@@ -232,7 +214,7 @@ impl Table {
     /// Attaches every key to the lease that its pair names (L3).
     fn attach(&mut self) -> Result<(), Damage> {
         for (key, id) in core::mem::take(&mut self.attached) {
-            if !self.leases.attach_again(id, &key) {
+            if !self.leases.attach(id, &key) {
                 let key = key.escape_ascii();
                 let what = format!("key \"{key}\" is attached to lease {id}, which does not exist");
                 return Err(Damage::table(what));
@@ -302,7 +284,7 @@ impl Table {
         let compacted = self.compacted();
         let Self {
             mut position,
-            mut space,
+            space,
             leases,
             cluster,
             auth,
@@ -312,16 +294,13 @@ impl Table {
             tally,
             newest,
             is_summed,
-            planted,
             ..
         } = self;
         if !is_summed {
             (position.sum, position.size) = (tally.sum, tally.bytes);
         }
         let reached = newest.map_or(1, |newest| newest.main).max(compacted);
-        if planted!(planted, Bug::RevisionFromRecords) {
-            space.count_from_records(newest);
-        } else if reached != position.revision {
+        if reached != position.revision {
             let (revision, at) = (position.revision, position.applied);
             let what = format!("its records end at {reached}, position {at} says {revision}");
             return Err(Damage::table(what));
@@ -344,7 +323,6 @@ impl Table {
             state_hash,
             tally,
             size,
-            planted,
         })
     }
 }

@@ -16,8 +16,6 @@ use crate::api::etcdserverpb::{Member, ResponseHeader};
 use crate::api::wire::member_change::Change;
 use crate::api::wire::{MemberChange, Voters};
 use crate::api::{Refusal, Response};
-use crate::planted;
-use crate::planted::Bug;
 use crate::quorum::{Configuration, majority};
 use crate::request::Answer;
 use crate::types::{NodeId, RequestId};
@@ -41,7 +39,6 @@ impl Store {
         let before = self.cluster.row();
         let member = match what {
             Change::Add(member) => {
-                self.cluster.take_back(NodeId(member.id), self.planted);
                 self.cluster.add(member.clone());
                 Some(member.clone())
             }
@@ -54,12 +51,9 @@ impl Store {
             }
             Change::Update(update) => self.cluster.change(NodeId(update.id), |member| {
                 member.peer_ur_ls.clone_from(&update.peer_ur_ls);
-                member.is_learner &= !planted!(self.planted, Bug::UpdateMakesVoter);
             }),
         };
-        if !planted!(self.planted, Bug::MembersNotStored) {
-            self.replace(before, self.cluster.row(), &mut effects.rows);
-        }
+        self.replace(before, self.cluster.row(), &mut effects.rows);
         self.tell_members(effects);
         Ok(self.members_changed(member))
     }
@@ -126,7 +120,7 @@ impl Store {
             return Err(Refusal::Unhealthy);
         }
         let id = NodeId(member.id);
-        if self.cluster.has_removed(id) && !planted!(self.planted, Bug::RemovedIdComesBack) {
+        if self.cluster.has_removed(id) {
             return Err(Refusal::MemberNotFound);
         }
         if self.cluster.member(id).is_some() {
@@ -176,10 +170,7 @@ impl Store {
 
     /// The members that count, or are to. Those that are about to leave are not among them.
     fn counted(&self) -> Vec<&Member> {
-        let stays = |member: &&Member| {
-            !self.cluster.is_leaving(NodeId(member.id))
-                || planted!(self.planted, Bug::LeavingMembersStay)
-        };
+        let stays = |member: &&Member| !self.cluster.is_leaving(NodeId(member.id));
         self.members().iter().filter(|member| !member.is_learner).filter(stays).collect()
     }
 }

@@ -35,7 +35,6 @@ mod apply;
 mod archive;
 mod auth;
 mod backup;
-mod bugs;
 mod cluster;
 mod compact;
 mod held;
@@ -85,7 +84,6 @@ pub use self::snapshot::{Blocks, Capture, Reader};
 pub use self::v2::{V2Limits, v2_path};
 
 use self::alarms::Alarms;
-use self::bugs::Planted;
 use self::cluster::Cluster;
 use self::lease::Leases;
 use self::mvcc::KeySpace;
@@ -95,8 +93,6 @@ use self::versions::Version;
 use crate::api::Refusal;
 use crate::api::etcdserverpb::{LeaseTimeToLiveResponse, Member, RangeRequest, TxnRequest};
 use crate::digest::Digest;
-use crate::planted;
-use crate::planted::Bug;
 use crate::quorum::Configuration;
 use crate::types::{LeaseId, LeaseLife, LogId, NodeId};
 
@@ -114,36 +110,24 @@ pub struct Store {
     state_hash: u64,
     tally: Tally,
     size: u64,
-    planted: Option<Bug>,
 }
 
 impl Store {
     /// The state before the first entry: no keys, revision 1.
     #[must_use]
     pub fn new() -> Self {
-        Self::empty(Planted::default())
-    }
-
-    /// The same with a planted bug, if any. Some bugs are only in the stores of some members.
-    #[must_use]
-    pub fn with_planted(planted: Option<Bug>, member: NodeId) -> Self {
-        Self::empty(Planted { bug: planted, member: Some(member) })
-    }
-
-    fn empty(planted: Planted) -> Self {
         Self {
             applied: LogId::default(),
-            space: KeySpace::new(planted.bug),
-            leases: Leases::new(planted),
+            space: KeySpace::new(),
+            leases: Leases::default(),
             cluster: Cluster::default(),
-            auth: Arc::new(Auth::new(planted.bug)),
+            auth: Arc::new(Auth::new()),
             alarms: Alarms::default(),
             version: Version::default(),
             v2: V2Keys::default(),
             state_hash: 0,
             tally: Tally::default(),
             size: 0,
-            planted: planted.bug,
         }
     }
 
@@ -285,11 +269,6 @@ impl Store {
         self.space.get(key).map_or(0, |pair| pair.view().value.len() as u64)
     }
 
-    /// The planted bug, if any.
-    pub(crate) fn planted(&self) -> Option<Bug> {
-        self.planted
-    }
-
     /// The maximum that [`Store::size_in_use`] ever was.
     #[must_use]
     pub fn size(&self) -> u64 {
@@ -415,13 +394,11 @@ impl Store {
     }
 
     fn position(&self) -> Position {
-        let forgets = planted!(self.planted, Bug::CompactionForgotten);
-        let removed = self.space.removal().finished();
         Position {
             applied: self.applied,
             revision: self.revision(),
-            compacted: if forgets { removed } else { self.space.removal().compacted() },
-            removed,
+            compacted: self.space.removal().compacted(),
+            removed: self.space.removal().finished(),
             state_hash: self.state_hash,
             sum: self.tally.sum,
             size: self.size,

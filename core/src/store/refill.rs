@@ -20,8 +20,6 @@ use bytes::Bytes;
 
 use super::rows::{Damage, Position, Row, RowKey};
 use super::snapshot::Blocks;
-use crate::planted;
-use crate::planted::Bug;
 use crate::types::{ClusterId, LogId};
 
 /// One step of the replacement.
@@ -40,22 +38,15 @@ pub enum RefillStep {
 pub struct Refill {
     blocks: Blocks,
     position: Option<Row>,
-    planted: Option<Bug>,
 }
 
 impl Refill {
     /// Begins a replacement. Returns its first steps.
     #[must_use]
     pub fn begin(cluster: ClusterId) -> (Self, Vec<RefillStep>) {
-        Self::with_planted(cluster, None)
-    }
-
-    /// The same with a planted bug, if any.
-    #[must_use]
-    pub fn with_planted(cluster: ClusterId, planted: Option<Bug>) -> (Self, Vec<RefillStep>) {
         let no_position = Row { key: RowKey::Position.encode(), value: None };
         let steps = vec![RefillStep::Write(vec![no_position]), RefillStep::Sync, RefillStep::Clear];
-        (Self { blocks: Blocks::new(cluster), position: None, planted }, steps)
+        (Self { blocks: Blocks::new(cluster), position: None }, steps)
     }
 
     /// The decoder of the parts, which knows the length of the next one.
@@ -68,15 +59,13 @@ impl Refill {
     pub fn part(&mut self, bytes: &[u8]) -> Result<RefillStep, Damage> {
         let mut rows = Vec::new();
         let position = RowKey::Position.encode();
-        let early = planted!(self.planted, Bug::PositionBeforeRows);
         let held = &mut self.position;
         self.blocks.part(bytes, |key, value| {
             let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
             let row = Row { key, value: Some(value) };
             if row.key == position {
-                *held = Some(row.clone());
-            }
-            if row.key != position || early {
+                *held = Some(row);
+            } else {
                 rows.push(row);
             }
             Ok(())

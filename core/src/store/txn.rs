@@ -36,8 +36,6 @@ use crate::api::etcdserverpb::{
     TxnResponse,
 };
 use crate::api::{Refusal, Response};
-use crate::planted;
-use crate::planted::Bug;
 use crate::request::check_txn;
 
 /// The most that the ranges of a transaction may find. etcd sends no larger answer, either.
@@ -78,11 +76,9 @@ impl Store {
     ) -> Outcome {
         assert!(check_txn(txn, usize::MAX).is_ok(), "a malformed transaction is not proposed");
         let branch = self.branch(txn);
-        if !planted!(self.planted, Bug::TxnCheckedAsItGoes) {
-            self.check(&branch)?;
-        }
+        self.check(&branch)?;
         let (before, events) = (self.revision(), effects.events.len());
-        let mut response = self.run(&branch, ranges, effects)?;
+        let mut response = self.run(&branch, ranges, effects);
         let changed = i64::from(effects.events.len() > events);
         assert_eq!(self.revision(), before + changed, "X2: a transaction takes one revision");
         response.header = self.header();
@@ -116,7 +112,7 @@ impl Store {
 
     fn check_operation(&self, operation: &Operation<'_>) -> Result<(), Refusal> {
         match operation {
-            Operation::Range(range) => self.space.window_of_txn().check(range.revision),
+            Operation::Range(range) => self.space.window().check(range.revision),
             Operation::Put(put) => self.check_put_of_txn(put),
             Operation::Delete(_) => Ok(()),
             Operation::Txn(nested) => self.check(nested),
@@ -135,15 +131,15 @@ impl Store {
         branch: &Branch<'_>,
         ranges: &mut Ranges,
         effects: &mut Effects,
-    ) -> Result<TxnResponse, Refusal> {
+    ) -> TxnResponse {
         let mut responses = Vec::with_capacity(branch.operations.len());
         for operation in &branch.operations {
-            let response = Some(self.run_operation(operation, ranges, effects)?);
+            let response = Some(self.run_operation(operation, ranges, effects));
             responses.push(ResponseOp { response });
         }
         // As in etcd, a nested answer has an empty header, not none (TX-10).
         let header = Some(Default::default());
-        Ok(TxnResponse { header, succeeded: branch.succeeded, responses })
+        TxnResponse { header, succeeded: branch.succeeded, responses }
     }
 
     fn run_operation(
@@ -151,26 +147,21 @@ impl Store {
         operation: &Operation<'_>,
         ranges: &mut Ranges,
         effects: &mut Effects,
-    ) -> Result<OpResponse, Refusal> {
-        if planted!(self.planted, Bug::TxnCheckedAsItGoes)
-            && !matches!(operation, Operation::Txn(_))
-        {
-            self.check_operation(operation)?;
-        }
-        Ok(match operation {
+    ) -> OpResponse {
+        match operation {
             Operation::Range(range) => OpResponse::ResponseRange(self.range_of_txn(range, ranges)),
             Operation::Put(put) => OpResponse::ResponsePut(self.write_put(put, effects)),
             Operation::Delete(delete) => {
                 OpResponse::ResponseDeleteRange(self.write_delete(delete, effects))
             }
-            Operation::Txn(nested) => OpResponse::ResponseTxn(self.run(nested, ranges, effects)?),
-        })
+            Operation::Txn(nested) => OpResponse::ResponseTxn(self.run(nested, ranges, effects)),
+        }
     }
 
     /// Reads in one step: the entries behind this one must wait for it anyway.
     fn range_of_txn(&self, range: &RangeRequest, ranges: &mut Ranges) -> RangeResponse {
         let Ranges::Read(before) = *ranges else { return RangeResponse::default() };
-        let window = self.space.window_of_txn();
+        let window = self.space.window();
         let found = match self.space.find_in(range, window, None, &mut { usize::MAX }) {
             Ok(Step::Done(found)) => found,
             Ok(Step::More(_)) => unreachable!("an unlimited budget was used up"),

@@ -27,8 +27,6 @@ use super::recover::Files;
 use super::salvage::Remains;
 use super::{FileOp, Identity, Layout, ReadDisk, Write};
 use crate::entry::Entry;
-use crate::planted;
-use crate::planted::Bug;
 use crate::types::{HardState, LogId};
 
 /// A damaged log that can be mended.
@@ -67,8 +65,7 @@ pub fn mend<D: ReadDisk>(
     }
     let identity = remains.identity.ok_or_else(beyond_repair)?;
     let before = files.promised.map(|promised| promised.last);
-    let begun = remains.begin_again(stored, before, layout.planted);
-    let (write, lost) = begun.ok_or_else(beyond_repair)?;
+    let (write, lost) = remains.begin_again(stored, before).ok_or_else(beyond_repair)?;
     let mut plan = Vec::new();
     // Only the former `promised.wal` says that these do not belong to the log.
     files.remove_given_up(&mut plan);
@@ -89,7 +86,6 @@ impl Remains {
         mut self,
         stored: LogId,
         before: Option<LogId>,
-        planted: Option<Bug>,
     ) -> Option<(Write, Option<LogId>)> {
         let promised = self.promise.last;
         let base = if stored.index >= self.base.index { stored } else { self.base };
@@ -115,7 +111,7 @@ impl Remains {
         let most = before.filter(|before| before.is_as_recent_as(promised)).unwrap_or(promised);
         let lost = (!last.is_as_recent_as(most)).then_some(most);
         let is_whole = last == promised && lost.is_none();
-        let hard = if is_whole || planted!(planted, Bug::MendedLogKeepsTerm) {
+        let hard = if is_whole {
             self.promise.hard
         } else {
             HardState { term: self.promise.hard.term.next(), vote: None }

@@ -165,7 +165,7 @@ pub struct Identity {
 pub struct Layout {
     /// Size of a segment in bytes; a larger batch gets a larger segment of its own.
     pub segment_size: u64,
-    /// The bug that is planted, if any.
+    /// Ignored; see [`mod@crate::planted`].
     pub planted: Option<Bug>,
 }
 

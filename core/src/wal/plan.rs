@@ -31,8 +31,6 @@ use super::sector::{Place, SECTOR, chain};
 use super::segment::{self, Header, LogEnd};
 use super::{FileOp, Identity, Layout, Receipt, Unsynced, Write};
 use crate::entry::Entry;
-use crate::planted;
-use crate::planted::Bug;
 use crate::types::{HardState, Index, LogId, Term};
 
 /// The planner.
@@ -179,11 +177,7 @@ impl Wal {
 
     /// The helper is done.
     pub fn preallocated(&mut self, news: &Preallocated) {
-        let sequence = self.sequence + 1;
-        if planted!(self.layout.planted, Bug::SegmentTakenUnready) && news.sequence < sequence {
-            return;
-        }
-        let expected = self.next == Next::Filling && news.sequence == sequence;
+        let expected = self.next == Next::Filling && news.sequence == self.sequence + 1;
         assert!(expected, "W9: the log does not wait for the file of segment {}", news.sequence);
         self.next = if news.made { Next::Ready } else { Next::Failed };
     }
@@ -191,7 +185,7 @@ impl Wal {
     /// Whether these writes must wait for the helper: they may need the file that it is making.
     #[must_use]
     pub fn must_wait(&self, writes: &[Write]) -> bool {
-        if self.next != Next::Filling || planted!(self.layout.planted, Bug::SegmentTakenUnready) {
+        if self.next != Next::Filling {
             return false;
         }
         let entries: Vec<&Entry> = writes.iter().flat_map(|write| &write.entries).collect();
@@ -208,19 +202,13 @@ impl Wal {
             self.merge(write, &mut pending);
         }
         pending.head.promise = self.promise();
-        if planted!(self.layout.planted, Bug::PromiseRemovedEarly) {
-            self.remove_fulfilled(out);
-        }
         let size = (record::sectors(&pending.entries) * SECTOR) as u64;
         match self.open {
             Some(open) if self.has_room(size) => self.append(open, pending, out),
             Some(_) | None => self.begin_segment(before, size, pending, out),
         }
-        let mut operations = out.len();
+        let operations = out.len();
         self.remove_discarded(out);
-        if planted!(self.layout.planted, Bug::ReceiptAwaitsRemoval) {
-            operations = out.len();
-        }
         self.remove_fulfilled(out);
         Unsynced { receipt: Receipt { number: self.planned }, operations }
     }
@@ -247,9 +235,7 @@ impl Wal {
 
     fn merge<'a>(&mut self, write: &'a Write, pending: &mut Pending<'a>) {
         assert!(write.number > self.planned, "W1: write {} after {}", write.number, self.planned);
-        let forgets = planted!(self.layout.planted, Bug::RepairForgetsVote);
-        let allowed = self.promise().allows(&write.hard) || forgets;
-        assert!(allowed, "W3: {} after {}", write.hard, self.hard);
+        assert!(self.promise().allows(&write.hard), "W3: {} after {}", write.hard, self.hard);
         self.planned = write.number;
         self.hard = write.hard;
         if let Some(mark) = write.discard {
@@ -337,11 +323,9 @@ impl Wal {
 
     /// Whether the file of the newest segment was made ahead.
     fn take_next(&mut self) -> bool {
-        let unready = planted!(self.layout.planted, Bug::SegmentTakenUnready);
         let next = core::mem::take(&mut self.next);
-        let filling = next == Next::Filling;
-        assert!(!filling || unready, "W9: segment {} is still being filled", self.sequence);
-        filling || next == Next::Ready
+        assert!(next != Next::Filling, "W9: segment {} is still being filled", self.sequence);
+        next == Next::Ready
     }
 
     fn close_segment(&mut self, last: Index) {

@@ -113,7 +113,7 @@ pub(super) fn parse_head(from: &mut Unframer<'_>) -> Option<(Head, usize)> {
 }
 
 /// Reads up to `count` records, as many as there are.
-pub(super) fn parse_entries(from: &mut Unframer<'_>, count: usize) -> Vec<Entry> {
+fn parse_entries(from: &mut Unframer<'_>, count: usize) -> Vec<Entry> {
     // The count comes from the disk: the allocation is bounded by the bytes that are there.
     let mut entries = Vec::with_capacity(count.min(from.left() / RECORD));
     while entries.len() < count

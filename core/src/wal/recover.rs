@@ -24,8 +24,6 @@
 //!
 //! Not here: what becomes of a damaged log (`mend.rs`).
 
-mod bugs;
-
 use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec;
@@ -44,8 +42,6 @@ use super::segment::{self, Header, LogEnd, Named, Segment};
 use super::survey::Next;
 use super::{FileOp, Found, Identity, Layout, ReadDisk, Recovered};
 use crate::entry::Entry;
-use crate::planted;
-use crate::planted::Bug;
 use crate::types::{HardState, Index};
 
 /// Reads a log. [`Found::Nothing`]: no log was ever completed here, [`Wal::create`] may make one.
@@ -244,8 +240,6 @@ impl Replay {
                     self.replay(segment, at, count)?;
                     at += count;
                 }
-                Next::Torn(count) if self.accepts_torn(segment, at, count) => at += count,
-                Next::Torn(_) if self.refuses_torn() => return Err(segment.lost(at)),
                 Next::Torn(count) if end.is_none() && !first => {
                     self.torn = count * SECTOR;
                     break;
@@ -363,7 +357,7 @@ impl Replay {
         }
         let promised = promised.map(|promised| promised.last);
         let Self { layout, identity, hard, outline, entries, log_end, mut closed, torn, .. } = self;
-        let newest = closed.pop_back().map(|last| (last.sequence, open(layout, newest, log_end)));
+        let newest = closed.pop_back().map(|last| (last.sequence, open(newest)));
         let ended = Ended { identity, hard, outline, log_end, open: newest, closed, promised };
         let wal = Wal::resume(layout, ended);
         let entries = Vec::from(entries);
@@ -376,17 +370,13 @@ impl Replay {
         let drafts = files.drafts.iter().map(|draft| segment::draft_name(*draft));
         let mut repairs: Vec<FileOp> = drafts.map(|name| FileOp::Remove { name }).collect();
         files.remove_given_up(&mut repairs);
-        if self.torn == 0 && planted!(self.layout.planted, Bug::RecoveredNotSynced) {
-            repairs.push(FileOp::SyncDir);
-            return repairs;
-        }
         let (at, count) = self.last_batch;
         let write = |offset, bytes| FileOp::Write { name: newest.name.clone(), offset, bytes };
         let last = Bytes::copy_from_slice(newest.sectors(at, count));
         repairs.push(write((at * SECTOR) as u64, last));
         let rest = (newest.len() - at - count) * SECTOR;
         let zeros = if files.clearing { rest } else { self.torn };
-        let clears = zeros > 0 && !planted!(self.layout.planted, Bug::TornTailWrittenOver);
+        let clears = zeros > 0;
         let clearing = || segment::CLEARING.to_string();
         if clears && !files.clearing {
             repairs.push(FileOp::Create { name: clearing(), size: 0, filled: true });
@@ -400,9 +390,6 @@ impl Replay {
 }
 
 /// The newest segment, where the log goes on.
-fn open(layout: Layout, newest: &Segment, log_end: LogEnd) -> Open {
-    // Nothing may follow a torn batch that was accepted: the next start would find its gaps.
-    let full = planted!(layout.planted, Bug::TornTailAccepted);
-    let size = if full { log_end.offset } else { newest.header.size };
-    Open { size, seed: newest.seed, before: newest.header.log_end.number }
+fn open(newest: &Segment) -> Open {
+    Open { size: newest.header.size, seed: newest.seed, before: newest.header.log_end.number }
 }

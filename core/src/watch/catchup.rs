@@ -38,8 +38,6 @@ use super::message::Message;
 use super::synced::keys;
 use super::{Fetch, Hub, Past, WatchOutput, WatcherId};
 use crate::api::etcdserverpb::WatchResponse;
-use crate::planted;
-use crate::planted::Bug;
 
 /// The progress of a sweep.
 #[derive(Clone, Copy, Debug)]
@@ -100,7 +98,7 @@ impl Hub {
         );
         assert!(*to <= self.published, "C2: {to} is not published");
         self.sweep.fetching = false;
-        let mut batch = Batch::new(changes, self.settings.planted);
+        let mut batch = Batch::new(changes);
         let needs = self.next_unsynced(*to);
         if self.front().is_none_or(|front| front == *from) {
             let hits = self.swept.hits(keys(changes));
@@ -135,10 +133,8 @@ impl Hub {
         for Hit { places, members } in hits {
             let mut lists = Lists::new(&places, self.message_limit());
             for id in members {
-                let filter = self.filter_in_the_past(self.watchers[&id].filter);
-                let missed = self.deliver(id, (from(id), filter), &mut lists, batch);
-                let cut = planted!(self.settings.planted, Bug::StarvedWatcherSkips);
-                if let Some(missed) = missed.filter(|_| !cut) {
+                let filter = self.watchers[&id].filter;
+                if let Some(missed) = self.deliver(id, (from(id), filter), &mut lists, batch) {
                     self.regroup(id, missed);
                 }
             }
@@ -185,15 +181,13 @@ impl Hub {
 
     /// Cancels the watchers whose next revision is below the compact revision (WA-7).
     pub(super) fn end_compacted(&mut self) {
-        let too_many = i64::from(planted!(self.settings.planted, Bug::WatchEndsAtMark));
-        let compacted = self.compacted + too_many;
-        if self.sweep.front < compacted {
+        if self.sweep.front < self.compacted {
             self.release_swept();
         }
         loop {
             let behind = [&self.unsynced, &self.lagging].map(|group| group.first().copied());
             let lowest = behind.into_iter().flatten().min();
-            let Some((_, id)) = lowest.filter(|(next, _)| *next < compacted) else { break };
+            let Some((_, id)) = lowest.filter(|(next, _)| *next < self.compacted) else { break };
             self.end_as_compacted(id);
         }
     }
@@ -201,11 +195,7 @@ impl Hub {
     pub(super) fn end_as_compacted(&mut self, id: WatcherId) {
         let (stream, name) = (self.watchers[&id].stream, self.watchers[&id].name);
         let open = self.streams.get_mut(&stream).expect("a watcher's stream is open");
-        if planted!(self.settings.planted, Bug::CompactedWatchIdGivenAgain) {
-            open.watchers.remove(&name);
-        } else {
-            open.end(name);
-        }
+        open.end(name);
         self.remove_watcher(id);
         // The header has no revision: only the compact revision counts.
         let response = WatchResponse {
@@ -227,7 +217,6 @@ impl Hub {
             matches!(watcher.group(), Group::Synced(_)).then_some(*id)
         };
         let seen: Vec<WatcherId> = self.watchers.iter().filter_map(synced).collect();
-        let next = self.next_after_install(next, revision);
         seen.into_iter().for_each(|id| self.regroup(id, next));
         self.regroup_future();
         self.compact(compacted);

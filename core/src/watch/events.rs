@@ -25,8 +25,6 @@ use prost::encoding::{encode_varint, encoded_len_varint};
 use super::message::Events;
 use super::request::Filter;
 use crate::api::field_len;
-use crate::planted;
-use crate::planted::Bug;
 use crate::store::{Kind, Record, Written};
 
 /// Field 11 of `WatchResponse`: an event.
@@ -45,7 +43,6 @@ pub struct Batch<'a> {
     changes: &'a [Written],
     without_previous: Vec<Option<Bytes>>,
     with_previous: Vec<Option<Bytes>>,
-    planted: Option<Bug>,
 }
 
 /// Events for one message.
@@ -67,17 +64,14 @@ pub struct Lists<'a> {
 
 impl<'a> Batch<'a> {
     /// Nothing is encoded yet.
-    pub fn new(changes: &'a [Written], planted: Option<Bug>) -> Self {
+    pub fn new(changes: &'a [Written]) -> Self {
         let none = vec![None; changes.len()];
-        Self { changes, without_previous: none.clone(), with_previous: none, planted }
+        Self { changes, without_previous: none.clone(), with_previous: none }
     }
 
     fn event(&mut self, at: usize, previous: bool) -> Bytes {
         let change = &self.changes[at];
-        let mut before = change.previous.as_ref().filter(|_| previous);
-        if planted!(self.planted, Bug::PreviousAtItsOwnRevision) && before.is_some() {
-            before = Some(&change.record);
-        }
+        let before = change.previous.as_ref().filter(|_| previous);
         // Without a previous pair, both forms are the same.
         let made = if before.is_some() {
             &mut self.with_previous[at]

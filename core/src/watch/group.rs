@@ -13,8 +13,6 @@
 use super::index::InterestId;
 use super::request::{CreateRequest, Filter, Keys};
 use super::{Hub, StreamId, WatchId, WatcherId};
-use crate::planted;
-use crate::planted::Bug;
 
 /// One watcher.
 #[derive(Debug)]
@@ -116,8 +114,7 @@ impl Hub {
 
     fn join(&mut self, id: WatcherId, next: i64) {
         let watcher = &self.watchers[&id];
-        let early = planted!(self.settings.planted, Bug::FutureWatchHearsEarly);
-        let group = if next == self.published + 1 || (early && next > self.published) {
+        let group = if next == self.published + 1 {
             Group::Synced(self.synced.insert(&watcher.keys, id))
         } else if next > self.published {
             self.future.insert((next, id));

@@ -37,7 +37,6 @@
 //! Not here: the history itself (`Store::events`); sockets.
 
 mod audience;
-mod bugs;
 mod catchup;
 mod events;
 mod group;
@@ -71,7 +70,6 @@ use self::index::Index;
 use self::stream::Stream;
 use crate::api::etcdserverpb::WatchResponse;
 use crate::api::{Header, Subject};
-use crate::planted;
 use crate::planted::Bug;
 use crate::random::Random;
 use crate::store::Auth;
@@ -109,7 +107,7 @@ pub struct Settings {
     pub leaderless: Ticks,
     /// The seed for that.
     pub seed: u64,
-    /// The planted bug, if any.
+    /// Ignored; see [`mod@crate::planted`].
     pub planted: Option<Bug>,
 }
 
@@ -238,11 +236,6 @@ impl Hub {
         out.append(&mut self.out);
     }
 
-    /// The planted bug, if any.
-    pub(crate) fn planted(&self) -> Option<Bug> {
-        self.settings.planted
-    }
-
     /// How many streams and watchers there are.
     #[must_use]
     pub fn counts(&self) -> WatchCounts {
@@ -296,9 +289,7 @@ impl Hub {
     fn note_now(&mut self, revision: i64, compacted: i64) {
         assert!(revision >= self.published, "the store is behind `published`");
         self.now = revision;
-        if !planted!(self.settings.planted, Bug::MarkHeardLate) {
-            self.compact(compacted);
-        }
+        self.compact(compacted);
     }
 
     /// Bytes in the queue of a stream from which on it is full.
@@ -347,8 +338,7 @@ impl Hub {
     }
 
     fn admit(&mut self, stream: StreamId, name: WatchId, request: CreateRequest) {
-        let soon = i64::from(planted!(self.settings.planted, Bug::WatchFromNowStartsLate));
-        let start = request.start.unwrap_or(self.now + 1 + soon);
+        let start = request.start.unwrap_or(self.now + 1);
         self.last += 1;
         let id = WatcherId(self.last);
         if request.progress {
@@ -365,18 +355,8 @@ impl Hub {
 
     fn cancel(&mut self, id: StreamId, name: WatchId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        let mut found = stream.watchers.remove(&name);
-        if planted!(self.settings.planted, Bug::CancelUnknownEndsZero) && found.is_none() {
-            found = stream.watchers.remove(&WatchId(0));
-        }
-        if planted!(self.settings.planted, Bug::WatchIdGivenAgain) {
-            stream.ids = Ids::default();
-        }
-        match found {
-            Some(watcher) => self.remove_watcher(watcher),
-            None if planted!(self.settings.planted, Bug::CancelUnknownIsAnswered) => {}
-            None => return,
-        }
+        let Some(watcher) = stream.watchers.remove(&name) else { return };
+        self.remove_watcher(watcher);
         let newest = self.now.max(self.published);
         let response = WatchResponse { watch_id: name.0, canceled: true, ..self.response(newest) };
         self.send(id, Message::bare(response));

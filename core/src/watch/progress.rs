@@ -17,8 +17,6 @@ use super::group::Group;
 use super::message::Message;
 use super::{Ending, Hub, StreamId, WatchId, WatcherId};
 use crate::api::etcdserverpb::WatchResponse;
-use crate::planted;
-use crate::planted::Bug;
 use crate::types::{Term, Ticks};
 
 /// The watch id of a requested progress message: it is about all watchers of the stream.
@@ -45,13 +43,8 @@ impl Hub {
             stream.latest_start <= Some(self.published)
                 || stream.watchers.values().all(|id| self.watchers[id].has_begun(self.published))
         };
-        let mut in_sync = stream.behind == 0 && have_begun();
-        let mut revision = self.published;
-        if planted!(self.settings.planted, Bug::ProgressOvertakesEvents) {
-            (in_sync, revision) = (true, self.now.max(self.published));
-        }
-        if in_sync && !stream.watchers.is_empty() {
-            self.send_progress(id, ALL, revision);
+        if stream.behind == 0 && have_begun() && !stream.watchers.is_empty() {
+            self.send_progress(id, ALL, self.published);
         }
     }
 
@@ -101,8 +94,6 @@ impl Hub {
         for (name, watcher) in watchers {
             let watcher = self.watchers.get_mut(&watcher).expect("a stream's watcher is known");
             let quiet = watcher.progress && !core::mem::take(&mut watcher.had_events);
-            watcher.had_events |=
-                !quiet && planted!(self.settings.planted, Bug::NoProgressAfterEvents);
             let quiet = quiet && watcher.has_begun(self.published);
             if quiet && matches!(watcher.group(), Group::Synced(_)) {
                 self.send_progress(id, name, self.published);

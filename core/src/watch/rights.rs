@@ -16,8 +16,6 @@ use super::stream::Stream;
 use super::{Hub, WatcherId};
 use crate::api::Refusal;
 use crate::api::etcdserverpb::WatchResponse;
-use crate::planted;
-use crate::planted::Bug;
 use crate::store::Auth;
 
 impl Hub {
@@ -38,9 +36,7 @@ impl Hub {
             }
         }
         self.auth = Some(auth);
-        if !planted!(self.settings.planted, Bug::WatchOutlivesRight) {
-            denied.into_iter().for_each(|(id, why)| self.end_as_denied(id, why));
-        }
+        denied.into_iter().for_each(|(id, why)| self.end_as_denied(id, why));
     }
 
     fn end_as_denied(&mut self, id: WatcherId, why: Refusal) {

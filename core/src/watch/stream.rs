@@ -24,7 +24,7 @@ pub struct Stream {
     /// The watchers, by the id that the client knows.
     pub watchers: BTreeMap<WatchId, WatcherId>,
     /// Which ids may still be chosen.
-    pub(super) ids: Ids,
+    ids: Ids,
     /// How many of the watchers are not synced.
     pub behind: usize,
     /// The watchers that are lagging, by the next revision that they need.

@@ -16,8 +16,6 @@ use super::index::Hit;
 use super::message::{Events, Message};
 use super::{Filter, Hub, StreamId, WatcherId};
 use crate::api::etcdserverpb::WatchResponse;
-use crate::planted;
-use crate::planted::Bug;
 use crate::store::{Record, Revision, Written};
 
 impl Hub {
@@ -27,8 +25,7 @@ impl Hub {
         let first = self.published + 1;
         check_batch(changes.iter().map(|change| change.at), first, revision);
         self.published = revision;
-        let planted = self.settings.planted;
-        let mut batch = Batch::new(changes, planted);
+        let mut batch = Batch::new(changes);
         for Hit { places, members } in self.synced.hits(keys(changes)) {
             let mut lists = Lists::new(&places, self.message_limit());
             for id in members {
@@ -63,11 +60,6 @@ impl Hub {
             }
             watcher.had_events = true;
             self.send_events(id, &piece.events);
-            if planted!(self.settings.planted, Bug::LargeTransactionToldTwice)
-                && piece.events.len() > 1
-            {
-                self.send_events(id, &piece.events);
-            }
         }
         None
     }
@@ -90,8 +82,7 @@ impl Hub {
         let parts = events.cut(room);
         let last = parts.len() - 1;
         for (at, part) in parts.into_iter().enumerate() {
-            let more = at < last && !planted!(self.settings.planted, Bug::FragmentNotMarked);
-            let head = WatchResponse { fragment: more, ..head.clone() };
+            let head = WatchResponse { fragment: at < last, ..head.clone() };
             self.send(stream, Message::with(head, part));
         }
     }

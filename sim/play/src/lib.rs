@@ -24,7 +24,7 @@ use std::str::FromStr;
 
 use quorate_core::planted::Bug;
 use quorate_sim::Plan;
-use quorate_sim::bugs::Seeds;
+use quorate_sim::bugs::{Seeds, is_planted};
 use quorate_sim::clock::Micros;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -69,7 +69,7 @@ impl Playground {
         let nothing = || "no plan is open".to_owned();
         match question {
             Question::About => {
-                let bugs = if cfg!(planted) { Bug::ALL } else { &[] };
+                let bugs = if is_planted() { Bug::ALL } else { &[] };
                 let bugs: Vec<_> = bugs.iter().map(|bug| (bug.name(), bug.about())).collect();
                 Ok(json!({ "cluster": CLUSTER, "lessons": LESSONS, "bugs": bugs }))
             }
@@ -96,7 +96,7 @@ impl Playground {
 
 /// The planted bug of this name.
 fn find(name: &str) -> Result<Bug, String> {
-    if !cfg!(planted) {
+    if !is_planted() {
         return Err("this build holds no bugs".to_owned());
     }
     let found = Bug::ALL.iter().copied().find(|bug| bug.name() == name);

@@ -26,8 +26,6 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::v3electionpb::{CampaignRequest, LeaderKey, ProclaimRequest, ResignRequest};
 use quorate_core::api::v3lockpb::{LockRequest, UnlockRequest};
 use quorate_core::lock::{Place, Request as ServiceCall};
-use quorate_core::planted;
-use quorate_core::planted::Bug;
 use quorate_core::router::Request;
 
 use super::liveness::Phase;
@@ -207,7 +205,6 @@ impl World {
             return self.proclaim(client);
         }
         let unfenced = self.plan.settings.unfenced > 0;
-        let unfenced = unfenced || planted!(self.planted, Bug::WriteWithoutToken);
         let session = self.lock_session(client);
         let Some(held) = &mut self.locks.clients.list[client].held else { return };
         held.writes += 1;

@@ -28,8 +28,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::api::wire::{LeaseEnd, LeaseRemaining};
-use crate::planted;
-use crate::planted::Bug;
 use crate::store::{Fact, Span};
 use crate::types::{LeaseId, LeaseLife, Seconds, Term, Ticks};
 
@@ -49,7 +47,6 @@ pub struct Clocks {
     primary: Option<Primary>,
     /// Between two checkpoints of a lease; a lease with less left has none.
     interval: Ticks,
-    planted: Option<Bug>,
 }
 
 /// What only the primary keeps: a leader that has applied everything of earlier terms.
@@ -117,8 +114,8 @@ pub struct Due {
 
 impl Clocks {
     /// No lease is known yet.
-    pub fn new(interval: Ticks, planted: Option<Bug>) -> Self {
-        Self { spans: BTreeMap::new(), primary: None, interval, planted }
+    pub fn new(interval: Ticks) -> Self {
+        Self { spans: BTreeMap::new(), primary: None, interval }
     }
 
     /// A lease changed in the store. A lease that was granted lasts its TTL from here on: from when
@@ -161,16 +158,13 @@ impl Clocks {
     /// lease gets what is left of it and `grace`. Where many would end at once, they are spread out
     /// (LE-7).
     pub fn promote(&mut self, term: Term, now: Ticks, grace: Ticks) {
-        let in_full = planted!(self.planted, Bug::TtlInFullAtLeaderChange);
-        let left = |span: &Span| if in_full { span.ttl } else { span.left() };
-        let grace = if planted!(self.planted, Bug::LeaderWithoutGrace) { 0 } else { grace.0 };
-        let start = Ticks(now.0 + grace);
+        let start = Ticks(now.0 + grace.0);
         let mut deadlines: Vec<Ticks> =
-            self.spans.values().map(|span| after(start, left(span))).collect();
+            self.spans.values().map(|span| after(start, span.left())).collect();
         spread(&mut deadlines);
         let clocks = self.spans.iter().zip(deadlines).map(|((id, span), deadline)| {
             let shortened = span.remaining.is_some();
-            let is_spread = deadline > after(start, left(span));
+            let is_spread = deadline > after(start, span.left());
             (*id, Clock { shortened, is_spread, ..Clock::new(deadline, now, self.interval) })
         });
         self.primary = Some(Primary::new(term, now, start, clocks.collect()));
@@ -201,17 +195,12 @@ impl Clocks {
             primary.clock(id).stage = Stage::Over;
             due.over.push(id);
         }
-        let once = planted!(self.planted, Bug::CheckpointOnce);
         while due.checkpoints.len() < CHECKPOINTS_PER_ENTRY
             && let Some((_, id)) = primary.checkpoints.first().copied().filter(|(at, _)| *at <= now)
         {
             let span = self.spans.get(&id).expect("C1: a clock without a lease");
-            let mut left = primary.checkpoint(id, span.ttl, now);
-            if planted!(self.planted, Bug::CheckpointRoundedDown) {
-                left = left.map(|seconds| (seconds - 1).max(1));
-            }
+            let left = primary.checkpoint(id, span.ttl, now);
             let next = next_checkpoint(primary.clock(id).deadline, now, self.interval);
-            let next = next.filter(|_| !once);
             primary.plan_checkpoint(id, next);
             let remaining = LeaseRemaining { id: id.0, since: span.since.0, remaining: left };
             due.checkpoints.extend(left.is_some().then_some(remaining));
@@ -245,12 +234,10 @@ impl Clocks {
         let Some(span) = self.spans.get(&id) else { return Renewal::Gone };
         let primary = self.primary.as_mut().expect("N1: a renewal by a member that is not primary");
         let clock = primary.clock(id);
-        let blind = planted!(self.planted, Bug::RenewAfterEnd);
-        if has_passed(clock.deadline, now) && !blind {
+        if has_passed(clock.deadline, now) {
             return Renewal::Over;
         }
-        let early = planted!(self.planted, Bug::RenewBeforeCheckpointIsVoid);
-        if clock.may_be_shortened() && !early {
+        if clock.may_be_shortened() {
             let void = LeaseRemaining { id: id.0, since: span.since.0, remaining: None };
             let needed = core::mem::take(&mut clock.shortened);
             clock.under_way += u32::from(needed);
@@ -282,11 +269,6 @@ impl Clocks {
     pub fn has_entry_under_way(&self, id: LeaseId) -> bool {
         let clock = self.primary.as_ref().and_then(|primary| primary.clocks.get(&id));
         clock.is_some_and(|clock| clock.stage == Stage::Ending || clock.under_way > 0)
-    }
-
-    /// Whether this member has applied the grant of a lease, and not its end.
-    pub fn knows(&self, id: LeaseId) -> bool {
-        self.spans.contains_key(&id)
     }
 }
 
@@ -324,9 +306,8 @@ impl Primary {
         let before = core::mem::replace(&mut clock.deadline, deadline);
         let was_spread = core::mem::take(&mut clock.is_spread);
         assert!(deadline >= before || was_spread, "C2: lease {id} ends earlier by a renewal");
-        clock.stage = Stage::Running; // It was, unless a planted bug breaks C3.
         let queued = self.ends.remove(&(before, id));
-        assert!(queued || cfg!(planted), "C1: lease {id} is not in `ends`");
+        assert!(queued, "C1: lease {id} is not in `ends`");
         self.ends.insert((deadline, id));
     }
 

@@ -20,7 +20,7 @@ fn granted(id: i64, ttl: i64, remaining: Option<i64>) -> Fact {
 
 /// Clocks of a leader that began at tick 0, without grace.
 fn clocks(facts: &[Fact]) -> Clocks {
-    let mut clocks = Clocks::new(FIVE_MINUTES, None);
+    let mut clocks = Clocks::new(FIVE_MINUTES);
     facts.iter().for_each(|fact| clocks.learn(fact, Ticks(0)));
     clocks.promote(Term(2), Ticks(0), Ticks(0));
     clocks
@@ -78,7 +78,7 @@ fn a_renewal_moves_the_deadline_and_what_is_over_stays_over() {
 
 #[test]
 fn a_new_leader_counts_from_what_is_left_and_adds_an_election_timeout() {
-    let mut clocks = Clocks::new(FIVE_MINUTES, None);
+    let mut clocks = Clocks::new(FIVE_MINUTES);
     clocks.learn(&granted(7, 600, Some(20)), Ticks(0));
     clocks.learn(&granted(8, 30, None), Ticks(0));
     clocks.promote(Term(2), Ticks(1000), Ticks(100));
@@ -89,7 +89,7 @@ fn a_new_leader_counts_from_what_is_left_and_adds_an_election_timeout() {
 
 #[test]
 fn a_renewal_takes_back_what_spreading_has_added_and_leaves_the_grace() {
-    let mut clocks = Clocks::new(FIVE_MINUTES, None);
+    let mut clocks = Clocks::new(FIVE_MINUTES);
     (1..=8000).for_each(|id| clocks.learn(&granted(id, 2, None), Ticks(0)));
     clocks.promote(Term(2), Ticks(0), Ticks(SECOND));
     assert!(matches!(clocks.renew(LeaseId(8000), Ticks(1)), Renewal::Renewed(_)));

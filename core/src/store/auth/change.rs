@@ -19,8 +19,6 @@ use crate::api::etcdserverpb::{
 use crate::api::wire::auth_command::Change;
 use crate::api::wire::{AuthCommand, LogIn};
 use crate::api::{KeyRange, Login, Refusal, Response, TokenId};
-use crate::planted;
-use crate::planted::Bug;
 use crate::store::Store;
 use crate::store::apply::{Effects, Outcome};
 use crate::store::rows::Row;
@@ -61,10 +59,8 @@ impl Store {
             replaced.push((before, after));
             effects.auth = true;
         }
-        if !planted!(self.planted, Bug::UsersNotStored) {
-            for (before, after) in replaced {
-                self.replace(before, after, &mut effects.rows);
-            }
+        for (before, after) in replaced {
+            self.replace(before, after, &mut effects.rows);
         }
         Ok(Response::Auth(self.header()))
     }
@@ -77,8 +73,7 @@ impl Auth {
             return Err(Refusal::AuthNotEnabled);
         }
         let user = self.users.get(log_in.user.as_str()).ok_or(Refusal::AuthFailed)?;
-        let is_old = log_in.revision < user.since;
-        if is_old && !planted!(self.planted, Bug::LogInOutlivesPassword) {
+        if log_in.revision < user.since {
             return Err(Refusal::OldToken); // The router has the password checked again.
         }
         let token = <[u8; 32]>::try_from(&log_in.token[..]).expect("checked before the proposal");
@@ -154,9 +149,7 @@ impl Auth {
         let user = self.users.get(change.name.as_str()).ok_or(Refusal::UserNotFound)?;
         self.revision += 1;
         let password = user.password.as_ref().map(|_| hash(&change.hashed_password));
-        let kept = planted!(self.planted, Bug::TokenOutlivesPassword);
-        let since = if kept { user.since } else { self.revision };
-        Ok(vec![self.put_user(&change.name, password, Roles::clone(&user.roles), since)])
+        Ok(vec![self.put_user(&change.name, password, Roles::clone(&user.roles), self.revision)])
     }
 
     fn grant_role(&mut self, name: &str, role: &str) -> Changed {
@@ -241,9 +234,7 @@ impl Auth {
     fn change_role(&mut self, name: &str, role: Permissions) -> Vec<Replaced> {
         self.revision += 1;
         let replaced = self.put_role(name, Some(role));
-        if !planted!(self.planted, Bug::RightsOutliveTheirRole) {
-            self.renew_rights(name);
-        }
+        self.renew_rights(name);
         vec![replaced]
     }
 

@@ -27,17 +27,15 @@ pub struct KeySet {
 }
 
 impl KeySet {
-    /// The union of ranges. If `fills_gaps`, a planted bug adds the keys between them.
-    pub fn new<'a>(ranges: impl Iterator<Item = KeyRange<'a>>, fills_gaps: bool) -> Self {
+    /// The union of ranges.
+    pub fn new<'a>(ranges: impl Iterator<Item = KeyRange<'a>>) -> Self {
         let mut all: Vec<(Vec<u8>, End)> =
             ranges.filter(|range| !range.is_empty()).map(interval).collect();
         all.sort();
         let mut intervals: Vec<(Vec<u8>, End)> = Vec::with_capacity(all.len());
         for (first, end) in all {
             match intervals.last_mut() {
-                Some((_, last)) if fills_gaps || reaches(last, &first) => {
-                    *last = later(last.take(), end);
-                }
+                Some((_, last)) if reaches(last, &first) => *last = later(last.take(), end),
                 _ => intervals.push((first, end)),
             }
         }

@@ -44,7 +44,6 @@ use crate::api::etcdserverpb::{
     AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse, AuthUserGetResponse,
     AuthUserListResponse,
 };
-use crate::planted::Bug;
 
 pub use self::permit::{Target, command_target};
 
@@ -61,7 +60,6 @@ pub struct Auth {
     users: BTreeMap<Arc<str>, Arc<User>>,
     roles: BTreeMap<Arc<str>, Arc<Permissions>>,
     rights: SharedRights,
-    planted: Option<Bug>,
 }
 
 /// A user.
@@ -84,7 +82,7 @@ pub struct PasswordHash(pub Bytes);
 
 impl Auth {
     /// No users, and nobody is checked.
-    pub(super) fn new(planted: Option<Bug>) -> Self {
+    pub(super) fn new() -> Self {
         Self {
             enabled: false,
             revision: 1,
@@ -92,7 +90,6 @@ impl Auth {
             users: BTreeMap::new(),
             roles: BTreeMap::new(),
             rights: BTreeMap::new(),
-            planted,
         }
     }
 

@@ -25,8 +25,6 @@ use crate::api::wire::auth_command::Change;
 use crate::api::wire::command::Action;
 use crate::api::wire::{AuthCommand, member_change};
 use crate::api::{KeyRange, Login, Method, Refusal, Right, Subject};
-use crate::planted;
-use crate::planted::Bug;
 use crate::store::Store;
 use crate::types::LeaseId;
 
@@ -118,9 +116,6 @@ impl Store {
         if !self.auth.enabled || method.right() == Right::Nothing || *subject == Subject::System {
             return Ok(());
         }
-        if planted!(self.planted, Bug::CompactionUnchecked) && method == Method::Compact {
-            return Ok(());
-        }
         if method.right() == Right::Keys
             && self.auth.is_outdated(subject)
             && !self.renews_freely(subject, method, target)
@@ -151,7 +146,7 @@ impl Store {
         match target {
             Target::Range(range) => rights.read(&range.key, &range.range_end),
             Target::Put(put) => self.permits_put(rights, put),
-            Target::Delete(delete) => self.permits_delete(rights, delete),
+            Target::Delete(delete) => Self::permits_delete(rights, delete),
             Target::Txn(txn) => self.permits_txn(rights, txn),
             Target::Lease(lease) => self.is_within(lease, &rights.write),
             Target::KeysOfLease(lease) => self.is_within(lease, &rights.read),
@@ -172,31 +167,22 @@ impl Store {
             && (put.lease == 0 || self.permits(rights, Target::Lease(LeaseId(put.lease))))
     }
 
-    fn permits_delete(&self, rights: &Rights, delete: &DeleteRangeRequest) -> bool {
+    fn permits_delete(rights: &Rights, delete: &DeleteRangeRequest) -> bool {
         let keys = KeyRange::new(&delete.key, &delete.range_end);
-        let unchecked = planted!(self.planted, Bug::DeleteShowsUnchecked);
-        let shown = if unchecked { KeyRange::One(&delete.key) } else { keys };
-        rights.write.covers(keys) && (!delete.prev_kv || rights.read.covers(shown))
+        rights.write.covers(keys) && (!delete.prev_kv || rights.read.covers(keys))
     }
 
     fn permits_txn(&self, rights: &Rights, txn: &TxnRequest) -> bool {
-        let unseen = planted!(self.planted, Bug::ComparesUnchecked);
-        let mut compares = txn.compare.iter();
-        (unseen || compares.all(|compare| rights.read(&compare.key, &compare.range_end)))
+        txn.compare.iter().all(|compare| rights.read(&compare.key, &compare.range_end))
             && txn.success.iter().chain(&txn.failure).all(|it| self.permits_operation(rights, it))
     }
 
     fn permits_operation(&self, rights: &Rights, operation: &RequestOp) -> bool {
         match &operation.request {
             Some(Op::RequestRange(range)) => rights.read(&range.key, &range.range_end),
-            Some(Op::RequestPut(put)) if planted!(self.planted, Bug::PutOfTxnHalfChecked) => {
-                rights.write.covers(KeyRange::One(&put.key))
-            }
             Some(Op::RequestPut(put)) => self.permits_put(rights, put),
-            Some(Op::RequestDeleteRange(delete)) => self.permits_delete(rights, delete),
-            Some(Op::RequestTxn(nested)) => {
-                planted!(self.planted, Bug::NestedTxnUnchecked) || self.permits_txn(rights, nested)
-            }
+            Some(Op::RequestDeleteRange(delete)) => Self::permits_delete(rights, delete),
+            Some(Op::RequestTxn(nested)) => self.permits_txn(rights, nested),
             None => true,
         }
     }
@@ -254,12 +240,6 @@ impl Auth {
             return Ok(());
         }
         let login = subject.login().ok_or(Refusal::UserEmpty)?;
-        let keys = match keys {
-            KeyRange::From(first) if planted!(self.planted, Bug::OpenWatchCheckedAsKey) => {
-                KeyRange::One(first)
-            }
-            KeyRange::One(_) | KeyRange::Span(..) | KeyRange::From(_) => keys,
-        };
         let user = self.users.get(&login.user);
         let sees = |user: &User| user.rights.all || user.rights.read.covers(keys);
         if user.is_some_and(|user| sees(user)) { Ok(()) } else { Err(Refusal::PermissionDenied) }

@@ -16,8 +16,6 @@ use super::key_set::KeySet;
 use super::{Auth, PasswordHash, ROOT, User};
 use crate::api::KeyRange;
 use crate::api::authpb::permission::Type;
-use crate::planted;
-use crate::planted::Bug;
 
 /// The roles of a user, by name.
 pub type Roles = BTreeSet<Arc<str>>;
@@ -78,8 +76,7 @@ impl Auth {
         let of = |kinds: [Type; 2]| {
             let given = permissions()
                 .filter(|(_, kind)| Type::try_from(**kind).is_ok_and(|kind| kinds.contains(&kind)));
-            let ranges = given.map(|((key, end), _)| KeyRange::new(key, end));
-            KeySet::new(ranges, planted!(self.planted, Bug::GapsGranted))
+            KeySet::new(given.map(|((key, end), _)| KeyRange::new(key, end)))
         };
         Arc::new(Rights {
             all: roles.contains(ROOT),

@@ -32,8 +32,6 @@ pub use self::summary::Summary;
 use self::pages::{Pages, Tree};
 use self::tables::{Table, tables};
 use super::{Freeze, Kind, Revision, Store};
-use crate::planted;
-use crate::planted::Bug;
 
 /// The bucket with all revisions of all keys.
 const KEYS: &str = "key";
@@ -52,7 +50,7 @@ pub struct Backup {
     /// The next record to read.
     next: Revision,
     stage: Stage,
-    freeze: Option<Freeze>,
+    freeze: Freeze,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -87,7 +85,7 @@ impl Store {
             records: Tree::new(),
             next: Revision { main: 0, sub: 0 },
             stage: Stage::Counts,
-            freeze: (!planted!(self.planted, Bug::BackupNotKept)).then(|| self.freeze()),
+            freeze: self.freeze(),
         }
     }
 }
@@ -105,9 +103,7 @@ impl Backup {
         if self.stage == Stage::Done {
             return BackupStep::Done;
         }
-        let is_replaced = |freeze| !store.space.is_kept_by(freeze);
-        let goes_on = planted!(store.planted, Bug::BackupOutlivesStore);
-        if self.freeze.as_ref().is_some_and(is_replaced) && !goes_on {
+        if !store.space.is_kept_by(&self.freeze) {
             return BackupStep::Replaced;
         }
         let is_read = self.read(store, budget);
@@ -137,7 +133,7 @@ impl Backup {
     fn read(&mut self, store: &Store, budget: usize) -> bool {
         let mut read = 0;
         for (at, record) in store.space.records_from(self.next) {
-            if at.main > self.revision && !planted!(store.planted, Bug::BackupReadsOn) {
+            if at.main > self.revision {
                 break;
             }
             if read >= budget {

@@ -18,8 +18,6 @@ use crate::api::etcdserverpb::{
 };
 use crate::api::wire::{LeaseCheckpoint, LeaseEnd, LeaseRemaining};
 use crate::api::{Refusal, Response};
-use crate::planted;
-use crate::planted::Bug;
 use crate::store::Store;
 use crate::store::apply::{Effects, Fact, Outcome};
 use crate::store::rows::Row;
@@ -83,15 +81,12 @@ impl Store {
 
     fn set_remaining(&mut self, lease: &LeaseRemaining, effects: &mut Effects) {
         let id = LeaseId(lease.id);
-        let by_id = planted!(self.planted, Bug::CheckpointByIdAlone);
-        let meant = self.leases.span(id).filter(|span| span.since == Index(lease.since) || by_id);
+        let meant = self.leases.span(id).filter(|span| span.since == Index(lease.since));
         let Some(before) = meant else { return };
         let remaining = lease.remaining.map(Seconds);
         self.leases.set_remaining(id, remaining);
-        if self.leases.stores_remaining() {
-            self.tally.remove_row(&before.row(id));
-            effects.rows.push(Span { remaining, ..before }.row(id));
-        }
+        self.tally.remove_row(&before.row(id));
+        effects.rows.push(Span { remaining, ..before }.row(id));
         effects.facts.push(Fact::LeaseRemaining(id, remaining));
     }
 

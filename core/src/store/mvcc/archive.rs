@@ -33,8 +33,6 @@ use bytes::Bytes;
 use super::history::History;
 use super::records::Stored;
 use super::{BYTES_PER_CHANGE, KeySpace, Record, Revision};
-use crate::planted;
-use crate::planted::Bug;
 
 /// The durable copy of a store, for who reads its history.
 pub trait Archive: fmt::Debug + Send + Sync {
@@ -151,15 +149,15 @@ impl KeySpace {
 
     /// Whether it is time to archive replaced pairs.
     pub fn has_to_archive(&self) -> bool {
-        let is_due = |all: &Archiving| all.exceeds(1) && all.next.main <= self.written(all);
+        let is_due = |all: &Archiving| all.exceeds(1) && all.next.main <= all.archive.written();
         self.archiving.as_ref().is_some_and(is_due)
     }
 
     /// Archives replaced pairs, until only half of what is recent stays in memory, and visits at most
     /// `budget` changes. `hash` tells the hash of a row. Returns how many were visited.
     pub fn archive(&mut self, budget: usize, hash: impl Fn(Revision, &Record) -> u64) -> usize {
-        let Some(written) = self.archiving.as_ref().map(|all| self.written(all)) else { return 0 };
         let Some(archiving) = &mut self.archiving else { return 0 };
+        let written = archiving.archive.written(); // X1
         let (mut replaced, mut visited) = (Vec::new(), 0);
         let changes = self.records.since(archiving.next).take_while(|(at, _)| at.main <= written);
         for (at, stored) in changes.take(budget) {
@@ -167,8 +165,7 @@ impl KeySpace {
                 break;
             }
             let history = self.index.get(stored.key()).expect("M3: a record has a history");
-            let itself = planted!(self.planted, Bug::NewestArchived).then_some(at);
-            let pair = itself.or(history.at(at.main - 1));
+            let pair = history.at(at.main - 1);
             replaced.extend(pair.map(|pair| (pair, history.at(pair.main - 1))));
             visited += 1;
             archiving.next = Revision { sub: at.sub + 1, ..at };
@@ -177,12 +174,6 @@ impl KeySpace {
         }
         replaced.into_iter().for_each(|(at, before)| self.records.archive(at, before, &hash));
         visited
-    }
-
-    /// The revision up to which the archive has every record (X1).
-    fn written(&self, archiving: &Archiving) -> i64 {
-        let early = planted!(self.planted, Bug::ArchivedBeforeWritten);
-        if early { self.revision } else { archiving.archive.written() }
     }
 
     /// A record, read from the archive if it is there.

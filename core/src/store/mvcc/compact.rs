@@ -29,8 +29,6 @@ use super::pins::Pins;
 use super::records::Stored;
 use super::{KeySpace, Kind, Record, Revision};
 use crate::api::Refusal;
-use crate::planted;
-use crate::planted::Bug;
 
 /// The compact revision, and the progress of removal.
 #[derive(Clone, Debug, Default)]
@@ -81,7 +79,7 @@ impl Removal {
     }
 
     /// The compact revision up to which removal has begun.
-    pub fn begun(&self) -> Option<i64> {
+    fn begun(&self) -> Option<i64> {
         self.sweep.map(|(target, _)| target).or(self.finished)
     }
 
@@ -144,18 +142,11 @@ impl KeySpace {
         (removed, self.removal.left())
     }
 
-    /// Whether removal up to the compact revision `compacted` keeps a tombstone.
-    fn keeps_tombstone(&self, at: Revision, compacted: i64) -> bool {
-        let removed_too = planted!(self.planted, Bug::TombstoneAtMarkRemoved)
-            || planted!(self.planted, Bug::RevisionFromRecords);
-        at.main == compacted && !removed_too
-    }
-
     /// Removes the changes of a key before `at`, and also the one at `at` unless removal up to `target`
     /// keeps it (Z2).
     fn drop_before(&mut self, at: Revision, target: i64, removed: &mut Vec<(Revision, Stored)>) {
         let stored = self.records.get(at);
-        let stays = stored.kind() == Kind::Put || self.keeps_tombstone(at, target);
+        let stays = stored.kind() == Kind::Put || at.main == target;
         let history = self.index.get(stored.key()).expect("M3: a record has a history");
         let revisions: Vec<Revision> = history.until(at, !stays).collect();
         if revisions.is_empty() {

@@ -22,8 +22,6 @@ use super::record::View;
 use crate::api::KeyRange;
 use crate::api::etcdserverpb::Compare;
 use crate::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use crate::planted;
-use crate::planted::Bug;
 
 /// The progress of a compare.
 #[derive(Debug, Default)]
@@ -59,7 +57,6 @@ impl KeySpace {
         for history in self.index.walk(keys, at) {
             let Some(left) = budget.checked_sub(1) else {
                 compared.next = Some(self.key_of(history).to_vec());
-                compared.found &= !planted!(self.planted, Bug::CompareForgetsItsKeys);
                 return None;
             };
             *budget = left;

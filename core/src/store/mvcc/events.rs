@@ -18,8 +18,6 @@ use alloc::vec::Vec;
 
 use super::{BYTES_PER_CHANGE, KeySpace, Kind, Record, Revision, Written};
 use crate::api::Refusal;
-use crate::planted;
-use crate::planted::Bug;
 
 /// The result of a step.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -66,9 +64,7 @@ impl KeySpace {
                 Detail::Alone => Written { at, record, previous: None },
                 Detail::WithPrevious => self.with_previous(at, record),
             };
-            if !planted!(self.planted, Bug::LargeChangesReadAtOnce) {
-                spent += change.bytes() / BYTES_PER_CHANGE;
-            }
+            spent += change.bytes() / BYTES_PER_CHANGE;
             changes.push(change);
         }
         Ok(Events { changes, next: None })

@@ -26,8 +26,6 @@ use super::record::{Kind, Record};
 use super::records::Stored;
 use super::{BYTES_PER_CHANGE, KeySpace, Revision, Window};
 use crate::api::Refusal;
-use crate::planted;
-use crate::planted::Bug;
 
 /// The name of etcd's table of records.
 const TABLE: &[u8] = b"key";
@@ -163,7 +161,7 @@ impl KeySpace {
         let history = self.index.get(stored.key());
         let exists_at = |when| history.and_then(|history: &History| history.at(when)) == Some(at);
         let counts = exists_at(cursor.at);
-        if !below || counts || planted!(self.planted, Bug::HashCountsRemoved) {
+        if !below || counts {
             add(&mut cursor.hash);
         }
         if counts {

@@ -31,7 +31,6 @@
 //! Not here: rows (`store/rows.rs`), ranges with all their options (`range.rs`).
 
 mod archive;
-mod bugs;
 mod compact;
 mod compare;
 mod count;
@@ -76,8 +75,6 @@ use self::history::{Change, History};
 use self::key_index::KeyIndex;
 use self::records::Records;
 use crate::api::KeyRange;
-use crate::planted;
-use crate::planted::Bug;
 
 /// The revision of one change: the number of its transaction, and its position in that.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -134,17 +131,16 @@ pub struct KeySpace {
     /// None if all records are in memory.
     archiving: Option<Archiving>,
     scratch: Vec<u8>,
-    planted: Option<Bug>,
 }
 
 impl KeySpace {
     /// No keys, at revision 1 (KV-1).
-    pub fn new(planted: Option<Bug>) -> Self {
-        Self::at(1, Removal::default(), planted)
+    pub fn new() -> Self {
+        Self::at(1, Removal::default())
     }
 
     /// The key space at a position, before its records are restored.
-    pub fn at(revision: i64, removal: Removal, planted: Option<Bug>) -> Self {
+    pub fn at(revision: i64, removal: Removal) -> Self {
         Self {
             revision,
             written: 0,
@@ -153,15 +149,14 @@ impl KeySpace {
             records: Records::default(),
             archiving: None,
             scratch: Vec::new(),
-            planted,
         }
     }
 
     /// Adds a loaded record. Records come in order, and the caller has checked them (M2).
     pub fn restore(&mut self, at: Revision, record: Record) {
         let change = match record.kind() {
-            Kind::Tombstone if !planted!(self.planted, Bug::GenerationsMixed) => Change::delete(at),
-            Kind::Put | Kind::Tombstone => Change::put(at),
+            Kind::Put => Change::put(at),
+            Kind::Tombstone => Change::delete(at),
         };
         let before = self.index.change(record.key(), change);
         self.push(at, record, before.map(|before| self.records.get(before).len()));
@@ -177,17 +172,10 @@ impl KeySpace {
         self.removal.compacted().unwrap_or(0)
     }
 
-    /// The revisions that may be read.
+    /// The revisions that may be read. They depend on the compact revision, which is equal on all
+    /// members, never on the progress of removal (TX-14).
     pub fn window(&self) -> Window {
         Window { oldest: self.removal.compacted(), newest: self.revision }
-    }
-
-    /// The revisions that a transaction in the log may read. They depend on the compact revision,
-    /// which is equal on all members, never on the progress of removal (TX-14).
-    pub fn window_of_txn(&self) -> Window {
-        let by_progress = planted!(self.planted, Bug::CompactedByProgress);
-        let oldest = if by_progress { self.removal.begun() } else { self.removal.compacted() };
-        Window { oldest, newest: self.revision }
     }
 
     /// The state of compaction.
@@ -274,7 +262,7 @@ impl KeySpace {
 
     /// Deletes these keys, which exist and are in order.
     pub fn delete_keys(&mut self, keys: &[Box<[u8]>]) -> Vec<Written> {
-        assert!(keys.is_sorted() || cfg!(planted), "LE-6: keys end in key order");
+        assert!(keys.is_sorted(), "LE-6: keys end in key order");
         let pair = |key: &[u8]| self.get(key).expect("a key to delete").clone();
         let pairs = keys.iter().map(|key| pair(key)).collect();
         self.delete_pairs(pairs)

@@ -32,8 +32,6 @@ use super::{KeySpace, Window};
 use crate::api::etcdserverpb::range_request::SortOrder;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::api::{KeyRange, Refusal};
-use crate::planted;
-use crate::planted::Bug;
 use crate::request::{check_range, has_revision_filters};
 
 /// The result of a step of a range read.
@@ -130,12 +128,8 @@ impl KeySpace {
         budget: &mut usize,
     ) -> Result<Step<Found>, Refusal> {
         check_range(request)?;
-        let mut plan = Plan::new(request);
-        plan.takes_first |= planted!(self.planted, Bug::LimitBeforeOrder);
+        let plan = Plan::new(request);
         let mut cursor = match cursor {
-            Some(cursor) if planted!(self.planted, Bug::LaterPagesAreNewer) => {
-                Cursor { at: self.revision(), ..cursor }
-            }
             Some(cursor) => cursor,
             None => self.open(&plan, window)?,
         };

@@ -21,8 +21,6 @@ use super::KeySpace;
 use super::found::{Found, Pairs};
 use crate::api::etcdserverpb::RangeRequest;
 use crate::api::{KeyRange, Refusal};
-use crate::planted;
-use crate::planted::Bug;
 
 /// Bytes of pairs after which a page ends.
 const PAGE: usize = 512 << 10;
@@ -64,9 +62,6 @@ impl KeySpace {
         assert!(budget > 0, "a step needs a budget");
         let window = self.window();
         let mut cursor = match cursor {
-            Some(cursor) if planted!(self.planted, Bug::StreamedPagesAreNewer) => {
-                StreamCursor { at: self.revision, ..cursor }
-            }
             Some(cursor) => cursor,
             None => StreamCursor::new(window.pick(request.revision)?, window.newest),
         };
@@ -80,9 +75,6 @@ impl KeySpace {
             let more = cursor.behind > 0 && !request.count_only;
             let count = i64::try_from(cursor.sent + cursor.behind).expect("keys fit in memory");
             return Ok(StreamStep::Last(Found { revision: cursor.current, pairs, more, count }));
-        }
-        if planted!(self.planted, Bug::PageBeginsWithTheLastKey) {
-            cursor.next = pairs.last().map(|pair| pair.key().to_vec());
         }
         Ok(StreamStep::Page(
             Found { revision: cursor.current, pairs, more: false, count: 0 },
@@ -110,9 +102,7 @@ impl KeySpace {
         }
         cursor.next = match walk.next().map(|history| self.key_of(history)) {
             Some(next) if cursor.sent >= wanted(request) => {
-                let now = planted!(self.planted, Bug::StreamCountsWhatIsNow);
-                let at = if now && cursor.at == cursor.current { self.revision } else { cursor.at };
-                let rest = self.count_at(all, next, at, &mut left);
+                let rest = self.count_at(all, next, cursor.at, &mut left);
                 cursor.behind += rest.keys;
                 rest.next
             }

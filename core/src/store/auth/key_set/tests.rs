@@ -8,7 +8,7 @@ use crate::random::Random;
 
 fn set(ranges: &[(&str, &str)]) -> KeySet {
     let ranges = ranges.iter().map(|(key, end)| KeyRange::new(key.as_bytes(), end.as_bytes()));
-    KeySet::new(ranges, false)
+    KeySet::new(ranges)
 }
 
 fn covers(set: &KeySet, key: &str, end: &str) -> bool {
@@ -56,7 +56,7 @@ fn a_set_covers_what_its_ranges_cover_together() {
         };
         let owned: Vec<_> =
             bytes.iter().zip(&given).filter_map(|(it, (_, _, kind))| range(it, *kind)).collect();
-        let set = KeySet::new(owned.iter().map(|(key, end)| KeyRange::new(key, end)), false);
+        let set = KeySet::new(owned.iter().map(|(key, end)| KeyRange::new(key, end)));
         // Each letter stands for the key itself and, at 2n + 1, for all longer keys behind it.
         let places = |first: u64, end: u64, kind: u64| match kind {
             0 => 2 * first..2 * first + 1,

@@ -1,0 +1,94 @@
+//! Applies the planted bugs to a copy of the source, and runs cargo on that copy.
+//!
+//! `sim/bugs/README.md` describes the bug files and the commands.
+
+mod catalog;
+mod patch;
+#[cfg(test)]
+mod tests;
+mod tokens;
+mod workspace;
+
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::ExitCode;
+
+use crate::catalog::Catalog;
+use crate::workspace::{Variant, read, read_tree};
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+/// The crates that edits can change, and their directories. Each depends on the previous one.
+const CRATES: &[(&str, &str)] = &[("core", "core"), ("sim", "sim")];
+
+const USAGE: &str = "Usage, from the workspace root:
+  quorate-bugs check          Check that every bug has an edit and that every edit applies
+  quorate-bugs cargo ARGS...  Run cargo on a copy of the source that contains all bugs";
+
+fn main() -> ExitCode {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    run(&args.iter().map(String::as_str).collect::<Vec<_>>()).unwrap_or_else(|error| {
+        eprintln!("error: {error}");
+        ExitCode::from(2)
+    })
+}
+
+fn run(args: &[&str]) -> Result<ExitCode> {
+    match args {
+        ["check"] => {
+            let catalog = read_catalog()?;
+            plant(&catalog)?;
+            catalog.check_complete()?;
+            println!("{} planted bugs, {} edits apply", catalog.bugs.len(), catalog.edits.len());
+        }
+        ["cargo", subcommand, args @ ..] => {
+            let error = plant(&read_catalog()?)?.cargo(subcommand)?.args(args).exec();
+            return Err(format!("cannot run cargo: {error}").into());
+        }
+        ["-h" | "--help"] => println!("{USAGE}"),
+        _ => return Err(format!("invalid arguments\n{USAGE}").into()),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn read_catalog() -> Result<Catalog> {
+    let mut catalog = Catalog::new(bug_names(&read("core/src/planted.rs")?));
+    for (file, text) in read_tree(Path::new("sim/bugs"))? {
+        if file.extension().is_some_and(|it| it == "bugs") {
+            catalog.parse(&file.to_string_lossy(), &text)?;
+        }
+    }
+    Ok(catalog)
+}
+
+/// The names in the definition of `Bug`, whose lines read `Variant = "name",`.
+fn bug_names(source: &str) -> Vec<&str> {
+    source.lines().filter_map(|line| line.split_once(" = \"")?.1.strip_suffix("\",")).collect()
+}
+
+/// The workspace with all edits applied, a `switch` module in each crate, and `cfg(planted)` set.
+fn plant(catalog: &Catalog) -> Result<Variant> {
+    let mut variant = Variant::new("planted")?;
+    CRATES.iter().try_for_each(|(name, directory)| variant.fork(name, directory))?;
+    patch::apply(&catalog.edits, &mut variant.files)?;
+
+    let bugs: Vec<_> = catalog.bugs.iter().map(|bug| (&bug.name, &bug.about)).collect();
+    let bugs = format!("pub const BUGS: &[(&str, &str)] = &{bugs:#?};");
+    let mut switch = format!("pub mod switch {{\n{}{bugs}\n}}\n", include_str!("../switch.rs"));
+    for (name, directory) in CRATES {
+        let root = variant.file(&format!("{directory}/src/lib.rs"))?;
+        *root = format!("#![allow(warnings)] {root}{switch}");
+        switch = format!("pub use quorate_{name}::switch;\n");
+    }
+    // Unlike RUSTFLAGS, a build script sets the flag without rebuilding the dependencies.
+    let set_cfg = r#"println!("cargo::rustc-cfg=planted\ncargo::rerun-if-changed=build.rs");"#;
+    variant.replace("core/build.rs", "Ok(())", &format!("{set_cfg} Ok(())"))?;
+    let script = format!("//! Sets `cfg(planted)`.\nfn main() {{ {set_cfg} }}\n");
+    variant.files.insert("sim/build.rs".into(), script);
+    Ok(variant)
+}
+
+/// Fails with all of these errors, if there are any.
+fn report(errors: &[String]) -> Result<()> {
+    if errors.is_empty() { Ok(()) } else { Err(errors.join("\nerror: ").into()) }
+}
