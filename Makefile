@@ -13,12 +13,13 @@ SEEDS ?= 1..1000
 ENGINE ?= madsim
 WORKSPACE = --workspace $(if $(FEATURES),--features $(FEATURES))
 
-# A run with a planted bug (BUG=name) needs the build that holds the bugs.
-PLANTED = RUSTFLAGS="$(RUSTFLAGS) --cfg madsim --cfg planted" CARGO_TARGET_DIR=target-planted
+# A run with a planted bug (BUG=name) uses a copy of the source that contains all bugs. RELEASE=1 optimizes it fully.
+BUGS = cargo run -q -p quorate-bugs --
+PLANTED = $(BUGS) cargo run -q $(if $(RELEASE),--release) -p quorate-sim --
 BY_CARGO = cargo run --release -q -p quorate-sim --
 # PGO=1 takes a second build, which a long search pays back.
 UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",$(BY_CARGO))
-SIMULATE = $(if $(BUG),$(PLANTED) $(BY_CARGO),$(UNPLANTED))
+SIMULATE = $(if $(BUG),$(PLANTED),$(UNPLANTED))
 
 .PHONY: help run play test check fix traces sim mutants startup exhaust shrink sweep explore bugs fuzz coverage bench counts torment upgrade kubernetes dist
 
@@ -36,6 +37,7 @@ test: ## run all tests, the simulated clusters among them (FEATURES=package/feat
 
 check: ## read only: format, lints, docs and what they point to, and that the core needs no std (FEATURES as above)
 	@docs/check.sh
+	$(BUGS) check
 	cargo fmt --all --check
 	cargo clippy $(WORKSPACE) --all-targets --locked -- -D warnings
 	RUSTDOCFLAGS="$(RUSTDOCFLAGS) --cfg madsim -D warnings -A rustdoc::private_intra_doc_links" \
@@ -71,12 +73,12 @@ sweep: ## run many seeds (SEEDS=1..1000 ENGINE=raw|madsim BUG=name PGO=1)
 	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(ENGINE) $(if $(BUG),--bug $(BUG))
 
 explore: ## search for failures, guided by what runs have reached (MINUTES=10 SEED=n BUG=name COMPARE=20 PGO=1)
-	$(if $(COMPARE),$(PLANTED) $(BY_CARGO),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) \
+	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) \
 	  $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(BUG),--bug $(BUG)) $(if $(COMPARE),--compare $(COMPARE))
 
 # QUICK=1 begins with the recorded seed of each bug, RECORD=1 records those that find one.
-bugs: ## build with planted bugs, find every one of them, and shrink what found it (BUG=name SHRINK=seconds QUICK=1 RECORD=1)
-	$(PLANTED) $(BY_CARGO) bugs $(if $(BUG),--bug $(BUG)) \
+bugs: ## build with planted bugs, find every one of them, and shrink what found it (BUG=name SHRINK=seconds QUICK=1 RECORD=1 RELEASE=1)
+	$(PLANTED) bugs $(if $(BUG),--bug $(BUG)) \
 	  $(if $(SHRINK),--seconds $(SHRINK)) $(if $(QUICK),--quick) $(if $(RECORD),--record)
 
 fuzz: ## search for inputs that parsers read wrongly (TARGET=name SECONDS=120 INPUT=file)
