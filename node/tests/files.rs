@@ -1,7 +1,7 @@
 //! The files of a member, as an operator sees them: what released versions wrote opens whole, large
 //! values that came fast survive a kill, and starts take no disk.
 //!
-//! Only processes of the built binary, and `tar` and `sha256sum`. Members call each other at the
+//! Only processes of the built binary, and `tar`. Members call each other at the
 //! URLs that are in their data, so the ports of the released ones are not free ones.
 
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
@@ -14,6 +14,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use flate2::read::GzDecoder;
 use parking_lot::Mutex;
 use ports::free_port;
@@ -142,11 +143,7 @@ fn released(name: &str) -> PathBuf {
 }
 
 fn sum(bytes: &[u8]) -> String {
-    let mut sum = Command::new("sha256sum");
-    let mut sum = sum.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    sum.stdin.take().unwrap().write_all(bytes).unwrap();
-    let printed = String::from_utf8(sum.wait_with_output().unwrap().stdout).unwrap();
-    printed.split(' ').next().unwrap().to_owned()
+    digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Holds a member against the `.txt` that was written beside its archive.

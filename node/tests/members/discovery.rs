@@ -303,10 +303,11 @@ fn what_is_no_registry_is_explained() {
 }
 
 /// The member is of a release with a v3 registry: 3.6 or later, from the directory that
-/// `GENUINE_ETCD_36` names. Without that variable there is nothing to find.
+/// `GENUINE_ETCD_36` names.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd 3.6 or later in GENUINE_ETCD_36"]
 async fn a_member_of_etcd_is_found_in_the_same_registry() {
-    let Ok(directory) = std::env::var("GENUINE_ETCD_36") else { return };
+    let directory = std::env::var("GENUINE_ETCD_36").expect("GENUINE_ETCD_36 is not set");
     if !is_installed("a_member_of_etcd_is_found_in_the_same_registry") {
         return;
     }

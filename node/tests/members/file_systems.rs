@@ -113,7 +113,7 @@ fn a_backup_writes_nothing_to_the_data_directory() {
     fs::remove_file(member.data.join("member/lock")).unwrap();
     fs::remove_dir(member.data.join("member/snap")).unwrap();
     run("chmod", &["-R", "a-w", data]);
-    let listing = || run("find", &[data, "-printf", "%p %s %T@ %C@\n"]);
+    let listing = || crate::common::metadata_tree(&member.data);
     let before = listing();
     assert_has_key(&save(&member.data, &[]));
     assert_has_key(&save(&member.data, &["--without-log"]));

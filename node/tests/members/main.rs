@@ -35,7 +35,7 @@
 //! environment: then they fail.
 //!
 //! `GENUINE_ETCD_36` names a directory with an `etcd` of 3.6 or later, for the one test in `discovery` that
-//! needs it. Nothing installs it.
+//! needs it. That test runs with `--ignored`.
 //!
 //! `TURNOVER_SECONDS=300` makes `turnover` keep up its load for five minutes instead of 15 s, and
 //! `--nocapture` shows what came of it.

@@ -204,7 +204,10 @@ postgresql:
                 return;
             }
             // Some of them end by themselves when the first one has.
-            Command::new("kill").arg("-9").args(&left).output().ok();
+            for id in left {
+                let pid = rustix::process::Pid::from_raw(id.parse().unwrap()).unwrap();
+                rustix::process::kill_process(pid, rustix::process::Signal::KILL).ok();
+            }
             std::thread::sleep(Duration::from_millis(20));
         }
     }

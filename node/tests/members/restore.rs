@@ -288,11 +288,7 @@ fn an_etcd_moves_over_with_the_commands_that_the_refusal_names() {
     }
     let late = shown(&["etcdctl"], &etcd.client_url, "get late --prefix -w fields");
     etcd.kill();
-    let files = || {
-        let mut command = std::process::Command::new("find");
-        command.arg(&etcd.data).args(["-printf", "%p %s %T@\n"]);
-        ended(command)
-    };
+    let files = || crate::common::metadata_tree(&etcd.data);
     let untouched = files();
     let ours = Server::single().with_instead(&format!("--data-dir={}", etcd.data.display()));
     let (code, refusal) = ours.refused();

@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::thread;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use quorate_core::random::Random;
 use serde_json::{Value, json};
 
@@ -240,16 +241,14 @@ fn only_root_uses_it_while_users_are_checked() {
     assert_eq!(post("/v3/auth/user/add", &user("ann")), 200);
     assert_eq!(post("/v3/auth/user/grant", "{\"user\":\"root\",\"role\":\"root\"}"), 200);
     assert_eq!(post("/v3/auth/enable", "{}"), 200);
-    let curl = |login: &str, path: &str| {
-        let mut curl = Command::new("curl");
-        curl.args(["--silent", "--max-time", "20", "--user", login, "--write-out", "%{http_code}"]);
-        let told = curl.arg(format!("{}{path}", server.client_url)).output().unwrap();
-        String::from_utf8(told.stdout).unwrap()
+    let status = |login: &str, path: &str| {
+        let header = format!("Authorization: Basic {}", BASE64_STANDARD.encode(login));
+        http_ask(&server.client_url, &format!("GET {path}"), &header, "").unwrap().0
     };
     for path in ["/v2/keys/", "/v2/members", "/v2/machines", "/v2/stats/self", "/v2/stats/store"] {
-        assert!(curl("root:pw", path).ends_with("200"), "{path}");
-        assert!(curl("ann:pw", path).ends_with("401"), "{path}");
-        assert!(curl("root:no", path).ends_with("401"), "{path}");
+        assert_eq!(status("root:pw", path), 200, "{path}");
+        assert_eq!(status("ann:pw", path), 401, "{path}");
+        assert_eq!(status("root:no", path), 401, "{path}");
         assert_eq!(server.get(path).0, 401, "{path}");
     }
 }

@@ -62,8 +62,7 @@ impl Front {
 
     /// Tells it to stop, and waits for that.
     pub fn stop(mut self) {
-        let id = self.process.id().to_string();
-        assert!(Command::new("kill").args(["-s", "TERM", &id]).status().unwrap().success());
+        super::send_signal(&self.process, "TERM");
         assert!(self.process.wait().unwrap().success(), "{}", self.log());
     }
 }

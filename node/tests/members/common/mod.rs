@@ -23,6 +23,7 @@ use std::env;
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -31,6 +32,7 @@ use quorate_core::api::etcdserverpb::{
     DeleteRangeRequest, MemberListRequest, PutRequest, RangeRequest, RangeResponse, StatusRequest,
     StatusResponse,
 };
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
@@ -255,8 +257,7 @@ impl Server {
     }
 
     pub fn signal(&self, signal: &str) {
-        let pid = self.process.as_ref().expect("it does not run").id().to_string();
-        assert!(Command::new("kill").args(["-s", signal, &pid]).status().unwrap().success());
+        send_signal(self.process.as_ref().expect("it does not run"), signal);
     }
 
     /// Runs it to its end, for starts that must fail.
@@ -313,6 +314,30 @@ pub fn quorate() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     command.env_clear();
     command
+}
+
+/// Sends the signal that `kill -s` calls `name`.
+pub fn send_signal(process: &Child, name: &str) {
+    let signal = match name {
+        "CONT" => Signal::CONT,
+        "INT" => Signal::INT,
+        "KILL" => Signal::KILL,
+        "STOP" => Signal::STOP,
+        "TERM" => Signal::TERM,
+        _ => panic!("unknown signal {name}"),
+    };
+    kill_process(Pid::from_child(process), signal).unwrap();
+}
+
+/// The size, modification time and status change time of `path` and of everything below it.
+pub fn metadata_tree(path: &Path) -> BTreeMap<PathBuf, (u64, [i64; 4])> {
+    let data = path.symlink_metadata().unwrap();
+    let times = [data.mtime(), data.mtime_nsec(), data.ctime(), data.ctime_nsec()];
+    let mut tree = BTreeMap::from([(path.to_owned(), (data.size(), times))]);
+    if data.is_dir() {
+        tree.extend(fs::read_dir(path).unwrap().flat_map(|it| metadata_tree(&it.unwrap().path())));
+    }
+    tree
 }
 
 /// Runs a command to its end: exit code, and what it printed on both channels.

@@ -309,8 +309,7 @@ impl Stream {
 
     /// Sends a signal.
     pub fn signal(&self, name: &str) {
-        let pid = self.child.id().to_string();
-        assert!(Command::new("kill").args(["-s", name, &pid]).status().unwrap().success());
+        super::send_signal(&self.child, name);
     }
 
     /// Waits until it has ended by itself. Returns its exit code and its stderr, a pipe.
