@@ -14,7 +14,9 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode, id};
 
-use rustix::process::{Signal, getppid, set_parent_process_death_signal};
+use rustix::process::getppid;
+
+use crate::platform::die_with_parent;
 
 /// The first argument that makes this program become another one.
 const WORD: &str = "become-a-member-of";
@@ -35,7 +37,7 @@ pub fn become_member(mut arguments: impl Iterator<Item = OsString>) -> Option<Ex
         return None;
     }
     let (parent, program) = (arguments.next()?, arguments.next()?);
-    if let Err(error) = set_parent_process_death_signal(Some(Signal::KILL)) {
+    if let Err(error) = die_with_parent() {
         eprintln!("torment: cannot tie a member's life to its parent's: {error}");
         return Some(ExitCode::FAILURE);
     }

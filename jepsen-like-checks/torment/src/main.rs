@@ -25,6 +25,7 @@ mod load;
 mod member;
 mod operator;
 mod options;
+mod platform;
 mod ports;
 mod random;
 mod recorder;
@@ -54,6 +55,10 @@ fn main() -> ExitCode {
         return code;
     }
     let mut options = Options::parse();
+    if !platform::IS_SUPPORTED {
+        eprintln!("torment: fault injection into real processes requires Linux");
+        return ExitCode::from(2);
+    }
     if let Err(why) = settle_faults(&mut options) {
         eprintln!("torment: {why}");
         return ExitCode::from(2);

@@ -82,21 +82,25 @@ fn ends_with_its_members(signal: Signal, code: Option<i32>) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn a_kill_that_nobody_can_catch() {
     ends_with_its_members(Signal::KILL, None);
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn an_interrupt_from_the_keyboard() {
     ends_with_its_members(Signal::INT, Some(2));
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn a_request_to_end() {
     ends_with_its_members(Signal::TERM, Some(2));
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn a_bad_option_is_named_with_what_would_be_right() {
     let refused = |arguments: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_torment"));

@@ -2,10 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
-
-use rustix::thread::disable_transparent_huge_pages;
 
 use crate::common::etcd::Etcd;
 use crate::common::secured::Secured;
@@ -182,7 +179,12 @@ fn nobody_counts_while_another_does() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn the_program_of_a_lock_inherits_whether_huge_pages_are_forbidden() {
+    use std::os::unix::process::CommandExt;
+
+    use rustix::thread::disable_transparent_huge_pages;
+
     let mut server = Server::single();
     server.run();
     let ctl = [&QUORATE[..], &["--endpoints", &server.client_url, "lock", "a", "--"]].concat();

@@ -65,6 +65,7 @@ fn idle_txn() -> TxnRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn hundreds_of_large_requests_at_once_take_turns() {
     let trial = Trial::begin().await;
     let txn = idle_txn();
@@ -88,6 +89,7 @@ async fn hundreds_of_large_requests_at_once_take_turns() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn a_member_that_rests_gives_back_what_a_burst_has_taken() {
     let mut member = Server::single();
     member.run();
@@ -107,6 +109,7 @@ async fn a_member_that_rests_gives_back_what_a_burst_has_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn requests_that_never_end_take_little() {
     let trial = Trial::begin().await;
     let part = Bytes::from(vec![7; LARGE]);
@@ -126,6 +129,7 @@ async fn requests_that_never_end_take_little() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn thousands_of_watches_that_are_never_read_take_little() {
     let trial = Trial::begin().await;
     let mut open: Vec<(Connection, Vec<Stream>)> = Vec::new();
@@ -150,6 +154,7 @@ async fn thousands_of_watches_that_are_never_read_take_little() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn large_answers_that_are_never_read_take_little() {
     let trial = Trial::begin().await;
     let value = "v".repeat(LARGE / 3);
@@ -184,6 +189,7 @@ async fn large_answers_that_are_never_read_take_little() {
 
 /// The JSON gateway: half of the answers are not read, half of the requests do not end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn json_that_nobody_reads_or_ends_takes_little() {
     let trial = Trial::begin().await;
     let value = "v".repeat(LARGE / 3);
@@ -227,6 +233,7 @@ fn nested(levels: usize) -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn transactions_are_refused_however_deep_they_are() {
     let trial = Trial::begin().await;
     let mut connection = Connection::open(&trial.member.client_url).await;
@@ -249,6 +256,7 @@ async fn transactions_are_refused_however_deep_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn garbage_on_both_ports_harms_nobody() {
     let trial = Trial::begin().await;
     let beginnings: [&[u8]; 3] = [
@@ -275,6 +283,7 @@ async fn garbage_on_both_ports_harms_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn log_ins_with_huge_names_take_little_and_do_not_keep_others_from_it() {
     let trial = Trial::begin().await;
     let caller = Caller::to(&trial.member.client_url);

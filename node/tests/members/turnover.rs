@@ -144,6 +144,7 @@ async fn hash(member: &Server) -> (u32, i64, i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn every_member_is_replaced_under_load() {
     let seconds = env::var("TURNOVER_SECONDS");
     let seconds = seconds.map_or(SECONDS, |text| text.parse().expect("TURNOVER_SECONDS: seconds"));

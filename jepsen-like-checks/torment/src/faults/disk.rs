@@ -15,8 +15,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use rustix::fs::statvfs;
-use rustix::mount::{MountFlags, UnmountFlags, mount, mount_remount, unmount};
 use rustix::process::getuid;
+
+use crate::platform::{mount_tmpfs, resize_tmpfs, unmount};
 
 /// Set in the environment of the program that has its own mounts.
 const MARK: &str = "QUORATE_TORMENT_OWN_MOUNTS";
@@ -59,13 +60,13 @@ pub fn own_mounts() -> Result<(), String> {
 /// The system does not allow it.
 pub fn make(directory: &Path) -> io::Result<()> {
     std::fs::create_dir_all(directory)?;
-    mount("torment", directory, "tmpfs", MountFlags::empty(), None)?;
+    mount_tmpfs(directory)?;
     free(directory)
 }
 
 /// Makes it a directory like others again, with nothing in it. Any other stays as it is.
 pub fn unmake(directory: &Path) {
-    unmount(directory, UnmountFlags::DETACH).ok();
+    unmount(directory).ok();
 }
 
 /// Leaves no room on it.
@@ -77,7 +78,7 @@ pub fn fill(directory: &Path) -> io::Result<()> {
     for _ in 0..ATTEMPTS {
         let disk = statvfs(directory)?;
         let used = (disk.f_blocks - disk.f_bfree) * disk.f_frsize;
-        match resize(directory, used) {
+        match resize_tmpfs(directory, used) {
             Ok(()) => return Ok(()),
             // It has grown since it was measured.
             Err(error) => last = Some(error),
@@ -91,9 +92,5 @@ pub fn fill(directory: &Path) -> io::Result<()> {
 /// # Errors
 /// It is none of ours.
 pub fn free(directory: &Path) -> io::Result<()> {
-    resize(directory, SIZE)
-}
-
-fn resize(directory: &Path, bytes: u64) -> io::Result<()> {
-    Ok(mount_remount(directory, MountFlags::empty(), format!("size={bytes}"))?)
+    resize_tmpfs(directory, SIZE)
 }

@@ -50,6 +50,7 @@ async fn hear(stream: &mut TcpStream, length: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn bytes_arrive_in_order_in_both_directions_and_so_does_the_end() {
     let ends = ends().await;
     let (mut near, mut far) = ends.connect().await;
@@ -64,6 +65,7 @@ async fn bytes_arrive_in_order_in_both_directions_and_so_does_the_end() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn a_refused_link_ends_its_connections_and_takes_no_new_ones_until_it_is_mended() {
     let ends = ends().await;
     let (mut near, _far) = ends.connect().await;
@@ -79,6 +81,7 @@ async fn a_refused_link_ends_its_connections_and_takes_no_new_ones_until_it_is_m
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn a_held_link_says_nothing_and_loses_nothing() {
     let ends = ends().await;
     let (mut near, mut far) = ends.connect().await;
@@ -90,6 +93,7 @@ async fn a_held_link_says_nothing_and_loses_nothing() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn a_slow_link_delays_and_does_not_narrow() {
     const DELAY: Duration = Duration::from_millis(200);
     let ends = ends().await;
@@ -107,6 +111,7 @@ async fn a_slow_link_delays_and_does_not_narrow() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn a_stranger_is_not_let_through() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let peer = listener.local_addr().unwrap().port();

@@ -6,7 +6,8 @@ use std::os::fd::OwnedFd;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
-use rustix::pty::{OpenptFlags, grantpt, ioctl_tiocgptpeer, openpt, unlockpt};
+use rustix::fs::{Mode, open};
+use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, tcgetattr};
 
 use super::SOON;
@@ -26,7 +27,8 @@ impl Terminal {
         let user = openpt(flags).unwrap();
         grantpt(&user).unwrap();
         unlockpt(&user).unwrap();
-        let program = ioctl_tiocgptpeer(&user, flags).unwrap();
+        let program =
+            open(ptsname(&user, Vec::new()).unwrap(), flags.into(), Mode::empty()).unwrap();
         let keyboard = File::from(user);
         let mut output = keyboard.try_clone().unwrap();
         let (sender, shown) = channel();
