@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # A cluster on loopback, for the scripts beside this file. To be sourced, not run.
 #
 #   SERVER     the server's program, with etcd's flags      CTL        the client, an array
@@ -7,7 +8,7 @@
 #
 # Whoever sources it gets `trap`s: whatever way the script ends, no member outlives it.
 
-declare -A PID=() # of each running member, by its number
+PID=()            # of each running member, by its number
 EXTRA=()
 WORKER=           # a command in the foreground, as far as this script is concerned
 
@@ -40,11 +41,11 @@ member_command() {
 # Refuses to start beside a stranger: whoever has a port would be taken for a member of ours.
 check_ports() {
   [[ $BASE_PORT =~ ^[1-9][0-9]{0,4}$ ]] && ((BASE_PORT + 10 * MEMBERS < 65536)) ||
-    fail "BASE_PORT=$BASE_PORT is no port with $((10 * MEMBERS)) ports above it"
+    fail "BASE_PORT=$BASE_PORT must be a port number below $((65536 - 10 * MEMBERS))"
   for n in $(seq "$MEMBERS"); do
     for address in "$(client "$n")" "$(peer "$n")"; do
       if (exec 3<>"/dev/tcp/${address/://}") 2>/dev/null; then
-        fail "port ${address#*:} is taken: stop what listens there, or give BASE_PORT=<another>"
+        fail "port ${address#*:} is in use: stop the process that listens on it, or set BASE_PORT"
       fi
     done
   done
@@ -63,14 +64,19 @@ pids() {
   echo "${PID[*]}"
 }
 
+# Fails if a member has exited.
+check_running() {
+  for n in "${!PID[@]}"; do
+    kill -0 "${PID[$n]}" 2>/dev/null || { tail -n 5 "$DIR/m$n.log" >&2; fail "member m$n exited; the logs are in $DIR"; }
+  done
+}
+
 # Waits until condition "$@" holds, at most 30 s, while every member lives.
 await() {
   local end=$((SECONDS + 30))
   until "$@" >/dev/null 2>&1; do
-    for n in "${!PID[@]}"; do
-      kill -0 "${PID[$n]}" 2>/dev/null || { tail -n 5 "$DIR/m$n.log" >&2; fail "member m$n ended"; }
-    done
-    ((SECONDS < end)) || fail "gave up after 30 s: $*; the logs are in $DIR"
+    check_running
+    ((SECONDS < end)) || fail "timed out after 30 s: $*; the logs are in $DIR"
     pause 0.1
   done
 }

@@ -1,17 +1,23 @@
 #!/usr/bin/env bash
-# Shows a cluster at work: `make run`. Three members on loopback lose their leader by SIGKILL, go on
-# without it and take it back. Every command is printed, then run; then the cluster stays up until
-# Ctrl-C. Any step that does not do what it says ends the show with a code that is not 0.
+# The demo behind `make run`: starts three members on loopback, kills the leader and restarts it.
+# It prints each command before running it, and fails on an unexpected result. The cluster then runs
+# until Ctrl-C. This script and cluster.sh must work with the bash 3.2 and BSD utilities of macOS.
 #
-#   ONCE=1          stop after the show
-#   BASE_PORT=2379  where the ports begin: clients use BASE_PORT, +10 and +20, peers the ports above
-#   QUORATE=<path>  show this program instead of building one
-#   SERVER=etcd     show another store, with the client of this one
+#   ONCE=1          stop after the demo
+#   RELEASE=1       build an optimized binary
+#   BASE_PORT=2379  clients use BASE_PORT, +10 and +20; each peer port is one higher
+#   QUORATE=<path>  use this binary instead of building one
+#   SERVER=etcd     run another server with Quorate's client
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 BASE_PORT=${BASE_PORT:-2379}
-BUILT=${CARGO_TARGET_DIR:-target}/release/quorate
+if [[ -n ${RELEASE:-} ]]; then
+  BUILT=${CARGO_TARGET_DIR:-target}/release/quorate BUILD=(cargo build --release -p quorate-node)
+else
+  BUILT=${CARGO_TARGET_DIR:-target}/debug/quorate BUILD=(cargo build --workspace --bin quorate)
+fi
+[[ -z ${QUORATE:-} ]] || BUILT=
 QUORATE=${QUORATE:-$BUILT}
 SERVER=${SERVER:-$QUORATE}
 CTL=("$QUORATE" ctl)
@@ -57,12 +63,14 @@ start() {
 
 claim_directory() {
   if [[ -e $DIR && ! -e $OWNER ]]; then
-    [[ -d $DIR && -z $(ls -A "$DIR") ]] || fail "./$DIR is not from a show: move it out of the way"
+    [[ -d $DIR && -z $(ls -A "$DIR") ]] || fail "./$DIR was not created by this demo: move or remove it"
   fi
   local user
   user=$(cat "$OWNER" 2>/dev/null || true)
-  if [[ -n $user ]] && grep -qsa show.sh "/proc/$user/cmdline"; then
-    fail "./$DIR is in use by another show, process $user"
+  # The process ID may have been reused. Without `ps`, assume that it was not.
+  if [[ $user != "$$" ]] && kill -0 "$user" 2>/dev/null &&
+    [[ $(ps -o args= -p "$user" 2>/dev/null || echo show.sh) == *show.sh* ]]; then
+    fail "./$DIR is in use by another demo (process $user)"
   fi
   rm -rf "$DIR"
   mkdir -p "$DIR"
@@ -78,15 +86,17 @@ published() { ! "${CTL[@]}" --endpoints "$ALL" member list | grep -q unstarted; 
 level() {
   local indexes
   indexes=$("${CTL[@]}" --endpoints "$ALL" endpoint status | awk -F', ' '{print $13}')
-  [[ $(wc -l <<<"$indexes") == "$MEMBERS" && $(sort -u <<<"$indexes" | wc -l) == 1 ]]
+  [[ $(wc -l <<<"$indexes") -eq $MEMBERS && $(sort -u <<<"$indexes" | wc -l) -eq 1 ]]
 }
 
 check_ports
 if [[ $QUORATE == "$BUILT" ]]; then
   step "Build"
-  run cargo build --release --quiet -p quorate-node
+  [[ -n ${RELEASE:-} ]] ||
+    say "This demo uses a debug build, which compiles faster and runs slower. For benchmarks, use RELEASE=1."
+  run "${BUILD[@]}"
 fi
-[[ -x $QUORATE ]] || fail "there is no program $QUORATE"
+[[ -x $QUORATE ]] || fail "$QUORATE is not an executable file"
 claim_directory
 ALL=$(clients 1 2 3)
 
@@ -100,47 +110,45 @@ step "Write through one member, read through another"
 expect OK "${CTL[@]}" --endpoints "$(client 1)" put greeting hello
 expect $'greeting\nhello' "${CTL[@]}" --endpoints "$(client 2)" get greeting
 
-step "Who leads? (endpoint, id, version, ..., is leader 9th, raft index 12th, applied 13th)"
+step "Find the leader (column 9: is leader, 12: Raft index, 13: applied index)"
 run "${CTL[@]}" --endpoints "$ALL" endpoint status
 FIRST=$(leader 1 2 3)
-[[ -n $FIRST ]] || fail "no member leads"
-LEFT=$(clients $(for n in 1 2 3; do [[ $n == "$FIRST" ]] || echo "$n"; done))
-say "It is m$FIRST."
+[[ -n $FIRST ]] || fail "the cluster has no leader"
+LEFT=$(clients $((FIRST % 3 + 1)) $(((FIRST + 1) % 3 + 1)))
+say "The leader is m$FIRST."
 
-step "Kill it, without warning"
+step "Kill the leader"
 GONE=${PID[$FIRST]}
 unset "PID[$FIRST]"
 run kill -KILL "$GONE"
 wait "$GONE" 2>/dev/null || true
-BEGIN=$(date +%s%N)
-await answering "$LEFT"
-say "The others answer again after $((($(date +%s%N) - BEGIN) / 1000000)) ms."
+TIMEFORMAT='The other members served a read after %2R s.'
+{ time await answering "$LEFT"; } 2>&1
 
-step "Two of three are a quorum: nothing is lost, and writing goes on"
+step "Two of three members are a quorum: no data is lost, and writes continue"
 expect $'greeting\nhello' "${CTL[@]}" --endpoints "$LEFT" get greeting
 expect OK "${CTL[@]}" --endpoints "$LEFT" put greeting "still here"
 expect $'greeting\nstill here' "${CTL[@]}" --endpoints "$LEFT" get greeting
 run "${CTL[@]}" --endpoints "$LEFT" endpoint status
 
-step "Let m$FIRST come back: it has to catch up"
+step "Restart m$FIRST and wait until it has caught up"
 start "$FIRST"
 await healthy "$FIRST"
 await level
 run "${CTL[@]}" --endpoints "$ALL" endpoint status
-say "All three have applied the same entries. What m$FIRST itself holds, without asking the others:"
+say "All three have applied the same entries. A serializable read returns the local data of m$FIRST:"
 expect $'greeting\nstill here' "${CTL[@]}" --endpoints "$(client "$FIRST")" get greeting --consistency=s
 
 if [[ -n ${ONCE:-} ]]; then
   stop_all
-  step "Done: everything is stopped"
+  step "Done: all members have stopped"
   exit 0
 fi
-step "The cluster stays up until Ctrl-C. Talk to it:"
+step "The cluster runs until you press Ctrl-C. Try these in another terminal:"
 cat <<END
   ${CTL[*]} --endpoints $ALL put key value
   ${CTL[*]} --endpoints $ALL get key
   ETCDCTL_API=3 etcdctl --endpoints $ALL endpoint status -w table
 END
-trap 'stop_all; say "Everything is stopped."; exit 0' INT
-wait -n "${PID[@]}" || true
-fail "a member ended by itself; the logs are in $DIR"
+trap 'stop_all; say "All members have stopped."; exit 0' INT
+while check_running; do pause 1; done
