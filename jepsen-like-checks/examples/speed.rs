@@ -43,18 +43,16 @@ fn main() {
 fn measure(name: &str, shape: Shape, seed: u64) {
     let history = generate::history(shape, seed);
     println!("{name}, seed {seed}: {shape:?}");
-    println!("history made, {} MiB in all", resident().unwrap_or(0));
+    println!("history generated; peak memory: {} MiB", resident().unwrap_or(0));
     for _ in 0..3 {
         let (start, before) = (Instant::now(), on_processors());
         let verdict = guided::judge(&history, Budget::default());
         let seconds = start.elapsed().as_secs_f64();
         let busy = on_processors().zip(before).map_or(seconds, |(after, before)| after - before);
         let speed = history.operations().len() as f64 / seconds;
-        println!(
-            "{seconds:.3} s, {busy:.3} s on the processors, {speed:.0} operations a second: {verdict}"
-        );
+        println!("{seconds:.3} s elapsed, {busy:.3} s CPU, {speed:.0} operations/s: {verdict}");
     }
-    println!("{} MiB in all", resident().unwrap_or(0));
+    println!("peak memory: {} MiB", resident().unwrap_or(0));
 }
 
 /// How long all threads of this process have been running so far, those that ended included, in

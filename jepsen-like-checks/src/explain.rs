@@ -2,17 +2,17 @@
 //! be, the two facts that exclude each other, and who did and saw what, in columns.
 //!
 //! ```text
-//! It cannot be: a read answered from before something that was known already.
+//! It cannot be: a read returned stale data.
 //!
-//!   (A) client 1 asked at 10 us: put "a" = "x"; the answer at 20 us: made revision 2 [operation 1].
-//!   (B) client 2 asked at 30 us: get "a"; the answer at 40 us: nothing, at revision 1 [operation 2].
-//!   Both cannot be true: revisions only grow, and (A) was over before (B) began ...
+//!   (A) client 1 sent at 10 us: put "a" = "x"; response at 20 us: wrote revision 2 [operation 1].
+//!   (B) client 2 sent at 30 us: get "a"; response at 40 us: nothing, at revision 1 [operation 2].
+//!   Revisions never decrease, and (A) completed before (B) started ...
 //!
-//!   time us | client 1              | client 2
+//!   time us | client 1               | client 2
 //! A      10 | 1: put "a" = "x"
-//! A      20 | '- 1: made revision 2
-//! B      30 |                       | 2: get "a"
-//! B      40 |                       | '- 2: nothing, at revision 1
+//! A      20 | '- 1: wrote revision 2
+//! B      30 |                        | 2: get "a"
+//! B      40 |                        | '- 2: nothing, at revision 1
 //! ```
 //!
 //! A history that is illegal stays so, whatever comes after. So its shortest failing beginning is
@@ -152,6 +152,7 @@ fn again(history: &History, finding: &Finding) -> Option<Finding> {
 impl<F> fmt::Display for Explanation<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (kept, of) = self.kept;
+        // Programs written against 0.1.0 match this prefix (tests/released).
         writeln!(f, "It cannot be: {}.", self.facts.title)?;
         writeln!(f)?;
         for (mark, fact) in ["A", "B"].iter().zip(&self.facts.facts) {
@@ -161,7 +162,8 @@ impl<F> fmt::Display for Explanation<F> {
         writeln!(f)?;
         writeln!(
             f,
-            "The history up to {} us shows it: {kept} of {of} operations and watches.",
+            "Shortest failing prefix of the history: up to {} us, {kept} of {of} operations and \
+             watches.",
             self.until.0,
         )?;
         writeln!(f)?;

@@ -165,9 +165,9 @@ impl fmt::Display for Counters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} leases: {} ends held against their time, {} renewals against ends, {} signs of \
-             life against the time limit ({} leases ran out while all was well), {} reads after \
-             an end, {} removals",
+            "{} leases: checked {} removals against the TTL, {} renewals against removals, {} \
+             observations against the expiry deadline ({} leases were due to expire in a healthy \
+             cluster), {} reads after removal, {} sets of deleted keys",
             self.leases,
             self.deaths,
             self.renewals,
@@ -258,7 +258,7 @@ impl LeaseCheck<'_, '_> {
         let earliest = self.bounds.earliest(given.invoked, given.ttl);
         if death.returned.is_some_and(|returned| returned < earliest) {
             let what = format!(
-                "it was given {} s and cannot have ended before {} us",
+                "its TTL was {} s, so it must not expire before {} us",
                 given.ttl, earliest.0
             );
             return Err(self.fault(Rule::EndedEarly, given, death, what));
@@ -275,7 +275,7 @@ impl LeaseCheck<'_, '_> {
                 continue;
             }
             counters.renewals += 1;
-            let what = "it was dead, and was renewed after that".to_owned();
+            let what = "it was renewed after it had expired or been revoked".to_owned();
             return Err(self.fault(Rule::RenewedDead, death, renewal, what));
         }
         counters.renewals +=
@@ -301,8 +301,8 @@ impl LeaseCheck<'_, '_> {
                 |grant: &Statement<'_>| grant.invoked >= sign.invoked && !sign.ended_before(grant);
             if sign.invoked > deadline && !self.evidence.grants.iter().any(is_meanwhile) {
                 let what = format!(
-                    "it had {} s, nobody renewed it, and the cluster was well: it must be dead \
-                     from {} us on",
+                    "its TTL was {} s, it was not renewed, and the cluster was healthy, so it \
+                     must expire by {} us",
                     restart.ttl, deadline.0,
                 );
                 return Err(self.fault(Rule::Overdue, restart.last, sign, what));
@@ -332,7 +332,8 @@ impl LeaseCheck<'_, '_> {
             if self.grants.any_between(death, read) {
                 continue;
             }
-            let what = "it was dead, and a key attached to it was there after that".to_owned();
+            let what = "an attached key still existed after the lease had expired or been revoked"
+                .to_owned();
             return Err(self.fault(Rule::KeyLeft, death, read, what));
         }
         counters.reads += self.evidence.reads.len();

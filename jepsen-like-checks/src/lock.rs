@@ -95,7 +95,7 @@ pub struct Counters {
 impl fmt::Display for Counters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { locks, fenced } = self;
-        write!(f, "{locks} locks: {fenced} writes under them held against the next holder")
+        write!(f, "{locks} locks: {fenced} fenced writes checked against the next holder")
     }
 }
 
@@ -153,8 +153,7 @@ fn check_one_key(holders: &[&HeldLock]) -> Result<(), Box<Fault>> {
     else {
         return Ok(());
     };
-    let what =
-        format!("a lock has one holder, but two keys got it with the number {}", one.created.0);
+    let what = format!("two keys acquired the lock with the same fencing token {}", one.created.0);
     Err(fault(Rule::OneHolder, one, witness(one), witness(other), what))
 }
 
@@ -166,8 +165,7 @@ fn check_holder(
 ) -> Result<(), Box<Fault>> {
     if lock.revision >= next.revision {
         let what = format!(
-            "a lock has one holder, but at revision {} two were first in the queue: number {}, and \
-             number {} behind it",
+            "at revision {}, the lock had two holders, with tokens {} and {}",
             lock.revision.0, lock.created.0, next.created.0,
         );
         return Err(fault(Rule::OneHolder, lock, witness(next), witness(lock), what));
@@ -179,7 +177,7 @@ fn check_holder(
         counters.fenced += 1;
         if wrote > next.revision {
             let what = format!(
-                "the holder with number {} wrote in revision {}, but from revision {} on number {} \
+                "the holder of token {} wrote at revision {}, but since revision {} token {} had \
                  held the lock",
                 lock.created.0, wrote.0, next.revision.0, next.created.0,
             );
@@ -195,8 +193,8 @@ fn check_not_removed(lock: &HeldLock, changes: &ProvenChanges<'_>) -> Result<(),
     let removal = before.find(|(_, proven)| changes_key(proven, lock, EventKind::Delete));
     let Some((removed, _)) = removal else { return Ok(()) };
     let what = format!(
-        "its key of revision {} was deleted in revision {}, and as of revision {} the lock was \
-         granted for that key",
+        "the lock key created at revision {} was deleted at revision {}, but acquired the lock at \
+         revision {}",
         lock.created.0, removed.0, lock.revision.0,
     );
     Err(fault(Rule::OneHolder, lock, witness(lock), witness(lock), what))
@@ -219,8 +217,7 @@ fn check_removed(
         return Ok(());
     }
     let what = format!(
-        "a lock has one holder, but nothing had removed the key of number {} when number {} got it \
-         as of revision {}",
+        "the key of token {} had not been deleted when token {} acquired the lock at revision {}",
         lock.created.0, next.created.0, next.revision.0,
     );
     Err(fault(Rule::OneHolder, lock, witness(lock), witness(next), what))
@@ -254,7 +251,8 @@ fn check_not_shown(lock: &HeldLock, next: &HeldLock, shown: &Shown<'_>) -> Resul
     let last = shown[&(&lock.key[..], lock.created)];
     let Some((at, read)) = last.filter(|(at, _)| *at >= next.revision) else { return Ok(()) };
     let what = format!(
-        "a lock has one holder, but the key of number {} was there at revision {}, and number {} had got it as of revision {}",
+        "the key of token {} still existed at revision {}, but token {} had acquired the lock at \
+         revision {}",
         lock.created.0, at.0, next.created.0, next.revision.0,
     );
     Err(fault(Rule::OneHolder, lock, witness(next), Witness::from(read), what))
@@ -316,8 +314,8 @@ impl Ends {
         let mut before = ends.filter(|(end, _)| lock.created < *end && *end <= lock.revision);
         let Some((end, ended)) = before.next() else { return Ok(()) };
         let what = format!(
-            "its key of revision {} went with its lease in revision {}, and as of revision {} the lock was \
-             granted for that key",
+            "the lock key created at revision {} was deleted with its lease at revision {}, but \
+             acquired the lock at revision {}",
             lock.created.0, end.0, lock.revision.0,
         );
         Err(fault(Rule::OneHolder, lock, ended.clone(), witness(lock), what))

@@ -150,7 +150,8 @@ impl fmt::Display for Fault {
         let Self { guarantee, watch: WatchNumber(watch), message, at: Micros(at), what, .. } = self;
         write!(
             f,
-            "not {guarantee}: watch {watch} was told in its message {message}, at {at} us, "
+            "{guarantee} guarantee violated: watch {watch} (response {message}, at {at} us) \
+             received "
         )?;
         f.write_str(what)
     }
@@ -197,10 +198,10 @@ impl fmt::Display for Counters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} watches ({} from a revision), {} messages, {} events: {} confirmed by operations \
-             or the log, {} agreed on with other watches; {} required changes shown; {} revisions \
-             known, {} unknown; {} bookmarks, {} creations, {} pairs before, {} fragmented \
-             messages, {} cancels ({} by compaction)",
+            "{} watches ({} with a start revision), {} responses, {} events: {} confirmed by \
+             operations or the server's log, {} by other watches; {} required events delivered; \
+             {} revisions known, {} unknown; {} progress notifications, {} version checks, {} \
+             prev_kv checks, {} fragmented responses, {} cancellations ({} by compaction)",
             self.watches,
             self.resumed,
             self.messages,

@@ -37,19 +37,19 @@ fn of_rejection(history: &History, rejection: &Rejection) -> Facts {
         Rejection::NoPlacement(unseen, closest) => {
             let closest = of_rejection(history, closest);
             let why = format!(
-                "{}. {unseen} writes of unknown outcome and ends of leases may have happened in \
-                 between; however they are placed, some answer contradicts, and this is the \
-                 contradiction of the placement that explains most",
+                "{}. {unseen} indeterminate writes or lease expirations may have taken effect in \
+                 between. Every ordering of them contradicts a response; this is the conflict in \
+                 the ordering that got furthest",
                 closest.why,
             );
             Facts { why, ..closest }
         }
         Rejection::NoOrder { required, placed, stuck } => facts(
-            "no order of the operations explains all answers",
+            "no linearization is consistent with all responses",
             &[sentence(history, stuck)],
             &format!(
-                "Of {required} operations the longest attempt placed {placed}, and found no moment \
-                 at which the store would have answered this one so",
+                "The longest partial linearization has {placed} of {required} operations, and \
+                 cannot be extended with this one",
             ),
         ),
     }
@@ -65,8 +65,8 @@ fn sentence(history: &History, witness: &Witness) -> String {
         Some(operation) => of_operation(operation),
         None if witness.client.is_some() => of_lock(witness),
         None => match witness.revision {
-            Some(revision) => format!("{} made revision {}", witness.asked, revision.0),
-            None => format!("{}, known at {} us", witness.asked, witness.invoked.0),
+            Some(revision) => format!("{} created revision {}", witness.asked, revision.0),
+            None => format!("{}, observed at {} us", witness.asked, witness.invoked.0),
         },
     }
 }
@@ -78,8 +78,8 @@ fn of_lock(witness: &Witness) -> String {
     let returned = returned.map_or(0, |returned| returned.0);
     let revision = revision.map_or(0, |revision| revision.0);
     format!(
-        "client {client} asked at {} us: {asked}; the answer at {returned} us: it has it, as of \
-         revision {revision}",
+        "client {client} sent at {} us: {asked}; response at {returned} us: acquired at revision \
+         {revision}",
         invoked.0,
     )
 }
@@ -88,11 +88,11 @@ fn of_operation(operation: &Operation) -> String {
     let Operation { number: OpNumber(number), client, invoked, request, outcome, .. } = operation;
     let came = phrases::came(outcome);
     let answer = match operation.returned() {
-        Some(returned) => format!("the answer at {} us: {came}", returned.0),
+        Some(returned) => format!("response at {} us: {came}", returned.0),
         None => came,
     };
     let asked = phrases::asked(request);
-    format!("client {} asked at {} us: {asked}; {answer} [operation {number}]", client.0, invoked.0)
+    format!("client {} sent at {} us: {asked}; {answer} [operation {number}]", client.0, invoked.0)
 }
 
 /// The newest answered write of the keys that a wrong answer is about. It is shown beside that
@@ -154,56 +154,61 @@ fn written(request: &Request) -> Vec<KeyRange<'_>> {
 
 fn of_order(history: &History, fault: &OrderFault) -> Facts {
     let told = |witness: &Witness| sentence(history, witness);
-    let grow = "Both cannot be true: revisions only grow";
+    let grow = "Revisions never decrease";
     match fault {
         OrderFault::StaleRead { earlier, read } => facts(
-            "an answer from before something that was known already",
+            "a read returned stale data",
             &[told(earlier), told(read)],
-            &format!("{grow}, and (A) was over before (B) began, so (B) must see what (A) saw"),
+            &format!("{grow}, and (A) completed before (B) started, so (B) must see what (A) saw"),
         ),
         OrderFault::WriteOrder { earlier, later } => facts(
-            "a later write with an earlier revision",
+            "a later write has an earlier revision",
             &[told(earlier), told(later)],
-            &format!("{grow}, and (A) was over before (B) began, so (B) must have the higher one"),
+            &format!(
+                "{grow}, and (A) completed before (B) started, so (B) must have the higher \
+                 revision"
+            ),
         ),
         OrderFault::ReadFromFuture { read, write } => facts(
-            "an answer that includes a write which had not begun",
+            "a response includes a write that had not started",
             &[told(read), told(write)],
-            "Both cannot be true: (A) was over before (B) began, yet its revision includes (B)",
+            "(A) completed before (B) started, but its revision includes (B)",
         ),
         OrderFault::RevisionWentBack { scope, earlier, later } => facts(
-            &format!("revisions that go back {scope}"),
+            &format!("the revision decreased {scope}"),
             &[told(earlier), told(later)],
-            &format!("{grow}, and (A) was over before (B) began"),
+            &format!("{grow}, and (A) completed before (B) started"),
         ),
         OrderFault::DuplicateRevision(one, other) => facts(
-            "one revision made by two writes",
+            "two writes have the same revision",
             &[told(one), told(other)],
-            "Both cannot be true: each revision is made by one write",
+            "Each revision is created by exactly one write",
         ),
         OrderFault::UnjustRefusal { earlier, read } => facts(
-            "a refusal as of the future, of what was there already",
+            "an existing revision was rejected as a future revision",
             &[told(earlier), told(read)],
-            "Both cannot be true: (A) had seen that revision before (B) began",
+            "(A) had observed that revision before (B) started",
         ),
         OrderFault::MarkWentBack(earlier, later) => facts(
-            "a compaction of what was given up already",
+            "a compaction succeeded at an already compacted revision",
             &[told(earlier), told(later)],
-            "Both cannot be true: a compaction must be above all before it",
+            "Each compaction must have a higher revision than the previous one",
         ),
         OrderFault::CompactedRead { compaction, read } => facts(
-            "a revision that is shown after it was given up",
+            "a read returned a compacted revision",
             &[told(compaction), told(read)],
-            "Both cannot be true: after (A), revisions below its mark are refused",
+            "After (A), reads below its compaction revision must fail",
         ),
         OrderFault::RevisionOutOfRange(op, _)
         | OrderFault::MustBeRefused(op, _)
         | OrderFault::NobodyWrote(_, op)
         | OrderFault::WrongShape(op)
         | OrderFault::WrongGrant(op, ..)
-        | OrderFault::NoReason(op, _) => {
-            facts("an answer that no state can give", &[told(op)], &capital(&fault.to_string()))
-        }
+        | OrderFault::NoReason(op, _) => facts(
+            "a response is invalid in every possible state",
+            &[told(op)],
+            &capital(&fault.to_string()),
+        ),
     }
 }
 
@@ -216,22 +221,20 @@ fn of_content(history: &History, fault: &ContentFault) -> Facts {
     }
     list.push(sentence(history, &fault.op));
     let letter = if list.len() > 1 { "(B)" } else { "(A)" };
-    let why =
-        format!("{letter} must show the state of revision {}, but {}", fault.at.0, fault.flaw);
-    facts("an answer that is not what the store held", &list, &why)
+    let why = format!("{letter} must reflect revision {}, but {}", fault.at.0, fault.flaw);
+    facts("a response does not match the state of the keyspace", &list, &why)
 }
 
 fn of_watch(history: &History, fault: &Fault) -> Facts {
     let Fault { guarantee, watch, message, at, evidence, what } = fault;
     let (title, why) = promise(*guarantee);
-    let shown =
-        format!("watch {} was told in its message {message}, at {} us, {what}", watch.0, at.0);
+    let shown = format!("watch {} (response {message}, at {} us) received {what}", watch.0, at.0);
     let other = |number, place: usize| {
         let watch = history.watches().iter().find(|watch| watch.number == number)?;
         let message = watch.messages.get(place)?;
         let said = phrases::message(message);
         Some(format!(
-            "watch {} was told in its message {place}, at {} us: {said}",
+            "watch {} (response {place}, at {} us) received: {said}",
             number.0, message.at.0
         ))
     };
@@ -240,71 +243,73 @@ fn of_watch(history: &History, fault: &Fault) -> Facts {
         Evidence::Operation(op) => find(history, *op).map(of_operation),
         Evidence::Watch(number, place) => other(*number, *place),
         Evidence::Log(revision) if revision.0 > 1 => {
-            Some(format!("the log says otherwise of revision {}", revision.0))
+            Some(format!("the server's log of revision {} contradicts this", revision.0))
         }
         Evidence::Message(place) if place != message => other(*watch, *place),
         Evidence::Log(_) | Evidence::Message(_) | Evidence::Request | Evidence::Compactions => None,
     });
-    facts(title, &list, &format!("But it is promised: {why}"))
+    facts(title, &list, &format!("Guarantee: {why}"))
 }
 
 /// The title for a broken guarantee, and what the guarantee promises.
 fn promise(guarantee: Guarantee) -> (&'static str, &'static str) {
     match guarantee {
         Guarantee::Created => (
-            "a watch that speaks before it exists, or is created twice",
-            "the first message of a watch says that it was created, and no other does",
+            "a watch has a missing or duplicate creation response",
+            "the first response of a watch, and only the first, has `created` set",
         ),
         Guarantee::Filter => (
-            "a watch that is told what it did not ask for",
-            "a watch is told of the keys and the kinds of events that it asked for, and no others",
+            "a watch received an event that it did not request",
+            "a watch receives only events that match its key range, start revision and filters",
         ),
         Guarantee::Ordered => (
-            "a watch that is told of changes in the wrong order",
-            "events come in the order of revisions, and under a header that is not below them",
+            "a watch received events out of order",
+            "events are ordered by revision, and none is newer than its response header",
         ),
-        Guarantee::Unique => ("a watch that is told the same thing twice", "no event comes twice"),
+        Guarantee::Unique => {
+            ("a watch received a duplicate event", "each event is delivered at most once")
+        }
         Guarantee::Atomic => (
-            "a watch that is told of a revision in pieces",
-            "all that a revision changed comes in one message, or in its parts",
+            "a watch received a partial revision",
+            "all events of a revision arrive in one response, or in its fragments",
         ),
         Guarantee::Bookmarkable => (
-            "a watch that is told it knows everything, when it does not",
-            "after a progress message nothing up to its revision is still to come, and nothing is \
-             missing",
+            "a watch received an incorrect progress notification",
+            "a progress notification means that all events up to its revision have been delivered",
         ),
         Guarantee::Resumable => (
-            "a watch that does not begin where it should",
-            "a watch from a revision is told of everything from there on, and of nothing before",
+            "a watch started at the wrong revision",
+            "a watch receives every event from its start revision onward, and no earlier event",
         ),
-        Guarantee::Reliable => (
-            "a watch that skips a change",
-            "between two events that a watch is told of, nothing is left out",
-        ),
+        Guarantee::Reliable => {
+            ("a watch missed an event", "the sequence of events that a watch receives has no gaps")
+        }
         Guarantee::IsCreate => (
-            "an event that is wrong about the life of its key",
-            "a life begins where there was no pair before, and each put raises the version by one",
+            "an event has the wrong version or create revision",
+            "a put creates a key only if it did not exist, and each put increments its version",
         ),
         Guarantee::PrevKv => (
-            "an event that is wrong about what was before it",
-            "the pair before an event is what the key held until then",
+            "an event has the wrong prev_kv",
+            "prev_kv is the key-value immediately before the event",
         ),
-        Guarantee::Content => {
-            ("an event that is not what happened", "An event is what its revision did")
-        }
+        Guarantee::Content => (
+            "an event does not match any write",
+            "an event reports a change that was made at its revision",
+        ),
         Guarantee::Fragment => (
-            "a message in parts that do not belong together",
-            "parts come only where they are asked for, each but the last says so, and nothing comes \
-             between them",
+            "a watch response is fragmented incorrectly",
+            "fragments are sent only on request, are consecutive, and have `fragment` set on all \
+             but the last",
         ),
         Guarantee::Cancel => (
-            "a watch that speaks after its end, or ends without a reason",
-            "nothing comes after the message that ends a watch, and that message is asked for or \
-             gives a reason",
+            "a watch was canceled without a reason, or continued after cancellation",
+            "a cancellation is the last response of a watch, and either was requested or has a \
+             reason",
         ),
         Guarantee::Compaction => (
-            "a watch that does not heed a compaction",
-            "a watch that needs what was given up ends with the mark; one that does not goes on",
+            "a watch handled a compaction incorrectly",
+            "compaction cancels exactly the watches that need a compacted revision, and reports \
+             the compaction revision to them",
         ),
     }
 }
@@ -312,26 +317,26 @@ fn promise(guarantee: Guarantee) -> (&'static str, &'static str) {
 fn of_lease(history: &History, fault: &lease::Fault) -> Facts {
     let title = match fault.rule {
         lease::Rule::EndedEarly => "a lease that ended before its time",
-        lease::Rule::RenewedDead => "a dead lease that was renewed",
-        lease::Rule::Overdue => "a lease that lives too long",
-        lease::Rule::KeyLeft => "a key that outlives its lease",
-        lease::Rule::KeyTaken => "a key that went with a lease which it did not belong to",
+        lease::Rule::RenewedDead => "an expired or revoked lease was renewed",
+        lease::Rule::Overdue => "a lease did not expire in time",
+        lease::Rule::KeyLeft => "a key outlived its lease",
+        lease::Rule::KeyTaken => "a key was deleted with a lease that it was not attached to",
     };
     let mut list = vec![sentence(history, &fault.earlier)];
     if fault.earlier != fault.later {
         list.push(sentence(history, &fault.later));
     }
-    facts(title, &list, &format!("Of lease {} it is true that {}", fault.lease, fault.what))
+    facts(title, &list, &format!("Lease {}: {}", fault.lease, fault.what))
 }
 
 /// The facts of a fault of locks, which was found in this very history.
 pub(super) fn of_lock_fault(history: &History, fault: &lock::Fault) -> Facts {
     let title = match fault.rule {
-        lock::Rule::OneHolder => "a lock that was granted while it was not free",
-        lock::Rule::Fenced => "a write under a lock that was lost",
+        lock::Rule::OneHolder => "a lock was granted to a client that could not hold it",
+        lock::Rule::Fenced => "a former lock holder's write succeeded",
     };
     let list = [sentence(history, &fault.earlier), sentence(history, &fault.later)];
-    facts(title, &list, &format!("Both cannot be true of a lock: {}", fault.what))
+    facts(title, &list, &format!("Conflict: {}", fault.what))
 }
 
 fn capital(text: &str) -> String {

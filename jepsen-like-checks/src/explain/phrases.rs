@@ -13,27 +13,27 @@ pub(super) fn asked(request: &Request) -> String {
         Request::Put(put) => {
             let lease = put.lease.map_or(String::new(), |lease| format!(" with lease {lease}"));
             match put.ignore_value {
-                true => format!("put {} as it is{lease}", put.key),
+                true => format!("put {} with ignore_value{lease}", put.key),
                 false => format!("put {} = {}{lease}", put.key, put.value),
             }
         }
         Request::Range(range) => {
             let what = if range.count_only { "count" } else { "get" };
             let at = range.revision.map_or(String::new(), |at| format!(" at {}", at.0));
-            let stale = if range.serializable { ", may be stale" } else { "" };
+            let stale = if range.serializable { ", serializable" } else { "" };
             format!("{what} {}{at}{stale}", range.keys())
         }
         Request::DeleteRange(delete) => format!("delete {}", delete.keys()),
         Request::Txn(txn) => transaction(txn),
         Request::Compact(compact) => format!("compact {}", compact.revision.0),
         Request::LeaseGrant(grant) => match grant.lease {
-            Some(lease) => format!("grant lease {lease} of {} s", grant.ttl),
-            None => format!("grant a lease of {} s", grant.ttl),
+            Some(lease) => format!("grant lease {lease}, TTL {} s", grant.ttl),
+            None => format!("grant a lease, TTL {} s", grant.ttl),
         },
         Request::LeaseRevoke(revoke) => format!("revoke lease {}", revoke.lease),
-        Request::LeaseKeepAlive(keep) => format!("keep lease {} alive", keep.lease),
-        Request::LeaseTimeToLive(left) => format!("how long does lease {} live", left.lease),
-        Request::LeaseLeases(_) => "which leases are there".to_owned(),
+        Request::LeaseKeepAlive(keep) => format!("renew lease {}", keep.lease),
+        Request::LeaseTimeToLive(left) => format!("get TTL of lease {}", left.lease),
+        Request::LeaseLeases(_) => "list leases".to_owned(),
     }
 }
 
@@ -63,8 +63,8 @@ fn inside(operation: &TxnOperation) -> String {
 fn compared(compare: &Compare) -> String {
     let (what, given) = match &compare.target {
         Target::Version(version) => ("version", version.to_string()),
-        Target::CreateRevision(revision) => ("creation", revision.0.to_string()),
-        Target::ModRevision(revision) => ("revision", revision.0.to_string()),
+        Target::CreateRevision(revision) => ("create_revision", revision.0.to_string()),
+        Target::ModRevision(revision) => ("mod_revision", revision.0.to_string()),
         Target::Value(value) => ("value", value.to_string()),
         Target::Lease(lease) => ("lease", lease.to_string()),
     };
@@ -77,39 +77,39 @@ fn compared(compare: &Compare) -> String {
     format!("{} has {what} {sign} {given}", compare.keys())
 }
 
-/// An outcome: `made revision 2`.
+/// An outcome: `wrote revision 2`.
 pub(super) fn came(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Ok { response, .. } => told(response),
-        Outcome::Refused { refusal, .. } => format!("refused: {}", refusal.message),
-        Outcome::Unknown { why } => format!("no answer ({why})"),
+        Outcome::Refused { refusal, .. } => format!("rejected: {}", refusal.message),
+        Outcome::Unknown { why } => format!("outcome unknown ({why})"),
     }
 }
 
 fn told(response: &Response) -> String {
     let at = response.revision().0;
     match response {
-        Response::Put(_) => format!("made revision {at}"),
+        Response::Put(_) => format!("wrote revision {at}"),
         Response::Range(range) if range.kvs.is_empty() && range.count > 0 => {
             format!("{} keys, at revision {at}", range.count)
         }
         Response::Range(range) => format!("{}, at revision {at}", pairs(&range.kvs)),
         Response::DeleteRange(delete) if delete.deleted > 0 => {
-            format!("removed {}, made revision {at}", delete.deleted)
+            format!("deleted {}, wrote revision {at}", delete.deleted)
         }
-        Response::DeleteRange(_) => format!("removed nothing, at revision {at}"),
+        Response::DeleteRange(_) => format!("deleted nothing, at revision {at}"),
         Response::Txn(txn) => {
-            let branch = if txn.succeeded { "took then" } else { "took else" };
-            let made = if changed(&txn.responses) { "made" } else { "at" };
+            let branch = if txn.succeeded { "success branch" } else { "failure branch" };
+            let made = if changed(&txn.responses) { "wrote" } else { "at" };
             format!("{branch}{}, {made} revision {at}", inner(&txn.responses))
         }
         Response::Compact(_) | Response::LeaseRevoke(_) => format!("done, at revision {at}"),
         Response::LeaseGrant(grant) => {
-            format!("lease {} of {} s, at revision {at}", grant.lease, grant.ttl)
+            format!("lease {}, TTL {} s, at revision {at}", grant.lease, grant.ttl)
         }
-        Response::LeaseKeepAlive(kept) if kept.ttl > 0 => format!("lives {} s from here", kept.ttl),
-        Response::LeaseKeepAlive(_) => "gone".to_owned(),
-        Response::LeaseTimeToLive(left) if left.is_gone() => "gone".to_owned(),
+        Response::LeaseKeepAlive(kept) if kept.ttl > 0 => format!("renewed, TTL {} s", kept.ttl),
+        Response::LeaseKeepAlive(_) => "lease not found".to_owned(),
+        Response::LeaseTimeToLive(left) if left.is_gone() => "lease not found".to_owned(),
         Response::LeaseTimeToLive(left) => format!("{} s left", left.ttl),
         Response::LeaseLeases(leases) => format!("{} leases", leases.leases.len()),
     }
@@ -120,7 +120,7 @@ fn inner(responses: &[TxnResult]) -> String {
         TxnResult::Range(range) => Some(pairs(&range.kvs)),
         TxnResult::Put(_) | TxnResult::DeleteRange(_) | TxnResult::Txn(_) => None,
     });
-    seen.map(|seen| format!(", saw {seen}")).collect()
+    seen.map(|seen| format!(", read {seen}")).collect()
 }
 
 /// Pairs: `"a" = "x" (2)`, with the revision of the newest put.
@@ -142,17 +142,17 @@ pub(super) fn message(message: &WatchMessage) -> String {
     let header = message.revision.0;
     if message.canceled {
         return match message.compact_revision {
-            Some(mark) => format!("ended: compacted at {}", mark.0),
-            None => "ended".to_owned(),
+            Some(mark) => format!("canceled: compacted at {}", mark.0),
+            None => "canceled".to_owned(),
         };
     }
     if message.created {
         return format!("created, at revision {header}");
     }
     if message.events.is_empty() {
-        return format!("progress: all up to {header} told");
+        return format!("progress: revision {header}");
     }
-    let part = if message.fragment { " (more follows)" } else { "" };
+    let part = if message.fragment { " (fragment)" } else { "" };
     let events = message.events.iter().map(event).collect::<Vec<_>>().join(", ");
     format!("{events}{part}")
 }
@@ -169,7 +169,7 @@ fn event(event: &WatchEvent) -> String {
 pub(super) fn ended(end: &WatchEnd) -> Option<String> {
     match end {
         WatchEnd::Running | WatchEnd::Canceled { .. } => None,
-        WatchEnd::Dropped { .. } => Some("not looked at any more".to_owned()),
-        WatchEnd::Broken { why, .. } => Some(format!("broke ({why})")),
+        WatchEnd::Dropped { .. } => Some("dropped by the client".to_owned()),
+        WatchEnd::Broken { why, .. } => Some(format!("stream failed ({why})")),
     }
 }

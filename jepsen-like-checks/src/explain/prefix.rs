@@ -69,7 +69,7 @@ fn cut(history: &History, at: Micros) -> History {
 fn answered(operation: &Operation, by: Micros) -> Operation {
     let mut operation = operation.clone();
     if operation.returned().is_some_and(|returned| returned > by) {
-        operation.outcome = Outcome::Unknown { why: "not answered by then".to_owned() };
+        operation.outcome = Outcome::Unknown { why: "still pending".to_owned() };
     }
     operation
 }

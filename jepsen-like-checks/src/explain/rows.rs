@@ -74,14 +74,15 @@ pub(super) fn table(history: &History, mut topic: Topic) -> Table {
         rows.extend(end.map(|(at, end)| (at, 2, who, end, None)));
     }
     for end in history.lease_ends().iter().filter(|end| topic.leases.contains(&end.lease)) {
-        let made = end.revision.map_or(String::new(), |made| format!(", made revision {}", made.0));
-        rows.push((end.at, 0, Who::Store, format!("lease {} ended{made}", end.lease), topic.end));
+        let made =
+            end.revision.map_or(String::new(), |made| format!(", wrote revision {}", made.0));
+        rows.push((end.at, 0, Who::Store, format!("lease {} removed{made}", end.lease), topic.end));
     }
     for lock in history.locks().iter().filter(|lock| topic.locks.contains(lock.name())) {
         let who = Who::Client(lock.client);
         let mark = topic.grants.get(&(lock.client, lock.invoked)).copied();
         rows.push((lock.invoked, 1, who, format!("lock {}", lock.key), mark));
-        let granted = format!("'- has it, number {}", lock.created.0);
+        let granted = format!("'- acquired, token {}", lock.created.0);
         rows.push((lock.returned, 0, who, granted, mark));
     }
     rows.sort_by_key(|(at, turn, who, ..)| (*at, *turn, *who));
@@ -93,7 +94,7 @@ fn draw(rows: Vec<(Micros, u8, Who, String, Option<char>)>, hidden: usize) -> Ta
     let name = |who: &Who| match who {
         Who::Client(ClientId(client)) => format!("client {client}"),
         Who::Watch(WatchNumber(watch)) => format!("watch {watch}"),
-        Who::Store => "the store".to_owned(),
+        Who::Store => "server".to_owned(),
     };
     let columns = all.iter().map(name).collect();
     let place = |who: Who| all.iter().position(|other| *other == who).unwrap_or(0);
@@ -103,8 +104,8 @@ fn draw(rows: Vec<(Micros, u8, Who, String, Option<char>)>, hidden: usize) -> Ta
         .collect();
     let left_out = match hidden {
         0 => String::new(),
-        1 => "1 operation that has less to do with it is left out".to_owned(),
-        more => format!("{more} operations that have less to do with it are left out"),
+        1 => "1 less relevant operation omitted".to_owned(),
+        more => format!("{more} less relevant operations omitted"),
     };
     Table { columns, rows, left_out }
 }

@@ -3,9 +3,9 @@
 //! Rows that belong to one of the two facts have its letter on the left:
 //!
 //! ```text
-//!   time us | client 1           | client 2
-//! A      20 | '- made revision 2 |
-//! B      30 |                    | get "a"
+//!   time us | client 1            | client 2
+//! A      20 | '- wrote revision 2 |
+//! B      30 |                     | get "a"
 //! ```
 //!
 //! Not here: which rows there are (`rows.rs`).

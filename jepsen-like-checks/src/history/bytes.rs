@@ -115,7 +115,7 @@ impl<'de> Visitor<'de> for EitherForm {
     type Value = ByteString;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a string, or {\"hex\":\"...\"} for bytes that are no text")
+        f.write_str("a string, or {\"hex\":\"...\"} for bytes that are not UTF-8")
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<ByteString, E> {
@@ -130,11 +130,11 @@ impl<'de> Visitor<'de> for EitherForm {
             return Err(A::Error::unknown_field(&name, &["hex"]));
         }
         if map.next_key::<String>()?.is_some() {
-            return Err(A::Error::custom("more than the one field `hex`"));
+            return Err(A::Error::custom("`hex` must be the only field"));
         }
-        from_hex(&digits).map(ByteString::from).ok_or_else(|| {
-            A::Error::custom("`hex` must be an even number of digits out of 0-9, a-f")
-        })
+        from_hex(&digits)
+            .map(ByteString::from)
+            .ok_or_else(|| A::Error::custom("`hex` must be an even number of digits (0-9, a-f)"))
     }
 }
 

@@ -39,7 +39,7 @@ impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NumberUsedTwice(OpNumber(op)) => {
-                write!(f, "operation {op} is on record twice; each needs a number of its own")
+                write!(f, "duplicate operation {op}; operation numbers must be unique")
             }
             Self::ReturnedBeforeInvoked(OpNumber(op), Micros(invoked), Micros(returned)) => write!(
                 f,
@@ -53,32 +53,34 @@ impl fmt::Display for Malformed {
             ),
             Self::NoSuchRevision(OpNumber(op), Revision(revision)) => write!(
                 f,
-                "operation {op} reads at revision {revision}; \
-                 it must be 1 or more, or left out for the present state",
+                "operation {op} reads at revision {revision}; it must be at least 1, or omitted \
+                 for the current revision",
             ),
             Self::WatchUsedTwice(WatchNumber(watch)) => {
-                write!(f, "watch {watch} is on record twice; each needs a number of its own")
+                write!(f, "duplicate watch {watch}; watch numbers must be unique")
             }
             Self::WatchOutOfTime(WatchNumber(watch), Micros(at), Micros(least)) => write!(
                 f,
-                "something of watch {watch} happened at {at}, before what came first, at {least}; \
-                 its request, its messages and its end must be in the order of time",
+                "watch {watch} has timestamp {at} after timestamp {least}; its request, messages \
+                 and end must be in chronological order",
             ),
             Self::EndsBeforeItBegins(Micros(from), Micros(until)) => {
                 write!(
                     f,
-                    "a span from {from} that ends at {until}; `until` must be at least {from}"
+                    "an interval starts at {from} and ends at {until}; `until` must be at least \
+                     {from}"
                 )
             }
             Self::RevealedTwice(Revision(revision)) => {
                 write!(
                     f,
-                    "revision {revision} is revealed twice; all its events go into one record"
+                    "duplicate record for revision {revision}; all its events must be in one \
+                     record"
                 )
             }
             Self::RevealsAnother(Revision(revision), Revision(other)) => write!(
                 f,
-                "revision {revision} is revealed with an event of revision {other}; \
+                "the record for revision {revision} has an event of revision {other}; \
                  `mod_revision` must be {revision}",
             ),
         }

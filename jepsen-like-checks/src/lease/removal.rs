@@ -105,14 +105,15 @@ fn check_removal(
     }
     for event in events {
         if event.kind != EventKind::Delete || !ours.contains(&event.kv.key[..]) {
-            let what = format!("its end changed {}, which was not attached to it", event.kv.key);
+            let what =
+                format!("its removal changed {}, which was not attached to it", event.kv.key);
             return fault(Rule::KeyTaken, what);
         }
     }
     let gone: BTreeSet<&[u8]> = events.iter().map(|event| &event.kv.key[..]).collect();
     match ours.difference(&gone).next() {
         Some(key) => {
-            let what = format!("its end left \"{}\" there", key.escape_ascii());
+            let what = format!("its removal did not delete \"{}\"", key.escape_ascii());
             fault(Rule::KeyLeft, what)
         }
         None => Ok(()),

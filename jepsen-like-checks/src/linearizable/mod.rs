@@ -177,8 +177,10 @@ impl fmt::Display for Verdict {
 impl fmt::Display for Undecided {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Steps(steps) => write!(f, "the judge gave up after {steps} steps"),
-            Self::States(states) => write!(f, "the judge gave up holding {states} states"),
+            Self::Steps(steps) => write!(f, "the checker reached its limit after {steps} steps"),
+            Self::States(states) => {
+                write!(f, "the checker reached its limit of {states} stored states")
+            }
         }
     }
 }
@@ -187,9 +189,9 @@ impl fmt::Display for Counters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} operations: {} writes, {} reads, {} serializable reads ({} transactions among \
-             these), {} compactions, {} grants and revokes of leases, {} refused, {} of unknown \
-             outcome ({} writes of unknown origin took effect); {} steps",
+            "{} operations: {} writes, {} reads, {} serializable reads (including {} transactions \
+             in total), {} compactions, {} lease grants and revocations, {} rejected, {} \
+             indeterminate ({} unacknowledged writes took effect); {} steps",
             self.operations,
             self.writes,
             self.reads,

@@ -51,7 +51,7 @@ impl From<&LeaseEnd> for Witness {
         Self {
             number: None,
             client: None,
-            asked: format!("the end of lease {}", end.lease),
+            asked: format!("the removal of lease {}", end.lease),
             invoked: end.at,
             returned: Some(end.at),
             revision: end.revision,

@@ -18,7 +18,7 @@ impl fmt::Display for Witness {
         match self.returned {
             Some(Micros(returned)) if self.number.is_none() => write!(f, "by {returned} us")?,
             Some(Micros(returned)) => write!(f, "{} to {returned} us", self.invoked.0)?,
-            None => write!(f, "from {} us, no answer", self.invoked.0)?,
+            None => write!(f, "from {} us, no response", self.invoked.0)?,
         }
         match self.revision {
             Some(Revision(revision)) => write!(f, ", revision {revision})"),
@@ -34,13 +34,13 @@ impl fmt::Display for Rejection {
             Self::Content(fault) => fault.fmt(f),
             Self::NoPlacement(unknown, closest) => write!(
                 f,
-                "however the {unknown} writes of unknown outcome are placed, some answer \
-                 contradicts; the placement that got furthest ends here: {closest}",
+                "every ordering of the {unknown} indeterminate writes contradicts a response; the \
+                 ordering that got furthest fails here: {closest}",
             ),
             Self::NoOrder { required, placed, stuck } => write!(
                 f,
-                "no order of the operations explains all answers; the longest attempt placed \
-                 {placed} of {required} and found no place for {stuck}",
+                "no linearization is consistent with all responses; the longest has {placed} of \
+                 {required} operations and cannot be extended with {stuck}",
             ),
         }
     }
@@ -51,66 +51,64 @@ impl fmt::Display for OrderFault {
         match self {
             Self::RevisionOutOfRange(op, Revision(least)) => write!(
                 f,
-                "{op}: a store begins at revision 1 and a write raises it, so this answer's \
-                 revision must be {least} or more",
+                "{op}: revisions start at 1 and increase with each write, so the revision of this \
+                 response must be at least {least}",
             ),
             Self::MustBeRefused(op, reason) => {
-                write!(f, "{op} was answered, where every state must refuse it: {reason}")
+                write!(f, "{op} succeeded, but must be rejected in every state: {reason}")
             }
             Self::UnjustRefusal { earlier, read } => write!(
                 f,
-                "{read} was refused because its revision were in the future, but {earlier} had \
-                 returned before",
+                "{read} was rejected for a future revision, but {earlier} had already returned",
             ),
             Self::DuplicateRevision(first, second) => {
-                write!(f, "{first} and {second} are two writes of one revision")
+                write!(f, "{first} and {second} are two writes with the same revision")
             }
             Self::WriteOrder { earlier, later } => write!(
                 f,
-                "{earlier} had returned before {later} was invoked, so it was written first, \
-                 yet its revision is the higher one",
+                "{earlier} returned before {later} was invoked, but has the higher revision",
             ),
             Self::StaleRead { earlier, read } => write!(
                 f,
-                "{read} was invoked after {earlier} had returned, yet it answers from an older \
-                 revision",
+                "{read} was invoked after {earlier} had returned, but read an older revision",
             ),
             Self::ReadFromFuture { read, write } => write!(
                 f,
-                "{read} had returned before {write} was invoked, yet its revision includes that \
-                 write",
+                "{read} returned before {write} was invoked, but its revision includes that write",
             ),
             Self::RevisionWentBack { scope, earlier, later } => write!(
                 f,
-                "{later} has a lower revision than {earlier}, which had returned before: \
-                 revisions go back {scope}",
+                "{later} has a lower revision than {earlier}, which had already returned: the \
+                 revision decreased {scope}",
             ),
             Self::NobodyWrote(Revision(revision), op) => write!(
                 f,
-                "{op} shows that revision {revision} exists, but each revision is made by one \
-                 write, and no write is left that can have made this one",
+                "{op} shows that revision {revision} exists, but no remaining write can have \
+                 created it",
             ),
-            Self::WrongShape(op) => write!(
-                f,
-                "{op}: the responses are not those of the operations of the branch that it says it \
-                 took",
-            ),
+            Self::WrongShape(op) => {
+                write!(f, "{op}: the responses do not match the operations of the reported branch",)
+            }
             Self::WrongGrant(op, lease, ttl) => {
                 write!(
                     f,
-                    "{op} was given lease {lease} of {ttl} s, which is not what was asked for"
+                    "{op} was granted lease {lease} with TTL {ttl} s, which does not match the \
+                     request"
                 )
             }
             Self::NoReason(op, reason) => {
-                write!(f, "{op} was refused ({reason}), but at no moment of it there was a reason",)
+                write!(
+                    f,
+                    "{op} was rejected ({reason}), but that error did not apply at any time \
+                     during the request",
+                )
             }
             Self::MarkWentBack(earlier, later) => write!(
                 f,
-                "{later} was served although {earlier} had given up that revision: a compaction \
-                 must be above the one before it",
+                "{later} succeeded although {earlier} had already compacted that revision",
             ),
             Self::CompactedRead { compaction, read } => {
-                write!(f, "{read} shows a revision that {compaction} had given up before",)
+                write!(f, "{read} read a revision that {compaction} had already compacted",)
             }
         }
     }
@@ -129,83 +127,90 @@ impl fmt::Display for Scope {
 impl fmt::Display for ContentFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Revision(at) = self.at;
-        write!(f, "{} must show the state of revision {at}, but {}", self.op, self.flaw)
+        write!(f, "{} must reflect revision {at}, but {}", self.op, self.flaw)
     }
 }
 
 impl fmt::Display for Flaw {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NeverWritten(pair) => write!(f, "it shows {}, which nobody wrote", Pair(pair)),
+            Self::NeverWritten(pair) => {
+                write!(f, "it returned {}, which was never written", Pair(pair))
+            }
             Self::RefusedWriteSeen(pair, refused) => {
-                write!(f, "it shows {}, which only {refused} wrote: a refused put", Pair(pair))
+                write!(
+                    f,
+                    "it returned {}, whose only source is a rejected put: {refused}",
+                    Pair(pair)
+                )
             }
             Self::LostWrite(write, shown) => {
-                write!(f, "it does not show {write}: it shows {}", Held(shown))
+                write!(f, "it missed {write} and returned {}", Held(shown))
             }
             Self::MixedRevisions { older, replaced: Revision(replaced), newer } => write!(
                 f,
-                "it mixes revisions: it shows {}, which was replaced at revision {replaced}, \
+                "it mixes revisions: it returned {}, which was replaced at revision {replaced}, \
                  together with {}",
                 Pair(older),
                 Pair(newer),
             ),
-            Self::NewerThanRevision(pair) => write!(f, "it shows {}, a newer pair", Pair(pair)),
+            Self::NewerThanRevision(pair) => {
+                write!(f, "it returned {}, which is newer", Pair(pair))
+            }
             Self::WrongAlgebra(field, expected, pair) => {
-                write!(f, "it shows {}, whose {field} must be {expected}", Pair(pair))
+                write!(f, "it returned {}, whose {field} must be {expected}", Pair(pair))
             }
             Self::WrongPair(expected, seen) => {
-                write!(f, "it shows {} where there was {}", Held(seen), Held(expected))
+                write!(f, "it returned {} instead of {}", Held(seen), Held(expected))
             }
             Self::OutsideRange(pair) => {
-                write!(f, "it shows {}, a key that was not asked for", Pair(pair))
+                write!(f, "it returned {}, which is outside the requested range", Pair(pair))
             }
             Self::OutOfOrder(pair) => {
-                write!(f, "it shows {} after a pair that does not come before it", Pair(pair))
+                write!(f, "it returned {} out of order", Pair(pair))
             }
             Self::TooManyPairs(pairs, most) => {
-                write!(f, "it shows {pairs} pairs where at most {most} were asked for")
+                write!(f, "it returned {pairs} key-values, exceeding the limit of {most}")
             }
             Self::WrongCount(expected, seen) => {
-                write!(f, "it counts {seen} keys in a range that held {expected}")
+                write!(f, "it returned count={seen} instead of {expected}")
             }
             Self::WrongMore(expected) => write!(
                 f,
-                "it says more={}, when {} was cut off",
+                "it returned more={}, although the result was {}",
                 !expected,
-                if *expected { "something" } else { "nothing" },
+                if *expected { "truncated" } else { "complete" },
             ),
-            Self::WrongPrevKv(expected, seen) => write!(
-                f,
-                "as the pair before it has {} where there was {} to report",
-                Held(seen),
-                Held(expected),
-            ),
+            Self::WrongPrevKv(expected, seen) => {
+                write!(f, "its prev_kv is {} instead of {}", Held(seen), Held(expected),)
+            }
             Self::WrongDeleted(expected, seen) => {
-                write!(f, "it claims to have removed {seen} keys where there were {expected}")
+                write!(f, "it returned deleted={seen} instead of {expected}")
             }
             Self::WrongBranch(holds) => write!(
                 f,
-                "it took the branch for compares that {}, when they {}",
-                if *holds { "do not hold" } else { "hold" },
-                if *holds { "held" } else { "did not" },
+                "it took the {} branch, although its condition was {}",
+                if *holds { "failure" } else { "success" },
+                if *holds { "true" } else { "false" },
             ),
-            Self::WrongHeader(Revision(expected), Revision(seen)) => write!(
-                f,
-                "an operation inside has revision {seen} in its header, which must be {expected}",
-            ),
-            Self::NothingKept(key) => {
-                write!(f, "it keeps the value or the lease of {key}, which held no pair")
+            Self::WrongHeader(Revision(expected), Revision(seen)) => {
+                write!(f, "a nested response has header revision {seen} instead of {expected}",)
             }
-            Self::DeadLease(lease) => write!(f, "lease {lease}, which it needs, was not alive"),
+            Self::NothingKept(key) => {
+                write!(f, "it used ignore_value or ignore_lease on {key}, which did not exist")
+            }
+            Self::DeadLease(lease) => write!(f, "it requires lease {lease}, which did not exist"),
             Self::AliveLease(lease) => {
-                write!(f, "lease {lease}, which it begins, was alive all the while")
+                write!(f, "it granted lease {lease}, which existed throughout the request")
             }
             Self::KeysOfLease(lease, keys) if keys.is_empty() => {
-                write!(f, "lease {lease} had no keys whose removal could have made a revision")
+                write!(
+                    f,
+                    "lease {lease} had no keys, so its removal cannot have created a revision"
+                )
             }
             Self::KeysOfLease(lease, keys) => {
-                write!(f, "the keys of lease {lease} are still there after its end:")?;
+                write!(f, "keys of lease {lease} still exist after its removal:")?;
                 keys.iter().try_for_each(|key| write!(f, " {key}"))
             }
         }
@@ -234,7 +239,7 @@ impl fmt::Display for Held<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(pair) => Pair(pair).fmt(f),
-            None => f.write_str("no pair"),
+            None => f.write_str("no key-value"),
         }
     }
 }

@@ -106,8 +106,7 @@ fn check_left_out(
     for (revision, proven) in proven_changes.between(from, to) {
         if let Some(change) = proven.changes.iter().find(|change| wants(checked, change)) {
             let what = format!(
-                "of what comes after revision {0}, but never of {1} {2} of revision {0}, for which \
-                 {3} stands",
+                "an update that skips {1} {2} at revision {0}, known from {3}",
                 revision.0,
                 verb(change.kind),
                 change.key,
@@ -142,7 +141,7 @@ fn check_shown(
                 continue;
             }
             let what = format!(
-                "of a part of revision {} only: {} {}, for which {} stands, is not there",
+                "only part of revision {}: {} {}, known from {}, is missing",
                 revision.0,
                 verb(change.kind),
                 change.key,
@@ -151,7 +150,7 @@ fn check_shown(
             return Err(fault(checked, Guarantee::Atomic, last, change, what));
         };
         if let Some(wrong) = differs(event, change) {
-            let what = format!("of {}, but {} {wrong}", Named(event), source(change.by));
+            let what = format!("{}, but {} {wrong}", Named(event), source(change.by));
             return Err(fault(checked, Guarantee::Content, *place, change, what));
         }
         counters.confirmed += 1;
@@ -166,9 +165,11 @@ fn check_shown(
         let named = Named(event);
         let other = proven.changes.iter().find(|change| *change.key == event.kv.key);
         let (guarantee, what) = match other {
-            Some(_) => (Guarantee::Ordered, format!("of {named} after a later change of it")),
+            Some(_) => {
+                (Guarantee::Ordered, format!("{named} after a later change in the same revision"))
+            }
             None => {
-                let what = format!("of {named}, but {} made no such change", source(by));
+                let what = format!("{named}, but {} made no such change", source(by));
                 (Guarantee::Content, what)
             }
         };
@@ -181,17 +182,17 @@ fn check_shown(
 /// How an event differs from the change that is proven, if it does.
 fn differs(event: &WatchEvent, change: &Change<'_>) -> Option<String> {
     if event.kind != change.kind {
-        return Some(format!("says that it was a {}", verb(change.kind)));
+        return Some(format!("shows a {}", verb(change.kind)));
     }
     match change.put {
         Put::Pair(pair) if shown(&event.kv) != shown(pair) => {
-            Some(format!("says that it was put as {} with another value or lease", pair.value))
+            Some(format!("shows a different value or lease (value {})", pair.value))
         }
         Put::Pair(pair) if event.kv != *pair && event.is_create() == is_create(pair) => {
-            Some(format!("says that it was its version {}", pair.version))
+            Some(format!("shows version {}", pair.version))
         }
         Put::Asked(value, lease) if (&event.kv.value, event.kv.lease) != (value, lease) => {
-            Some(format!("put {value} there, or another lease"))
+            Some(format!("wrote a different value or lease (value {value})"))
         }
         Put::Pair(_) | Put::Asked(..) | Put::Unknown => None,
     }

@@ -58,7 +58,7 @@ fn collect<'h>(
                 counters.agreed += 1;
                 if let Some(guarantee) = differs(event, told.event) {
                     let what = format!(
-                        "of {}, but {} says {}",
+                        "{}, but {} reports {}",
                         Shown(event),
                         source(told.by),
                         Shown(told.event),
@@ -117,7 +117,7 @@ fn check_complete(
             let has = shown.find(&told.event.kv.key).is_some();
             if checked.watch.request.wants(told.event) && !has && !cut_short {
                 let what = format!(
-                    "of a part of revision {} only: {}, of which {} tells, is not there",
+                    "only part of revision {}: {}, known from {}, is missing",
                     revision.0,
                     Named(told.event),
                     source(told.by),
@@ -150,7 +150,7 @@ fn check_left_out(
     match told.find(|told| checked.watch.request.wants(told.event)) {
         Some(told) => {
             let what = format!(
-                "of what comes after revision {}, but never of {}, of which {} tells",
+                "an update that skips revision {}: {}, known from {}, is missing",
                 told.event.revision().0,
                 Named(told.event),
                 source(told.by),

@@ -111,14 +111,13 @@ fn check_after_put(
             || matches!(put.put, Put::Asked(value, lease) if (&prev.value, prev.lease) != (value, lease))
     };
     let (guarantee, wrong) = if event.kind == EventKind::Put && event.is_create() {
-        (Guarantee::IsCreate, "as the beginning of its life, though the key held")
+        (Guarantee::IsCreate, "as a new key, although the key already had")
     } else if event.prev_kv.as_ref().is_some_and(is_other) {
-        (Guarantee::PrevKv, "with another pair before than")
+        (Guarantee::PrevKv, "with a prev_kv other than")
     } else {
         return Ok(());
     };
-    let what =
-        format!("of {}, {wrong} the one that was put in revision {}", Named(event), revision.0);
+    let what = format!("{}, {wrong} the value written at revision {}", Named(event), revision.0);
     let (watch, at) = (checked.watch.number, checked.watch.messages[message].at);
     Err(Box::new(Fault { guarantee, watch, message, at, evidence: put.by, what }))
 }
@@ -132,7 +131,7 @@ fn check_event(
 ) -> Result<(), Box<Fault>> {
     let fault = |guarantee, evidence, what: String| {
         let (watch, at) = (checked.watch.number, checked.watch.messages[place].at);
-        let what = format!("of {}, {what}", Named(event));
+        let what = format!("{}, {what}", Named(event));
         Err(Box::new(Fault { guarantee, watch, message: place, at, evidence, what }))
     };
     let itself = Evidence::Message(place);
@@ -146,9 +145,11 @@ fn check_event(
         }
     }
     match &event.prev_kv {
-        Some(_) if !checked.watch.request.prev_kv => {
-            fault(Guarantee::PrevKv, Evidence::Request, "with a pair before, unasked".to_owned())
-        }
+        Some(_) if !checked.watch.request.prev_kv => fault(
+            Guarantee::PrevKv,
+            Evidence::Request,
+            "with a prev_kv that was not requested".to_owned(),
+        ),
         Some(prev) => {
             counters.prev_kvs += 1;
             match wrong_prev(event, prev, held.map(|(pair, _)| pair)) {
@@ -160,7 +161,7 @@ fn check_event(
         // It may be left out only if it has been compacted (WA-9).
         None if checked.may_be_compacted(place, event.revision()) => Ok(()),
         None => {
-            let what = "without the pair before, which there must have been".to_owned();
+            let what = "without the requested prev_kv".to_owned();
             fault(Guarantee::PrevKv, itself, what)
         }
     }
@@ -171,11 +172,11 @@ fn contradictory(event: &WatchEvent) -> Option<String> {
     let KeyValue { create_revision, mod_revision, version, .. } = event.kv;
     match event.kind {
         EventKind::Put if event.is_create() != (version == 1) => Some(format!(
-            "its version {version}, though it was created at revision {}",
+            "with version {version}, although its create revision is {}",
             create_revision.0,
         )),
         EventKind::Put if create_revision > mod_revision => {
-            Some(format!("created only later, at revision {}", create_revision.0))
+            Some(format!("with the later create revision {}", create_revision.0))
         }
         EventKind::Put | EventKind::Delete => None,
     }
@@ -185,18 +186,18 @@ fn contradictory(event: &WatchEvent) -> Option<String> {
 fn wrong_numbers(event: &WatchEvent, before: Option<&KeyValue>) -> Option<String> {
     match before {
         None if !event.is_create() => {
-            Some(format!("its version {}, though the key held no pair before", event.kv.version))
+            Some(format!("with version {}, although the key did not exist", event.kv.version))
         }
         Some(_) if event.is_create() => {
-            Some("as the beginning of its life, though the key held a pair before".to_owned())
+            Some("as a new key, although the key already existed".to_owned())
         }
         Some(pair)
             if event.kv.create_revision != pair.create_revision
                 || event.kv.version != pair.version.saturating_add(1) =>
         {
             Some(format!(
-                "its version {} in a life from revision {}, though before it was at version {} in \
-                 one from {}",
+                "with version {} and create revision {}, following version {} and create revision \
+                 {}",
                 event.kv.version, event.kv.create_revision.0, pair.version, pair.create_revision.0,
             ))
         }
@@ -210,20 +211,18 @@ fn wrong_prev(
     prev: &KeyValue,
     held: Option<Option<&KeyValue>>,
 ) -> Option<String> {
-    let shown =
-        format!("with the pair before as {} of revision {}", prev.value, prev.mod_revision.0);
+    let shown = format!("with prev_kv {} at revision {}", prev.value, prev.mod_revision.0);
     if event.is_create() {
-        return Some(format!("{shown}, though its life begins here"));
+        return Some(format!("{shown}, although this event creates the key"));
     }
     if prev.key != event.kv.key || prev.mod_revision >= event.revision() {
-        return Some(format!("{shown}, which cannot have been before it"));
+        return Some(format!("{shown}, which cannot precede this event"));
     }
     match held {
-        Some(None) => Some(format!("{shown}, though the key held no pair before")),
-        Some(Some(pair)) if pair != prev => Some(format!(
-            "{shown}, though it was {} of revision {}",
-            pair.value, pair.mod_revision.0,
-        )),
+        Some(None) => Some(format!("{shown}, although the key did not exist")),
+        Some(Some(pair)) if pair != prev => {
+            Some(format!("{shown} instead of {} at revision {}", pair.value, pair.mod_revision.0,))
+        }
         Some(Some(_)) | None => None,
     }
 }

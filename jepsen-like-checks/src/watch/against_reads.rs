@@ -53,7 +53,7 @@ impl<'h> Reads<'h> {
         let (key, revision) = (&event.kv.key[..], event.revision());
         let earlier = self.lasted.range((key, Revision(i64::MIN))..(key, revision)).next_back();
         if let Some(((_, put), (at, by))) = earlier.filter(|(_, (at, _))| *at >= revision) {
-            return Some((*by, format!("the pair of revision {} at revision {}", put.0, at.0)));
+            return Some((*by, format!("mod revision {} at revision {}", put.0, at.0)));
         }
         let mut reads = self.at.get(&revision).filter(|_| event.kind == EventKind::Put)?.iter();
         let (by, ..) = reads.find(|(_, asked, told)| asked.misses(told, key))?;
@@ -71,7 +71,7 @@ pub(super) fn check<'h>(
         if is_new && let Some((by, shown)) = reads.against(event) {
             let (watch, at) = (checked.watch.number, checked.watch.messages[message].at);
             let (guarantee, evidence) = (Guarantee::Content, Evidence::Operation(by));
-            let what = format!("of {}, but operation {} found {shown}", Named(event), by.0);
+            let what = format!("{}, but operation {} found {shown}", Named(event), by.0);
             return Err(Box::new(Fault { guarantee, watch, message, at, evidence, what }));
         }
     }

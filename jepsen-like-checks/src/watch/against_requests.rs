@@ -72,13 +72,13 @@ impl<'h> Requests<'h> {
             [Some(kv.lease), None].into_iter().flat_map(with)
         });
         let mut found = alike.filter(|it| causes.get(it).is_some_and(|sent| sent.first <= at));
-        let cause = found.next().ok_or("no put that was sent by then can have made that")?;
+        let cause = found.next().ok_or("no matching put had been sent by then")?;
         if found.next().is_none()
             && let Some(sent) = causes.get_mut(&cause)
             && sent.made.insert(revision)
             && sent.made.len() > sent.puts
         {
-            return Err("each put that can have made that has made another revision");
+            return Err("every matching put already accounts for another revision");
         }
         Ok(())
     }
@@ -111,7 +111,7 @@ pub(super) fn check<'h>(
         let proof = proven_changes.of_revision(event.revision()).and_then(|proven| proven.whole);
         let needs_cause = event.kind == EventKind::Put && !matches!(proof, Some(Evidence::Log(_)));
         if needs_cause && let Err(why) = requests.explain(event, messages[place].at) {
-            let what = format!("of {}, but {why}", Named(event));
+            let what = format!("{}, but {why}", Named(event));
             return fault(place, Evidence::Message(place), what);
         }
     }
@@ -122,7 +122,7 @@ pub(super) fn check<'h>(
         let later = requests.answers.after(&message.at);
         if let Some((found, op)) = later.filter(|(found, _)| *found < message.revision) {
             let what = format!(
-                "of revision {}, but operation {} was sent later, and found the store at revision {}",
+                "revision {}, but operation {} was sent later and returned revision {}",
                 message.revision.0, op.0, found.0
             );
             return fault(place, Evidence::Operation(op), what);

@@ -169,13 +169,13 @@ impl<'h> MessageCheck<'h> {
     /// Checks that the message which says that the watch exists is the first, and the end the last.
     fn check_bounds(&self, place: usize, message: &WatchMessage) -> Result<(), Box<Fault>> {
         if let Some(end) = self.ended {
-            let what = format!("something more, though message {end} had ended it");
+            let what = format!("a response after its cancellation in response {end}");
             return self.fault(Guarantee::Cancel, place, Evidence::Message(end), what);
         }
         if message.created != (place == 0) {
             let what = match message.created {
-                true => "that it was created, a second time".to_owned(),
-                false => "something before it was told that it was created".to_owned(),
+                true => "a second creation response".to_owned(),
+                false => "a response before its creation response".to_owned(),
             };
             return self.fault(Guarantee::Created, place, Evidence::Message(0), what);
         }
@@ -190,15 +190,15 @@ impl<'h> MessageCheck<'h> {
         counters: &mut Counters,
     ) -> Result<(), Box<Fault>> {
         if message.fragment && !self.watch.request.fragment {
-            let what = "a part of a message, though it had not asked for parts".to_owned();
+            let what = "a fragment, although it had not requested fragmentation".to_owned();
             return self.fault(Guarantee::Fragment, place, Evidence::Request, what);
         }
         if let Some(first) = self.parts.filter(|_| message.events.is_empty()) {
-            let what = format!("something else while parts of message {first} were to come");
+            let what = format!("an unrelated response between the fragments of response {first}");
             return self.fault(Guarantee::Fragment, place, Evidence::Message(first), what);
         }
         if message.fragment && message.events.is_empty() {
-            let what = "a part of a message without events".to_owned();
+            let what = "a fragment without events".to_owned();
             return self.fault(Guarantee::Fragment, place, Evidence::Message(place), what);
         }
         if !message.fragment {
@@ -224,16 +224,16 @@ impl<'h> MessageCheck<'h> {
         let revision = event.revision();
         let name = Named(event);
         if !self.watch.request.wants(event) {
-            let what = format!("of {name}, which it had not asked for");
+            let what = format!("{name}, which it had not requested");
             return self.fault(Guarantee::Filter, place, Evidence::Request, what);
         }
         if let Some(start) = self.checked.start.filter(|start| revision < *start) {
-            let what = format!("of {name}, though it starts at revision {}", start.0);
+            let what = format!("{name}, although its start revision is {}", start.0);
             return self.fault(Guarantee::Resumable, place, Evidence::Request, what);
         }
         if let Some((told, earlier)) = self.checked.bookmark.filter(|(told, _)| revision <= *told) {
             let what = format!(
-                "of {name}, though message {earlier} had said that all up to revision {} was told",
+                "{name}, although response {earlier} had reported progress up to revision {}",
                 told.0,
             );
             return self.fault(Guarantee::Bookmarkable, place, Evidence::Message(earlier), what);
@@ -245,12 +245,12 @@ impl<'h> MessageCheck<'h> {
                 .iter()
                 .find(|(_, old)| old.revision() == revision && old.kv.key == event.kv.key);
             let earlier = earlier.map_or(place, |(place, _)| *place);
-            let what = format!("of {name}, which message {earlier} had told already");
+            let what = format!("{name}, which response {earlier} had already delivered");
             return self.fault(Guarantee::Unique, place, Evidence::Message(earlier), what);
         }
         self.check_order(place, &name, revision)?;
         if revision > message.revision {
-            let what = format!("of {name} under the header of revision {}", message.revision.0);
+            let what = format!("{name} with header revision {}", message.revision.0);
             return self.fault(Guarantee::Ordered, place, Evidence::Message(place), what);
         }
         self.newest = Some((revision, self.parts.unwrap_or(place)));
@@ -266,7 +266,8 @@ impl<'h> MessageCheck<'h> {
     ) -> Result<(), Box<Fault>> {
         let Some((newest, earlier)) = self.newest else { return Ok(()) };
         if revision < newest {
-            let what = format!("of {name} after one of revision {} in message {earlier}", newest.0);
+            let what =
+                format!("{name} after an event at revision {} in response {earlier}", newest.0);
             return self.fault(Guarantee::Ordered, place, Evidence::Message(earlier), what);
         }
         // All parts of a message count as one message, the last part included.
@@ -278,7 +279,7 @@ impl<'h> MessageCheck<'h> {
             .is_some_and(|(last, _)| self.watch.messages[*last].fragment && *last + 1 == place);
         if revision == newest && earlier != whole && !open {
             let what = format!(
-                "of {name}, though message {earlier} had told another change of that revision",
+                "{name}, although response {earlier} had delivered another event of that revision",
             );
             return self.fault(Guarantee::Atomic, place, Evidence::Message(earlier), what);
         }
@@ -289,7 +290,7 @@ impl<'h> MessageCheck<'h> {
         let revision = message.revision;
         if let Some((newest, earlier)) = self.newest.filter(|(newest, _)| revision < *newest) {
             let what = format!(
-                "that it knows all up to revision {}, after message {earlier} had told it of \
+                "a progress notification for revision {}, after response {earlier} had delivered \
                  revision {}",
                 revision.0, newest.0,
             );
@@ -297,14 +298,15 @@ impl<'h> MessageCheck<'h> {
         }
         if let Some((told, earlier)) = self.checked.bookmark.filter(|(told, _)| revision < *told) {
             let what = format!(
-                "that it knows all up to revision {}, after message {earlier} had said {}",
+                "a progress notification for revision {}, after response {earlier} had reported \
+                 revision {}",
                 revision.0, told.0,
             );
             return self.fault(Guarantee::Bookmarkable, place, Evidence::Message(earlier), what);
         }
         if let Some(start) = self.watch.request.start_revision.filter(|start| revision < *start) {
             let what = format!(
-                "that it knows all up to revision {}, before its start at {}",
+                "a progress notification for revision {}, before its start revision {}",
                 revision.0, start.0,
             );
             return self.fault(Guarantee::Bookmarkable, place, Evidence::Request, what);
@@ -319,14 +321,14 @@ impl<'h> MessageCheck<'h> {
             let is_unasked = matches!(self.watch.end,
                 WatchEnd::Canceled { asked } if asked.is_none_or(|asked| asked > message.at));
             if is_unasked && !message.created && message.cancel_reason.is_empty() {
-                let what = "that it ends, without a reason and though it had not asked".to_owned();
+                let what = "an unrequested cancellation without a reason".to_owned();
                 return self.fault(Guarantee::Cancel, place, Evidence::Request, what);
             }
             return Ok(());
         };
         if !self.checked.may_be_compacted(place, compacted) {
             let what = format!(
-                "that all below revision {} was given up, though nobody had asked for that",
+                "compaction revision {}, although no such compaction was requested",
                 compacted.0,
             );
             return self.fault(Guarantee::Compaction, place, Evidence::Compactions, what);
@@ -334,7 +336,7 @@ impl<'h> MessageCheck<'h> {
         let next = self.next();
         if next.is_some_and(|next| compacted <= next) {
             let what = format!(
-                "that it ends because all below revision {} was given up, though it needs nothing \
+                "a cancellation for the compaction at revision {}, although it needs nothing \
                  before revision {}",
                 compacted.0,
                 next.map_or(0, |next| next.0),
@@ -370,7 +372,8 @@ impl<'h> MessageCheck<'h> {
         match self.watch.messages.iter().position(told) {
             Some(place) => {
                 let what = format!(
-                    "something, though it starts at revision {} and all below {} had been given up",
+                    "a response other than a cancellation, although its start revision {} is \
+                     below compaction revision {}",
                     start.0, compaction.revision.0,
                 );
                 self.fault(Guarantee::Compaction, place, Evidence::Compactions, what)
@@ -388,9 +391,9 @@ impl std::fmt::Display for Named<'_> {
         let Self(WatchEvent { kind, kv, .. }) = self;
         match kind {
             EventKind::Put => {
-                write!(f, "put {} = {} of revision {}", kv.key, kv.value, kv.mod_revision.0)
+                write!(f, "put {} = {} at revision {}", kv.key, kv.value, kv.mod_revision.0)
             }
-            EventKind::Delete => write!(f, "delete {} of revision {}", kv.key, kv.mod_revision.0),
+            EventKind::Delete => write!(f, "delete {} at revision {}", kv.key, kv.mod_revision.0),
         }
     }
 }

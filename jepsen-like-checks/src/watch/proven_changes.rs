@@ -217,9 +217,9 @@ impl<'h> WriteChanges<'h> {
 pub(crate) fn source(by: Evidence) -> String {
     match by {
         Evidence::Operation(OpNumber(op)) => format!("operation {op}"),
-        Evidence::Log(_) => "the log".to_owned(),
-        Evidence::Watch(number, message) => format!("message {message} of watch {}", number.0),
-        Evidence::Message(message) => format!("message {message}"),
+        Evidence::Log(_) => "the server's log".to_owned(),
+        Evidence::Watch(number, message) => format!("response {message} of watch {}", number.0),
+        Evidence::Message(message) => format!("response {message}"),
         Evidence::Request => "its request".to_owned(),
         Evidence::Compactions => "the compactions".to_owned(),
     }

@@ -66,7 +66,7 @@ fn a_put_that_a_watch_sees_was_asked_for_and_is_not_forgotten() {
     let mut refused = put(20, "x", Some(2));
     refused["outcome"] =
         json!({"refused": {"code": "Unavailable", "message": "etcdserver: too many requests"}});
-    let without_cause = Some("no put that was sent by then");
+    let without_cause = Some("no matching put had been sent by then");
     judged(&[
         (from_ref(&seen), None),
         (&[put(20, "x", None), seen.clone(), get(45, "b", 1, &[])], None),
@@ -85,8 +85,8 @@ fn an_event_follows_from_the_put_before_it_though_nobody_has_read_that() {
     };
     judged(&[
         (&after(pair("y", 2, 3), Some(&pair("x", 2, 2))), None),
-        (&after(pair("y", 2, 3), Some(&pair("z", 2, 2))), Some("with another pair before")),
-        (&after(pair("y", 3, 3), None), Some("as the beginning of its life")),
+        (&after(pair("y", 2, 3), Some(&pair("z", 2, 2))), Some("with a prev_kv other than")),
+        (&after(pair("y", 3, 3), None), Some("as a new key")),
     ]);
 }
 
@@ -103,7 +103,7 @@ fn a_key_that_only_its_lease_can_have_removed_shows_an_early_end() {
         (&before(op(50, "lease_revoke", &json!({"lease": 7}), None)), None),
         (
             &before(op(50, "delete_range", &json!({"key": "b"}), None)),
-            Some("cannot have ended before"),
+            Some("must not expire before"),
         ),
     ]);
 }
@@ -119,7 +119,7 @@ fn a_read_shows_that_the_former_holder_of_a_lock_is_still_there() {
     let read = |at, revision| {
         [contender(1), contender(2), lock(1), lock(2), get(at, "j/1", revision, from_ref(&first))]
     };
-    judged(&[(&read(15, 2), None), (&read(40, 3), Some("was there at revision 3"))]);
+    judged(&[(&read(15, 2), None), (&read(40, 3), Some("still existed at revision 3"))]);
     let mut in_a_transaction = read(40, 3);
     in_a_transaction[4] = in_txn(in_a_transaction[4].take());
     // The holder looks at its key and removes it, and the next one has the lock from that revision on.
@@ -135,8 +135,11 @@ fn a_read_shows_that_the_former_holder_of_a_lock_is_still_there() {
     let mut twin = lock(2);
     (twin["lock"]["created"], twin["lock"]["revision"]) = (json!(2), json!(2));
     judged(&[
-        (&in_a_transaction, Some("was there at revision 3")),
-        (&[contender(1), contender(2), lock(1), twin], Some("two keys got it with the number 2")),
+        (&in_a_transaction, Some("still existed at revision 3")),
+        (
+            &[contender(1), contender(2), lock(1), twin],
+            Some("two keys acquired the lock with the same fencing token 2"),
+        ),
     ]);
 }
 
@@ -169,7 +172,7 @@ fn attach(at: u64) -> Value {
 #[test]
 fn a_lease_that_was_overdue_is_not_excused_by_a_later_renewal() {
     let well = json!({"healthy": {"from": 0, "until": 200 * SECOND}});
-    let (late, overdue) = (100 * SECOND, Some("it must be dead"));
+    let (late, overdue) = (100 * SECOND, Some("it must expire by"));
     judged(&[
         (&[grant(2), renew(late, Some(2)), well.clone()], overdue),
         (&[grant(2), attach(late), renew(late + 50, None), well.clone()], overdue),
@@ -181,14 +184,17 @@ fn a_lease_that_was_overdue_is_not_excused_by_a_later_renewal() {
 
 #[test]
 fn transactions_show_the_end_of_a_lease_as_other_requests_do() {
-    let (missed, early) = (get(40, "a", 3, &[]), Some("cannot have ended before"));
+    let (missed, early) = (get(40, "a", 3, &[]), Some("must not expire before"));
     let mut refused = in_txn(attach(20));
     refused["outcome"] = json!({"refused": {"code": "NotFound", "message": "etcdserver: requested lease not found"}});
     judged(&[
         (&[grant(60), in_txn(attach(20)), missed.clone()], early),
         (&[grant(60), attach(20), in_txn(missed)], early),
         (&[grant(60), refused], early),
-        (&[grant(1), renew(5 * SECOND, Some(0)), attach(6 * SECOND)], Some("it was dead")),
+        (
+            &[grant(1), renew(5 * SECOND, Some(0)), attach(6 * SECOND)],
+            Some("had expired or been revoked"),
+        ),
     ]);
 }
 
@@ -196,7 +202,7 @@ fn transactions_show_the_end_of_a_lease_as_other_requests_do() {
 fn only_a_write_that_can_come_between_explains_a_key_that_is_gone() {
     let delete = |at, end| op(at, "delete_range", &json!({"key": "a", "range_end": end}), None);
     let with = |write| [grant(60), attach(20), get(40, "a", 3, &[]), write];
-    let early = Some("cannot have ended before");
+    let early = Some("must not expire before");
     judged(&[
         (&with(put(60, "y", Some(4))), early),
         (&with(delete(51, "")), early),
@@ -219,11 +225,11 @@ fn an_event_that_never_happened_is_found_though_its_put_has_no_answer() {
         (&[lost.clone(), other.clone(), seen, get(60, "a", 2, &[])], Some("found no such key")),
         (
             &[first, lost.clone(), other, second, get(60, "a", 3, &[pair("w", 2, 2)])],
-            Some("found the pair of revision 2 at revision 3"),
+            Some("found mod revision 2 at revision 3"),
         ),
-        (&[lost.clone(), twice.clone()], Some("has made another revision")),
+        (&[lost.clone(), twice.clone()], Some("already accounts for another revision")),
         (&[lost.clone(), put(22, "x", None), twice], None),
-        (&[lost, watch(50, &leased, None)], Some("no put that was sent")),
+        (&[lost, watch(50, &leased, None)], Some("no matching put had been sent")),
     ]);
 }
 
@@ -241,9 +247,9 @@ fn a_watch_is_told_of_no_revision_that_is_still_to_be_made() {
         )
     };
     judged(&[
-        (&[put(20, "x", Some(2)), progress(19)], Some("found the store at revision 1")),
+        (&[put(20, "x", Some(2)), progress(19)], Some("sent later and returned revision 1")),
         (&[put(20, "x", Some(2)), progress(21)], None),
-        (&[end(10)], Some("though it had not asked")),
+        (&[end(10)], Some("an unrequested cancellation")),
         (&[end(8)], None),
     ]);
 }

@@ -98,17 +98,17 @@ fn a_line_is_as_documented() {
 #[test]
 fn errors_name_the_line_and_what_would_be_right() {
     for (lines, line, parts) in [
-        (PUT.replace("\"client\":0,", ""), 2, &["missing field `client`", "must look like"][..]),
+        (
+            PUT.replace("\"client\":0,", ""),
+            2,
+            &["missing field `client`", "expected a line like"][..],
+        ),
         (PUT.replace("\"put\":{\"key\"", "\"putt\":{\"key\""), 2, &["unknown variant `putt`"]),
         (PUT.replace("\"op\":1", "\"op\":1.5"), 2, &["floating point", "u64"]),
         (PUT.replace("\"client\"", "\"colour\":1,\"client\""), 2, &["unknown field `colour`"]),
-        (PUT.replace("\"returned\":25,", ""), 2, &["give the time"]),
+        (PUT.replace("\"returned\":25,", ""), 2, &["add the time"]),
         (PUT.replace("\"returned\":25", "\"returned\":9"), 2, &["at least 10"]),
-        (
-            PUT.replace(r#"{"ok":{"put":{"revision":2}}}"#, r#"{"unknown":"cut"}"#),
-            2,
-            &["leave it out"],
-        ),
+        (PUT.replace(r#"{"ok":{"put":{"revision":2}}}"#, r#"{"unknown":"cut"}"#), 2, &["omit it"]),
         (
             PUT.replace("\"ok\":{\"put\"", "\"ok\":{\"range\""),
             2,
@@ -122,9 +122,9 @@ fn errors_name_the_line_and_what_would_be_right() {
             2,
             &["put with the response of a delete_range", "{\"ok\":{\"put\""],
         ),
-        (format!("{PUT}\n{PUT}"), 3, &["operation 1 is on record twice"]),
-        (format!("{PUT}\n\n."), 4, &["must look like"]),
-        (PUT[..40].to_owned(), 2, &["EOF", "must look like"]),
+        (format!("{PUT}\n{PUT}"), 3, &["duplicate operation 1;"]),
+        (format!("{PUT}\n\n."), 4, &["expected a line like"]),
+        (PUT[..40].to_owned(), 2, &["EOF", "expected a line like"]),
         (PUT.replace(r#""key":"a""#, r#""key":{"hex":"0"}"#), 2, &["even number of digits"]),
     ] {
         let error = error(&lines);
@@ -199,22 +199,25 @@ fn errors_of_other_records_name_the_line_and_what_would_be_right() {
     for (line, parts) in [
         (WATCH.replace("\"running\"", "\"walking\""), &["not a watch", "`walking`"][..]),
         (WATCH.replace("\"stream\":0,", ""), &["not a watch", "missing field `stream`"]),
-        (WATCH.replace("\"at\":25", "\"at\":9"), &["watch 1 happened at 9", "at 10"]),
-        (WATCH.replace("\"key\":\"a\"", "\"key\":1"), &["not a watch", "must look like"]),
-        (format!("{WATCH}\n{WATCH}"), &["watch 1 is on record twice"]),
-        (fact(r#"{"lease_end":{"lease":0,"at":1}}"#), &["not the end of a lease", "nonzero"]),
+        (
+            WATCH.replace("\"at\":25", "\"at\":9"),
+            &["watch 1 has timestamp 9", "after timestamp 10"],
+        ),
+        (WATCH.replace("\"key\":\"a\"", "\"key\":1"), &["not a watch", "expected a line like"]),
+        (format!("{WATCH}\n{WATCH}"), &["duplicate watch 1;"]),
+        (fact(r#"{"lease_end":{"lease":0,"at":1}}"#), &["not a lease removal", "nonzero"]),
         (fact(r#"{"healthy":{"from":5,"until":4}}"#), &["at least 5"]),
-        (fact(r#"{"healthy":{"from":5}}"#), &["not a span of health", "`until`"]),
-        (fact(r#"{"revealed":{"revision":2}}"#), &["not what a revision changed", "`events`"]),
+        (fact(r#"{"healthy":{"from":5}}"#), &["not a healthy interval", "`until`"]),
+        (fact(r#"{"revealed":{"revision":2}}"#), &["not a revision record", "`events`"]),
         (
             fact(
                 r#"{"revealed":{"revision":2,"events":[{"kind":"put","kv":{"key":"a","create_revision":3,"mod_revision":3,"version":1}}]}}"#,
             ),
-            &["with an event of revision 3", "must be 2"],
+            &["has an event of revision 3", "must be 2"],
         ),
         (
             format!("{0}\n{0}", r#"{"revealed":{"revision":2,"events":[]}}"#),
-            &["revision 2 is revealed twice"],
+            &["duplicate record for revision 2"],
         ),
         (
             PUT.replace(
@@ -245,7 +248,7 @@ fn the_order_of_fields_does_not_tell_the_kind() {
 #[test]
 fn a_read_at_revision_zero_is_no_request() {
     let line = r#"{"op":1,"client":0,"invoked":1,"request":{"range":{"key":"a","revision":0}},"outcome":{"unknown":"cut"}}"#;
-    assert!(error(line).contains("must be 1 or more, or left out"), "{}", error(line));
+    assert!(error(line).contains("must be at least 1, or omitted"), "{}", error(line));
 }
 
 #[test]

@@ -451,9 +451,9 @@ fn rejections_read_as_sentences() {
     );
     assert_eq!(
         rejection.to_string(),
-        "operation 3 (client 3: range \"a\", 40 to 50 us, revision 3) must show the state of \
-         revision 3, but it does not show operation 2 (client 2: put \"a\", 20 to 30 us, \
-         revision 3): it shows \"a\" = \"x\" (created at 2, modified at 2, version 1)",
+        "operation 3 (client 3: range \"a\", 40 to 50 us, revision 3) must reflect \
+         revision 3, but it missed operation 2 (client 2: put \"a\", 20 to 30 us, \
+         revision 3) and returned \"a\" = \"x\" (created at 2, modified at 2, version 1)",
     );
 }
 

@@ -45,8 +45,8 @@ fn a_write_after_the_next_holder_is_found_and_explained() {
     let history = history(&lines);
     let fault = check(&history).expect_err("K2");
     let shown = explain_any(&history, &AnyFinding::Lock(fault)).to_string();
-    assert!(shown.contains("(A) client 2 asked at 500 us: lock \"jobs/2\""), "{shown}");
-    assert!(shown.contains("(B) client 1 asked at 600 us: put \"report\" = \"7\""), "{shown}");
+    assert!(shown.contains("(A) client 2 sent at 500 us: lock \"jobs/2\""), "{shown}");
+    assert!(shown.contains("(B) client 1 sent at 600 us: put \"report\" = \"7\""), "{shown}");
     // What the client did not rely on the lock for is free.
     assert_eq!(broken(&[lock(1, 2, 2, ""), lock(2, 3, 5, ""), put(7, 1, 6)]), None);
 }
@@ -58,7 +58,7 @@ fn who_asks_all_judges_asks_that_of_locks() {
     let report = examine_all(&history(&legal), Bounds::default()).expect("legal");
     assert_eq!((report.locks.locks, report.locks.fenced), (2, 1));
     assert!(
-        report.to_string().ends_with("\n2 locks: 1 writes under them held against the next holder")
+        report.to_string().ends_with("\n2 locks: 1 fenced writes checked against the next holder")
     );
 
     let late = history(&[lock(1, 1, 1, "8"), put(7, 2, 2), lock(2, 2, 2, ""), put(8, 1, 3)]);
@@ -101,8 +101,8 @@ fn grants_are_held_against_what_is_known_of_their_keys() {
     assert_eq!(broken(&with_third("")), None, "nobody knows what revision 3 did");
     let early = [key(7, 1, 2), delete.into(), lock(1, 2, 3, "")];
     for (lines, said) in [
-        (&with_third(&put(9, 1, 3))[..], "nothing had removed"),
-        (&early, "was deleted in revision 3"),
+        (&with_third(&put(9, 1, 3))[..], "had not been deleted"),
+        (&early, "was deleted at revision 3"),
     ] {
         let history = history(lines);
         let fault = check(&history).expect_err("K1");

@@ -357,8 +357,8 @@ fn faults_read_as_sentences() {
     let fault = fault(vec![watch]).expect_err("a fault");
     assert_eq!(
         fault.to_string(),
-        "not reliable: watch 7 was told in its message 2, at 102 us, of what comes after revision \
-         3, but never of put \"b\" of revision 3, for which operation 2 stands",
+        "reliable guarantee violated: watch 7 (response 2, at 102 us) received an update that \
+         skips put \"b\" at revision 3, known from operation 2",
     );
     assert_eq!(fault.at, Micros(102));
 }

@@ -38,7 +38,7 @@ pub fn become_member(mut arguments: impl Iterator<Item = OsString>) -> Option<Ex
     }
     let (parent, program) = (arguments.next()?, arguments.next()?);
     if let Err(error) = die_with_parent() {
-        eprintln!("torment: cannot tie a member's life to its parent's: {error}");
+        eprintln!("torment: cannot set a member's parent-death signal: {error}");
         return Some(ExitCode::FAILURE);
     }
     // Whoever lost its parent before it asked would never hear of it.

@@ -58,7 +58,8 @@ impl Cluster {
         let groups = Arc::new(Groups::new(schedule.members));
         let ways: Vec<(u16, u16)> = places().map(|(n, _)| (port(n, 2), port(n, 1))).collect();
         let forwarder = Forwarder::start(&ways, Arc::clone(&groups)).await;
-        let forwarder = forwarder.map_err(|error| format!("cannot listen for members: {error}"))?;
+        let forwarder =
+            forwarder.map_err(|error| format!("cannot start the peer proxy: {error}"))?;
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let list = addresses
             .iter()
@@ -86,7 +87,7 @@ impl Cluster {
         let members: Vec<Member> = addresses.iter().enumerate().map(member).collect();
         for place in schedule.small_disks() {
             let made = disk::make(members[place].disk());
-            made.map_err(|error| format!("cannot make a small disk: {error}"))?;
+            made.map_err(|error| format!("cannot mount a size-limited file system: {error}"))?;
         }
         Ok(Self { members, addresses, forwarder })
     }
@@ -122,13 +123,13 @@ impl Cluster {
     /// It does not until `end`, or its process ended.
     pub async fn answers(&mut self, place: usize, end: Instant) -> Result<(), String> {
         let name = self.members[place].name().to_owned();
-        let mut last = "takes no connection".to_owned();
+        let mut last = "connection failed".to_owned();
         loop {
             if let Some(status) = self.members[place].ended() {
-                return Err(format!("{name} ended by itself ({status})"));
+                return Err(format!("{name} exited unexpectedly ({status})"));
             }
             if Instant::now() >= end {
-                return Err(format!("{name} does not answer in time: {last}"));
+                return Err(format!("timed out waiting for {name}: {last}"));
             }
             match read(&self.addresses[place]).await {
                 Ok(()) => return Ok(()),
@@ -143,16 +144,18 @@ impl Cluster {
     /// # Errors
     /// The first member does not do so in time.
     pub async fn disarm_alarms(&self) -> Result<(), String> {
-        let channel = connect(&self.addresses[0]).await.ok_or("a member takes no connection")?;
+        let channel = connect(&self.addresses[0]).await.ok_or("cannot connect to a member")?;
         let mut client = MaintenanceClient::new(channel);
         let list = api::AlarmRequest::default();
         let alarms = timeout(QUESTION, client.alarm(list)).await;
-        let alarms = alarms.map_err(|_| "no alarms in time")?.map_err(|s| s.to_string())?;
+        let alarms = alarms.map_err(|_| "timed out listing alarms")?.map_err(|s| s.to_string())?;
         for api::AlarmMember { member_id, alarm } in alarms.into_inner().alarms {
             let action = api::alarm_request::AlarmAction::Deactivate.into();
             let disarm = api::AlarmRequest { action, member_id, alarm };
             let disarmed = timeout(QUESTION, client.alarm(disarm)).await;
-            disarmed.map_err(|_| "an alarm stays")?.map_err(|status| status.to_string())?;
+            disarmed
+                .map_err(|_| "timed out disarming an alarm")?
+                .map_err(|status| status.to_string())?;
         }
         Ok(())
     }
@@ -168,7 +171,7 @@ impl Cluster {
             let why = match &seen {
                 Ok(hashes) if hashes.windows(2).all(|two| two[0].1 == two[1].1) => return Ok(()),
                 Ok(hashes) => format!(
-                    "members hold different data (hash, given up before): {}",
+                    "members have diverged (hash, compaction revision): {}",
                     hashes
                         .iter()
                         .map(|(name, hash)| format!("{name} {hash:x?}"))
@@ -189,10 +192,11 @@ impl Cluster {
         let mut clients = Vec::new();
         let mut newest = 0;
         for address in self.addresses.iter() {
-            let channel = connect(address).await.ok_or("a member takes no connection")?;
+            let channel = connect(address).await.ok_or("cannot connect to a member")?;
             let mut client = MaintenanceClient::new(channel);
             let status = timeout(QUESTION, client.status(api::StatusRequest {})).await;
-            let status = status.map_err(|_| "no status in time")?.map_err(|s| s.to_string())?;
+            let status =
+                status.map_err(|_| "Status request timed out")?.map_err(|s| s.to_string())?;
             newest = newest.max(status.into_inner().header.map_or(0, |header| header.revision));
             clients.push((address.name().to_owned(), client));
         }
@@ -200,8 +204,8 @@ impl Cluster {
         for (name, mut client) in clients {
             let ask = api::HashKvRequest { revision: newest };
             let told = timeout(QUESTION * 3, client.hash_kv(ask)).await;
-            let told = told.map_err(|_| format!("{name} gives no hash in time"))?;
-            let told = told.map_err(|s| format!("{name} gives no hash: {}", s.message()))?;
+            let told = told.map_err(|_| format!("HashKV timed out on {name}"))?;
+            let told = told.map_err(|s| format!("HashKV failed on {name}: {}", s.message()))?;
             hashes.push((name, (told.get_ref().hash, told.get_ref().compact_revision)));
         }
         Ok(hashes)
@@ -209,9 +213,9 @@ impl Cluster {
 }
 
 async fn read(address: &Address) -> Result<(), String> {
-    let channel = connect(address).await.ok_or("takes no connection")?;
+    let channel = connect(address).await.ok_or("connection failed")?;
     let ask = api::RangeRequest { key: b"k0".to_vec(), keys_only: true, ..Default::default() };
     let answer = timeout(QUESTION, KvClient::new(channel).range(ask)).await;
-    let answer = answer.map_err(|_| "does not answer a read")?;
+    let answer = answer.map_err(|_| "read timed out")?;
     answer.map(|_| ()).map_err(|status| status.message().to_owned())
 }

@@ -28,12 +28,13 @@ use quorate_checks::lease::Bounds;
 
 use crate::schedule::{Harm, Kind};
 
-/// Whose promises a server is held to.
+/// The set of guarantees that a server is checked against.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Promises {
-    /// Those that etcd keeps: right for any etcd.
+    /// Guarantees that any etcd server provides
     Etcd,
-    /// All of them.
+    /// etcd's guarantees, plus detection of corrupt or outdated data directories, no early lease
+    /// expiry, and reliable watch progress requests
     Quorate,
 }
 
@@ -100,21 +101,21 @@ impl Promises {
         let said = match (harm, returned) {
             (Harm::Disk(_) | Harm::Flip(..), Return::Whole) => return Ok(()),
             (Harm::Wipe(..) | Harm::Old(_), Return::Whole) => {
-                return Err("it is taken back, though it has forgotten what it promised".to_owned());
+                return Err("it rejoined the cluster despite losing persisted state".to_owned());
             }
             (_, Return::Refused(said)) => said,
         };
         let last = said.lines().rfind(|line| !line.trim().is_empty());
-        let last = last.ok_or("it ends without a word")?;
+        let last = last.ok_or("it exited without an error message")?;
         if let Some(crash) = self.crash(said) {
-            return Err(format!("it ends by a fault of its own: {crash}"));
+            return Err(format!("it crashed: {crash}"));
         }
         let names = |what: &str| said.to_lowercase().contains(&what.to_lowercase());
         if matches!((self, harm), (Self::Quorate, Harm::Disk(_))) && !names(NO_ROOM) {
-            return Err(format!("it ends, and does not say that its disk is full: {last}"));
+            return Err(format!("it exited without reporting that its disk is full: {last}"));
         }
         match file.filter(|file| self == Self::Quorate && !names(file)) {
-            Some(file) => Err(format!("it ends, and does not name {file}: {last}")),
+            Some(file) => Err(format!("it exited with an error that does not name {file}: {last}")),
             None => Ok(()),
         }
     }

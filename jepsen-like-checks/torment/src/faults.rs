@@ -102,7 +102,7 @@ pub fn heal(cluster: &mut Cluster) -> Result<(), Stop> {
 fn all_run(cluster: &mut Cluster) -> Result<(), Stop> {
     for member in &mut cluster.members {
         if let Some(status) = member.ended() {
-            return Err(Stop::Found(format!("{} ended by itself ({status})", member.name())));
+            return Err(Stop::Found(format!("{} exited unexpectedly ({status})", member.name())));
         }
     }
     Ok(())

@@ -118,7 +118,7 @@ impl Load {
     pub async fn stop(mut self) -> Result<(), String> {
         self.scene.over.store(true, Ordering::SeqCst);
         while let Some(client) = self.clients.join_next().await {
-            client.map_err(|error| format!("a client broke down: {error}"))?;
+            client.map_err(|error| format!("a client task failed: {error}"))?;
         }
         Ok(())
     }

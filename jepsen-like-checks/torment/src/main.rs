@@ -68,7 +68,7 @@ fn main() -> ExitCode {
         runtime.block_on(async {
             tokio::select! {
                 ended = torment(&options) => ended,
-                name = interrupted() => Err(format!("ended by {name}: all members are stopped")),
+                name = interrupted() => Err(format!("received {name}; stopped all members")),
             }
         })
     });
@@ -93,10 +93,10 @@ fn settle_faults(options: &mut Options) -> Result<(), String> {
     }
     match faults::disk::own_mounts() {
         Err(why) if asked => {
-            Err(format!("--faults disk: this machine allows no small disk: {why}"))
+            Err(format!("--faults disk: cannot mount a size-limited file system: {why}"))
         }
         Err(why) => {
-            say(&format!("no disk will be full: this machine allows no small one: {why}"));
+            say(&format!("skipping disk faults: cannot mount a size-limited file system: {why}"));
             options.faults.retain(|kind| *kind != Kind::Disk);
             Ok(())
         }
@@ -146,7 +146,7 @@ async fn torment(options: &Options) -> Result<Option<Failure>, String> {
         }
     }
     line.finish_and_clear();
-    say(&format!("torment: nothing found; {total}"));
+    say(&format!("torment: no violations found; {total}"));
     Ok(None)
 }
 
@@ -160,7 +160,9 @@ fn conclude(
 ) -> Option<Failure> {
     let Some((failure, explanation)) = report::failure(outcome) else {
         let seed = round.schedule.seed;
-        line.suspend(|| say(&format!("seed {seed}: nothing found in {} steps", outcome.steps)));
+        line.suspend(|| {
+            say(&format!("seed {seed}: no violations found in {} steps", outcome.steps))
+        });
         return None;
     };
     line.finish_and_clear();
@@ -168,7 +170,7 @@ fn conclude(
     say(&format!("\n{explanation}\n\n{again}"));
     scratch.keep();
     if let Err(error) = report::keep(round, outcome, &again) {
-        say(&format!("the history could not be kept: {error}"));
+        say(&format!("cannot save the history: {error}"));
     }
     Some(failure)
 }
@@ -182,9 +184,9 @@ fn again(options: &Options, round: &Round) -> String {
         Promises::Quorate => String::new(),
     };
     format!(
-        "kept in {directory}\n\
-         again:  make torment {server}SEED={} MINUTES=1 FAULTS={}\n\
-         judge:  cargo run --release -p quorate-checks --example judge -- {directory}/history.json",
+        "saved in {directory}\n\
+         rerun:   make torment {server}SEED={} MINUTES=1 FAULTS={}\n\
+         recheck: cargo run --release -p quorate-checks --example judge -- {directory}/history.json",
         round.schedule.seed,
         kinds.join(","),
     )

@@ -137,11 +137,13 @@ impl Member {
             |died: &i32| ![Signal::KILL, Signal::TERM].map(Signal::as_raw).contains(died);
         match ended {
             Some(status) if status.signal().as_ref().is_some_and(is_foreign) => {
-                Err(format!("{} has crashed ({status})", self.name))
+                Err(format!("{} crashed ({status})", self.name))
             }
-            None if runs => {
-                Err(format!("{} runs on, {} s after {signal:?}", self.name, ENDING.as_secs()))
-            }
+            None if runs => Err(format!(
+                "{} is still running {} s after {signal:?}",
+                self.name,
+                ENDING.as_secs()
+            )),
             Some(_) | None => Ok(()),
         }
     }

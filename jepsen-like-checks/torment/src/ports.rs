@@ -25,7 +25,8 @@ pub fn row(first: Option<u16>, count: u16) -> Result<u16, String> {
         return match taken(first) {
             None => Ok(first),
             Some(port) => Err(format!(
-                "port {port} is taken: stop what listens there, or give another --port"
+                "port {port} is in use: stop the process that listens on it, or choose another \
+                 --port"
             )),
         };
     }
@@ -35,7 +36,9 @@ pub fn row(first: Option<u16>, count: u16) -> Result<u16, String> {
     let row = || u16::try_from(next() % u32::from(rows)).expect("below the number of rows");
     let firsts = (0..rows).map(|_| FIRST + row() * count);
     let free = firsts.into_iter().find(|first| taken(*first).is_none());
-    free.ok_or_else(|| format!("no {count} ports in a row are free from {FIRST} to {LAST}"))
+    free.ok_or_else(|| {
+        format!("cannot find {count} consecutive free ports between {FIRST} and {LAST}")
+    })
 }
 
 /// The socket that finds it out does not listen. A process that is just being started holds it for a moment, and would

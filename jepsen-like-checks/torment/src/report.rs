@@ -57,7 +57,8 @@ impl std::fmt::Display for Total {
         let rounds = if self.rounds == 1 { "round" } else { "rounds" };
         write!(
             f,
-            "{} {rounds}, faults: {}; {answered} answers, {unknown} unknown outcomes, {events} events, {locks} locks",
+            "{} {rounds}, faults: {}; {answered} responses, {unknown} unknown outcomes, {events} \
+             events, {locks} locks",
             self.rounds,
             faults.join(", "),
         )
@@ -72,14 +73,14 @@ pub fn say(text: &str) {
 /// What a round begins with.
 pub fn head(schedule: &Schedule) -> String {
     let Schedule { seed, members, flags, first_life, steps: _ } = schedule;
-    let killed = first_life
-        .map(|after| format!(", killed {} ms after their very first start", after.as_millis()));
+    let killed =
+        first_life.map(|after| format!(", killed {} ms into bootstrap", after.as_millis()));
     format!("seed {seed}: members {members}, {}{}", flags.join(" "), killed.unwrap_or_default())
 }
 
 /// The whole schedule, and how far it went.
 fn schedule(schedule: &Schedule, done: usize) -> String {
-    let mut text = format!("{}\n{done} of these steps were carried out:\n", head(schedule));
+    let mut text = format!("{}\n{done} of these steps were executed:\n", head(schedule));
     for step in &schedule.steps {
         writeln!(text, "{:5.1} s later  {step}", step.after.as_secs_f64())
             .expect("a string takes all");
@@ -108,7 +109,7 @@ impl Failure {
     /// The last line of the run, which begins with the verdict.
     pub fn summary(self, seed: u64, total: &Total) -> String {
         let verdict = match self {
-            Self::Found => "FOUND something",
+            Self::Found => "FOUND a violation",
             Self::Undecided => "UNDECIDED",
         };
         format!("torment: {verdict} with seed {seed}; {total}")
@@ -119,7 +120,7 @@ impl Failure {
 pub fn failure(outcome: &Outcome) -> Option<(Failure, String)> {
     let (failure, explanation) = match outcome.judged.as_ref().map(|all| &all.report.order) {
         Ok(Verdict::Linearizable(_)) => {
-            (None, "What clients saw is in order, as far as it goes.".to_owned())
+            (None, "The recorded client history passed all checks.".to_owned())
         }
         Ok(Verdict::Unknown(why)) => (
             Some(Failure::Undecided),

@@ -95,22 +95,22 @@ impl Round {
         let operator = Operator::start(cluster.addresses.clone(), random.fork());
         let (steps, mut ended) = self.torment(&mut cluster, &scene, line).await;
         if ended.is_ok() {
-            line.set_message("all is mended: they must all answer");
+            line.set_message("faults healed: waiting for all members");
             ended = calm(&mut cluster, &scene, line).await;
         }
         drop(operator);
         load.stop().await?;
         let mut wrong = Vec::from_iter(ended.err().map(|stop| self.finding(stop)).transpose()?);
         if wrong.is_empty() {
-            line.set_message("last reads, and the same data everywhere");
+            line.set_message("running final requests and comparing hashes");
             wrong.extend(last_words(&scene, &mut random).await.err());
             wrong.extend(cluster.holds_one_state(AGREEING).await.err());
         }
         wrong.extend(stop(&mut cluster, self.promises).await);
-        line.set_message("judging");
+        line.set_message("checking the history");
         let tally = scene.recorder.tally();
         if wrong.is_empty() && tally.events == 0 {
-            wrong.push("no watcher has heard of any change".to_owned());
+            wrong.push("no watcher received any event".to_owned());
         }
         let history = History::of(scene.recorder.take());
         let history = history.map_err(|(_, why)| format!("the history is malformed: {why}"))?;
@@ -121,7 +121,7 @@ impl Round {
             (history, judged)
         })
         .await
-        .map_err(|error| format!("a judge broke down: {error}"))?;
+        .map_err(|error| format!("the checker failed: {error}"))?;
         Ok(Outcome { history, tally, steps, judged, wrong })
     }
 
@@ -142,9 +142,10 @@ impl Round {
         let said = cluster.members[0].said();
         cluster.close().await;
         if self.schedule.first_life.is_none() || !self.starts_undisturbed().await {
-            let last = said.lines().last().unwrap_or("nothing");
+            let last = said.lines().last().unwrap_or("(no output)");
             return Err(format!(
-                "the cluster does not start: {why}; m1 says: {last}; all that it says is in {}",
+                "the cluster failed to start: {why}; last log line of m1: {last}; the full logs \
+                 are in {}",
                 self.directory.display()
             ));
         }
@@ -155,7 +156,7 @@ impl Round {
             tally: Tally::default(),
             steps: 0,
             wrong: vec![format!(
-                "killed in its first start, the cluster does not start again: {why}"
+                "the cluster failed to restart after being killed during bootstrap: {why}"
             )],
         })
     }
@@ -189,7 +190,7 @@ impl Round {
             line.suspend(|| say(&format!("{at:5} s  {step}")));
             let tally = scene.recorder.tally();
             line.set_message(format!(
-                "{} answers, {} unknown: {step}",
+                "{} responses, {} unknown: {step}",
                 tally.answered, tally.unknown
             ));
             if let Err(why) = faults::carry_out(cluster, step, self.promises).await {
@@ -211,9 +212,11 @@ fn judge(history: &History, bounds: Bounds) -> Result<FullReport, AnyFinding> {
 async fn calm(cluster: &mut Cluster, scene: &Scene, line: &ProgressBar) -> Result<(), Stop> {
     faults::heal(cluster)?;
     let ready = cluster.ready(RECOVERY).await;
-    ready.map_err(|why| format!("nothing is wrong any more, and {why}"))?;
+    ready.map_err(|why| {
+        format!("the cluster did not recover after all faults were healed: {why}")
+    })?;
     let from = scene.recorder.now();
-    line.set_message("calm: leases must end");
+    line.set_message("waiting for leases to expire");
     sleep(CALM).await;
     let until = scene.recorder.now();
     scene.recorder.keep(Record::Healthy(Healthy { from, until }));
@@ -231,7 +234,7 @@ async fn last_words(scene: &Scene, random: &mut Random) -> Result<(), String> {
             let kind = ask.kind();
             if !matches!(client.ask(ask).await, Reply::Ok(_)) {
                 return Err(format!(
-                    "all is well, and {} does not answer a {kind}",
+                    "{} failed a {kind} request after all faults were healed",
                     address.name()
                 ));
             }
@@ -248,7 +251,7 @@ async fn stop(cluster: &mut Cluster, promises: Promises) -> Vec<String> {
         wrong.extend(member.stop(Signal::TERM).await.err());
         let said = member.said();
         let crash = promises.crash(&said);
-        wrong.extend(crash.map(|line| format!("{} says: {line}", member.name())));
+        wrong.extend(crash.map(|line| format!("{} logged: {line}", member.name())));
     }
     wrong
 }

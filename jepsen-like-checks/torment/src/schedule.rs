@@ -4,7 +4,7 @@
 //! seed 17, 3 members
 //!    0.4 s  kill m1, m3 for 1.2 s                  one fault after the other ...
 //!    0.0 s  pause m2 for 3.1 s, and meanwhile,
-//!               from 1.0 s on, cut m1 off for 0.8 s        ... or one inside the other
+//!               from 1.0 s on, isolate m1 for 0.8 s        ... or one inside the other
 //! ```
 //!
 //! A seed draws the same schedule every time. How the members live through it depends on the machine.
@@ -19,22 +19,22 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-/// What may go wrong, by the words of the command line.
+/// A kind of fault, as named by `--faults`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, ValueEnum)]
 pub enum Kind {
-    /// Processes end, by SIGKILL or SIGTERM, and are started again
+    /// Stop members with SIGKILL or SIGTERM, then restart them
     Kill,
-    /// Processes stand still for a while
+    /// Suspend members with SIGSTOP, then resume them
     Pause,
-    /// Links between members are cut, one-way, half-open or slow
+    /// Partition the peer network, or make links one-way, half-open or slow
     Cut,
-    /// The disk of one member is full for a while
+    /// Fill one member's disk temporarily
     Disk,
-    /// One bit in a file of a stopped member is flipped
+    /// Flip one bit in a file of a stopped member
     Flip,
-    /// A stopped member loses its directory
+    /// Remove the data directory of a stopped member
     Wipe,
-    /// A stopped member gets back an older copy of its directory
+    /// Replace the data directory of a stopped member with an older copy
     Old,
 }
 
@@ -189,12 +189,12 @@ impl fmt::Display for Harm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Disk(one) => write!(f, "fill the disk of {}", name(*one)),
-            Self::Flip(one, _) => write!(f, "flip a bit of {}", name(*one)),
+            Self::Flip(one, _) => write!(f, "flip a bit in a file of {}", name(*one)),
             Self::Wipe(one, None) => write!(f, "wipe {}", name(*one)),
             Self::Wipe(one, Some(behind)) => {
-                write!(f, "wipe {} and start it beside {} alone", name(*one), name(*behind))
+                write!(f, "wipe {} and restart it with only {} running", name(*one), name(*behind))
             }
-            Self::Old(one) => write!(f, "give {} an older directory", name(*one)),
+            Self::Old(one) => write!(f, "roll back the data directory of {}", name(*one)),
         }
     }
 }
@@ -202,14 +202,16 @@ impl fmt::Display for Harm {
 impl fmt::Display for Cut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Alone(one) => write!(f, "cut {} off", name(*one)),
-            Self::OneWay(from, to) => write!(f, "let {} not dial {}", name(*from), name(*to)),
-            Self::HalfOpen(from, to) => {
-                write!(f, "hold what {} says to {}", name(*from), name(*to))
+            Self::Alone(one) => write!(f, "isolate {}", name(*one)),
+            Self::OneWay(from, to) => {
+                write!(f, "block connections from {} to {}", name(*from), name(*to))
             }
-            Self::Silent(one) => write!(f, "hold all that {} says and hears", name(*one)),
+            Self::HalfOpen(from, to) => {
+                write!(f, "stall traffic from {} to {}", name(*from), name(*to))
+            }
+            Self::Silent(one) => write!(f, "stall all peer traffic of {}", name(*one)),
             Self::Slow(one, by) => {
-                write!(f, "delay all that {} says and hears by {} ms", name(*one), by.as_millis())
+                write!(f, "delay all peer traffic of {} by {} ms", name(*one), by.as_millis())
             }
         }
     }
@@ -220,7 +222,7 @@ impl fmt::Display for Step {
         write!(f, "{} for {:.1} s", self.fault, self.lasts.as_secs_f64())?;
         if let Some((from, fault, lasts)) = &self.meanwhile {
             let (from, lasts) = (from.as_secs_f64(), lasts.as_secs_f64());
-            write!(f, ", and {from:.1} s into it {fault} for {lasts:.1} s")?;
+            write!(f, ", and after {from:.1} s also {fault} for {lasts:.1} s")?;
         }
         Ok(())
     }

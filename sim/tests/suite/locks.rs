@@ -14,7 +14,7 @@ fn a_paused_holder_writes_unless_he_is_fenced() {
     let violation = outcome.verdict.as_ref().expect_err("a lost lock was written under");
     assert_eq!(violation.invariant, Invariant::Fenced, "{violation}");
     let shown = outcome.explanation(&plan).expect("the clients saw it").to_string();
-    assert!(shown.contains("a write under a lock that was lost"), "{shown}");
+    assert!(shown.contains("a former lock holder's write succeeded"), "{shown}");
     assert!(shown.contains("  (A) client") && shown.contains("  (B) client"), "{shown}");
 
     let mut fenced = plan;

@@ -100,9 +100,9 @@ impl fmt::Display for Kind {
         f.write_str(match self {
             Self::Operation => "an operation",
             Self::Watch => "a watch",
-            Self::LeaseEnd => "the end of a lease",
-            Self::Healthy => "a span of health",
-            Self::Revealed => "what a revision changed",
+            Self::LeaseEnd => "a lease removal",
+            Self::Healthy => "a healthy interval",
+            Self::Revealed => "a revision record",
         })
     }
 }

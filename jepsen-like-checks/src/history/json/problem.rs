@@ -47,7 +47,7 @@ pub struct NoLock(pub String);
 impl fmt::Display for NoLock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let example = r#"{"lock":{"client":0,"key":"jobs/1f","lease":31,"created":5,"revision":5,"invoked":10,"returned":25,"operations":[7]}}"#;
-        write!(f, "not a lock ({}); it must look like {example}, all on one line", self.0)
+        write!(f, "not a lock ({}); expected a single line like {example}", self.0)
     }
 }
 
@@ -68,27 +68,30 @@ impl fmt::Display for ReadError {
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Io(error) => write!(f, "cannot be read: {error}"),
+            Self::Io(error) => write!(f, "read failed: {error}"),
             Self::NoHeader(what) => write!(
                 f,
-                "not the header of a history ({what}); \
-                 it must be {{\"format\":\"{FORMAT}\",\"version\":{VERSION}}}",
+                "invalid history header ({what}); expected \
+                 {{\"format\":\"{FORMAT}\",\"version\":{VERSION}}}",
             ),
             Self::Version(found) => {
-                write!(f, "format version {found}; this reader knows versions 1 to {VERSION}")
+                write!(
+                    f,
+                    "unsupported format version {found}; supported versions are 1 to {VERSION}"
+                )
             }
             Self::TooLong(limit) => {
-                write!(f, "longer than {limit} bytes, the limit of this reader")
+                write!(f, "exceeds the line length limit of {limit} bytes")
             }
             Self::NoRecord(kind, what) => {
-                write!(f, "not {kind} ({what}); it must look like {}", kind.example())
+                write!(f, "not {kind} ({what}); expected a line like {}", kind.example())
             }
             Self::NoReturn => {
-                f.write_str("an answer without `returned`; give the time at which it came")
+                f.write_str("a response has no `returned`; add the time at which it arrived")
             }
             Self::ReturnOfUnknown => f.write_str(
-                "an unknown outcome with `returned`; leave it out, since nobody knows when \
-                 the operation took effect",
+                "an unknown outcome has `returned`; omit it, because the operation may take \
+                 effect at any later time",
             ),
             Self::Malformed(malformed) => malformed.fmt(f),
         }

@@ -189,7 +189,7 @@ impl<'h> HistoryIndex<'h> {
                 Witness {
                     number: None,
                     client: None,
-                    asked: format!("the end of lease {lease}, of which nobody told"),
+                    asked: format!("the unobserved removal of lease {lease}"),
                     invoked: granted.map_or(Micros(0), |(_, at)| *at),
                     returned: None,
                     revision: None,

@@ -18,7 +18,7 @@ fn a_refusal_names_the_damaged_file_and_is_no_crash() {
     assert!(why.contains("does not name wal/0.log"), "{why}");
     let why = flip(refused("wal/0.log\nthread 'main' panicked at src/wal.rs:1:1:\n")).unwrap_err();
     assert!(why.contains("panicked at src/wal.rs"), "{why}");
-    assert_eq!(flip(refused("\n")).unwrap_err(), "it ends without a word");
+    assert_eq!(flip(refused("\n")).unwrap_err(), "it exited without an error message");
 }
 
 #[test]

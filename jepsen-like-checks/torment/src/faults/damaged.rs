@@ -67,7 +67,7 @@ pub async fn carry_out(
     })?;
     if let Return::Refused(_) = returned {
         damage.undo().map_err(io)?;
-        whole(cluster, who, "with its damage made good").await?;
+        whole(cluster, who, "after its files were restored").await?;
     } else if let Damage::Replaced { aside, .. } = damage {
         files::remove(&aside).map_err(io)?;
     }
@@ -95,7 +95,7 @@ async fn start(cluster: &mut Cluster, who: usize) -> Result<Return, Stop> {
         Ok(()) => Ok(Return::Whole),
         Err(why) => {
             if cluster.members[who].ended().is_none() {
-                return Err(Stop::Found(format!("{why}; and it does not end either")));
+                return Err(Stop::Found(format!("{why}; the process is still running")));
             }
             cluster.members[who].stop(Signal::KILL).await?;
             let said = cluster.members[who].said();
@@ -109,9 +109,9 @@ async fn whole(cluster: &mut Cluster, who: usize, how: &str) -> Result<(), Stop>
     match start(cluster, who).await? {
         Return::Whole => Ok(()),
         Return::Refused(said) => {
-            let last = said.lines().last().unwrap_or("nothing").to_owned();
+            let last = said.lines().last().unwrap_or("(no output)").to_owned();
             let name = cluster.members[who].name();
-            Err(Stop::Found(format!("{name} refuses to start {how}, and says: {last}")))
+            Err(Stop::Found(format!("{name} failed to start {how}: {last}")))
         }
     }
 }
@@ -122,7 +122,7 @@ async fn older(cluster: &mut Cluster, who: usize, lasts: Duration) -> Result<Pat
     let old = data.with_extension("old");
     cluster.members[who].stop(Signal::KILL).await?;
     files::remove(&old).and_then(|()| files::copy(&data, &old)).map_err(unable(&old))?;
-    whole(cluster, who, "after a kill").await?;
+    whole(cluster, who, "after SIGKILL").await?;
     sleep(lasts).await;
     cluster.ready(RECOVERY).await?;
     cluster.members[who].stop(Signal::KILL).await?;
@@ -151,8 +151,8 @@ async fn forget(
     if cluster.answers(behind, Instant::now() + SILENCE).await.is_ok() {
         let name = |place: usize| cluster.members[place].name();
         return Err(Stop::Found(format!(
-            "{} answers beside {} alone, which has lost its directory: what only that one and a third \
-             member had acknowledged is forgotten",
+            "{} served a request although its only running peer, {}, had lost its data directory: \
+             writes acknowledged only by that peer and a third member are lost",
             name(behind),
             name(who),
         )));
@@ -188,13 +188,13 @@ async fn full(
     }
     disk::free(&disk).map_err(io)?;
     if ended {
-        return whole(cluster, who, "though there is room on its disk again").await;
+        return whole(cluster, who, "after disk space was freed").await;
     }
     // It may have given up just now, for lack of room.
     match cluster.answers(who, Instant::now() + RECOVERY).await {
         Err(_) if cluster.members[who].ended().is_some() => {
             cluster.members[who].stop(Signal::KILL).await?;
-            whole(cluster, who, "though there is room on its disk again").await
+            whole(cluster, who, "after disk space was freed").await
         }
         answered => Ok(answered?),
     }

@@ -44,10 +44,7 @@ impl Damage {
         files.sort();
         let index = |count: u64| usize::try_from(draw % count.max(1)).unwrap_or(0);
         let Some(file) = files.get(index(files.len() as u64)) else {
-            return Err(io::Error::other(format!(
-                "no file below {} holds anything",
-                data.display()
-            )));
+            return Err(io::Error::other(format!("no non-empty file in {}", data.display())));
         };
         let written = written(file)?;
         let flipped = Self::Flipped {
