@@ -51,7 +51,7 @@
 //! assert_eq!(
 //!     rejection.to_string(),
 //!     "operation 2 (client 2: range \"a\", 30 to 40 us, revision 1) was invoked after operation 1 \
-//!      (client 1: put \"a\", 10 to 20 us, revision 2) had returned, yet it answers from an older \
+//!      (client 1: put \"a\", 10 to 20 us, revision 2) had returned, but read an older \
 //!      revision",
 //! );
 //! ```
