@@ -4,16 +4,13 @@
 #![allow(clippy::unwrap_used, reason = "a measurement may panic as a test may")]
 #![expect(clippy::disallowed_types, reason = "a measurement needs a clock")]
 
-#[path = "../tests/suite/member/alone.rs"]
-mod alone;
-
 use std::time::Instant;
 
-use alone::Alone;
 use quorate_core::api::etcdserverpb::LeaseGrantRequest;
 use quorate_core::member::Input;
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
 use quorate_core::types::{LeaseId, Seconds};
+use quorate_testkit::single_member::Alone;
 
 const LEASES: i64 = 100_000;
 

@@ -1,8 +1,10 @@
-//! How much memory a million pairs take: a test's measurement at full size (400 MB, some seconds).
+//! Measures the memory per key with a million keys (400 MB, a few seconds).
 
-#[path = "../tests/store_memory.rs"]
-mod store_memory;
+use quorate_testkit::store::memory::{Counting, measure};
+
+#[global_allocator]
+static ALLOCATOR: Counting = Counting;
 
 fn main() {
-    store_memory::measure(1_000_000);
+    measure(1_000_000);
 }

@@ -5,10 +5,6 @@
 #![allow(clippy::unwrap_used, reason = "a measurement may panic as a test may")]
 #![expect(clippy::disallowed_types, reason = "a measurement needs a clock")]
 
-#[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../tests/suite/store/support/mod.rs"]
-mod support;
-
 use std::hint::black_box;
 use std::slice::from_ref;
 use std::time::{Duration, Instant};
@@ -21,7 +17,7 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
 use quorate_core::store::{Image, InParts, Loader, Step, Store};
-use support::{all, delete, entry, one, read, read_in_steps};
+use quorate_testkit::store::harness::{all, delete, entry, one, read, read_in_steps};
 
 const KEYS: u64 = 1_000_000;
 const SAMPLE: u64 = 200_000;

@@ -3,18 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a measurement may panic as a test may")]
 #![expect(clippy::disallowed_types, reason = "a measurement needs a clock")]
 
-#[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../tests/suite/wal/disk.rs"]
-mod disk;
-#[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../tests/suite/wal/model.rs"]
-mod model;
-
 use std::time::Instant;
 
 use quorate_core::wal::Write;
-
-use model::{entry, founded, hard, layout, reopen, run, write};
+use quorate_testkit::wal::model::{entry, founded, hard, layout, reopen, run, write};
 
 const ROUNDS: u64 = 400;
 

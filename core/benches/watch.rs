@@ -3,16 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a measurement may panic as a test may")]
 #![expect(clippy::disallowed_types, reason = "a measurement needs a clock")]
 
-#[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../tests/suite/watch/judge.rs"]
-mod judge;
-#[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../tests/suite/watch/ledger.rs"]
-mod ledger;
-#[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../tests/suite/watch/rig.rs"]
-mod rig;
-
 use std::collections::VecDeque;
 use std::time::Instant;
 
@@ -23,8 +13,7 @@ use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::store::{Record, Revision, Store, Written};
 use quorate_core::types::Ticks;
 use quorate_core::watch::{Hub, Settings, StreamId, WatchInput};
-
-use rig::{SETTINGS, watch};
+use quorate_testkit::watch::harness::{SETTINGS, watch};
 
 const ROOMY: Settings =
     Settings { queue: usize::MAX, message: 1 << 18, progress: Ticks(60_000), ..SETTINGS };

@@ -11,7 +11,7 @@
 
 use std::panic::catch_unwind;
 
-use quorate_worlds::ALL;
+use quorate_testkit::worlds::ALL;
 
 use crate::startup::StartupPlan;
 use crate::verdict::{Invariant, Violation, panic_message};

@@ -1,172 +1,24 @@
-//! Backups that are made in steps, while the store goes on changing; and the way back.
+//! Backup and restore.
 
 use bytes::Bytes;
 use quorate_core::api::authpb::permission::Type;
-use quorate_core::api::etcdserverpb::{AuthRoleAddRequest, LeaseGrantRequest, Member};
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::api::etcdserverpb::{AuthRoleAddRequest, LeaseGrantRequest};
 use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{AuthCommand, LeaseCheckpoint, LeaseRemaining};
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::request;
-use quorate_core::store::{
-    Backup, BackupStep, Database, HashStep, KvHash, Loader, Reader, Restoration, Store, Summary,
-};
-use quorate_core::types::{ClusterId, Index, Term};
-
-use crate::store::support::Node;
-use crate::store::users::{add_role, add_user, allow};
-
-/// The file, if nothing happens meanwhile.
-pub fn at_once(store: &Store) -> Vec<u8> {
-    let mut backup = store.back_up();
-    whole(&mut backup, usize::MAX, |backup, budget| backup.step(store, budget))
-}
-
-fn whole(
-    backup: &mut Backup,
-    budget: usize,
-    mut step: impl FnMut(&mut Backup, usize) -> BackupStep,
-) -> Vec<u8> {
-    let mut file = Vec::new();
-    loop {
-        match step(backup, budget) {
-            BackupStep::Counting => assert!(file.is_empty()),
-            BackupStep::Part(part, size) => {
-                file.extend(part);
-                assert!(file.len() as u64 <= size);
-            }
-            BackupStep::Replaced => panic!("nobody has replaced it"),
-            BackupStep::Done => return file,
-        }
-    }
-}
-
-/// Changes the store: keys of all lengths, values beyond a page, deletes, compactions.
-fn change(node: &mut Node, random: &mut Random) {
-    let key = format!("{:01$}", random.below(20), 1 + random.below(60) as usize);
-    match random.below(10) {
-        0 => drop(node.delete(&key, "")),
-        1 => drop(node.compact(node.store.revision() - random.below(9).cast_signed())),
-        2 => drop(node.sweep(1 + random.below(5) as usize)),
-        3 => drop(node.put(&key, &"x".repeat(random.below(20_000) as usize))),
-        _ => drop(node.put(&key, &"x".repeat(random.below(300) as usize))),
-    }
-}
-
-/// Whoever looks for a key, as etcd does, goes from page to page by the first key of each.
-fn check_branches(file: &[u8]) {
-    let word = |at: usize| u32::from_le_bytes(file[at..at + 4].try_into().unwrap()) as usize;
-    let (is_branch, count) = (|page: usize| file[page + 8] == 1, |page| word(page + 10) & 0xffff);
-    let key = |page: usize, nth: usize| {
-        let element = page + 16 + 16 * nth;
-        let numbers = if is_branch(page) { element } else { element + 4 };
-        let from = element + word(numbers);
-        &file[from..from + word(numbers + 4)]
-    };
-    let mut page = 3 * 4096;
-    while page < file.len() {
-        assert!(!is_branch(page) || count(page) >= 2, "etcd takes no branch with one child");
-        for nth in (0..count(page)).filter(|_| is_branch(page)) {
-            let child = word(page + 16 + 16 * nth + 8) * 4096;
-            assert_eq!(key(page, nth), key(child, 0), "a branch leads to another page");
-        }
-        page += 4096 * (1 + word(page + 12));
-    }
-}
-
-/// A backup is made in steps while the store changes, and restores the moment at which it was begun.
-pub fn world(seed: u64) {
-    let mut random = Random::new(seed);
-    let mut node = Node::new();
-    (0..random.below(300)).for_each(|_| change(&mut node, &mut random));
-    let expected = at_once(&node.store);
-    check_restored(expected.clone(), &node.store, seed);
-    let mut backup = node.store.back_up();
-    let budget = 1 + random.below(9000) as usize;
-    let file = whole(&mut backup, budget, |backup, budget| {
-        (0..random.below(3)).for_each(|_| change(&mut node, &mut random));
-        backup.step(&node.store, budget)
-    });
-    assert!(file == expected, "seed {seed}: {} and {} bytes", file.len(), expected.len());
-}
-
-/// What is restored is what was backed up, also after the next start.
-fn check_restored(mut file: Vec<u8>, store: &Store, seed: u64) {
-    assert_eq!(file.len() % 4096, 0);
-    check_branches(&file);
-    // Two of three files have an older root, and the third is as it was written.
-    if seed % 3 < 2 {
-        age_a_root(&mut file, (seed % 3) as usize);
-    }
-    let summary = Summary::read(&Database::open(Bytes::from(file.clone())).unwrap()).unwrap();
-    assert_eq!((summary.keys, summary.size), (store.keys(), file.len() as u64));
-    let restored = restore(file.clone(), None).unwrap();
-    assert_eq!((hash(&restored), restored.keys()), (hash(store), store.keys()), "seed {seed}");
-    assert_eq!(loaded(&restored).full_hash(), restored.full_hash(), "seed {seed}");
-    check_raised(file, &restored, seed);
-}
-
-/// The same file with a raised revision gives another store with the same keys.
-fn check_raised(file: Vec<u8>, restored: &Store, seed: u64) {
-    let raised = restore(file, Some(1000)).unwrap();
-    let (revision, compacted) = (raised.revision(), raised.compact_revision());
-    assert_eq!((revision, compacted), (restored.revision() + 1000, revision));
-    assert_ne!(raised.state_hash(), restored.state_hash(), "they seem to be of one backup");
-    assert_eq!(loaded(&raised).keys(), restored.keys());
-    let again = restore(at_once(&raised), None).map(|again| hash(&again));
-    assert_eq!(again, Ok(hash(&raised)), "seed {seed}: no record has the raised revision");
-}
+use quorate_core::store::{Database, Store, Summary};
+use quorate_core::types::{Index, Term};
+use quorate_testkit::backup::{at_once, change, check_branches, hash, loaded, restore, world};
+use quorate_testkit::store::auth::{add_role, add_user, allow};
+use quorate_testkit::store::harness::Node;
 
 #[test]
 fn a_backup_restores_one_moment_whatever_happens_while_it_is_made() {
     (0..60).for_each(world);
-}
-
-/// Of the two root pages, one is older and leads elsewhere, as in any database that was written to.
-fn age_a_root(file: &mut [u8], older: usize) {
-    let body = older * 4096 + 16;
-    let place = |word: usize| body + 16 + 8 * word;
-    // The root is the list of free pages, and the number is below that of the other one.
-    file[place(0)..][..8].copy_from_slice(&2u64.to_le_bytes());
-    file[place(4)..][..8].copy_from_slice(&0u64.to_le_bytes());
-    let sum = |bytes: &[u8]| {
-        bytes.iter().fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| {
-            (sum ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
-        })
-    };
-    let newer = (1 - older) * 4096 + 16;
-    file[newer + 48..][..8].copy_from_slice(&9u64.to_le_bytes());
-    for body in [body, newer] {
-        let sum = sum(&file[body..body + 56]).to_le_bytes();
-        file[body + 56..][..8].copy_from_slice(&sum);
-    }
-}
-
-pub fn restore(file: Vec<u8>, bump: Option<i64>) -> Result<Store, String> {
-    let restoration = Restoration { members: Vec::new(), bump };
-    let database = Database::open(Bytes::from(file)).map_err(|why| why.to_string())?;
-    Store::restore(&database, restoration).map_err(|why| why.to_string())
-}
-
-fn hash(store: &Store) -> KvHash {
-    match store.hash_kv(0, None, usize::MAX).unwrap() {
-        HashStep::Done(hash) => hash,
-        HashStep::More(_) => panic!("the budget is unlimited"),
-    }
-}
-
-/// The store that a member has after its next start.
-fn loaded(store: &Store) -> Store {
-    let mut reader = Reader::new(ClusterId(1), Loader::new());
-    let mut capture = store.capture(ClusterId(1));
-    loop {
-        let part = capture.next(store, 1000);
-        reader.part(&part.bytes).unwrap();
-        if part.last {
-            return reader.finish(store.applied()).unwrap();
-        }
-    }
 }
 
 #[test]

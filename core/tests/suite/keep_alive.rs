@@ -1,16 +1,8 @@
-//! A stream of keep-alives in the hands of a client that repeats itself.
+//! Lease keep-alive streams.
 
-use std::collections::{BTreeMap, VecDeque};
-
-use quorate_core::actors::{KeepAliveLimits, KeepAlives, KeptAlive};
-use quorate_core::random::Random;
-use quorate_core::types::{LeaseId, LeaseLife, Seconds};
-
-const LIMITS: KeepAliveLimits = KeepAliveLimits { asked: 2, leases: 4 };
-
-fn stream() -> KeepAlives {
-    KeepAlives::new(LIMITS, None)
-}
+use quorate_core::actors::{KeepAlives, KeptAlive};
+use quorate_core::types::LeaseId;
+use quorate_testkit::keep_alive::{stream, world};
 
 /// Puts what can be put; returns the leases.
 fn questions(stream: &mut KeepAlives, revision: i64) -> Vec<i64> {
@@ -75,39 +67,6 @@ fn a_stream_asks_one_question_at_a_time_while_the_member_has_little_room() {
     (0..3).for_each(|lease| stream.request(LeaseId(lease)));
     let asked = [1, 255, 256].map(|room| stream.question(|| 0, || room));
     assert_eq!(asked, [Some(LeaseId(0)), None, Some(LeaseId(1))]);
-}
-
-/// Whatever comes in whatever order: an answer tells of a renewal behind its request.
-pub fn world(seed: u64) {
-    let mut random = Random::new(seed);
-    let (mut stream, mut now) = (stream(), 0);
-    let mut open: BTreeMap<i64, VecDeque<i64>> = BTreeMap::new();
-    let mut asked: Vec<i64> = Vec::new();
-    for step in 0..400 {
-        now += 1;
-        match random.below(4) {
-            0 if step < 300 && stream.has_room() => {
-                let lease = random.below(4) as i64;
-                stream.request(LeaseId(lease));
-                open.entry(lease).or_default().push_back(now);
-            }
-            1 => asked.extend(stream.question(|| now, || usize::MAX).map(|lease| lease.0)),
-            2 if !asked.is_empty() => {
-                let lease = asked.swap_remove(random.below(asked.len() as u64) as usize);
-                let life = LeaseLife { granted: Seconds(lease), left: Seconds(1) };
-                stream.answered(LeaseId(lease), Some(life));
-            }
-            _ => {
-                let Some(KeptAlive { lease, life, revision }) = stream.answer() else {
-                    continue;
-                };
-                assert_eq!(life.unwrap().granted.0, lease.0, "seed {seed}");
-                let request = open.get_mut(&lease.0).unwrap().pop_front().unwrap();
-                assert!(request < revision, "seed {seed}: S1 of lease {}", lease.0);
-            }
-        }
-        assert!(stream.leases() <= LIMITS.leases);
-    }
 }
 
 #[test]

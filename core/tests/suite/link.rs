@@ -1,74 +1,14 @@
-//! Which connection carries messages, when a member dials, and what it tells.
+//! Peer connections.
 
-use std::mem::discriminant;
-
-use quorate_core::link::{Beat, ConnectionId, Input, Link, MOST, News, Output, PAUSES, TWO_WAY};
-use quorate_core::random::Random;
+use quorate_core::link::ConnectionId::{Accepted, Dialled};
+use quorate_core::link::{Input, Link, News, Output, PAUSES, TWO_WAY};
 use quorate_core::types::Ticks;
-
-use ConnectionId::{Accepted, Dialled};
-
-const SECOND: u64 = 100;
-
-/// A link, and what its last step asked for.
-struct Rig(Link);
-
-impl Rig {
-    fn new() -> Self {
-        Self(Link::new(2, None))
-    }
-
-    fn step(&mut self, input: Input) -> Vec<Output> {
-        let mut out = Vec::new();
-        self.0.step(input, &mut out);
-        out
-    }
-
-    /// Lets time pass, ten ticks at a time.
-    fn pass(&mut self, ticks: u64) -> Vec<Output> {
-        (0..ticks / 10).flat_map(|_| self.step(Input::Tick(Ticks(10)))).collect()
-    }
-
-    /// Dials and is answered.
-    fn dial(&mut self, protocol: u64) -> ConnectionId {
-        let Some(Output::Dial { attempt, .. }) = self.pass(2 * SECOND).pop() else {
-            panic!("it does not dial")
-        };
-        self.step(Input::Reached(attempt));
-        assert_eq!(route(&self.step(Input::Dialled(attempt, protocol))), Some(Dialled(attempt)));
-        Dialled(attempt)
-    }
-
-    /// A second in which the peer says what it hears.
-    fn beat(&mut self, on: ConnectionId, heard: &[ConnectionId]) -> Vec<Output> {
-        let named = |id: &ConnectionId| match *id {
-            Accepted(number) => number << 1,
-            Dialled(attempt) => attempt << 1 | 1,
-        };
-        let beat = Beat { name: 0, heard: heard.iter().map(named).collect() };
-        let mut out = self.step(Input::Beat(on, beat));
-        out.extend(self.pass(SECOND));
-        out
-    }
-}
-
-fn route(outputs: &[Output]) -> Option<ConnectionId> {
-    let mut routes = outputs.iter().filter_map(|output| match output {
-        Output::Route(route) => Some(*route),
-        _ => None,
-    });
-    routes.next_back().flatten()
-}
+use quorate_testkit::link::{Rig, SECOND, closed, route, world};
 
 fn news(outputs: &[Output]) -> Vec<&News> {
     let news =
         outputs.iter().map(|output| if let Output::Tell(it) = output { Some(it) } else { None });
     news.flatten().collect()
-}
-
-fn closed(outputs: &[Output]) -> Vec<ConnectionId> {
-    let closed = |output: &Output| if let Output::Close(id) = output { Some(*id) } else { None };
-    outputs.iter().filter_map(closed).collect()
 }
 
 #[test]
@@ -268,74 +208,6 @@ fn a_peer_that_does_not_dial_is_told_of_once() {
     let dialled = rig.dial(TWO_WAY);
     let out: Vec<Output> = (0..30).flat_map(|_| rig.beat(dialled, &[dialled])).collect();
     assert_eq!(news(&out), [&News::OneWay]);
-}
-
-/// Whatever comes in whatever order, the machine's own checks hold (C1, C3), it dials only addresses that there are, and
-/// closes what works only for something newer (C2).
-pub fn world(seed: u64) {
-    let mut random = Random::new(seed);
-    let mut rig = Rig::new();
-    let (mut accepted, mut attempt, mut most, mut addresses) = (0, 0, 0, 2);
-    let (mut open, mut heard): (Vec<ConnectionId>, Vec<ConnectionId>) = Default::default();
-    for _ in 0..400 {
-        let any = (!open.is_empty()).then(|| open[random.below(open.len() as u64) as usize]);
-        let input = match (random.below(10), any) {
-            (0, _) => {
-                accepted += 1;
-                open.push(Accepted(accepted));
-                Input::Accepted(accepted, 2 + random.below(2))
-            }
-            (1, _) if attempt > 0 => {
-                open.push(Dialled(attempt));
-                Input::Dialled(std::mem::take(&mut attempt), 2 + random.below(2))
-            }
-            (2, _) if attempt > 0 => Input::Failed(std::mem::take(&mut attempt), "refused".into()),
-            (3, _) if attempt > 0 => Input::Reached(attempt),
-            (4, Some(id)) => Input::Heard(id),
-            (5 | 6, Some(id)) => {
-                Input::Beat(id, Beat { name: 1, heard: vec![random.below(20), random.below(20)] })
-            }
-            (7, Some(id)) => {
-                open.retain(|each| *each != id);
-                Input::Broken(id, "closed".into())
-            }
-            (8, _) => {
-                addresses = random.below(4) as usize;
-                Input::Addresses(addresses)
-            }
-            _ => Input::Tick(Ticks(random.below(300))),
-        };
-        let out = rig.step(input.clone());
-        heard.retain(|id| open.contains(id));
-        check_closed(&input, &closed(&out), &mut heard);
-        for output in out {
-            match output {
-                Output::Dial { attempt: next, address } => {
-                    assert!(address < addresses, "it dials address {address} of {addresses}");
-                    attempt = next;
-                }
-                Output::Close(id) => open.retain(|each| *each != id),
-                Output::Route(_) | Output::Beat(..) | Output::Tell(_) => {}
-            }
-        }
-        most = most.max(open.len());
-    }
-    assert!((2..=MOST).contains(&most), "{most} were open");
-}
-
-/// `heard` are the open connections on which something has arrived.
-fn check_closed(input: &Input, closed: &[ConnectionId], heard: &mut Vec<ConnectionId>) {
-    match *input {
-        Input::Heard(id) | Input::Beat(id, _) => heard.push(id),
-        Input::Dialled(attempt, _) if !closed.contains(&Dialled(attempt)) => {
-            heard.push(Dialled(attempt));
-        }
-        _ => {}
-    }
-    for id in closed.iter().filter(|id| heard.contains(id)) {
-        let replaces = |other| discriminant(other) == discriminant(id) && other > id;
-        assert!(heard.iter().any(replaces), "C2: {id} is closed among {heard:?}");
-    }
 }
 
 #[test]

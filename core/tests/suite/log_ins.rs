@@ -1,21 +1,10 @@
-//! The order in which passwords are checked.
-
-use std::collections::BTreeMap;
+//! The queue of authentication requests.
 
 use quorate_core::actors::{Attempt, Crowded, LogIns, Source};
-use quorate_core::random::Random;
 use quorate_core::types::Ticks;
+use quorate_testkit::authentication::{A, arrive, world};
 
-use crate::footprint::assert_holds_no_more;
-
-const A: Source = Source(1);
 const B: Source = Source(2);
-
-fn arrive(log_ins: &mut LogIns, attempts: &[(u64, Source, &str)]) {
-    for (attempt, source, user) in attempts {
-        log_ins.arrive(Attempt(*attempt), *source, user).unwrap();
-    }
-}
 
 #[test]
 fn sources_take_turns_and_have_one_check_each() {
@@ -98,95 +87,6 @@ fn only_so_many_failures_are_remembered() {
     assert_eq!(log_ins.begin(), Some(Attempt(MOST + 1)), "its failure is forgotten");
     log_ins.finish(Attempt(MOST + 1), true);
     assert_eq!(log_ins.begin(), None);
-}
-
-/// What is known of an attempt from outside.
-struct Waiting {
-    source: u64,
-    user: u64,
-    /// How often each other source had a turn since this attempt could have had one.
-    passed: BTreeMap<u64, u64>,
-}
-
-/// Whoever may have a turn gets it before anybody else has two, nobody waits who need not, and nobody has one
-/// who must wait. In the end nothing is left of anybody.
-pub fn world(seed: u64) {
-    let mut random = Random::new(seed);
-    let (sources, parallel) = (1 + random.below(5), 1 + random.below(3));
-    let mut log_ins = LogIns::new(parallel as usize);
-    let (mut now, mut last) = (0, 0);
-    let mut waiting: BTreeMap<u64, Waiting> = BTreeMap::new();
-    let mut running: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
-    // Wrong passwords in a row, and when the next check may begin.
-    let mut wrong: BTreeMap<(u64, u64), (u32, u64)> = BTreeMap::new();
-    for _ in 0..300 {
-        match random.below(4) {
-            0 | 1 => {
-                last += 1;
-                let (source, user) = (random.below(sources), random.below(3));
-                if log_ins.arrive(Attempt(last), Source(source), &user.to_string()).is_ok() {
-                    waiting.insert(last, Waiting { source, user, passed: BTreeMap::new() });
-                }
-            }
-            2 => {
-                let ticks = random.below(30);
-                log_ins.tick(Ticks(ticks));
-                now += ticks;
-            }
-            _ => {
-                let Some((attempt, key)) = running.pop_first() else { continue };
-                let right = random.below(2) == 0;
-                log_ins.finish(Attempt(attempt), right);
-                let count = wrong.remove(&key).map_or(0, |(count, _)| count) + 1;
-                if !right {
-                    wrong.insert(key, (count, now + (10 << (count - 1).min(10)).min(100)));
-                }
-            }
-        }
-        loop {
-            let is_busy = |source| running.values().any(|(busy, _)| *busy == source);
-            let is_due = |it: &Waiting| {
-                let until = wrong.get(&(it.source, it.user)).map_or(0, |(_, until)| *until);
-                !is_busy(it.source) && until <= now
-            };
-            let due: Vec<u64> = waiting.iter().filter(|it| is_due(it.1)).map(|it| *it.0).collect();
-            let begun = log_ins.begin();
-            let is_free = running.len() < parallel as usize;
-            assert_eq!(begun.is_some(), is_free && !due.is_empty(), "seed {seed}: {due:?}");
-            let Some(Attempt(attempt)) = begun else { break };
-            assert!(due.contains(&attempt), "seed {seed}: {attempt} had to wait");
-            let Waiting { source, user, .. } = waiting.remove(&attempt).unwrap();
-            running.insert(attempt, (source, user));
-            for (other, it) in &mut waiting {
-                if it.source != source && due.contains(other) {
-                    let passed = it.passed.entry(source).or_default();
-                    *passed += 1;
-                    assert!(*passed < 2, "seed {seed}: two turns for {source}, none for {other}");
-                }
-            }
-            let own = waiting.values_mut().filter(|it| it.source == source);
-            own.for_each(|it| it.passed.clear());
-        }
-    }
-    waiting.into_keys().for_each(|attempt| log_ins.leave(Attempt(attempt)));
-    running.into_keys().for_each(|attempt| log_ins.skip(Attempt(attempt)));
-    check_end(log_ins, wrong.into_keys());
-}
-
-/// Those who were wrong get it right, and a last one comes and goes.
-fn check_end(mut log_ins: LogIns, wrong: impl Iterator<Item = (u64, u64)>) {
-    let log_in = |log_ins: &mut LogIns, source, user: u64| {
-        arrive(log_ins, &[(0, Source(source), &user.to_string())]);
-        assert_eq!(log_ins.begin(), Some(Attempt(0)));
-        log_ins.finish(Attempt(0), true);
-    };
-    log_ins.tick(Ticks(100));
-    wrong.chain([(0, 0)]).for_each(|(source, user)| log_in(&mut log_ins, source, user));
-    arrive(&mut log_ins, &[(0, A, "ann")]);
-    log_ins.leave(Attempt(0));
-    let mut new = LogIns::new(1);
-    log_in(&mut new, 0, 0);
-    assert_holds_no_more(&log_ins, &new);
 }
 
 #[test]

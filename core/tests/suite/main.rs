@@ -10,28 +10,24 @@
 //! lock              the calls that a lock or an election is made of
 //! link, receiving, router, waiters, callers, discovery              what a connection and a request meet
 //! member            a member that is driven by hand
-//! raft, requests    a few nodes, and members with clients, in any order of events; any_order is what goes wrong
+//! raft, requests    a few nodes, and members with clients, in any order of events
 //! proxy             a proxy beside a client that talks to the member itself
-//! store             the key space beside models of it; store/support is a store with log and disk
+//! store             the key space beside models of it
 //! wal               the log on a disk that tears, forgets and rots
 //! watch             the hub against everything that a watcher is promised
-//! footprint         whether a machine that everybody has left holds nothing
 //! planted_leases    the bugs of the past (in a planted build)
 //! ```
-//! `sim/worlds/` compiles some of these files once more: what a seed decides there is also run by the simulator, with
-//! each of its seeds.
+//! The models and harnesses are in `core/testkit`, which the simulator also uses.
 //!
 //! Not here: how much memory a store takes (`tests/store_memory.rs`). It counts for a whole process.
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
-mod any_order;
 mod auto_compaction;
 mod backup;
 mod callers;
 mod codec;
 mod comparison;
 mod discovery;
-mod footprint;
 mod founding;
 mod fuzz;
 mod keep_alive;

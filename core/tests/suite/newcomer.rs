@@ -5,8 +5,7 @@
 use quorate_core::startup::{self, Incarnation, Input, JoinReply, Newcomer, Output, Refusal};
 use quorate_core::startup::{Roster, Status, Verdict};
 use quorate_core::types::{NodeId, Ticks};
-
-use crate::wal::disk::Disk;
+use quorate_testkit::wal::disk::Disk;
 
 /// A machine behind a firewall neither answers nor turns anybody away.
 #[test]

@@ -1,15 +1,14 @@
 //! Each planted bug of leases, shown to break what it says it breaks: those of the store by
 //! themselves, those of consensus in a trace that goes otherwise with the bug in it.
 
+use crate::script;
 use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{LeaseCheckpoint, LeaseRemaining};
 use quorate_core::planted::Bug;
 use quorate_core::store::{Loader, Store};
 use quorate_core::types::{LeaseId, NodeId};
-
-use crate::script;
-use crate::store::support::{Disk, Node, load_with, put};
+use quorate_testkit::store::harness::{Disk, Node, load_with, put};
 
 /// A store of a member, loaded from a disk, with a bug in it.
 fn loaded(disk: &Disk, planted: Option<Bug>, member: u64) -> Store {

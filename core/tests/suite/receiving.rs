@@ -1,31 +1,6 @@
-//! Large requests that come and go in any order, beside a queue that says who may be read.
+//! Admission of large requests.
 
-use quorate_core::actors::{Receiving, Room, Ticket};
-use quorate_core::random::Random;
-use quorate_core::types::Ticks;
-
-const LIMIT: usize = 100;
-
-/// Those that came first are admitted while they fit together, and the very first one in any case (V1, V2).
-pub fn world(seed: u64) {
-    let (mut random, mut receiving) = (Random::new(seed), Receiving::new(LIMIT));
-    let mut queue: Vec<(Ticket, usize)> = Vec::new();
-    for _ in 0..100 {
-        let leaving = random.below(8) as usize;
-        if leaving < queue.len() {
-            receiving.leave(queue.remove(leaving).0);
-        } else {
-            let bytes = [1, 25, 50, 75, LIMIT + 1][random.below(5) as usize];
-            queue.push((receiving.arrive(bytes).unwrap(), bytes));
-        }
-        let mut taken = 0;
-        for (place, (ticket, bytes)) in queue.iter().enumerate() {
-            taken += bytes;
-            let is_admitted = receiving.room(ticket, Ticks(0)) == Room::Enter;
-            assert_eq!(is_admitted, place == 0 || taken <= LIMIT, "{ticket:?} in {queue:?}");
-        }
-    }
-}
+use quorate_testkit::large_requests::world;
 
 #[test]
 fn large_requests_are_admitted_in_order_as_soon_as_they_fit() {

@@ -24,8 +24,7 @@ use quorate_core::types::{
     Index, LeaseCounts, LeaseId, LeaseLife, LogId, NodeId, RequestId, Seconds, Term,
 };
 use quorate_core::version::{Release, Releases};
-
-use crate::store::support::Node;
+use quorate_testkit::store::harness::Node;
 
 /// A ready member of a healthy cluster.
 const READY: MemberState =
@@ -136,7 +135,7 @@ fn who_gives_up_before_the_member_is_ready_leaves_nothing() {
     let mut waiters = new();
     let gone = waiters.wait_until_ready(()).unwrap();
     waiters.take(gone);
-    crate::footprint::assert_holds_no_more(&waiters, &new());
+    quorate_testkit::footprint::assert_holds_no_more(&waiters, &new());
 }
 
 #[test]

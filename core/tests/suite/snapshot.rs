@@ -12,8 +12,7 @@ use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter};
 use quorate_core::store::{Loader, Reader, Refill, RefillStep, Store};
 use quorate_core::types::{ClusterId, Index, LogId, NodeId, Term};
 use quorate_core::wal::{FileOp, Identity, ReadDisk};
-
-use crate::store::support::Node;
+use quorate_testkit::store::harness::Node;
 
 const CLUSTER: ClusterId = ClusterId(0xc1);
 

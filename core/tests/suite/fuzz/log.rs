@@ -3,10 +3,10 @@
 use quorate_core::types::{HardState, Index, LogId};
 use quorate_core::wal::{Damage, Found, Layout, Recovered, SECTOR, mend, owner, recover};
 use quorate_reached::fuzz::Fuzz;
+use quorate_testkit::wal::disk::Disk;
+use quorate_testkit::wal::model::{Model, Wildness, entry, grown, reopen, run, write};
 
-use crate::wal::disk::Disk;
 use crate::wal::forge::forge;
-use crate::wal::model::{Model, Wildness, entry, grown, reopen, run, write};
 
 const SEGMENT: usize = 2048;
 const LAYOUT: Layout = Layout { segment_size: SEGMENT as u64, planted: None };

@@ -16,10 +16,9 @@ use quorate_core::random::Random;
 use quorate_core::request::{changes_members, publishes, requester_of};
 use quorate_core::types::{NodeId, Ticks};
 use quorate_reached::fuzz::Fuzz;
-
-use crate::member::alone::Alone;
-use crate::store::support::draw::Draw;
-use crate::store::support::{configuration, publish};
+use quorate_testkit::single_member::Alone;
+use quorate_testkit::store::generator::Draw;
+use quorate_testkit::store::harness::{configuration, publish};
 
 /// One of each kind.
 fn messages() -> Vec<Vec<u8>> {

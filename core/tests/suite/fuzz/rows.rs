@@ -12,11 +12,11 @@ use quorate_core::api::wire::{AuthCommand, V2Change, V2Put, v2_change};
 use quorate_core::store::{Loader, Reader, Store};
 use quorate_core::types::ClusterId;
 use quorate_reached::fuzz::Fuzz;
-
-use super::digest::Digest;
-use crate::store::support::{
+use quorate_testkit::store::harness::{
     Disk, Node, all, configuration, delete, entry, load, publish, put, read,
 };
+
+use super::digest::Digest;
 
 const CLUSTER: ClusterId = ClusterId(1);
 const POSITION: &[u8] = b"a";

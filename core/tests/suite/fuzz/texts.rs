@@ -8,8 +8,7 @@ use quorate_core::types::Ticks;
 use quorate_core::version::Release;
 use quorate_core::wal::{Layout, ReadDisk, owner, recover};
 use quorate_reached::fuzz::Fuzz;
-
-use crate::wal::disk::Disk;
+use quorate_testkit::wal::disk::Disk;
 
 fn read(text: &[u8]) -> Result<Option<Roster>, String> {
     let mut disk = Disk::default();

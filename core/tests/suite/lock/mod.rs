@@ -10,8 +10,7 @@
 //! Not here: calls in any order (`world.rs`); members that fail and clients that are paused, which the simulator
 //! has (`sim/src/world/lock*`).
 
-mod room;
-pub mod world;
+mod world;
 
 use quorate_core::api::etcdserverpb::LeaseRevokeRequest;
 use quorate_core::api::v3electionpb::{LeaderRequest, ProclaimRequest, ResignRequest};
@@ -19,8 +18,7 @@ use quorate_core::api::v3lockpb::{LockRequest, UnlockRequest};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Failure, Unavailable};
 use quorate_core::lock::{Next, Request, Work};
-
-use self::room::Room;
+use quorate_testkit::lock::harness::Room;
 
 /// Compares what was asked and told with these lines.
 fn says(room: &mut Room, lines: &[&str]) {

@@ -7,8 +7,7 @@ use quorate_core::actors::{Consensus, Gathering, Urgency, Wait};
 use quorate_core::member::Input;
 use quorate_core::request::Request;
 use quorate_core::types::{Index, LogId, NodeId, RequestId, Term, Ticks};
-
-use super::alone::founded;
+use quorate_testkit::single_member::founded;
 
 const MOMENT: Duration = Duration::from_millis(1);
 

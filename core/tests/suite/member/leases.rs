@@ -5,8 +5,7 @@ use quorate_core::api::etcdserverpb::LeaseGrantRequest;
 use quorate_core::member::{Input, Output};
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
 use quorate_core::types::{LeaseId, LeaseLife, Seconds, Ticks};
-
-use super::alone::{Alone, id};
+use quorate_testkit::single_member::{Alone, id};
 
 /// One of some voters; if there is no other, it leads.
 fn started(voters: u64) -> Alone {

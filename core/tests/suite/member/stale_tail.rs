@@ -4,8 +4,7 @@ use bytes::Bytes;
 use quorate_core::member::Input;
 use quorate_core::raft::{Entry, Envelope, Message};
 use quorate_core::types::{Index, LogId, NodeId, Term};
-
-use super::alone::Alone;
+use quorate_testkit::single_member::Alone;
 
 fn append(term: u64, prev: LogId, entries: &[u64], commit: Index) -> Input {
     let entry = |index: &u64| Entry { index: Index(*index), term: Term(2), command: Bytes::new() };

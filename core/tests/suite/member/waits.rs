@@ -8,8 +8,7 @@ use quorate_core::member::{Input, Output};
 use quorate_core::raft::Bounds;
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
 use quorate_core::types::{Index, Ticks};
-
-use super::alone::{Alone, id};
+use quorate_testkit::single_member::{Alone, id};
 
 #[test]
 fn only_a_read_makes_a_leader_wait_for_the_store() {

@@ -1,52 +1,11 @@
-//! Connections go where they can be served.
+//! Endpoint selection in the proxy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_core::proxy::{Endpoint, Endpoints, Trouble};
-use quorate_core::random::Random;
 use quorate_core::types::Ticks;
-
-fn endpoint(address: &str, priority: u16, weight: u16) -> Endpoint {
-    Endpoint { address: Arc::from(address), priority, weight }
-}
-
-/// Endpoints fail and work again, and somebody looks for one at each tick.
-pub fn world(seed: u64) {
-    let mut random = Random::new(seed);
-    let names = ["a", "b", "c", "d"];
-    let all = names.map(|name| endpoint(name, random.below(2) as u16, random.below(3) as u16));
-    let mut endpoints = Endpoints::new(all.to_vec(), Ticks(50), seed);
-    let mut works = BTreeMap::from(names.map(|name| (name, true)));
-    for now in 0..500 {
-        let now = Ticks(now);
-        if random.below(10) == 0 {
-            let name = names[random.below(4) as usize];
-            works.insert(name, random.below(2) == 0);
-        }
-        for address in endpoints.due(now) {
-            if works[&*address] {
-                endpoints.worked(&address);
-            }
-        }
-        let (mut tried, stays) = (Vec::new(), random.below(2) == 0);
-        let found = loop {
-            let next = if stays { endpoints.stay(&tried) } else { endpoints.next(&tried) };
-            let Some(next) = next else { break None };
-            assert!(!tried.contains(&next), "nobody is tried twice");
-            if works[&*next] {
-                endpoints.worked(&next);
-                break Some(next);
-            }
-            endpoints.failed(&next, now);
-            tried.push(next);
-        };
-        assert_eq!(found.is_some(), works.values().any(|works| *works));
-        if let Some(found) = found.filter(|_| stays) {
-            assert_eq!(endpoints.stay(&[]), Some(found), "calls stay where it works");
-        }
-    }
-}
+use quorate_testkit::proxy::endpoints::{endpoint, world};
 
 #[test]
 fn whoever_looks_long_enough_finds_an_endpoint_that_works() {

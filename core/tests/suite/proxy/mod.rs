@@ -1,9 +1,8 @@
 //! The proxy's decisions beside the obvious naive answer: a client that talks to the member itself.
 
-pub mod cache;
-pub mod endpoints;
-mod member;
-pub mod namespace;
-pub mod renewals;
+mod cache;
+mod endpoints;
+mod namespace;
+mod renewals;
 mod reopening;
-pub mod watches;
+mod watches;

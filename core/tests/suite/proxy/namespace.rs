@@ -1,4 +1,4 @@
-//! Keys get their prefix on the way in, and lose it on the way out.
+//! Key prefixes in the proxy.
 
 use quorate_core::api::KeyRange;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
@@ -10,11 +10,7 @@ use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::api::v3electionpb::{CampaignRequest, LeaderRequest};
 use quorate_core::api::v3lockpb::LockRequest;
 use quorate_core::proxy::Namespace;
-use quorate_core::random::Random;
-use quorate_core::request::{MAX_TXN_OPS, check_txn};
-
-use crate::store::support::draw::Draw;
-use crate::store::support::{Node, all};
+use quorate_testkit::proxy::namespace::world;
 
 fn range(key: &'static str, end: &'static str) -> RangeRequest {
     RangeRequest { key: key.into(), range_end: end.into(), ..RangeRequest::default() }
@@ -80,33 +76,6 @@ fn neither_an_empty_name_nor_a_lease_leads_out() {
     assert_eq!(space.inside(LeaderRequest::default()).name, "app/");
     let keys = vec!["app/k".into(), "k".into(), "other/x".into()];
     assert_eq!(space.outside(LeaseTimeToLiveResponse { keys, ..Default::default() }).keys, ["k"]);
-}
-
-/// Transactions get the same answers in a namespace as in a store of their own, and leave the keys around it alone (N1).
-pub fn world(seed: u64) {
-    const FOREIGN: [&str; 5] = ["\0", "a", "app", "app0", "b"];
-    let (space, mut own, mut shared) = (Namespace::new("app/"), Node::new(), Node::new());
-    for key in FOREIGN {
-        shared.put(key, "foreign");
-        own.put("gone", "");
-    }
-    // The same revision in both, and no past.
-    let revision = own.delete("gone", "").header.unwrap().revision;
-    shared.put("b", "foreign");
-    assert_eq!(own.compact(revision), shared.compact(revision));
-    let foreign = shared.range(&all()).kvs;
-    let keys = ["a", "aa", "b", "c"].map(Into::into).to_vec();
-    let mut draw = Draw { random: Random::new(seed), keys };
-    for _ in 0..30 {
-        let txn = draw.txn(own.store.revision(), 2);
-        if check_txn(&txn, MAX_TXN_OPS).is_ok() {
-            let told = shared.txn(space.inside(txn.clone())).map(|told| space.outside(told));
-            assert_eq!(told, own.txn(txn.clone()), "{txn:?}");
-        }
-    }
-    let mut around = shared.range(&all()).kvs;
-    around.retain(|pair| !pair.key.starts_with(b"app/"));
-    assert_eq!(around, foreign);
 }
 
 #[test]

@@ -12,8 +12,7 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Refusal, Response};
 use quorate_core::router::{Past, Room, USUAL_QUOTA, quota};
 use quorate_core::types::NodeId;
-
-use crate::store::support::{Node, delete, load, outcome, put};
+use quorate_testkit::store::harness::{Node, delete, load, outcome, put};
 
 const NOSPACE: i32 = AlarmType::Nospace as i32;
 const CORRUPT: i32 = AlarmType::Corrupt as i32;

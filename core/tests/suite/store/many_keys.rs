@@ -1,56 +1,6 @@
-//! Hundreds of keys that come and go in runs, so that the pages of the index split and join while the past is read.
+//! The key index with many keys.
 
-use std::collections::BTreeSet;
-
-use quorate_core::api::etcdserverpb::request_op::Request as Op;
-use quorate_core::api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
-use quorate_core::random::Random;
-use quorate_core::store::Left;
-
-use crate::store::support::{Node, put, read_in_steps, span};
-
-const KEYS: u64 = 300;
-
-fn key(number: u64) -> String {
-    format!("k{number:03}")
-}
-
-/// Every count of keys, at any revision that is left, is that of a model.
-pub fn world(seed: u64) {
-    let (mut random, mut node) = (Random::new(seed), Node::new());
-    // The keys of each revision, from 0.
-    let (mut past, mut oldest) = (vec![BTreeSet::new(); 2], 1);
-    for step in 0..14 {
-        let mut keys = past[past.len() - 1].clone();
-        let first = if step < 3 { step * 100 } else { random.below(KEYS) };
-        let count = if step < 3 { 100 } else { [1, 1, 60, 120][random.below(4) as usize] };
-        if step < 3 || (count == 1 && random.below(2) == 0) {
-            let write = |number| RequestOp { request: Some(Op::RequestPut(put(&key(number), ""))) };
-            let success = (first..first + count).map(write).collect();
-            node.txn(TxnRequest { success, ..TxnRequest::default() }).unwrap();
-            keys.extend(first..first + count);
-        } else {
-            node.delete(&key(first), &key(first + count));
-            keys.retain(|number| !(first..first + count).contains(number));
-        }
-        let newest = node.store.revision() as u64;
-        past.resize(newest as usize + 1, keys);
-        let mark = newest.saturating_sub(1 + random.below(3));
-        if mark > oldest {
-            node.compact(mark.cast_signed()).unwrap();
-            while node.sweep(100) == Left::More {}
-            oldest = mark;
-        }
-        for revision in oldest..=newest {
-            let (from, to) = (random.below(40), KEYS - random.below(40));
-            let all = span(&key(from), &key(to));
-            let page = RangeRequest { revision: revision.cast_signed(), limit: 1, ..all };
-            let found = read_in_steps(&node.store, &page, 50).unwrap();
-            let expected = past[revision as usize].range(from..to).count();
-            assert_eq!(found.count, expected as i64, "{page:?}");
-        }
-    }
-}
+use quorate_testkit::store::many_keys::world;
 
 #[test]
 fn the_past_is_counted_rightly_while_pages_of_the_index_join() {

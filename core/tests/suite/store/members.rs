@@ -1,5 +1,6 @@
 //! Which changes of the members are refused, and with which of etcd's texts (CL-5 to CL-11).
 
+use Refusal::{LearnerNotReady, MemberNotFound, NotEnoughStarted, NotLearner, Unhealthy};
 use quorate_core::api::Refusal;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::api::wire::MemberChange;
@@ -7,10 +8,7 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::member_change::Change;
 use quorate_core::request::Answer;
 use quorate_core::types::NodeId;
-
-use Refusal::{LearnerNotReady, MemberNotFound, NotEnoughStarted, NotLearner, Unhealthy};
-
-use crate::store::support::{Node, configuration, publish};
+use quorate_testkit::store::harness::{Node, configuration, publish};
 
 /// A learner that every cluster here has.
 const LEARNER: u64 = 9;

@@ -9,8 +9,7 @@ use quorate_core::planted::Bug;
 use quorate_core::random::Random;
 use quorate_core::store::{Image, Left, Loader, Store};
 use quorate_core::types::Index;
-
-use crate::store::support::{
+use quorate_testkit::store::harness::{
     Disk, Node, all, configuration, delete, entry, keys, load, pick, publish, put, read, write,
 };
 

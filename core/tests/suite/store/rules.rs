@@ -8,8 +8,7 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Refusal, Response};
 use quorate_core::store::{InParts, Step, Store};
 use quorate_core::types::{Index, LogId, Term};
-
-use crate::store::support::{
+use quorate_testkit::store::harness::{
     self, Node, all, asker, configuration, delete, entry, keys, one, outcome, publish, put, read,
     span,
 };
@@ -284,7 +283,7 @@ fn kv_16_a_put_answers_its_revision_and_the_pair_before() {
     assert_eq!(node.try_put(put.clone()).unwrap().prev_kv, before);
     node.delete("a", "");
     assert_eq!(node.try_put(put).unwrap().prev_kv, None, "a tombstone is no pair");
-    assert_eq!(node.try_put(support::put("a", "2")).unwrap().prev_kv, None);
+    assert_eq!(node.try_put(harness::put("a", "2")).unwrap().prev_kv, None);
 }
 
 #[test]

@@ -10,8 +10,7 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Refusal, Response, Unavailable};
 use quorate_core::request::{Answer, MAX_TXN_DEPTH, MAX_TXN_OPS, TxnKind, check_txn, txn_kind};
 use quorate_core::store::{Left, Store};
-
-use crate::store::support::{self, Node, delete, entry, one, outcome, put, span};
+use quorate_testkit::store::harness::{self, Node, delete, entry, one, outcome, put, span};
 
 fn op(request: Op) -> RequestOp {
     RequestOp { request: Some(request) }
@@ -194,7 +193,7 @@ fn tx_5_and_6_what_is_missing_compares_as_zero_and_a_missing_value_never() {
     let results = [0, greater, CompareResult::Less as i32, not_equal];
     let mut holds = |compare: Compare| {
         let txn = TxnRequest { compare: vec![compare], ..Default::default() };
-        let read = support::read_txn(&node.store, &txn, 1).unwrap().succeeded;
+        let read = harness::read_txn(&node.store, &txn, 1).unwrap().succeeded;
         let written = TxnRequest { failure: vec![nested(vec![], vec![])], ..txn };
         assert_eq!(node.txn(written).unwrap().succeeded, read, "in the log as beside it");
         read
@@ -328,9 +327,9 @@ mod planted {
         let past =
             vec![Action::Put(put("a", "")), Action::DeleteRange(delete("a", "")), compact(3)];
         let mut store = with(Bug::TombstoneAtMarkRemoved, past);
-        assert_eq!(store.events(3, 3, 9, support::whole).unwrap().changes.len(), 1);
+        assert_eq!(store.events(3, 3, 9, harness::whole).unwrap().changes.len(), 1);
         while store.sweep(9).left == Left::More {}
-        assert_eq!(store.events(3, 3, 9, support::whole).unwrap().changes.len(), 0);
+        assert_eq!(store.events(3, 3, 9, harness::whole).unwrap().changes.len(), 0);
     }
 
     #[test]

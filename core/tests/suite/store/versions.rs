@@ -7,8 +7,7 @@ use quorate_core::api::wire::{Downgrade, Running};
 use quorate_core::api::{Refusal, Response};
 use quorate_core::store::Fact;
 use quorate_core::version::{ClusterVersion, Release};
-
-use crate::store::support::{Node, load, outcome};
+use quorate_testkit::store::harness::{Node, load, outcome};
 
 const fn release(minor: u64) -> Release {
     Release { major: 3, minor }

@@ -5,9 +5,8 @@ use std::sync::atomic::Ordering;
 
 use quorate_core::api::etcdserverpb::RangeRequest;
 use quorate_core::store::{Detail, HashStep, Loader, Recent, Step, Store, StreamStep};
-
-use crate::store::support::copy::DiskCopy;
-use crate::store::support::{Node, all, load_with, read, span};
+use quorate_testkit::store::backend::DiskCopy;
+use quorate_testkit::store::harness::{Node, all, load_with, read, span};
 
 const KEYS: i64 = 20_000;
 const BUDGET: usize = 50;

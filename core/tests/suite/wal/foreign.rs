@@ -8,10 +8,12 @@ use quorate_core::types::{ClusterId, LogId, NodeId};
 use quorate_core::wal::{
     Damage, FileOp, Flaw, Found, Identity, Layout, ReadDisk, SECTOR, Wal, Write, mend, recover,
 };
+use quorate_testkit::wal::disk::Disk;
+use quorate_testkit::wal::model::{
+    self, Wildness, entry, founded, founding, hard, layout, run, write,
+};
 
-use super::disk::Disk;
 use super::forge::forge;
-use super::model::{self, Wildness, entry, founded, founding, hard, layout, run, write};
 
 const LAYOUT: Layout = Layout { segment_size: 4096, planted: None };
 

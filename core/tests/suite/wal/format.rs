@@ -1,8 +1,7 @@
 //! The bytes on disk, held fast: a change here is a new format version.
 
 use quorate_core::wal::{FileOp, Write};
-
-use super::model::{creation, entry, founded, hard, id, layout, run};
+use quorate_testkit::wal::model::{creation, entry, founded, hard, id, layout, run};
 
 /// CRC32C bit by bit, to owe nothing to the library.
 fn crc32c(bytes: &[u8]) -> u32 {

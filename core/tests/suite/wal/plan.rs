@@ -3,9 +3,8 @@
 use quorate_core::random::Random;
 use quorate_core::types::LogId;
 use quorate_core::wal::{FileOp, SECTOR, Wal, Write, recover};
-
-use super::disk::Disk;
-use super::model::{
+use quorate_testkit::wal::disk::Disk;
+use quorate_testkit::wal::model::{
     IDENTITY, Model, creation, entry, found, founded, hard, id, layout, reopen, run, write,
 };
 

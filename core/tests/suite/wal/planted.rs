@@ -3,9 +3,10 @@
 use quorate_core::planted::Bug;
 use quorate_core::random::Random;
 use quorate_core::wal::{FileOp, Layout, Wal, Write};
-
-use super::disk::Disk;
-use super::model::{Model, Wildness, entry, founded, hard, layout, reopen, run, write};
+use quorate_testkit::wal::disk::Disk;
+use quorate_testkit::wal::model::{
+    Model, Wildness, entry, founded, hard, layout, reopen, run, write,
+};
 
 const PLANTED: Layout = Layout { segment_size: 16_384, planted: Some(Bug::TornTailAccepted) };
 

@@ -8,9 +8,10 @@ use std::ops::Range;
 
 use quorate_core::random::Random;
 use quorate_core::wal::{Damage, FileOp, Flaw, Found, Layout, SECTOR, Wal, Write, recover};
-
-use super::disk::Disk;
-use super::model::{Model, entry, found, founded, hard, id, layout, reopen, run, write};
+use quorate_testkit::wal::disk::Disk;
+use quorate_testkit::wal::model::{
+    Model, entry, found, founded, hard, id, layout, reopen, run, write,
+};
 
 const LAYOUT: Layout = Layout { segment_size: 4096, planted: None };
 

@@ -13,8 +13,7 @@ use quorate_core::raft::Entry;
 use quorate_core::store::Store;
 use quorate_core::types::{Index, Term};
 use quorate_core::watch::{Hub, Settings, StreamId, WatchInput};
-
-use super::rig::{SETTINGS, watch};
+use quorate_testkit::watch::harness::{SETTINGS, watch};
 
 const LIMIT: usize = 5000;
 const VALUE: usize = 100;

@@ -4,8 +4,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate_core::planted::Bug;
-
-use super::model::play;
+use quorate_testkit::watch::model::play;
 
 /// Each bug, and the words with which the judge may complain.
 const BUGS: [(Bug, &[&str]); 11] = [

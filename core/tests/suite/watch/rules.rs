@@ -8,9 +8,8 @@ use quorate_core::api::mvccpb::Event;
 use quorate_core::store::Kind;
 use quorate_core::types::{Term, Ticks};
 use quorate_core::watch::{Ending, Settings, StreamId, WatchInput};
-
-use super::ledger::Op;
-use super::rig::{Rig, SETTINGS, watch, watch_from};
+use quorate_testkit::watch::harness::{Rig, SETTINGS, watch, watch_from};
+use quorate_testkit::watch::ledger::Op;
 
 const S: StreamId = StreamId(1);
 

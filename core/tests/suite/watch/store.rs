@@ -14,11 +14,10 @@ use quorate_core::raft::Entry;
 use quorate_core::store::Store;
 use quorate_core::types::{Index, Term};
 use quorate_core::watch::{Hub, Settings, StreamId, WatchInput};
-
-use super::rig::{SETTINGS, watch, watch_from};
-use crate::backup::{at_once, restore};
-use crate::store::support::copy::DiskCopy;
-use crate::store::support::{Node, put};
+use quorate_testkit::backup::{at_once, restore};
+use quorate_testkit::store::backend::DiskCopy;
+use quorate_testkit::store::harness::{Node, put};
+use quorate_testkit::watch::harness::{SETTINGS, watch, watch_from};
 
 fn entry(index: u64, action: Action) -> Entry {
     let command = Command { member: 7, boot: 9, n: index, caller: None, action: Some(action) };

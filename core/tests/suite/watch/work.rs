@@ -1,9 +1,8 @@
 //! How often the hub reads the history: the work is that of watchers plus history, not their product.
 
 use quorate_core::watch::Settings;
-
-use super::ledger::Op;
-use super::rig::{Rig, SETTINGS, watch, watch_from};
+use quorate_testkit::watch::harness::{Rig, SETTINGS, watch, watch_from};
+use quorate_testkit::watch::ledger::Op;
 
 const WATCHERS: usize = 300;
 /// The steps that it takes to give each of them a turn.

@@ -17,10 +17,10 @@ use quorate_core::member::Input;
 use quorate_core::request::{self, MAX_REQUEST_BYTES, Request};
 use quorate_core::store::{HashStep, Record, Written};
 use quorate_core::types::RequestId;
+use quorate_testkit::store::harness::whole;
 
 use super::{Node, pair};
 use crate::script::{Words, number};
-use crate::store::support::whole;
 
 impl Node {
     /// Carries out a command about transactions, compaction or the past.

@@ -1,0 +1,41 @@
+//! Automatic compaction with retentions from a tick to days, which no simulated cluster lives through.
+//!
+//! There is one revision for each tick, so a revision tells its age.
+
+use quorate_core::actors::{AutoCompaction, CompactionInput, CompactionStep, Retention};
+use quorate_core::random::Random;
+use quorate_core::types::Ticks;
+
+use crate::faults::one_in;
+
+const HOUR: u64 = Ticks::from_millis(3_600_000).0;
+
+/// History is kept for the retention (G1), and once all goes well for not much longer. Returns the number of compactions.
+pub fn world(seed: u64) -> usize {
+    let mut random = Random::new(seed);
+    let most = [30, 6000, 3 * HOUR, 48 * HOUR][random.below(4) as usize];
+    let kept = 1 + random.below(most);
+    let mut machine = AutoCompaction::new(Retention::Time(Ticks(kept)), None);
+    let (mut now, mut oldest, mut count, mut input) = (0, 0, 0, CompactionInput::Tick(Ticks(0)));
+    while now < 5 * kept {
+        let goes_wrong = now < 2 * kept && one_in(&mut random, 4);
+        input = match machine.step(input) {
+            CompactionStep::Look => {
+                CompactionInput::Seen { revision: now.cast_signed() + 1, leads: !goes_wrong }
+            }
+            CompactionStep::Compact(revision) => {
+                let time = revision.unsigned_abs() - 1;
+                assert!(time + kept <= now, "G1: {time} is given up at {now}, of {kept}");
+                (oldest, count) = if goes_wrong { (oldest, count) } else { (time, count + 1) };
+                CompactionInput::Answered(!goes_wrong)
+            }
+            CompactionStep::Wait(Ticks(time)) => {
+                let passed = if goes_wrong { random.below(2 * time) } else { time };
+                now += passed;
+                CompactionInput::Tick(Ticks(passed))
+            }
+        };
+    }
+    assert!(now - oldest <= kept + 3 * kept.min(HOUR), "{oldest} is there at {now}, of {kept}");
+    count
+}

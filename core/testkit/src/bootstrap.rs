@@ -1,0 +1,113 @@
+//! Founding members that start late and hear each other badly, while those that have joined go on without them.
+//!
+//! No directory is lost or copied here. So nobody may be refused, and in the end all have joined.
+//!
+//! Not here: that a directory which has forgotten is refused (`tests/suite/startup.rs`).
+
+use quorate_core::random::Random;
+use quorate_core::startup::{Incarnation, Input, JoinReply, Known, Newcomer, Output};
+use quorate_core::startup::{Refusal, Roster, Status, Verdict};
+use quorate_core::types::{NodeId, Ticks};
+
+use crate::faults::one_in;
+
+struct Member {
+    roster: Roster,
+    newcomer: Newcomer,
+    is_up: bool,
+    /// Whether it has taken part: it has promised something, and the store tells that it was ready.
+    has_served: bool,
+}
+
+struct Cluster {
+    members: Vec<Member>,
+    /// Who has asked whom.
+    questions: Vec<(usize, usize)>,
+}
+
+/// Runs one. Returns how many members have joined after the others had begun to serve.
+pub fn world(seed: u64) -> usize {
+    let mut random = Random::new(seed);
+    let count = 3 + random.below(3) as usize;
+    let mut cluster = Cluster::new(count);
+    for _ in 0..random.below(200) {
+        let [one, other] = [(); 2].map(|()| random.below(count as u64) as usize);
+        let joined = cluster.members.iter().filter(|it| it.roster.has_joined()).count();
+        let (member, has_quorum) = (&mut cluster.members[one], joined > count / 2);
+        match random.below(8) {
+            _ if !member.is_up => member.is_up = one_in(&mut random, 4),
+            0..4 if !cluster.questions.is_empty() => {
+                let question = random.below(cluster.questions.len() as u64) as usize;
+                let question = cluster.questions.swap_remove(question);
+                cluster.answer(question, one_in(&mut random, 4));
+            }
+            _ if !member.roster.has_joined() => {
+                cluster.step(one, Input::Tick(Ticks(random.below(40))));
+            }
+            4..7 => member.has_served |= has_quorum,
+            _ if one != other && cluster.members[other].is_up => {
+                assert_eq!(cluster.meet(one, other).err(), None, "{one} greets {other}");
+            }
+            _ => {}
+        }
+    }
+    let has_served = cluster.members.iter().any(|it| it.has_served);
+    let late = cluster.members.iter().filter(|it| has_served && !it.roster.has_joined()).count();
+    cluster.come_to_rest();
+    late
+}
+
+impl Cluster {
+    fn new(count: usize) -> Self {
+        let member = |own: u64| Member {
+            roster: Roster::new(Incarnation(own + 1)),
+            newcomer: Newcomer::new((0..count as u64).filter(|it| *it != own).map(NodeId)),
+            is_up: false,
+            has_served: false,
+        };
+        Self { members: (0..count as u64).map(member).collect(), questions: Vec::new() }
+    }
+
+    fn step(&mut self, at: usize, input: Input) {
+        let mut out = Vec::new();
+        self.members[at].newcomer.step(input, &mut out);
+        for output in out {
+            match output {
+                Output::Ask(NodeId(other)) => self.questions.push((at, other as usize)),
+                Output::Decided(Verdict::Join) => self.members[at].roster.join(),
+                Output::Decided(Verdict::Refuse(why)) => panic!("{at} is refused: {why:?}"),
+            }
+        }
+    }
+
+    fn answer(&mut self, (asker, asked): (usize, usize), is_lost: bool) {
+        let (id, Member { roster, is_up, .. }) = (NodeId(asked as u64), &self.members[asked]);
+        let (has_joined, is_up) = (roster.has_joined(), *is_up);
+        if !is_up {
+            self.step(asker, Input::Unreached(id));
+        } else if !is_lost {
+            let reply = JoinReply::new(self.meet(asker, asked), has_joined);
+            self.step(asker, Input::Answered(id, reply));
+        }
+    }
+
+    /// One member introduces itself to another one.
+    fn meet(&mut self, one: usize, other: usize) -> Result<Known, Refusal> {
+        let said = self.members[one].roster.introduce(NodeId(one as u64));
+        let promised = self.members[other].has_served;
+        let published = promised && self.members[one].has_served;
+        self.members[other].roster.meet(&said, Status { promised, published, ..Status::default() })
+    }
+
+    /// All are up, and nothing is lost, for three seconds.
+    fn come_to_rest(&mut self) {
+        self.members.iter_mut().for_each(|member| member.is_up = true);
+        for _ in 0..15 {
+            (0..self.members.len()).for_each(|at| self.step(at, Input::Tick(Ticks(20))));
+            std::mem::take(&mut self.questions).into_iter().for_each(|it| self.answer(it, false));
+        }
+        for Member { roster, newcomer, .. } in &self.members {
+            assert!(roster.has_joined(), "it waits for ever: {newcomer:?}");
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! A stream of keep-alives in the hands of a client that repeats itself.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quorate_core::actors::{KeepAliveLimits, KeepAlives, KeptAlive};
+use quorate_core::random::Random;
+use quorate_core::types::{LeaseId, LeaseLife, Seconds};
+
+const LIMITS: KeepAliveLimits = KeepAliveLimits { asked: 2, leases: 4 };
+
+pub fn stream() -> KeepAlives {
+    KeepAlives::new(LIMITS, None)
+}
+
+/// Whatever comes in whatever order: an answer tells of a renewal behind its request.
+pub fn world(seed: u64) {
+    let mut random = Random::new(seed);
+    let (mut stream, mut now) = (stream(), 0);
+    let mut open: BTreeMap<i64, VecDeque<i64>> = BTreeMap::new();
+    let mut asked: Vec<i64> = Vec::new();
+    for step in 0..400 {
+        now += 1;
+        match random.below(4) {
+            0 if step < 300 && stream.has_room() => {
+                let lease = random.below(4) as i64;
+                stream.request(LeaseId(lease));
+                open.entry(lease).or_default().push_back(now);
+            }
+            1 => asked.extend(stream.question(|| now, || usize::MAX).map(|lease| lease.0)),
+            2 if !asked.is_empty() => {
+                let lease = asked.swap_remove(random.below(asked.len() as u64) as usize);
+                let life = LeaseLife { granted: Seconds(lease), left: Seconds(1) };
+                stream.answered(LeaseId(lease), Some(life));
+            }
+            _ => {
+                let Some(KeptAlive { lease, life, revision }) = stream.answer() else {
+                    continue;
+                };
+                assert_eq!(life.unwrap().granted.0, lease.0, "seed {seed}");
+                let request = open.get_mut(&lease.0).unwrap().pop_front().unwrap();
+                assert!(request < revision, "seed {seed}: S1 of lease {}", lease.0);
+            }
+        }
+        assert!(stream.leases() <= LIMITS.leases);
+    }
+}

@@ -1,0 +1,34 @@
+//! Models and harnesses shared by the core's tests, its benchmarks and the simulator.
+//!
+//! A *model world* drives one component of the core with inputs generated from a seed, and compares
+//! it with a reference model. It takes about a millisecond, and panics if a check fails. The tests
+//! in `core/tests/suite` run each world with fixed seeds; the simulator runs [`worlds::ALL`] with
+//! the seeds of a sweep.
+//!
+//! Apart from [`worlds`], this crate is internal to the workspace and has no stable API.
+#![allow(clippy::unwrap_used, reason = "test code fails by panicking")]
+#![allow(missing_docs, clippy::new_without_default, reason = "items are public only for tests")]
+
+pub mod authentication;
+pub mod auto_compaction;
+pub mod backup;
+pub mod bootstrap;
+pub mod corruption_check;
+pub mod discovery;
+pub mod faults;
+pub mod footprint;
+pub mod keep_alive;
+pub mod large_requests;
+pub mod link;
+pub mod lock;
+pub mod proxy;
+pub mod raft;
+pub mod requests;
+pub mod retries;
+pub mod single_member;
+pub mod store;
+pub mod tokens;
+pub mod waiters;
+pub mod wal;
+pub mod watch;
+pub mod worlds;

@@ -1,0 +1,229 @@
+//! One store that answers at once, and the calls for locks and elections that use it.
+//!
+//! Not here: what they must ask and be told (`world.rs`).
+
+use std::collections::BTreeMap;
+
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::{
+    LeaseGrantRequest, RangeRequest, TxnRequest, WatchCreateRequest, WatchResponse,
+};
+use quorate_core::api::mvccpb::event::EventType;
+use quorate_core::api::mvccpb::{Event, KeyValue};
+use quorate_core::api::v3electionpb::{CampaignRequest, LeaderKey};
+use quorate_core::api::v3lockpb::LockRequest;
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::{Failure, Refusal, Response as Applied};
+use quorate_core::lock::{Next, Place, Request, Response, Work};
+use quorate_core::router;
+
+use crate::store::harness::{Node, outcome, span};
+
+/// A store, and the calls that are made of other calls.
+pub struct Room {
+    pub node: Node,
+    pub calls: BTreeMap<&'static str, Work>,
+    /// Each change of a key so far, with its revision.
+    changes: Vec<(i64, Event)>,
+    /// The watches of each call, and how many of the changes they have been through.
+    pub watches: BTreeMap<&'static str, (Vec<WatchCreateRequest>, usize)>,
+    pub leaders: BTreeMap<&'static str, LeaderKey>,
+    /// The leader that anybody was told of last.
+    pub observed: Option<KeyValue>,
+    pub lines: Vec<String>,
+}
+
+impl Room {
+    /// With the leases 10 to 12.
+    pub fn new() -> Self {
+        let mut room = Self {
+            node: Node::new(),
+            calls: BTreeMap::new(),
+            changes: Vec::new(),
+            watches: BTreeMap::new(),
+            leaders: BTreeMap::new(),
+            observed: None,
+            lines: Vec::new(),
+        };
+        for id in 10..13 {
+            room.apply(Action::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
+        }
+        room
+    }
+
+    pub fn begin(&mut self, who: &'static str, request: Request) {
+        self.watches.remove(who);
+        self.calls.insert(who, Work::new(request, None));
+    }
+
+    pub fn lock(&mut self, who: &'static str, lease: i64) {
+        self.begin(who, Request::Lock(LockRequest { name: "l".into(), lease }));
+    }
+
+    pub fn campaign(&mut self, who: &'static str, lease: i64, value: &'static str) {
+        let (name, value) = ("e".into(), value.into());
+        self.begin(who, Request::Campaign(CampaignRequest { name, lease, value }));
+    }
+
+    pub fn apply(&mut self, action: Action) -> Result<Applied, Refusal> {
+        let effects = self.node.run(action);
+        for written in &effects.events {
+            let is_put = !written.record.view().is_tombstone();
+            let r#type = if is_put { EventType::Put } else { EventType::Delete }.into();
+            let mut kv = written.record.key_value();
+            kv.mod_revision = written.at.main;
+            let kv = Some(kv);
+            self.changes.push((written.at.main, Event { r#type, kv, prev_kv: None }));
+        }
+        outcome(&effects)
+    }
+
+    /// Everybody goes on as far as possible. Returns what was asked and told meanwhile.
+    pub fn run(&mut self) -> String {
+        let mut before = None;
+        while before != Some(self.lines.len()) {
+            before = Some(self.lines.len());
+            for who in self.calls.keys().copied().collect::<Vec<_>>() {
+                while self.step(who) {}
+            }
+        }
+        std::mem::take(&mut self.lines).join("\n")
+    }
+
+    /// Returns whether the call has taken a step. One that is done goes.
+    pub fn step(&mut self, who: &'static str) -> bool {
+        let mut call = self.calls.remove(who).unwrap();
+        let goes_on = self.go_on(who, &mut call);
+        if goes_on || call.next() != Next::Done {
+            self.calls.insert(who, call);
+        }
+        goes_on
+    }
+
+    pub fn go_on(&mut self, who: &'static str, call: &mut Work) -> bool {
+        match call.next() {
+            Next::Admit(_) => call.admitted(Ok(())),
+            Next::Call(request) => {
+                let (line, action) = asked(request);
+                self.lines.push(format!("{who}: {line}"));
+                let answer = self.apply(action).map(router::Response::Applied);
+                call.answered(answer.map_err(Failure::Refused));
+            }
+            Next::Watch(requests) => {
+                let Some(message) = self.change(who, requests) else { return false };
+                call.watched(&message);
+            }
+            Next::Tell(told) => {
+                if let Some(place @ Place { granted: Some(at), .. }) = call.place() {
+                    assert_eq!(
+                        self.queue(&place.key, at).first(),
+                        Some(&place.created),
+                        "LO-2: {place:?}"
+                    );
+                }
+                let line = self.told(who, told);
+                self.lines.push(format!("{who} is told: {line}"));
+                call.told(true);
+            }
+            Next::Done => return false,
+        }
+        true
+    }
+
+    /// The revisions that created the keys under the name of this one, in order, as of a revision (0: now).
+    pub fn queue(&self, key: &[u8], revision: i64) -> Vec<i64> {
+        let (name, _) = text(key).split_once('/').unwrap();
+        let all = RangeRequest { revision, ..span(&format!("{name}/"), &format!("{name}0")) };
+        let mut queue: Vec<_> =
+            self.node.range(&all).kvs.iter().map(|it| it.create_revision).collect();
+        queue.sort_unstable();
+        queue
+    }
+
+    /// The next change that one of these watches hears.
+    fn change(
+        &mut self,
+        who: &'static str,
+        requests: Vec<WatchCreateRequest>,
+    ) -> Option<WatchResponse> {
+        let (open, through) = self.watches.entry(who).or_default();
+        if *open != requests {
+            (*open, *through) = (requests, 0);
+        }
+        while let Some((revision, event)) = self.changes.get(*through) {
+            *through += 1;
+            let key = &event.kv.as_ref().unwrap().key;
+            let is_meant = |it: &WatchCreateRequest| {
+                let in_range = it.key == *key || (it.key < *key && *key < it.range_end);
+                let filtered = it.filters.contains(&i32::from(event.r#type == 1));
+                in_range && !filtered && *revision >= it.start_revision
+            };
+            if open.iter().any(is_meant) {
+                return Some(WatchResponse { events: vec![event.clone()], ..Default::default() });
+            }
+        }
+        None
+    }
+
+    fn told(
+        &mut self,
+        who: &'static str,
+        told: Result<Response, quorate_core::lock::Failure>,
+    ) -> String {
+        match told {
+            Ok(Response::Lock(granted)) => format!("{} is yours", text(&granted.key)),
+            Ok(Response::Campaign(elected)) => {
+                let leader = elected.leader.unwrap();
+                let line = format!("you lead with {} since {}", text(&leader.key), leader.rev);
+                self.leaders.insert(who, leader);
+                line
+            }
+            Ok(Response::Leader(news)) => {
+                let kv = self.observed.insert(news.kv.unwrap());
+                format!("{} leads and says {}", text(&kv.key), text(&kv.value))
+            }
+            Ok(Response::Unlock(_) | Response::Proclaim(_) | Response::Resign(_)) => "done".into(),
+            Err(why) => why.status().1.to_owned(),
+        }
+    }
+}
+
+pub fn text(bytes: &[u8]) -> &str {
+    core::str::from_utf8(bytes).unwrap()
+}
+
+/// What a call asks for, and in a line.
+fn asked(request: router::Request) -> (String, Action) {
+    match request {
+        router::Request::Txn(txn) => (steps(&txn), Action::Txn(txn)),
+        router::Request::DeleteRange(delete) => {
+            (format!("delete {}", text(&delete.key)), Action::DeleteRange(delete))
+        }
+        router::Request::LeaseGrant(grant) => {
+            let grant = LeaseGrantRequest { id: 99, ..grant };
+            (format!("grant a lease for {}s", grant.ttl), Action::LeaseGrant(grant))
+        }
+        router::Request::LeaseRevoke(revoke) => {
+            (format!("revoke {}", revoke.id), Action::LeaseRevoke(revoke))
+        }
+        other => panic!("no lock asks for {other:?}"),
+    }
+}
+
+fn steps(txn: &TxnRequest) -> String {
+    let step = |op: &Op| match op {
+        Op::RequestRange(range) if range.range_end.is_empty() => {
+            format!("read {}", text(&range.key))
+        }
+        Op::RequestRange(range) if range.max_create_revision > 0 => {
+            format!("read the last up to {}", range.max_create_revision)
+        }
+        Op::RequestRange(_) => "read the first".to_owned(),
+        Op::RequestPut(put) => format!("put {}", text(&put.key)),
+        Op::RequestDeleteRange(delete) => format!("delete {}", text(&delete.key)),
+        Op::RequestTxn(_) => panic!("no lock asks for this"),
+    };
+    let steps = txn.success.iter().map(|op| step(op.request.as_ref().unwrap()));
+    let steps = steps.collect::<Vec<_>>().join(", ");
+    if txn.compare.is_empty() { steps } else { format!("{steps} if it may") }
+}

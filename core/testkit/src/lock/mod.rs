@@ -1,0 +1,4 @@
+//! Locks and elections on a single store.
+
+pub mod harness;
+pub mod world;

@@ -1,0 +1,130 @@
+//! An answer that is given again is one that a member could give.
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_core::api::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
+use quorate_core::api::mvccpb::KeyValue;
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::{KeyRange, Response};
+use quorate_core::proxy::{Cache, Limits, touched};
+use quorate_core::random::Random;
+use quorate_core::request::check;
+use quorate_core::types::Ticks;
+
+use crate::store::generator::Draw;
+use crate::store::harness::{Node, outcome};
+
+/// The keys that were written, one a revision, from revision 2 on.
+#[derive(Default)]
+pub struct Member(pub Vec<u8>);
+
+impl Member {
+    fn header(revision: i64) -> ResponseHeader {
+        ResponseHeader { revision, cluster_id: 7, ..ResponseHeader::default() }
+    }
+
+    fn revision(&self) -> i64 {
+        self.0.len() as i64 + 1
+    }
+
+    /// What a member answers that has applied the log up to `revision`.
+    pub fn range(&self, request: &RangeRequest, revision: i64) -> RangeResponse {
+        let at = if request.revision > 0 { request.revision } else { revision };
+        let range = KeyRange::new(&request.key, &request.range_end);
+        let newest = |key: &u8| self.0[..at as usize - 1].iter().rposition(|other| other == key);
+        let keys = (b'a'..=b'f').filter(|key| range.contains(&[*key]));
+        let kvs = keys.filter_map(|key| {
+            let mod_revision = newest(&key)? as i64 + 2;
+            Some(KeyValue { key: vec![key].into(), mod_revision, ..KeyValue::default() })
+        });
+        let kvs: Vec<KeyValue> = kvs.collect();
+        let count = kvs.len() as i64;
+        RangeResponse { header: Some(Self::header(revision)), kvs, count, more: false }
+    }
+}
+
+fn any_request(random: &mut Random, newest: i64) -> RangeRequest {
+    let key = vec![b'a' + random.below(6) as u8];
+    let end: &[&[u8]] = &[b"", b"d", b"\0"];
+    let revision = if random.below(3) == 0 { 1 + random.below(newest as u64) as i64 } else { 0 };
+    RangeRequest {
+        key: key.into(),
+        range_end: Bytes::copy_from_slice(end[random.below(3) as usize]),
+        revision,
+        serializable: random.below(2) == 0,
+        ..RangeRequest::default()
+    }
+}
+
+/// A proxy answers from its memory. Returns how often, and how often a write by its clients left something there.
+pub fn world(seed: u64, steps: u64) -> (usize, usize) {
+    let limits = Limits { age: Ticks(20), answers: 8, ..Limits::default() };
+    let (mut hits, mut kept_over_a_write) = (0, 0);
+    let (mut random, mut member) = (Random::new(seed), Member::default());
+    let (mut cache, mut newest) = (Cache::new(limits), 0);
+    // Writes through the proxy whose answers are still on their way, in any order.
+    let mut writes = Vec::new();
+    for now in 0..steps {
+        let now = Ticks(now);
+        match random.below(13) {
+            0 => member.0.push(b'a' + random.below(6) as u8), // Somebody else writes.
+            1 => {
+                let key = [b'a' + random.below(6) as u8];
+                member.0.push(key[0]);
+                writes.push((key, member.revision()));
+            }
+            3 | 4 if !writes.is_empty() => {
+                let (key, revision) = writes.remove(random.below(writes.len() as u64) as usize);
+                let before = cache.len();
+                // What was deleted with it is between the others.
+                let range = KeyRange::Span(b"a", b"g");
+                let touched = if random.below(3) == 0 { range } else { KeyRange::One(&key) };
+                cache.wrote(Member::header(revision), &[touched]);
+                newest = newest.max(revision);
+                kept_over_a_write += usize::from(before > 0 && !cache.is_empty());
+            }
+            2 => {
+                newest = newest.max(member.revision());
+                cache.seen(Member::header(newest));
+            }
+            _ => {
+                let request = any_request(&mut random, member.revision());
+                if let Some(answer) = cache.answer(&request, now) {
+                    let answer = RangeResponse::decode(&answer[..]).unwrap();
+                    assert_eq!(answer, member.range(&request, newest));
+                    hits += 1;
+                    continue;
+                }
+                // The member that is asked may be behind.
+                let applied = (member.revision() - random.below(2) as i64).max(1);
+                let applied = applied.max(request.revision);
+                cache.keep(&request, &member.range(&request, applied), now);
+                newest = newest.max(applied);
+            }
+        }
+        assert!(cache.len() <= limits.answers && cache.newest() == newest);
+    }
+    (hits, kept_over_a_write)
+}
+
+/// What the proxy reads from the answers to transactions, against what they have done to a store. Returns how many of them
+/// have changed nothing.
+pub fn transactions(seed: u64) -> usize {
+    let keys = ["a", "b", "c", "d"].map(Bytes::from).to_vec();
+    let (mut node, mut draw, mut idle) = (Node::new(), Draw { random: Random::new(seed), keys }, 0);
+    for _ in 0..20 {
+        let txn = draw.txn(node.store.revision(), 2);
+        if check(&Action::Txn(txn.clone())).is_err() {
+            continue;
+        }
+        let effects = node.run(Action::Txn(txn.clone()));
+        let Ok(Response::Txn(answer)) = outcome(&effects) else { continue };
+        let ranges = touched(&txn, &answer);
+        assert_eq!(ranges.is_empty(), effects.events.is_empty(), "{ranges:?} of {txn:?}");
+        for key in effects.events.iter().map(|event| event.record.key_value().key) {
+            assert!(ranges.iter().any(|range| range.contains(&key)), "{key:?} of {txn:?}");
+        }
+        idle += usize::from(ranges.is_empty());
+    }
+    idle
+}

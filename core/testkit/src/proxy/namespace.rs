@@ -1,0 +1,35 @@
+//! Keys get their prefix on the way in, and lose it on the way out.
+
+use quorate_core::proxy::Namespace;
+use quorate_core::random::Random;
+use quorate_core::request::{MAX_TXN_OPS, check_txn};
+
+use crate::store::generator::Draw;
+use crate::store::harness::{Node, all};
+
+/// Transactions get the same answers in a namespace as in a store of their own, and leave the keys around it alone (N1).
+pub fn world(seed: u64) {
+    const FOREIGN: [&str; 5] = ["\0", "a", "app", "app0", "b"];
+    let (space, mut own, mut shared) = (Namespace::new("app/"), Node::new(), Node::new());
+    for key in FOREIGN {
+        shared.put(key, "foreign");
+        own.put("gone", "");
+    }
+    // The same revision in both, and no past.
+    let revision = own.delete("gone", "").header.unwrap().revision;
+    shared.put("b", "foreign");
+    assert_eq!(own.compact(revision), shared.compact(revision));
+    let foreign = shared.range(&all()).kvs;
+    let keys = ["a", "aa", "b", "c"].map(Into::into).to_vec();
+    let mut draw = Draw { random: Random::new(seed), keys };
+    for _ in 0..30 {
+        let txn = draw.txn(own.store.revision(), 2);
+        if check_txn(&txn, MAX_TXN_OPS).is_ok() {
+            let told = shared.txn(space.inside(txn.clone())).map(|told| space.outside(told));
+            assert_eq!(told, own.txn(txn.clone()), "{txn:?}");
+        }
+    }
+    let mut around = shared.range(&all()).kvs;
+    around.retain(|pair| !pair.key.starts_with(b"app/"));
+    assert_eq!(around, foreign);
+}

@@ -1,0 +1,49 @@
+//! Every keep-alive is answered by a renewal that was asked for later.
+
+use quorate_core::proxy::Renewals;
+use quorate_core::random::Random;
+use quorate_core::types::LeaseId;
+
+/// A proxy renews leases for many clients. Returns how often they asked, and how often it did.
+pub fn world(seed: u64) -> (u32, u32) {
+    let (mut asked, mut sent) = (0, 0);
+    let mut random = Random::new(seed);
+    // A client is known by the time at which it came.
+    let mut renewals: Renewals<u64> = Renewals::default();
+    let mut under_way: Vec<(LeaseId, u64)> = Vec::new();
+    let mut waiting = 0;
+    for time in 0..300 {
+        match random.below(10) {
+            0..8 => {
+                let lease = LeaseId(random.below(3) as i64);
+                waiting += 1;
+                asked += 1;
+                if renewals.ask(lease, time) {
+                    under_way.push((lease, time));
+                }
+            }
+            8 if random.below(10) == 0 => {
+                under_way = renewals.restart().into_iter().map(|lease| (lease, time)).collect();
+            }
+            _ if under_way.is_empty() => {}
+            _ => {
+                let (lease, since) = under_way.remove(0);
+                let renewed = renewals.answered(lease);
+                assert!(!renewed.clients.is_empty());
+                assert!(renewed.clients.iter().all(|came| *came <= since));
+                waiting -= renewed.clients.len();
+                sent += 1;
+                if renewed.again {
+                    under_way.push((lease, time));
+                }
+            }
+        }
+        let mut leases: Vec<LeaseId> = under_way.iter().map(|(lease, _)| *lease).collect();
+        leases.sort_unstable();
+        leases.dedup();
+        assert_eq!(leases.len(), under_way.len(), "one request for a lease at a time");
+        assert_eq!(renewals.is_idle(), waiting == 0);
+    }
+    assert_eq!(renewals.give_up().len(), waiting);
+    (asked, sent)
+}

@@ -1,0 +1,257 @@
+//! What Raft promises, held against each output at the moment at which it is given.
+//!
+//! Not here: that a cluster gets anything done (`mod.rs`).
+
+use std::collections::BTreeMap;
+
+use quorate_core::quorum::Configuration;
+use quorate_core::raft::{Config, Envelope, Message, Output, Raft, Reader, RoleKind};
+use quorate_core::snap::Order;
+use quorate_core::types::{Index, LogId, NodeId, Term, Ticks};
+
+use crate::raft::node::Node;
+use crate::wal::model::Model;
+
+/// What has happened.
+pub struct Judge {
+    /// The committed configurations, each with its entry.
+    voters: Vec<(Index, Configuration)>,
+    /// The committed entries, each with the term in which that was first known.
+    committed: Vec<(LogId, Term)>,
+    /// The leader of each term, and its log from the first entry on.
+    leaders: BTreeMap<Term, (NodeId, Vec<LogId>)>,
+    /// Where the log of each candidate ended when it asked for votes.
+    candidates: BTreeMap<(Term, NodeId), LogId>,
+    /// The last round that the leader of each term has begun.
+    rounds: BTreeMap<Term, u64>,
+    /// For each read, how many entries were committed when it was asked for.
+    reads: Vec<usize>,
+}
+
+impl Judge {
+    pub fn new(founders: Configuration) -> Self {
+        let (committed, leaders, candidates, rounds, reads) = Default::default();
+        Self { voters: vec![(Index(0), founders)], committed, leaders, candidates, rounds, reads }
+    }
+
+    /// Who counts behind a committed entry.
+    pub fn voters(&self, at: LogId) -> Configuration {
+        self.voters.iter().rfind(|(since, _)| *since <= at.index).unwrap().1.clone()
+    }
+
+    /// A node has asked for a write: it counts by the newest configuration in its log.
+    pub fn check_voters(&self, node: &Node) {
+        let log = &node.written;
+        let newest = log.entries.iter().rev().find_map(|it| Configuration::in_command(&it.command));
+        let newest = newest.or_else(|| (!node.raft.lacks_store()).then(|| self.voters(log.base)));
+        let counts = node.raft.configuration();
+        assert!(
+            newest.as_ref().is_none_or(|it| it == counts),
+            "it counts {counts}, not {newest:?}"
+        );
+    }
+
+    /// Whether a node leads, and has given outputs since it does.
+    pub fn has_seen_lead(&self, raft: &Raft) -> bool {
+        raft.leads() && self.leaders.contains_key(&raft.term())
+    }
+
+    /// How many entries are committed.
+    pub fn committed(&self) -> usize {
+        self.committed.len()
+    }
+
+    /// A read is asked for. Returns its number.
+    pub fn read(&mut self) -> u64 {
+        self.reads.push(self.committed.len());
+        self.reads.len() as u64 - 1
+    }
+
+    pub fn confirmed(&self, reader: Reader, index: Index) {
+        let (Reader::Own { round } | Reader::Leases { round } | Reader::Peer { round, .. }) =
+            reader;
+        self.check_read(round, index);
+    }
+
+    fn check_read(&self, round: u64, index: Index) {
+        let least = self.reads[round as usize];
+        assert!(index.0 >= least as u64, "a read at {index}, after {least} was committed");
+    }
+
+    /// A node has given its outputs, and its writes are noted.
+    pub fn look(&mut self, node: &Node) {
+        let (id, view, log) = (node.raft.id(), node.raft.view(), &node.written);
+        assert_eq!(view.last, log.last(), "{id} has other entries than it writes");
+        let durable = log.at(view.durable);
+        assert!(durable.is_none_or(|it| node.disk.log.covers(it)), "{id} counts on {durable:?}");
+        let may_lead = node.disk.promised.is_none() && !node.raft.lacks_store();
+        assert!(may_lead || view.role == RoleKind::Follower, "{node} is not whole, and campaigns");
+        if view.role == RoleKind::Leader {
+            self.note_leader(id, view.term, log);
+        }
+        for index in self.committed.len() as u64 + 1..=view.commit.0 {
+            let entry = &log.entries[(index - log.base.index.0 - 1) as usize];
+            self.committed.push((entry.id(), view.term));
+            self.voters
+                .extend(Configuration::in_command(&entry.command).map(|it| (entry.index, it)));
+        }
+        log.at(view.commit).into_iter().for_each(|entry| self.check_committed(entry));
+    }
+
+    fn note_leader(&mut self, id: NodeId, term: Term, log: &Model) {
+        let (leader, entries) = self.leaders.entry(term).or_insert_with(|| {
+            let earlier = self.committed.iter().rfind(|(_, known)| *known < term);
+            let lacks = earlier.filter(|(entry, _)| !log.covers(*entry));
+            assert_eq!(lacks, None, "{id} leads term {term} without a committed entry");
+            let discarded = &self.committed[..log.base.index.0 as usize];
+            (id, discarded.iter().map(|(entry, _)| *entry).collect())
+        });
+        assert_eq!(*leader, id, "two leaders of term {term}");
+        let new = entries.len() as u64 + 1..=log.last().index.0;
+        entries.extend(new.map(|index| log.at(Index(index)).expect("it is not discarded yet")));
+    }
+
+    pub fn check_committed(&self, entry: LogId) {
+        let committed = entry.index.0.checked_sub(1).map(|at| self.committed.get(at as usize));
+        assert!(
+            committed.is_none_or(|it| it.is_some_and(|it| it.0 == entry)),
+            "{entry} is not committed"
+        );
+    }
+
+    /// A message leaves a node.
+    pub fn sent(&mut self, node: &Node, envelope: &Envelope) {
+        let (Envelope { from, to, term, message }, disk) = (envelope, &node.disk);
+        // A later term may have replaced on the disk what the message relies on.
+        let is_of_its_term = disk.log.hard.term == *term;
+        if let Message::RequestVote { last } = message {
+            self.candidates.insert((*term, *from), *last);
+        } else if let Message::Heartbeat { round, .. } = message {
+            self.rounds.insert(*term, *round);
+        } else if let Message::HeartbeatEcho { round: round @ 1.. } = message {
+            assert!(self.rounds.get(term) >= Some(round), "{envelope} is of no round of that term");
+        } else if let Message::ReadIndex { round, index, .. } = message {
+            self.check_read(*round, *index);
+        } else if *message == (Message::Vote { granted: true }) {
+            let is_durable = disk.log.hard.term > *term || disk.log.hard.vote == Some(*to);
+            let last = self.candidates[&(*term, *to)];
+            let is_recent = disk.promised.is_none_or(|promised| last.is_as_recent_as(promised));
+            assert!(is_durable && is_recent, "{envelope} with {disk:?}");
+        } else if let Message::AppendAccepted { matched } = message
+            && is_of_its_term
+            && let Some(at) = matched.0.checked_sub(1)
+        {
+            let entry = self.leaders[term].1.get(at as usize);
+            assert!(entry.is_some_and(|it| disk.log.covers(*it)), "{envelope} with {disk:?}");
+        }
+    }
+}
+
+/// Whichever node goes down for good, another one can be elected. One with a damaged disk counts as that node.
+pub fn check_electable(nodes: &[Node]) {
+    let damaged = nodes.iter().position(|node| !node.disk.is_whole());
+    for down in damaged.map_or(0..nodes.len(), |at| at..at + 1) {
+        let up = |id: NodeId| nodes.get(id.0 as usize - 1).filter(|_| id.0 as usize - 1 != down);
+        let can_win = |node: &Node| {
+            let (id, log) = (node.raft.id(), node.raft.log());
+            let votes =
+                |it| up(it).is_some_and(|it| log.last().is_as_recent_as(it.raft.log().last()));
+            up(id).is_some() && log.may_count(id) && log.configuration().is_quorum(votes)
+        };
+        assert!(
+            nodes.iter().any(can_win),
+            "nobody can lead without n{}: {}",
+            down + 1,
+            shown(nodes)
+        );
+    }
+}
+
+/// A node that has lost entries would not vote for a candidate with the log that it has left (F1). Real elections seldom ask.
+pub fn check_refuses_own_log(node: &Node, from: NodeId) {
+    let (to, term, last) = (node.raft.id(), node.raft.term().next(), node.raft.log().last());
+    if node.disk.promised.is_some_and(|promised| !last.is_as_recent_as(promised)) {
+        let mut raft = node.raft.clone();
+        raft.receive(Envelope { from, to, term, message: Message::RequestVote { last } });
+        assert_ne!(raft.view().vote, Some(from), "{node} would vote for a log like its own");
+    }
+}
+
+/// A tick passes. A candidate whose term is still being written has asked nobody, and does not give up: else nobody could win
+/// while syncs take an election timeout.
+pub fn tick_and_check(node: &mut Node, election: Ticks) {
+    let is_unsynced = node.written.hard.term > node.disk.log.hard.term;
+    let waits = is_unsynced && node.raft.view().role == RoleKind::Candidate;
+    node.raft.tick(Ticks(1));
+    node.unanswered.values_mut().for_each(|ticks| *ticks += 1);
+    assert!(
+        !waits || node.raft.view().role == RoleKind::Candidate,
+        "{node} gives up before it has asked"
+    );
+    if node.raft.leads() {
+        check_stall(node, election);
+    }
+}
+
+/// A leader gives way only for an entry that it has waited for since two election timeouts: not because it is always busy.
+/// Its store may take 3 s longer.
+fn check_stall(node: &mut Node, election: Ticks) {
+    let view = node.raft.view();
+    node.ticks.retain(|(term, _)| *term == view.term);
+    node.ticks.push((view.term, view.commit));
+    let then = node.ticks.iter().nth_back(2 * election.0 as usize - 1);
+    let log_is_late = then.is_some_and(|(_, committed)| view.durable < *committed);
+    let store_may_be = node.ticks.len() as u64 >= 2 * election.0 + Ticks::from_millis(3000).0;
+    assert!(
+        !view.is_stalled || log_is_late || store_may_be,
+        "{node} gives way, and its log keeps up"
+    );
+}
+
+/// Hands a message over. A node without its store takes each append that fits: a quorum may need it.
+pub fn receive_and_check(node: &mut Node, envelope: Envelope) {
+    if let Message::SnapshotKept { outgoing, .. } = envelope.message {
+        node.unanswered.remove(&(envelope.from, outgoing));
+    }
+    let raft = &mut node.raft;
+    let due = if let Message::Append { prev, entries, .. } = &envelope.message {
+        let fits = raft.lacks_store() && envelope.term >= raft.term() && raft.log().holds(*prev);
+        entries.last().filter(|_| fits).map(|entry| entry.id())
+    } else {
+        None
+    };
+    raft.receive(envelope);
+    assert!(due.is_none_or(|end| raft.log().holds(end)), "{due:?} is not taken without a store");
+}
+
+/// A node gives these outputs. A part without an answer leaves again within two election timeouts, or its snapshot is
+/// given up: else each lost one costs a whole snapshot.
+pub fn check_repetitions(node: &mut Node, outputs: &[Output], election: Ticks) {
+    for output in outputs {
+        if let Output::Send(Envelope { to, message: Message::Snapshot { outgoing, .. }, .. }) =
+            output
+        {
+            node.unanswered.insert((*to, *outgoing), 0);
+        } else if let Output::Snapshot(Order::Release { to, outgoing, .. }) = output {
+            node.unanswered.remove(&(*to, *outgoing));
+        }
+    }
+    let is_late = |(_, ticks): &(_, &u64)| **ticks > 2 * election.0;
+    let late = node.unanswered.iter().find(is_late).filter(|_| node.raft.leads());
+    assert_eq!(late, None, "{node} does not send a part again");
+}
+
+/// What a node keeps for peers that catch up is no more than it may, or than a snapshot of so many bytes (R2).
+pub fn check_retention(node: &Node, config: &Config, snapshot: u64) {
+    let (view, log) = (node.raft.view(), node.raft.log());
+    let tail = Index(node.applied.index.0.saturating_sub(config.kept_tail));
+    let dispensable = tail.min(node.stored).min(view.durable);
+    let behind = Index(view.base.index.0 + config.discard_batch);
+    let kept = if behind < dispensable { log.bytes_between(behind, dispensable) } else { 0 };
+    assert!(kept <= snapshot.max(config.retention as u64), "{node} keeps {kept} bytes for others");
+}
+
+/// All nodes in one line.
+pub fn shown(nodes: &[Node]) -> String {
+    nodes.iter().map(Node::to_string).collect::<Vec<_>>().join("; ")
+}

@@ -1,0 +1,364 @@
+//! Raft alone, in any order of events: a few nodes whose messages, disks and stores move when a seed says so.
+//!
+//! ```text
+//!   a phase: some queues stand still, some links are cut   --> hundreds of random steps --> the next phase
+//!   at the end one node is down, and then none             --> the others must apply all, and come to rest
+//! ```
+//! There is no clock, so leaders change, writes pile up and snapshots cross far more often than in a simulated cluster.
+//!
+//! Not here: clients (`requests/`), the list of members, the bytes of files and snapshots.
+
+mod checker;
+mod node;
+
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::{Command, Voters};
+use quorate_core::quorum::Configuration;
+use quorate_core::raft::{Bounds, Config, Envelope, Message, Output, Reader};
+use quorate_core::random::Random;
+use quorate_core::snap::{Chunk, OutgoingId};
+use quorate_core::types::{NodeId, Ticks};
+
+use crate::faults::{PARTS, Part, Stalls, Wire, one_in};
+use crate::raft::checker::{
+    Judge, check_electable, check_refuses_own_log, check_repetitions, check_retention,
+    receive_and_check, shown, tick_and_check,
+};
+use crate::raft::node::{Disk, Node, Work};
+
+const PHASES: u64 = 24;
+/// Steps of a phase, at most.
+const STEPS: u64 = 400;
+/// Ticks in which a cluster must come to rest.
+const PATIENCE: u64 = 500;
+
+struct Cluster {
+    random: Random,
+    config: Config,
+    bounds: Bounds,
+    /// Of a hundred steps, so many are ticks.
+    ticks: u64,
+    /// Of a snapshot.
+    parts: u64,
+    /// All nodes get the log, and three of them at least count.
+    all: Vec<NodeId>,
+    nodes: Vec<Node>,
+    wire: Wire,
+    stalls: Stalls,
+    judge: Judge,
+    installed: usize,
+}
+
+/// Runs one. Returns how many entries were committed, how many terms there were, and how many snapshots were installed.
+pub fn world(seed: u64) -> [u64; 3] {
+    let mut cluster = Cluster::new(seed);
+    for _ in 0..PHASES {
+        cluster.disturb();
+        (0..cluster.random.below(STEPS)).for_each(|_| cluster.step());
+    }
+    let damaged = cluster.nodes.iter().position(|node| !node.disk.is_whole());
+    let down = damaged.unwrap_or_else(|| cluster.any());
+    cluster.come_to_rest(Some(down));
+    cluster.come_to_rest(None);
+    cluster.lose_store_at_rest();
+    [cluster.judge.committed() as u64, cluster.nodes[0].raft.term().0, cluster.installed as u64]
+}
+
+impl Cluster {
+    fn new(seed: u64) -> Self {
+        let mut random = Random::new(seed);
+        let mut pick = |all: &[u64]| all[random.below(all.len() as u64) as usize];
+        let config = Config {
+            id: NodeId(1),
+            boot: 0,
+            heartbeat: Ticks(2),
+            election: Ticks(6),
+            discard_batch: pick(&[1, 4]),
+            kept_tail: pick(&[0, 2, 1000]),
+            window: pick(&[1, 4, 1000]) as usize,
+            retention: pick(&[1, 1000]) as usize,
+            seed,
+            planted: None,
+        };
+        let bounds = Bounds {
+            applying: pick(&[2, 1000]),
+            unapplied: pick(&[0, 2, 1000]),
+            in_flight: pick(&[1, 3, 100]) as usize,
+            chunks: pick(&[1, 3]) as usize,
+            repeats: pick(&[2, 5]),
+            loaded: pick(&[0, 1000]),
+        };
+        let (ticks, parts, count) = (pick(&[5, 10, 20]), pick(&[1, 1, 3]), pick(&[3, 3, 4, 5]));
+        let judge = Judge::new(Configuration::of((1..=pick(&[3, count])).map(NodeId)));
+        let (all, (nodes, wire, stalls)) = ((1..=count).map(NodeId).collect(), Default::default());
+        let mut cluster = Self {
+            random,
+            config,
+            bounds,
+            ticks,
+            parts,
+            all,
+            nodes,
+            wire,
+            stalls,
+            judge,
+            installed: 0,
+        };
+        for at in 0..cluster.all.len() {
+            let node = cluster.start(at, Disk::founded());
+            cluster.nodes.push(node);
+        }
+        cluster
+    }
+
+    fn start(&mut self, at: usize, disk: Disk) -> Node {
+        self.config.boot += 1;
+        let config = Config { id: self.all[at], seed: self.random.below(u64::MAX), ..self.config };
+        Node::start((config, self.bounds), &self.all, disk, &self.judge)
+    }
+
+    fn one_in(&mut self, count: u64) -> bool {
+        one_in(&mut self.random, count)
+    }
+
+    /// Any node, and more often a leader.
+    fn any(&mut self) -> usize {
+        let at = self.random.below(2 * self.nodes.len() as u64) as usize;
+        let leader = self.nodes.iter().position(|node| node.raft.leads());
+        leader.filter(|_| at > self.nodes.len()).unwrap_or(at % self.nodes.len())
+    }
+
+    /// Begins a phase. Half of what was wrong stays so.
+    fn disturb(&mut self) {
+        self.stalls.disturb(&mut self.random, self.nodes.len());
+        let one = self.any();
+        self.wire.disturb(&mut self.random, self.all[one], self.nodes.len());
+        if self.one_in(3) {
+            self.crash();
+        }
+        // It runs a release that cannot give its state, or does so no more.
+        let (other, may) = (self.all[one], !self.one_in(3));
+        self.nodes.iter_mut().for_each(|node| node.raft.may_ask(other, may));
+    }
+
+    /// A node starts again. One at a time may have lost entries, or its store.
+    fn crash(&mut self) {
+        let at = self.random.below(self.nodes.len() as u64) as usize;
+        let replaced = self.nodes.iter().position(|node| node.disk.former_log().is_some());
+        let at = replaced.filter(|_| self.one_in(2)).unwrap_or(at);
+        let mut disk = self.nodes[at].disk.clone();
+        let all_are_whole = self.nodes.iter().all(|node| node.disk.is_whole());
+        match self.random.below(4) {
+            0 if all_are_whole && disk.former_log().is_some() && !self.one_in(3) => {
+                disk.lose_replacement();
+            }
+            0 if all_are_whole => disk.lose_entries(1 + self.random.below(6)),
+            1 if all_are_whole => disk.lose_store(),
+            _ => {}
+        }
+        self.nodes[at] = self.start(at, disk);
+        check_refuses_own_log(&self.nodes[at], self.all[(at + 1) % self.all.len()]);
+    }
+
+    /// One input. Most are followed by a flush, so some come in a batch.
+    fn step(&mut self) {
+        let mut at = self.random.below(self.nodes.len() as u64) as usize;
+        let most = 1 + self.random.below(3) as usize;
+        match self.random.below(100) {
+            roll if roll < self.ticks => self.turn(at, Part::Clock, most),
+            0..55 => at = self.deliver().unwrap_or(at),
+            55..72 => self.turn(at, Part::Log, most),
+            72..80 => self.turn(at, Part::Store, most),
+            80..85 => self.turn(at, Part::Storage, most),
+            85..92 => self.turn(at, Part::Snapshots, most),
+            92..96 => {
+                at = self.any();
+                self.propose(at);
+            }
+            96..98 => self.read(at),
+            98 => self.reconfigure(at),
+            _ => {
+                let (raft, target) =
+                    (&mut self.nodes[at].raft, self.all[(at + most) % self.all.len()]);
+                if raft.is_voter(target) {
+                    raft.hand_over(target);
+                }
+            }
+        }
+        if !self.one_in(5) {
+            self.flush(at);
+        }
+        match self.random.below(400) {
+            0..20 => check_electable(&self.nodes),
+            20 => self.send_needless_snapshot(at),
+            _ => {}
+        }
+    }
+
+    fn turn(&mut self, at: usize, part: Part, most: usize) {
+        let node = &mut self.nodes[at];
+        match part {
+            _ if self.stalls.has(at, part) => {}
+            Part::Clock => tick_and_check(node, self.config.election),
+            Part::Log => node.sync(most),
+            Part::Store => node.apply(most),
+            Part::Storage => node.store(),
+            Part::Snapshots => (0..most).for_each(|_| node.obey(self.parts, &self.judge)),
+        }
+    }
+
+    /// The next message arrives, or is lost, or a late one comes. Returns where.
+    fn deliver(&mut self) -> Option<usize> {
+        self.wire.next(&mut self.random).map(|envelope| self.receive(envelope))
+    }
+
+    fn receive(&mut self, envelope: Envelope) -> usize {
+        let at = envelope.to.0 as usize - 1;
+        receive_and_check(&mut self.nodes[at], envelope);
+        at
+    }
+
+    /// A leader may send its state to a node that does not need it (paper §7), after a refusal that came late.
+    fn send_needless_snapshot(&mut self, at: usize) {
+        let to = &self.nodes[at];
+        let others = self.nodes.iter().filter(|it| it.raft.id() != to.raft.id());
+        let others = others.filter(|it| self.judge.has_seen_lead(&it.raft));
+        for leader in others.filter(|it| it.applied.index.0 > 0 && to.disk.log.covers(it.applied)) {
+            let (snapshot, bytes) = (leader.applied, Bytes::from_static(b"s"));
+            let chunk = Chunk { snapshot, offset: 0, bytes, last: true, total: 1 };
+            let message = Message::Snapshot { outgoing: OutgoingId(0), chunk };
+            let (from, to, term) = (leader.raft.id(), to.raft.id(), leader.raft.term());
+            self.wire.queue.push_back(Envelope { from, to, term, message });
+        }
+    }
+
+    /// Now and then a burst, with a command that is larger than any bound of a batch.
+    fn propose(&mut self, at: usize) {
+        static HUGE: LazyLock<Bytes> = LazyLock::new(|| vec![0; 16 << 20].into());
+        if self.one_in(50) {
+            self.nodes[at].raft.propose(HUGE.clone());
+        }
+        self.nodes[at].raft.propose(Bytes::from_static(b"c"));
+    }
+
+    fn read(&mut self, at: usize) {
+        let (raft, round) = (&mut self.nodes[at].raft, self.judge.read());
+        match raft.leader().filter(|leader| *leader != raft.id()) {
+            Some(leader) => raft.send(leader, Message::AskReadIndex { boot: 0, round }),
+            None => raft.read_index(Reader::Own { round }),
+        }
+    }
+
+    /// A leader begins a joint configuration, or ends one, by the rules of `member/membership.rs`.
+    fn reconfigure(&mut self, at: usize) {
+        let mut voters = self.all.clone();
+        voters.retain(|_| !self.one_in(4));
+        let raft = &mut self.nodes[at].raft;
+        let present = raft.configuration().clone();
+        let next = match present.is_joint() {
+            true => Configuration::of(present.voters),
+            false => {
+                Configuration { voters: voters.into_iter().collect(), outgoing: present.voters }
+            }
+        };
+        let is_sound = next.voters.len() >= 3 && next.voters != next.outgoing;
+        if is_sound && next.counts(raft.id()) && raft.may_reconfigure() {
+            let action = Some(Action::Voters(Voters::from(&next)));
+            raft.propose(Command { action, ..Command::default() }.encode_to_vec().into());
+        }
+    }
+
+    fn flush(&mut self, at: usize) {
+        let (node, judge, mut out) = (&mut self.nodes[at], &mut self.judge, Vec::new());
+        node.raft.flush(&mut out);
+        for output in &out {
+            if let Output::Persist(write) = output {
+                node.written.apply(write);
+            }
+        }
+        judge.look(node);
+        check_retention(node, &self.config, self.parts);
+        check_repetitions(node, &out, self.config.election);
+        for output in out {
+            match output {
+                Output::Persist(write) => {
+                    judge.check_voters(node);
+                    node.writes.push_back(write);
+                }
+                Output::Send(envelope) => {
+                    judge.sent(node, &envelope);
+                    self.wire.queue.push_back(envelope);
+                }
+                Output::Apply(group) => {
+                    for id in group.entries.iter().map(|entry| entry.id()) {
+                        judge.check_committed(id);
+                        assert_eq!(
+                            id.index,
+                            node.handed.index.next(),
+                            "entries are applied in order"
+                        );
+                        assert!(node.disk.log.covers(id), "{id} is applied before it is durable");
+                        node.handed = id;
+                        node.work.push_back(Work::Apply(id));
+                    }
+                }
+                Output::Install(snapshot) => {
+                    judge.check_committed(snapshot);
+                    assert_eq!(
+                        node.disk.log.base, snapshot,
+                        "the log begins behind a snapshot first"
+                    );
+                    node.handed = snapshot;
+                    node.work.push_back(Work::Install(snapshot));
+                    self.installed += 1;
+                }
+                Output::Snapshot(order) => node.orders.push_back(order),
+            }
+        }
+        node.raft.take_confirmed().into_iter().for_each(|(reader, at)| judge.confirmed(reader, at));
+    }
+
+    /// A follower gets its store back although nobody writes, also if its log begins where that of the leader ends.
+    fn lose_store_at_rest(&mut self) {
+        let has_no_entries = |node: &Node| !node.raft.leads() && node.disk.log.entries.is_empty();
+        let Some(at) = self.nodes.iter().position(has_no_entries) else { return };
+        let mut disk = self.nodes[at].disk.clone();
+        disk.lose_store();
+        self.nodes[at] = self.start(at, disk);
+        self.come_to_rest(None);
+    }
+
+    /// Nothing goes wrong any more, but that one node may be down, and nothing new is asked for.
+    fn come_to_rest(&mut self, down: Option<usize>) {
+        self.stalls = Stalls::default();
+        for node in &mut self.nodes {
+            self.all.iter().for_each(|other| node.raft.may_ask(*other, true));
+        }
+        let up: Vec<usize> = (0..self.nodes.len()).filter(|at| Some(*at) != down).collect();
+        let down = down.map(|at| self.all[at]);
+        for _ in 0..PATIENCE {
+            for part in PARTS.into_iter().chain(PARTS.into_iter().skip(1).cycle().take(8)) {
+                for at in up.iter().copied() {
+                    self.turn(at, part, 100);
+                    self.flush(at);
+                }
+                let wire = std::mem::take(&mut self.wire.queue).into_iter();
+                wire.filter(|it| Some(it.to) != down).for_each(|it| _ = self.receive(it));
+            }
+            let nodes = || up.iter().map(|at| &self.nodes[*at]);
+            let leader = nodes().find(|node| node.raft.leads()).map(|it| it.raft.view());
+            let rests = |node: &Node| {
+                leader.is_some_and(|it| it.term == node.raft.term() && it.last == node.disk.stored)
+                    && node.raft.under_way().all(|(_, count)| count == 0)
+            };
+            if nodes().all(rests) {
+                return;
+            }
+        }
+        panic!("the nodes do not come to rest without {down:?}: {}", shown(&self.nodes));
+    }
+}

@@ -1,0 +1,244 @@
+//! One Raft node, with a disk that is a value and threads that are queues.
+//!
+//! ```text
+//!   Raft --> writes --sync: some at once--> disk --receipt--> Raft
+//!        --> work   --apply--> store --store--> its durable copy
+//!        --> orders --obey--> captured and kept parts of snapshots
+//! ```
+//! A store is how far it has applied, and a snapshot is such a position in a few parts of one byte.
+//!
+//! Not here: when a queue moves (`mod.rs`), what must hold (`checker.rs`).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+
+use bytes::Bytes;
+use quorate_core::quorum::Configuration;
+use quorate_core::raft::{Bounds, Config, Raft, Start, View};
+use quorate_core::snap::{Chunk, Kept, Order, OutgoingId, Piece};
+use quorate_core::types::{HardState, Index, LogId, NodeId, Term};
+use quorate_core::wal::Write;
+
+use crate::raft::checker::Judge;
+use crate::wal::model::{Model, entry, receipt};
+
+/// What outlives a process.
+#[derive(Clone, Debug)]
+pub struct Disk {
+    pub log: Model,
+    /// How far the store's durable copy has come.
+    pub stored: LogId,
+    /// Received snapshots that are whole.
+    snapshots: Vec<LogId>,
+    /// The last entry that it had before some were lost, until it has one that is as recent.
+    pub promised: Option<LogId>,
+    /// Whether the store was lost, and no other one has come yet.
+    pub lacks_store: bool,
+    /// The log before the last write that has replaced entries.
+    replaced: Option<Model>,
+}
+
+/// What waits for the store.
+pub enum Work {
+    Apply(LogId),
+    Install(LogId),
+}
+
+/// A process, and its disk.
+pub struct Node {
+    pub raft: Raft,
+    pub disk: Disk,
+    /// The log with the writes that are not durable yet.
+    pub written: Model,
+    pub writes: VecDeque<Write>,
+    pub work: VecDeque<Work>,
+    pub orders: VecDeque<Order>,
+    /// The last entry that was handed to the store, and the last one that it has applied.
+    pub handed: LogId,
+    pub applied: LogId,
+    /// How far this process has told Raft that the store is durable.
+    pub stored: Index,
+    /// For each tick at which it has led, its term and what was committed.
+    pub ticks: Vec<(Term, Index)>,
+    /// For each outgoing snapshot of which its peer has not answered a part, the ticks since that has left.
+    pub unanswered: BTreeMap<(NodeId, OutgoingId), u64>,
+    /// The snapshot that is to replace the store's durable copy.
+    refill: Option<LogId>,
+    /// The state that each outgoing snapshot holds; none if the store was replaced since it began.
+    captures: BTreeMap<OutgoingId, Option<LogId>>,
+}
+
+impl Disk {
+    /// That of a founding member.
+    pub fn founded() -> Self {
+        Self {
+            log: Model { entries: vec![entry(1, 1, b"")], ..Model::founded() },
+            stored: LogId::default(),
+            snapshots: Vec::new(),
+            promised: None,
+            lacks_store: false,
+            replaced: None,
+        }
+    }
+
+    /// The log is mended without its last entries, as `wal/mend.rs` does it.
+    pub fn lose_entries(&mut self, count: u64) {
+        let last = self.log.last();
+        let end = Index(last.index.0.saturating_sub(count).max(1)).max(self.stored.index);
+        self.log.entries.retain(|entry| entry.index <= end);
+        self.mend(last);
+    }
+
+    /// The same for damage that brings the former log back.
+    pub fn lose_replacement(&mut self) {
+        let last = self.log.last();
+        self.log.entries = self.former_log().unwrap().entries.clone();
+        self.mend(last);
+    }
+
+    /// The log has ended with `last` before the damage.
+    fn mend(&mut self, last: LogId) {
+        if self.log.last() != last {
+            self.promised = self.promised.or(Some(last));
+            self.log.hard = HardState { term: self.log.hard.term.next(), vote: None };
+        }
+    }
+
+    /// What is left of the log if the damage has hit the write that replaced entries: these are back then.
+    pub fn former_log(&self) -> Option<&Model> {
+        self.replaced.as_ref().filter(|former| {
+            let fits = former.base == self.log.base && former.covers(self.stored);
+            fits && !former.last().is_as_recent_as(self.log.last())
+        })
+    }
+
+    pub fn is_whole(&self) -> bool {
+        self.promised.is_none() && !self.lacks_store
+    }
+
+    pub fn lose_store(&mut self) {
+        (self.stored, self.lacks_store) = (LogId::default(), true);
+    }
+}
+
+impl Node {
+    pub fn start(
+        (config, bounds): (Config, Bounds),
+        all: &[NodeId],
+        mut disk: Disk,
+        judge: &Judge,
+    ) -> Self {
+        let Model { hard, base, entries } = disk.log.clone();
+        if disk.stored.index < base.index && disk.snapshots.contains(&base) {
+            disk.stored = base;
+        }
+        disk.snapshots.clear();
+        let is_lost = disk.stored.index < base.index;
+        assert!(disk.lacks_store || !is_lost, "a store at {} and a log behind {base}", disk.stored);
+        disk.lacks_store = is_lost;
+        let others = all.iter().copied().filter(|node| *node != config.id);
+        let start = Start {
+            hard,
+            base,
+            entries,
+            applied: disk.stored,
+            configuration: if is_lost {
+                Configuration::default()
+            } else {
+                judge.voters(disk.stored)
+            },
+            promised: disk.promised,
+            lost_store: is_lost.then(|| others.collect()),
+        };
+        let mut raft = Raft::new(config, start);
+        raft.set_bounds(bounds);
+        raft.list_members(all.iter().copied().collect());
+        Self {
+            raft,
+            written: disk.log.clone(),
+            writes: VecDeque::new(),
+            work: VecDeque::new(),
+            orders: VecDeque::new(),
+            handed: disk.stored,
+            applied: disk.stored,
+            stored: Index(0),
+            ticks: Vec::new(),
+            unanswered: BTreeMap::new(),
+            refill: None,
+            captures: BTreeMap::new(),
+            disk,
+        }
+    }
+
+    /// The oldest writes become durable, with one receipt for all.
+    pub fn sync(&mut self, most: usize) {
+        let mut last = None;
+        for write in self.writes.drain(..most.min(self.writes.len())) {
+            if write.entries.first().is_some_and(|it| it.index <= self.disk.log.last().index) {
+                self.disk.replaced = Some(self.disk.log.clone());
+            }
+            self.disk.log.apply(&write);
+            last = Some(write.number);
+        }
+        let Some(number) = last else { return };
+        let last = self.disk.log.last();
+        self.disk.promised.take_if(|promised| last.is_as_recent_as(*promised));
+        self.raft.persisted(&receipt(number));
+    }
+
+    pub fn apply(&mut self, most: usize) {
+        for work in self.work.drain(..most.min(self.work.len())) {
+            let (Work::Apply(id) | Work::Install(id)) = work;
+            if matches!(work, Work::Install(_)) {
+                (self.disk.stored, self.refill) = (LogId::default(), Some(id));
+                self.captures.values_mut().for_each(|state| *state = None);
+            }
+            self.applied = id;
+            self.raft.applied(id.index);
+        }
+    }
+
+    /// The store's durable copy is synced.
+    pub fn store(&mut self) {
+        if let Some(snapshot) = self.refill.take() {
+            (self.disk.stored, self.disk.lacks_store) = (snapshot, false);
+            self.raft.installed(snapshot);
+        } else if !self.disk.lacks_store {
+            self.disk.stored = self.applied;
+            self.raft.stored(self.applied.index);
+        }
+        self.stored = self.disk.stored.index;
+    }
+
+    /// Carries out the next order, for snapshots of so many parts.
+    pub fn obey(&mut self, parts: u64, judge: &Judge) {
+        match self.orders.pop_front() {
+            Some(Order::Capture { outgoing, offset, .. }) => {
+                let state = self.captures.entry(outgoing).or_insert(Some(self.applied));
+                let Some(snapshot) = *state else { return };
+                let (bytes, last) = (Bytes::from_static(b"s"), offset + 1 == parts);
+                self.raft.captured(outgoing, Chunk { snapshot, offset, bytes, last, total: parts });
+            }
+            Some(Order::Release { outgoing, .. }) => _ = self.captures.remove(&outgoing),
+            Some(Order::Keep(Piece { incoming, chunk, .. })) if chunk.last => {
+                self.disk.snapshots.push(chunk.snapshot);
+                self.raft.kept(incoming, Kept::Whole(judge.voters(chunk.snapshot)));
+            }
+            Some(Order::Keep(Piece { incoming, chunk, .. })) => {
+                self.raft.kept(incoming, Kept::Part(chunk.end()));
+            }
+            Some(Order::Forget(snapshot)) => self.disk.snapshots.retain(|kept| *kept != snapshot),
+            None => {}
+        }
+    }
+}
+
+impl fmt::Display for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (id, voters) = (self.raft.id(), self.raft.configuration());
+        let View { role, term, commit, base, last, .. } = self.raft.view();
+        write!(f, "n{id} {role} term={term} log={base}..{last} commit={commit} {voters}")?;
+        self.disk.promised.map_or(Ok(()), |promised| write!(f, " promised={promised}"))?;
+        if self.disk.lacks_store { f.write_str(" without a store") } else { Ok(()) }
+    }
+}

@@ -1,0 +1,330 @@
+//! Members and the requests of their clients, in any order of events: writes, reads, leases, hand-overs and changes
+//! of the members.
+//!
+//! ```text
+//!   a phase: some queues stand still, some links are cut, time creeps or leaps --> random steps --> the next phase
+//!   at the end nothing goes wrong --> each call is answered, each lease ends
+//!                                 --> another leader: new calls succeed at each member
+//! ```
+//! All clocks show the same time. But it passes in leaps, between any two events: so requests time out, leases end and
+//! copies of forwards outlive their processes far more often than in a simulated cluster.
+//!
+//! Not here: what `raft/` tries, keys and their history.
+
+pub mod checker;
+mod contact;
+mod losses;
+mod node;
+mod operator;
+
+use quorate_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
+use quorate_core::api::wire::command::Action;
+use quorate_core::member::Config;
+use quorate_core::raft::{Bounds, Envelope};
+use quorate_core::random::Random;
+use quorate_core::request::{self, Request, RequestLimits};
+use quorate_core::types::{LeaseId, NodeId, RequestId, Seconds, Ticks};
+use quorate_core::version::{ClusterVersion, Release};
+
+use crate::faults::{PARTS, Part, Stalls, Wire, one_in};
+use crate::requests::checker::{Counts, Judge};
+use crate::requests::losses::is_about_requests;
+use crate::requests::node::{Disk, Node};
+use crate::wal::model::IDENTITY;
+
+const PHASES: u64 = 16;
+/// Steps of a phase, at most.
+const STEPS: u64 = 500;
+/// Clients choose among so many ids of leases, which are granted again and again.
+const LEASES: u64 = 3;
+/// Leaps of time in which a cluster must come to rest, and the length of one.
+const PATIENCE: (u64, Ticks) = (400, Ticks(20));
+
+/// What a client asks for.
+#[derive(Clone, Copy)]
+enum Kind {
+    Put,
+    LargePut,
+    Read,
+    Grant,
+    Revoke,
+    Renew,
+    TimeToLive,
+    Move,
+    Upgrade,
+    ChangeMembers,
+}
+
+/// How often each kind comes among the others, at most. Members change only where there are spare machines.
+const KINDS: [(Kind, u64); 8] = [
+    (Kind::Put, 6),
+    (Kind::Read, 3),
+    (Kind::Grant, 4),
+    (Kind::Revoke, 2),
+    (Kind::Renew, 8),
+    (Kind::TimeToLive, 2),
+    (Kind::Move, 2),
+    (Kind::Upgrade, 1),
+];
+
+struct Cluster {
+    random: Random,
+    config: Config,
+    bounds: Bounds,
+    nodes: Vec<Node>,
+    wire: Wire,
+    stalls: Stalls,
+    /// What the clients of this world choose from.
+    kinds: Vec<Kind>,
+    /// Whether links are cut and processes end. Without that, one leader may stay for all the time.
+    is_rough: bool,
+    /// The longest leap of time in this phase.
+    pace: u64,
+    /// What all members run.
+    release: Release,
+    judge: Judge,
+}
+
+/// Runs one. Returns how often some things have happened.
+pub fn world(seed: u64) -> Counts {
+    let mut cluster = Cluster::new(seed);
+    for _ in 0..PHASES {
+        cluster.disturb();
+        (0..cluster.random.below(STEPS)).for_each(|_| cluster.step());
+    }
+    cluster.come_to_rest();
+    cluster.judge.is_calm = true;
+    cluster.change_leader();
+    cluster.come_to_rest();
+    cluster.upgrade(0);
+    for at in cluster.listed() {
+        for kind in [Kind::Put, Kind::Read, Kind::Grant, Kind::Renew, Kind::TimeToLive] {
+            cluster.call(at, kind);
+        }
+    }
+    cluster.come_to_rest();
+    cluster.call_through_losses();
+    cluster.come_to_rest();
+    cluster.remove_deaf_follower();
+    cluster.come_to_rest();
+    cluster.judge.counts
+}
+
+fn command(id: RequestId, action: Action) -> Request {
+    request::command(id.into(), action, Seconds(1), RequestLimits::USUAL).unwrap()
+}
+
+fn put(bytes: usize) -> Action {
+    let value = vec![0; bytes].into();
+    Action::Put(PutRequest { key: "k".into(), value, ..PutRequest::default() })
+}
+
+/// The id of a machine: they are counted from 0.
+fn id_of(at: usize) -> NodeId {
+    NodeId(at as u64 + 1)
+}
+
+impl Cluster {
+    fn new(seed: u64) -> Self {
+        let mut random = Random::new(seed);
+        let mut pick = |all: &[u64]| all[random.below(all.len() as u64) as usize];
+        let config = Config {
+            id: NodeId(1),
+            cluster: IDENTITY.cluster,
+            boot: 0,
+            heartbeat: Ticks(2),
+            election: Ticks(pick(&[8, 20])),
+            discard_batch: 1,
+            lease_checkpoint: Ticks(pick(&[20, 1000])),
+            kept_tail: pick(&[0, 1000]),
+            window: 1000,
+            retention: 1000,
+            forwards: pick(&[3, 1000, 1000]) as usize,
+            seed,
+            planted: None,
+        };
+        let bounds = Bounds { unapplied: pick(&[0, 1 << 20, 1 << 20]), ..Bounds::REAL };
+        let (founders, spare) = [(3, 0), (3, 0), (3, 2), (1, 2)][pick(&[0, 1, 2, 3]) as usize];
+        let is_rough = !one_in(&mut random, 4);
+        let some = |(kind, most): (Kind, u64)| vec![kind; random.below(most + 1) as usize];
+        let mut kinds: Vec<Kind> = KINDS.into_iter().flat_map(some).chain([Kind::Grant]).collect();
+        kinds.extend(vec![Kind::ChangeMembers; 2 * spare]);
+        let (judge, release) = (Judge::new(founders), ClusterVersion::FIRST.release);
+        let (nodes, wire, stalls) = Default::default();
+        let mut cluster = Self {
+            random,
+            config,
+            bounds,
+            nodes,
+            wire,
+            stalls,
+            kinds,
+            is_rough,
+            pace: 1,
+            release,
+            judge,
+        };
+        for at in 0..founders + spare {
+            let disk = if at < founders { Disk::founded(&cluster.judge) } else { Disk::empty() };
+            let node = cluster.start(at, disk);
+            cluster.nodes.push(node);
+        }
+        cluster
+    }
+
+    /// The machines that are members, by the committed log.
+    fn listed(&self) -> Vec<usize> {
+        self.judge.store().members().iter().map(|member| member.id as usize - 1).collect()
+    }
+
+    /// The leader of a cluster at rest.
+    fn leader(&self) -> usize {
+        self.listed().into_iter().find(|at| self.nodes[*at].leads().is_some()).unwrap()
+    }
+
+    /// The processes of a member have numbers in any order.
+    fn start(&mut self, at: usize, disk: Disk) -> Node {
+        let (boot, seed) = (1 + self.random.below(1 << 40), self.random.below(u64::MAX));
+        let config = Config { id: id_of(at), boot, seed, ..self.config };
+        Node::start((config, self.bounds), disk, &mut self.judge)
+    }
+
+    fn below(&mut self, count: usize) -> usize {
+        self.random.below(count as u64) as usize
+    }
+
+    fn disturb(&mut self) {
+        let count = self.nodes.len();
+        self.end_removed();
+        self.stalls.disturb(&mut self.random, count);
+        self.pace = [1, 2, 6, 20, 60][self.below(5)];
+        if !self.is_rough {
+            return;
+        }
+        let leader =
+            self.nodes.iter().find_map(Node::leads).filter(|_| one_in(&mut self.random, 3));
+        let one = leader.unwrap_or_else(|| id_of(self.below(count)));
+        self.wire.disturb(&mut self.random, one, count);
+        if one_in(&mut self.random, 3) {
+            let at = self.below(count);
+            self.nodes[at] = self.start(at, self.nodes[at].disk.clone());
+        }
+    }
+
+    /// One input. Most are followed by a flush, so some come in a batch. A member whose clock stands still is paused.
+    fn step(&mut self) {
+        let (mut at, most) = (self.below(self.nodes.len()), 1 + self.below(3));
+        match self.random.below(100) {
+            0..8 => {
+                self.judge.now.0 += 1 + self.random.below(self.pace);
+                return (0..self.nodes.len()).for_each(|at| self.flush(at));
+            }
+            8..62 => at = self.deliver().unwrap_or(at),
+            62..76 => self.turn(at, Part::Log, most),
+            76..88 => self.turn(at, Part::Store, most),
+            88..90 => self.turn(at, Part::Storage, most),
+            90..93 => self.turn(at, Part::Snapshots, most),
+            _ => {
+                let kind = self.below(self.kinds.len());
+                self.call(at, self.kinds[kind]);
+            }
+        }
+        if !one_in(&mut self.random, 5) {
+            self.flush(at);
+        }
+    }
+
+    fn turn(&mut self, at: usize, part: Part, most: usize) {
+        let node = &mut self.nodes[at];
+        match part {
+            _ if self.stalls.has(at, part) || node.has_ended => {}
+            Part::Clock => {}
+            Part::Log => node.sync(most, &mut self.judge),
+            Part::Store => node.apply(most, &mut self.judge),
+            Part::Storage => node.store(),
+            Part::Snapshots => node.obey(&self.judge),
+        }
+    }
+
+    /// A message arrives. Returns where. Those of this layer come again more often than others.
+    fn deliver(&mut self) -> Option<usize> {
+        let envelope = self.wire.next(&mut self.random)?;
+        if is_about_requests(&envelope.message) && one_in(&mut self.random, 3) {
+            self.wire.hold(envelope.clone());
+        }
+        Some(self.receive(envelope))
+    }
+
+    fn receive(&mut self, envelope: Envelope) -> usize {
+        let at = envelope.to.0 as usize - 1;
+        self.nodes[at].receive(envelope);
+        at
+    }
+
+    /// A client calls a member.
+    fn call(&mut self, at: usize, kind: Kind) {
+        let lease = LeaseId(1 + self.random.below(LEASES).cast_signed());
+        let (id, ttl) = (self.nodes[at].next_id(), 1 + self.random.below(3).cast_signed());
+        let propose = |action| command(id, action);
+        let request = match kind {
+            Kind::Upgrade => return self.upgrade(at),
+            Kind::ChangeMembers => propose(Action::MemberChange(self.any_change())),
+            Kind::Put => propose(put(0)),
+            Kind::LargePut => propose(put(70_000)),
+            Kind::Read => Request::Read,
+            Kind::Grant => {
+                let id = if one_in(&mut self.random, 6) { 0 } else { lease.0 };
+                propose(Action::LeaseGrant(LeaseGrantRequest { id, ttl }))
+            }
+            Kind::Revoke => propose(Action::LeaseRevoke(LeaseRevokeRequest { id: lease.0 })),
+            Kind::Renew => Request::KeepAlive(lease),
+            Kind::TimeToLive => Request::TimeToLive(lease),
+            Kind::Move => Request::MoveLeader(id_of(self.below(self.nodes.len()))),
+        };
+        self.nodes[at].ask(id, request, &mut self.judge);
+    }
+
+    fn flush(&mut self, at: usize) {
+        if !self.stalls.has(at, Part::Clock) && !self.nodes[at].has_ended {
+            self.nodes[at].flush(&mut self.wire, &mut self.judge);
+        }
+    }
+
+    /// Nothing goes wrong any more, and nothing new is asked for.
+    fn come_to_rest(&mut self) {
+        self.stalls = Stalls::default();
+        (0..self.nodes.len()).for_each(|at| self.tell_releases(at));
+        for _ in 0..PATIENCE.0 {
+            while self.move_all() {}
+            self.end_removed();
+            let members = || self.listed().into_iter().map(|at| &self.nodes[at]);
+            let leader = members().find(|node| node.leads().is_some());
+            let is_at_rest = |node: &Node| leader.is_some_and(|it| node.rests_like(it));
+            if members().all(is_at_rest) && self.open().is_none() {
+                return;
+            }
+            self.judge.now.0 += PATIENCE.1.0;
+        }
+        let nodes: Vec<String> = self.nodes.iter().map(Node::to_string).collect();
+        panic!("no rest: {}; {}", self.open().unwrap_or_default(), nodes.join("; "));
+    }
+
+    /// What a client or the operator still waits for.
+    fn open(&self) -> Option<String> {
+        self.judge.open().or_else(|| self.unsettled())
+    }
+
+    /// Each queue moves once. Returns whether there is more in any.
+    fn move_all(&mut self) -> bool {
+        for envelope in std::mem::take(&mut self.wire.queue) {
+            self.receive(envelope);
+        }
+        for at in 0..self.nodes.len() {
+            PARTS.into_iter().for_each(|part| self.turn(at, part, usize::MAX));
+            self.flush(at);
+        }
+        let has_work =
+            |(at, node): (usize, &Node)| node.has_work(!self.stalls.has(at, Part::Store));
+        !self.wire.queue.is_empty() || self.nodes.iter().enumerate().any(has_work)
+    }
+}

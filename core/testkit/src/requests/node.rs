@@ -1,0 +1,312 @@
+//! One member with its store, a disk that is a value, and threads that are queues.
+//!
+//! ```text
+//!   Member --> writes --sync--> disk --receipt--> Member
+//!          --> work   --apply--> Store --answers--> judge, --facts--> Member
+//! ```
+//! A snapshot, like the durable copy of a store, is only a position: the judge makes the store that belongs to it.
+//!
+//! Not here: when a queue moves (`mod.rs`), what must hold (`checker.rs`).
+
+use std::collections::VecDeque;
+use std::fmt;
+
+use bytes::Bytes;
+use quorate_core::actors;
+use quorate_core::member::{Config, Input, Member, Output};
+use quorate_core::raft::{self, Bounds, Entry, Envelope, Message, RoleKind, Start, View};
+use quorate_core::request::{Answer, Request, requester_of};
+use quorate_core::snap::{Chunk, Kept, Order, Piece};
+use quorate_core::store::Store;
+use quorate_core::types::{HardState, LeaseLife, LogId, NodeId, RequestId, Term, Ticks};
+use quorate_core::wal::Write;
+
+use crate::faults::Wire;
+use crate::requests::checker::Judge;
+use crate::requests::contact::Contact;
+use crate::requests::put;
+use crate::wal::model::{Model, receipt};
+
+/// What outlives a process.
+#[derive(Clone)]
+pub struct Disk {
+    log: Model,
+    /// How far the store's durable copy has come.
+    stored: LogId,
+}
+
+/// What waits for the store.
+enum Work {
+    Apply(Entry),
+    Install(LogId),
+}
+
+/// A process, and its disk.
+pub struct Node {
+    pub member: Member,
+    pub disk: Disk,
+    /// Whether it was removed, and does nothing any more.
+    pub has_ended: bool,
+    /// The id of its last request.
+    last: RequestId,
+    /// The time at which it has last run.
+    seen: Ticks,
+    /// The term that it leads, and the count of its last request before that.
+    led: Option<(Term, u64)>,
+    election: Ticks,
+    lease_checkpoint: Ticks,
+    contact: Contact,
+    store: Store,
+    writes: VecDeque<Write>,
+    work: VecDeque<Work>,
+    orders: Vec<Order>,
+    /// The snapshot that is to replace the store's durable copy.
+    refill: Option<LogId>,
+}
+
+impl Disk {
+    /// That of a founding member.
+    pub fn founded(judge: &Judge) -> Self {
+        let log = Model { entries: vec![judge.founding()], ..Model::founded() };
+        Self { log, stored: LogId::default() }
+    }
+
+    /// That of a machine that may be added.
+    pub fn empty() -> Self {
+        let log = Model { hard: HardState::default(), entries: Vec::new(), ..Model::founded() };
+        Self { log, stored: LogId::default() }
+    }
+}
+
+impl Node {
+    /// Starts, and asks to be told when it is ready.
+    pub fn start((config, bounds): (Config, Bounds), mut disk: Disk, judge: &mut Judge) -> Self {
+        let Model { hard, base, entries } = disk.log.clone();
+        if disk.stored.index < base.index {
+            disk.stored = base;
+        }
+        let (applied, store) = (disk.stored, judge.store_at(disk.stored));
+        let configuration = store.configuration().clone();
+        let (promised, lost_store) = (None, None);
+        let start = Start { hard, base, entries, applied, configuration, promised, lost_store };
+        let mut member = Member::new(config, start).with_bounds(bounds);
+        member.handle(Input::Applied { id: applied, facts: store.facts() });
+        judge.restarted(config.id);
+        let last = RequestId { member: config.id, boot: config.boot, n: 0 };
+        let (has_ended, contact, writes, work, orders, refill) = Default::default();
+        let mut node = Self {
+            member,
+            disk,
+            has_ended,
+            last,
+            seen: judge.now,
+            led: None,
+            election: config.election,
+            lease_checkpoint: config.lease_checkpoint,
+            contact,
+            store,
+            writes,
+            work,
+            orders,
+            refill,
+        };
+        let id = node.next_id();
+        node.ask(id, Request::CatchUp, judge);
+        node
+    }
+
+    pub fn next_id(&mut self) -> RequestId {
+        self.last.n += 1;
+        self.last
+    }
+
+    pub fn ask(&mut self, id: RequestId, request: Request, judge: &mut Judge) {
+        judge.asked(id, &request, self.leads());
+        self.member.handle(Input::Request(id, request));
+    }
+
+    pub fn receive(&mut self, envelope: Envelope) {
+        self.contact.note(&envelope);
+        self.member.handle(Input::Receive(envelope));
+    }
+
+    /// Whether its own store tells that it was removed.
+    pub fn knows_its_removal(&self) -> bool {
+        self.store.has_removed(self.last.member)
+    }
+
+    /// Its id, if it believes that it leads.
+    pub fn leads(&self) -> Option<NodeId> {
+        (self.member.view().role == RoleKind::Leader).then_some(self.last.member)
+    }
+
+    /// Consensus learns the time last, as in the server, and lets out what follows.
+    pub fn flush(&mut self, wire: &mut Wire, judge: &mut Judge) {
+        let before = std::mem::replace(&mut self.seen, judge.now);
+        if before < judge.now {
+            self.member.handle(Input::Tick(Ticks(judge.now.0 - before.0)));
+        }
+        let mut out = Vec::new();
+        self.member.flush(&mut out);
+        let (applied, term) = (self.store.applied().index, self.member.view().term);
+        let since = self.led.filter(|(led, _)| *led == term).unwrap_or((term, self.last.n));
+        self.led = self.leads().map(|_| since);
+        for output in out {
+            match output {
+                Output::Raft(output) => self.pass_on(output, wire, judge),
+                Output::Readable(id) => judge.answered(id, &Answer::Readable, applied),
+                Output::Lease(id, life) => {
+                    if self.led.is_some_and(|(_, before)| id.n > before) {
+                        self.check_decision(id, life, judge);
+                    }
+                    judge.answered(id, &Answer::Lease(life), applied);
+                }
+                Output::Reply(id, why) => judge.answered(id, &Answer::Failed(why), applied),
+                Output::Moved(id) => judge.moved(id, self.member.view().leader),
+            }
+        }
+        self.contact.flushed(before);
+        self.check_kept();
+    }
+
+    /// What has timed out is forgotten at once, not when there is a leader again.
+    fn check_kept(&self) {
+        let is_of_request = |(what, _): &(&str, usize)| matches!(*what, "reads" | "proposals");
+        let kept: usize =
+            self.member.under_way().filter(is_of_request).map(|(_, count)| count).sum();
+        assert!(kept <= self.member.view().pending, "{self} keeps more than its requests");
+    }
+
+    /// A leader answers a question about a lease that has come during its term.
+    fn check_decision(&self, id: RequestId, life: Option<LeaseLife>, judge: &mut Judge) {
+        let voters = self.member.configuration();
+        let have_stayed = judge.counts.changes == 0 && !voters.is_joint();
+        if judge.decided_now(id) && life.is_some() && have_stayed {
+            let since = Ticks(judge.now.0.saturating_sub(self.election.0));
+            self.contact.check_renewal((id.member, self.member.view().term), voters, since);
+        }
+    }
+
+    fn pass_on(&mut self, output: raft::Output, wire: &mut Wire, judge: &mut Judge) {
+        match output {
+            raft::Output::Persist(write) => {
+                if let Some(leader) = self.leads() {
+                    for entry in write.entries.iter().filter(|it| it.term == write.hard.term) {
+                        let writer = (leader, self.store.members());
+                        self.contact.check(entry, writer, self.lease_checkpoint, judge);
+                    }
+                }
+                self.writes.push_back(write);
+            }
+            raft::Output::Send(envelope) => {
+                self.contact.sent(&envelope, judge.now);
+                wire.queue.extend(self.returned_to_former_process(&envelope));
+                wire.queue.push_back(envelope);
+            }
+            raft::Output::Apply(group) => {
+                group.entries.iter().for_each(|entry| judge.committed(entry));
+                self.work.extend(group.entries.into_iter().map(Work::Apply));
+            }
+            raft::Output::Install(snapshot) => self.work.push_back(Work::Install(snapshot)),
+            raft::Output::Snapshot(order) => self.orders.push(order),
+        }
+    }
+
+    /// A member forwards only commands of its present process. A former one may have forwarded another with the same count,
+    /// which comes back now.
+    fn returned_to_former_process(&self, envelope: &Envelope) -> Option<Envelope> {
+        let Envelope { from, to, term, message: Message::Forward { command } } = envelope else {
+            return None;
+        };
+        let id = requester_of(command).unwrap();
+        assert_eq!(id.boot, self.last.boot, "{id} is forwarded by another process");
+        let former = Some(RequestId { boot: id.boot + 1, ..id }).filter(|id| id.n % 4 == 0)?;
+        let Request::Propose(command) = super::command(former, put(0)) else {
+            panic!("a put is proposed")
+        };
+        Some(Envelope {
+            from: *to,
+            to: *from,
+            term: *term,
+            message: Message::Returned { term: *term, command },
+        })
+    }
+
+    /// The oldest writes become durable, with one receipt for all.
+    pub fn sync(&mut self, most: usize, judge: &mut Judge) {
+        let writes = self.writes.drain(..most.min(self.writes.len()));
+        if let Some(last) = writes.inspect(|write| self.disk.log.apply(write)).last() {
+            judge.written(self.last.member, self.disk.log.last().index);
+            self.member.handle(Input::Persisted(receipt(last.number)));
+        }
+    }
+
+    pub fn apply(&mut self, most: usize, judge: &mut Judge) {
+        for work in self.work.drain(..most.min(self.work.len())) {
+            let told = match work {
+                Work::Apply(entry) => {
+                    let effects = self.store.apply(std::slice::from_ref(&entry));
+                    let is_own = |id: &RequestId| RequestId { n: id.n, ..self.last } == *id;
+                    for (id, answer) in effects.answers.iter().filter(|(id, _)| is_own(id)) {
+                        judge.answered(*id, answer, entry.index);
+                    }
+                    Input::Applied { id: entry.id(), facts: effects.facts }
+                }
+                Work::Install(snapshot) => {
+                    self.refill = Some(snapshot);
+                    judge.installed(self.last.member);
+                    actors::install(&mut self.store, judge.store_at(snapshot)).1
+                }
+            };
+            self.member.handle(told);
+        }
+    }
+
+    /// The store's durable copy is synced.
+    pub fn store(&mut self) {
+        let refill = self.refill.take();
+        self.disk.stored = refill.unwrap_or(self.store.applied());
+        self.member.handle(refill.map_or(Input::Stored(self.disk.stored.index), Input::Installed));
+    }
+
+    /// Carries out all orders about snapshots, which have one part.
+    pub fn obey(&mut self, judge: &Judge) {
+        for order in self.orders.drain(..) {
+            let told = match order {
+                Order::Capture { outgoing, offset, .. } => {
+                    let (snapshot, bytes) = (self.store.applied(), Bytes::from_static(b"s"));
+                    let chunk = Chunk { snapshot, offset, bytes, last: true, total: 1 };
+                    Input::Captured { outgoing, chunk }
+                }
+                Order::Keep(Piece { incoming, chunk, .. }) => {
+                    let kept = Kept::Whole(judge.store_at(chunk.snapshot).configuration().clone());
+                    Input::Kept { incoming, kept }
+                }
+                Order::Release { .. } | Order::Forget(_) => continue,
+            };
+            self.member.handle(told);
+        }
+    }
+
+    /// Whether something waits in a queue that moves.
+    pub fn has_work(&self, applies: bool) -> bool {
+        let is_idle =
+            self.writes.is_empty() && self.orders.is_empty() && (self.work.is_empty() || !applies);
+        !is_idle && !self.has_ended
+    }
+
+    /// Whether it has applied all of the leader's log, and nothing is under way in it.
+    pub fn rests_like(&self, leader: &Self) -> bool {
+        let (own, leader) = (self.member.view(), leader.member.view());
+        (own.term, own.leader, self.store.applied()) == (leader.term, leader.leader, leader.last)
+            && self.member.under_way().next().is_none()
+    }
+}
+
+impl fmt::Display for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let View { role, term, applied, last, .. } = self.member.view();
+        write!(f, "n{} {role} term={term} last={last} applied={applied}", self.last.member)?;
+        self.member.under_way().try_for_each(|(what, count)| write!(f, ", {count} {what}"))
+    }
+}

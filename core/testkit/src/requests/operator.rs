@@ -1,0 +1,97 @@
+//! What an operator asks of the cluster: other members, and later releases.
+//!
+//! ```text
+//!   machines   1  2  3  4  5      all run from the start; those that are not listed have an empty log
+//!   at rest    the voters are those of the list, and the version is the release that all run
+//! ```
+//! Not here: what a change must look like to be accepted (`store/members.rs` of the core).
+
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::api::wire::MemberChange;
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::member_change::Change;
+use quorate_core::member::Input;
+use quorate_core::quorum::Configuration;
+use quorate_core::request::Request;
+use quorate_core::types::NodeId;
+
+use crate::faults::one_in;
+use crate::requests::{Cluster, command, id_of};
+
+impl Cluster {
+    /// Any change of any machine. Many are refused.
+    pub(super) fn any_change(&mut self) -> MemberChange {
+        let NodeId(id) = id_of(self.below(self.nodes.len()));
+        let change = match self.random.below(4) {
+            0 => Change::Remove(id),
+            1 => Change::Promote(id),
+            _ => {
+                let (name, is_learner) = (id.to_string(), one_in(&mut self.random, 3));
+                let peer_ur_ls = vec![name.clone()];
+                Change::Add(Member { id, name, peer_ur_ls, is_learner, ..Member::default() })
+            }
+        };
+        let strict = one_in(&mut self.random, 2);
+        MemberChange { change: Some(change), most_learners: 2, strict, ..MemberChange::default() }
+    }
+
+    /// All run the next release. Only one member is told so for now.
+    pub(super) fn upgrade(&mut self, at: usize) {
+        self.release.minor += 1;
+        self.tell_releases(at);
+    }
+
+    pub(super) fn tell_releases(&mut self, at: usize) {
+        for other in (0..self.nodes.len()).map(id_of) {
+            self.nodes[at].member.handle(Input::Runs(other, Some(self.release)));
+        }
+    }
+
+    /// The leader is asked to hand over to any voter. What that has kept from an earlier term of its own then shows.
+    pub(super) fn change_leader(&mut self) {
+        let voters: Vec<NodeId> = self.judge.store().configuration().all().collect();
+        let request = Request::MoveLeader(voters[self.below(voters.len())]);
+        let leader = self.leader();
+        let leader = &mut self.nodes[leader];
+        let id = leader.next_id();
+        leader.ask(id, request, &mut self.judge);
+    }
+
+    /// A follower hears nothing until it is removed. The log still tells it so: its clients may wait for that answer.
+    pub(super) fn remove_deaf_follower(&mut self) {
+        let (leader, voters) = (self.leader(), self.judge.store().configuration().all().count());
+        let follower = self.listed().into_iter().find(|at| *at != leader);
+        let Some(follower) = follower.filter(|_| voters >= 3) else { return };
+        let change = Some(Change::Remove(id_of(follower).0));
+        let action = Action::MemberChange(MemberChange { change, ..MemberChange::default() });
+        let id = self.nodes[leader].next_id();
+        self.nodes[leader].ask(id, command(id, action), &mut self.judge);
+        while self.move_all() {
+            self.wire.queue.retain(|envelope| envelope.to != id_of(follower));
+        }
+        for _ in 0..2 * self.config.election.0 {
+            self.judge.now.0 += 1;
+            while self.move_all() {}
+        }
+        assert!(self.nodes[follower].knows_its_removal(), "{} is not told", self.nodes[follower]);
+    }
+
+    /// The members that were removed end.
+    pub(super) fn end_removed(&mut self) {
+        for (at, node) in self.nodes.iter_mut().enumerate() {
+            node.has_ended = self.judge.store().has_removed(id_of(at));
+        }
+    }
+
+    /// What the operator still waits for.
+    pub(super) fn unsettled(&self) -> Option<String> {
+        let store = self.judge.store();
+        let voters = store.members().iter().filter(|member| !member.is_learner);
+        let voters = Configuration::of(voters.map(|member| NodeId(member.id)));
+        if *store.configuration() != voters {
+            return Some(format!("{} count, and not {voters}", store.configuration()));
+        }
+        let version = store.version().release;
+        (version != self.release).then(|| format!("version {version}, not {}", self.release))
+    }
+}

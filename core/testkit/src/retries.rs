@@ -1,0 +1,146 @@
+//! Three machines that try again, each against others that fail and come back at random.
+//!
+//! ```text
+//!   a member that seeks its cluster   asks everybody, and gives up only after five rounds with an answer
+//!   a proxy's stream                  is opened at once, then more slowly, and ends only if its clients want to know
+//!   a proxy's registration            has its key whenever the cluster has answered for a while
+//! ```
+//! Not here: the exact pauses (`tests/suite/proxy/reopening.rs`).
+
+use quorate_core::proxy::{Registration, Reopening, Step, StreamEnd};
+use quorate_core::random::Random;
+use quorate_core::startup::{Search, SearchStep};
+use quorate_core::types::{LeaseId, Ticks};
+
+use crate::faults::one_in;
+
+/// Nobody pauses for longer, and after a failure a search or a registration waits for just so long.
+const SECOND: Ticks = Ticks::from_millis(1000);
+
+/// Runs all three.
+pub fn world(seed: u64) {
+    let mut random = Random::new(seed);
+    search(&mut random);
+    reopening(&mut random);
+    registration(&mut random);
+}
+
+/// Nobody lists the member. Some rounds find nobody at all, and others find several.
+fn search(random: &mut Random) {
+    let (places, rarity) = (1 + random.below(4) as usize, 1 + random.below(12));
+    let mut search = Search::new(places);
+    let mut rounds_with_answer = 0;
+    while rounds_with_answer < 5 {
+        let mut is_answered = false;
+        for place in 0..places {
+            assert_eq!(search.step(), SearchStep::Ask(place), "each one is asked in each round");
+            if one_in(random, rarity) {
+                is_answered = true;
+                search.not_listed();
+            }
+        }
+        rounds_with_answer += u32::from(is_answered);
+        let end =
+            if rounds_with_answer < 5 { SearchStep::Pause(SECOND) } else { SearchStep::GiveUp };
+        assert_eq!(search.step(), end, "after {rounds_with_answer} rounds with an answer");
+    }
+}
+
+fn reopening(random: &mut Random) {
+    let (needs_leader, members) = (one_in(random, 2), 1 + random.below(5) as usize);
+    let luck = 2 + random.below(60);
+    let mut stream = Reopening::new(needs_leader);
+    // Those since it has worked, or has ended for its clients.
+    let mut pauses: Vec<Ticks> = Vec::new();
+    for _ in 0..100 {
+        if one_in(random, luck) {
+            stream.worked();
+            pauses.clear();
+        }
+        let end = if one_in(random, 2 * luck) { StreamEnd::Refused } else { StreamEnd::Lost };
+        // The first attempt may have been on its way to a member that had failed before.
+        let is_over = end == StreamEnd::Refused || (needs_leader && pauses.len() > members);
+        let pause = stream.ended(end, members);
+        assert_eq!(pause.is_none(), is_over, "{end:?} at {members} members, after {pauses:?}");
+        let Some(pause) = pause else {
+            pauses.clear();
+            continue;
+        };
+        let is_right = match pauses.last() {
+            None => pause == Ticks(0),
+            Some(last) => pause == SECOND || (*last < pause && pause < SECOND),
+        };
+        assert!(is_right, "a pause of {pause:?} after {pauses:?}");
+        pauses.push(pause);
+    }
+}
+
+/// What a cluster holds of a proxy's registration.
+struct Registry {
+    life: u64,
+    /// The newest lease, until when it lasts, and whether the key is written with it.
+    lease: LeaseId,
+    ends: u64,
+    has_key: bool,
+    /// Until when the proxy was promised that lease; 0 once it was told that it is gone.
+    promised: u64,
+}
+
+fn registration(random: &mut Random) {
+    let (life, luck) = (200 + random.below(2000), 2 + random.below(20));
+    let mut registry = Registry { life, lease: LeaseId(0), ends: 0, has_key: false, promised: 0 };
+    let mut now = random.below(1000);
+    let mut proxy = Registration::new(Ticks(life), Ticks(now));
+    // How many calls in a row the cluster has answered, with nobody revoking the lease, and how many more will fail.
+    let (mut answered, mut outage) = (0, 0);
+    let mut due = now..=now;
+    for _ in 0..100 {
+        let (step, at) = proxy.next();
+        let asked = now.max(at.0);
+        assert!(due.contains(&asked), "{step:?} at {asked}, and not within {due:?}");
+        now = asked + random.below(20);
+        if outage == 0 && one_in(random, luck) {
+            outage = 1 + random.below(2 * life / SECOND.0);
+        } else if one_in(random, 4 * luck) {
+            (registry.ends, answered) = (0, 0);
+        }
+        if outage > 0 {
+            (outage, answered) = (outage - 1, 0);
+            proxy.failed(Ticks(now));
+            due = now + SECOND.0..=now + SECOND.0;
+            let needs_lease = now >= registry.promised;
+            assert_eq!(proxy.next().0 == Step::Grant, needs_lease, "{step:?} fails at {now}");
+            continue;
+        }
+        let was_there = registry.has_key && now < registry.ends;
+        assert!(was_there || answered < 5, "no key after {answered} answers");
+        registry.answer(step, &mut proxy, (asked, now));
+        answered += 1;
+        // Two renewals may be lost, and there are not many more than that takes.
+        let renews = matches!(proxy.next().0, Step::Renew(_));
+        due = if renews { asked + life / 4..=asked + life / 3 } else { now..=now };
+    }
+}
+
+impl Registry {
+    /// A call that has left at `asked` arrives `now`, and is answered.
+    fn answer(&mut self, step: Step, proxy: &mut Registration, (asked, now): (u64, u64)) {
+        let (Step::Put(lease) | Step::Renew(lease)) = step else {
+            assert!(asked >= self.promised, "a second lease beside one until {}", self.promised);
+            (self.lease, self.has_key) = (LeaseId(self.lease.0 + 1), false);
+            (self.ends, self.promised) = (now + self.life, asked + self.life);
+            return proxy.granted(self.lease, Ticks(asked));
+        };
+        assert_eq!(lease, self.lease, "not the newest lease");
+        assert_eq!(step == Step::Renew(lease), self.has_key, "the key is written once");
+        if now >= self.ends {
+            self.promised = 0;
+            return proxy.lost(Ticks(now));
+        }
+        if self.has_key {
+            (self.ends, self.promised) = (now + self.life, asked + self.life);
+        }
+        self.has_key = true;
+        proxy.worked(Ticks(asked));
+    }
+}

@@ -1,0 +1,51 @@
+//! The durable table, for a store that reads its history again from there.
+
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use quorate_core::store::{Archive, Recent, Revision, Store, pair_at, pair_key};
+
+use crate::store::harness::Disk;
+
+/// What was on the disk when it was last looked at.
+#[derive(Debug, Default)]
+pub struct DiskCopy {
+    rows: Mutex<Disk>,
+    written: AtomicI64,
+    /// How often it was read.
+    pub reads: AtomicUsize,
+    /// How many records were read.
+    pub records: AtomicUsize,
+}
+
+impl DiskCopy {
+    /// For a store that keeps in memory what so many of the last changes have replaced.
+    pub fn of(store: &mut Store, changes: u64) -> Arc<Self> {
+        let copy = Arc::new(Self::default());
+        let recent = Recent { changes, bytes: u64::MAX };
+        store.archive_in(Arc::clone(&copy) as Arc<dyn Archive>, recent);
+        copy
+    }
+
+    /// The disk has this now, up to this revision.
+    pub fn follow(&self, disk: &Disk, revision: i64) {
+        self.rows.lock().unwrap().clone_from(disk);
+        self.written.store(revision, Ordering::Relaxed);
+    }
+}
+
+impl Archive for DiskCopy {
+    fn written(&self) -> i64 {
+        self.written.load(Ordering::Relaxed)
+    }
+
+    fn read(&self, from: Revision, most: usize) -> Vec<(Revision, Bytes)> {
+        self.reads.fetch_add(1, Ordering::Relaxed);
+        let rows = self.rows.lock().unwrap();
+        let pairs = rows.range(pair_key(from).to_vec()..);
+        let pairs = pairs.filter_map(|(key, row)| Some((pair_at(key)?, row)));
+        let pairs = pairs.take(most).inspect(|_| _ = self.records.fetch_add(1, Ordering::Relaxed));
+        pairs.map(|(at, row)| (at, Bytes::copy_from_slice(row))).collect()
+    }
+}

@@ -1,0 +1,354 @@
+//! Transactions and compaction against the model that is too simple to be wrong.
+//!
+//! Two members apply one random log. The first removes bit by bit, keeps replaced pairs only on its disk, and
+//! is restarted from its rows at any moment; the second removes nothing and has all in memory. Clients, HashKV and the hashes of the state must not be
+//! able to tell them apart, nor from the model.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::{CompactionRequest, RangeRequest, RequestOp, TxnRequest};
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::{Refusal, Response};
+use quorate_core::random::Random;
+use quorate_core::request::{MAX_TXN_OPS, TxnKind, check_txn, txn_kind};
+use quorate_core::store::{HashStep, KvHash, Left, Revision, Step, Store, TxnStep};
+
+use crate::store::backend::DiskCopy;
+use crate::store::generator::Draw;
+use crate::store::harness::{Node, all, load, read, read_in_steps, read_txn, whole};
+use crate::store::model::{Change, Model, repeats};
+
+/// Both members, the model, and who draws.
+struct Trial {
+    sweeping: Node,
+    /// The disk of the first, as it reads history from there.
+    copy: Arc<DiskCopy>,
+    lazy: Node,
+    model: Model,
+    draw: Draw,
+    seen: Seen,
+}
+
+/// What a trial came across; all of it must be seen over the seeds.
+#[derive(Default, Debug)]
+pub struct Seen {
+    pub written: usize,
+    pub refused: usize,
+    pub only_read: usize,
+    pub repeating: usize,
+    pub compactions: usize,
+    pub removed: usize,
+    pub restarts_amid_removal: usize,
+    pub pinned: usize,
+    pub reads_across_compaction: usize,
+    pub archived: usize,
+    pub history_reads: usize,
+}
+
+/// Changes whose replaced pairs stay in memory.
+const RECENT: u64 = 3;
+
+impl Trial {
+    fn new(seed: u64, keys: &[&str]) -> Self {
+        let keys = keys.iter().map(|key| Bytes::copy_from_slice(key.as_bytes())).collect();
+        let draw = Draw { random: Random::new(seed), keys };
+        let (mut sweeping, lazy, model) = (Node::new(), Node::new(), Model::new());
+        let copy = DiskCopy::of(&mut sweeping.store, RECENT);
+        Self { sweeping, copy, lazy, model, draw, seen: Seen::default() }
+    }
+
+    fn run(&mut self, commands: u64) {
+        for _ in 0..commands {
+            match self.draw.random.below(20) {
+                0..8 => self.txn(),
+                8..12 => {
+                    let put = self.draw.put();
+                    self.act(&Action::Put(put));
+                }
+                12..15 => {
+                    let delete = self.draw.delete();
+                    self.act(&Action::DeleteRange(delete));
+                }
+                15 => self.compact(),
+                16 if self.draw.one_in(2) => self.hash_across_compaction(),
+                16 if self.draw.one_in(3) => self.txn_across_compaction(),
+                16 => self.read_across_compaction(),
+                17 if self.draw.one_in(3) => self.restart(),
+                18 => self.archive(),
+                _ => self.sweep(),
+            }
+            self.compare();
+        }
+        while self.sweeping.sweep(7) == Left::More {}
+        self.check_what_stayed();
+    }
+
+    fn act(&mut self, action: &Action) {
+        let expected = match action {
+            Action::Put(put) => self.model.put(put).map(Response::Put),
+            Action::DeleteRange(delete) => Ok(Response::DeleteRange(self.model.delete(delete))),
+            Action::Txn(txn) => self.model.txn(txn).map(Response::Txn),
+            Action::Compact(compaction) => {
+                self.model.compact(compaction.revision).map(Response::Compact)
+            }
+            other => panic!("{other:?} is not drawn"),
+        };
+        let before = self.sweeping.store.full_hash();
+        let answer = self.sweeping.answer(action.clone());
+        assert_eq!(answer, expected, "{action:?}");
+        assert_eq!(self.lazy.answer(action.clone()), expected, "{action:?}");
+        if expected.is_err() {
+            self.seen.refused += 1;
+            assert_ne!(self.sweeping.store.full_hash(), before, "the position moved");
+        }
+    }
+
+    fn txn(&mut self) {
+        let txn = self.draw.txn(self.model.revision, 2);
+        let repeating = [&txn.success, &txn.failure].map(|list| repeats(list, &self.draw.keys));
+        let wanted = if repeating == [false; 2] { Ok(()) } else { Err(Refusal::DuplicateKey) };
+        assert_eq!(check_txn(&txn, MAX_TXN_OPS), wanted, "{txn:?}");
+        if wanted.is_err() {
+            self.seen.repeating += 1;
+        } else if txn_kind(&txn) == TxnKind::Write {
+            self.seen.written += 1;
+            self.act(&Action::Txn(txn));
+        } else {
+            self.seen.only_read += 1;
+            let wanted = self.model.clone().txn(&txn);
+            for budget in [1, 2, 5, usize::MAX] {
+                for node in [&self.sweeping, &self.lazy] {
+                    assert_eq!(read_txn(&node.store, &txn, budget), wanted, "{budget}: {txn:?}");
+                }
+            }
+        }
+    }
+
+    /// Mostly at an interesting revision: the newest, or that of a delete.
+    fn compact(&mut self) {
+        let revision = self.model.revision;
+        let below = |draw: &mut Draw| draw.random.below(revision as u64 + 2) as i64 - 1;
+        let deletes = self.model.past.iter().rev().filter(|change| change.3.is_none());
+        let revision = match self.draw.random.below(4) {
+            0 => revision,
+            1 => deletes.map(|change| change.0).next().unwrap_or(0),
+            _ => below(&mut self.draw),
+        };
+        self.act(&Action::Compact(CompactionRequest { revision, physical: false }));
+        self.seen.compactions += 1;
+    }
+
+    fn sweep(&mut self) {
+        let before = self.sweeping.store.size_in_use();
+        let budget = 1 + self.draw.random.below(4) as usize;
+        self.sweeping.sweep(budget);
+        self.seen.removed += usize::from(self.sweeping.store.size_in_use() < before);
+    }
+
+    /// A long read goes on at its revision whatever is compacted and removed meanwhile. Only if its store is replaced
+    /// by one that has given up this revision, it may be refused instead.
+    fn read_across_compaction(&mut self) {
+        let is_long = |it: &RangeRequest| self.model.range(it).is_ok_and(|found| found.count > 1);
+        let mut drawn = (0..10).map(|_| self.draw.range(self.model.revision));
+        let request = drawn.find(is_long).unwrap_or_else(all);
+        let wanted = self.model.range(&request);
+        let at = if request.revision > 0 { request.revision } else { self.model.revision };
+        let mut step = self.sweeping.store.range(&request, None, 1);
+        let (mut steps, mut is_replaced) = (0, false);
+        while let Ok(Step::More(cursor)) = step {
+            steps += 1;
+            is_replaced = self.disturb_or_replace(is_replaced);
+            step = self.sweeping.store.range(&request, Some(cursor), 1);
+        }
+        let answer = step.map(|step| match step {
+            Step::Done(response) => response,
+            Step::More(_) => unreachable!(),
+        });
+        if !(is_replaced && self.model.mark > Some(at) && answer == Err(Refusal::Compacted)) {
+            assert_eq!(answer, wanted, "in {steps} steps: {request:?}");
+            self.seen.reads_across_compaction += usize::from(steps > 1);
+        }
+    }
+
+    /// All ranges of a transaction show the revision at which it has begun. Only if its store is replaced by one that has given up
+    /// this revision, or one that it names, it may begin anew or be refused.
+    fn txn_across_compaction(&mut self) {
+        let ranges: Vec<_> = (0..3).map(|_| self.draw.range(self.model.revision)).collect();
+        let success =
+            ranges.into_iter().map(|it| RequestOp { request: Some(Op::RequestRange(it)) });
+        let txn = TxnRequest { success: success.collect(), ..TxnRequest::default() };
+        let (mut wanted, mut cursor) = (vec![self.model.clone().txn(&txn)], None);
+        let (begun, mut is_replaced) = (self.model.revision, false);
+        let answer = loop {
+            match self.sweeping.store.read_txn(&txn, cursor, 2) {
+                Ok(TxnStep::More(more)) => cursor = Some(more),
+                Ok(TxnStep::Done(found)) => break Ok(found.response()),
+                Err(refusal) => break Err(refusal),
+            }
+            is_replaced = self.disturb_or_replace(is_replaced);
+            let anew = is_replaced.then(|| self.model.clone().txn(&txn));
+            wanted.extend(anew.filter(|anew| anew.is_err() || self.model.mark > Some(begun)));
+        };
+        assert!(wanted.contains(&answer), "{answer:?} is none of {wanted:?}: {txn:?}");
+    }
+
+    /// The same for a hash: it tells of the moment at which it was begun.
+    fn hash_across_compaction(&mut self) {
+        let (current, compacted) = (self.model.revision, self.model.mark.unwrap_or(-1));
+        let hash = self.model.hash_kv(current);
+        let mut step = self.sweeping.store.hash_kv(0, None, 1);
+        let mut is_replaced = false;
+        while let Ok(HashStep::More(cursor)) = step {
+            is_replaced = self.disturb_or_replace(is_replaced);
+            step = self.sweeping.store.hash_kv(0, Some(cursor), 1);
+        }
+        let Ok(HashStep::Done(found)) = step else {
+            let lacks_history = is_replaced && self.model.mark > Some(compacted);
+            assert!(lacks_history, "it was begun in time: {step:?}");
+            return assert_eq!(step.err(), Some(Refusal::Compacted));
+        };
+        assert_eq!(found, KvHash { hash, revision: current, compacted, current });
+    }
+
+    /// Returns whether the store is another one than at the beginning of a read. Like that of a snapshot, it knows of no
+    /// reader, and may lack any part of the history.
+    fn disturb_or_replace(&mut self, is_replaced: bool) -> bool {
+        if !self.draw.one_in(6) {
+            self.disturb();
+            return is_replaced;
+        }
+        let put = self.draw.put();
+        self.act(&Action::Put(put));
+        self.compact();
+        self.restart();
+        while self.sweeping.sweep(7) == Left::More {}
+        true
+    }
+
+    fn disturb(&mut self) {
+        let put = self.draw.put();
+        self.act(&Action::Put(put));
+        let delete = self.draw.delete();
+        self.act(&Action::DeleteRange(delete));
+        let revision = self.model.revision;
+        self.act(&Action::Compact(CompactionRequest { revision, physical: false }));
+        for _ in 0..3 {
+            self.seen.pinned += usize::from(self.sweeping.sweep(9) == Left::Pinned);
+        }
+    }
+
+    fn restart(&mut self) {
+        self.sweeping.flush();
+        self.seen.restarts_amid_removal += usize::from(self.sweeping.store.has_to_sweep());
+        let loaded = load(&self.sweeping.disk).unwrap();
+        assert_eq!(loaded.position_row(), self.sweeping.store.position_row());
+        assert_eq!(loaded.size_in_use(), self.sweeping.store.size_in_use());
+        self.sweeping.store = loaded;
+        self.seen.history_reads += self.copy.reads.load(Ordering::Relaxed);
+        self.copy = DiskCopy::of(&mut self.sweeping.store, RECENT);
+    }
+
+    /// A store that does not know yet that its disk has something keeps it in memory.
+    fn archive(&mut self) {
+        let disk_is_known = self.draw.one_in(2);
+        self.sweeping.flush();
+        if disk_is_known {
+            self.copy.follow(&self.sweeping.disk, self.sweeping.store.revision());
+        }
+        let budget = 1 + self.draw.random.below(9) as usize;
+        self.seen.archived += self.sweeping.store.archive(budget);
+    }
+
+    fn compare(&mut self) {
+        let (one, other, model) = (&self.sweeping.store, &self.lazy.store, &self.model);
+        assert_eq!(one.state_hash(), other.state_hash());
+        assert_eq!(one.full_hash(), other.full_hash());
+        assert_eq!((one.revision(), one.keys()), (model.revision, model.at(model.revision).len()));
+        let request = self.draw.range(model.revision);
+        let wanted = model.range(&request);
+        assert_eq!(read(one, &request), wanted, "{request:?}");
+        assert_eq!(read_in_steps(other, &request, 2), wanted, "{request:?}");
+        let from = self.draw.random.below(model.revision as u64 + 3) as i64;
+        let budget = 1 + self.draw.random.below(4) as usize;
+        for store in [one, other] {
+            check_events(store, model, from, budget);
+            check_hash(store, model, from, budget);
+        }
+    }
+
+    fn check_what_stayed(&mut self) {
+        let key = |change: &&Change| (change.0, change.1);
+        let wanted: Vec<(i64, u64)> = self.model.settled().iter().map(key).collect();
+        self.sweeping.flush();
+        let records = self.sweeping.disk.keys().filter(|key| key[0] == b'k');
+        let found: Vec<(i64, u64)> = records.map(|key| at(key)).collect();
+        assert_eq!(found, wanted, "what stays at {:?}", self.model.mark);
+    }
+}
+
+fn at(key: &[u8]) -> (i64, u64) {
+    let word = |at: usize| u64::from_be_bytes(key[at..at + 8].try_into().unwrap());
+    (word(1) as i64, word(9))
+}
+
+fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
+    let mark = model.mark.unwrap_or(0);
+    if from < mark {
+        assert_eq!(store.events(from, i64::MAX, budget, whole), Err(Refusal::Compacted));
+        return;
+    }
+    let to = model.revision - 1;
+    let mut next = Some(Revision { main: from, sub: 0 });
+    let mut told = Vec::new();
+    while let Some(start) = next {
+        assert_eq!(start.sub, 0, "a revision was split");
+        let step = store.events(start.main, to, budget, whole).unwrap();
+        let mains = step.changes.iter().map(|change| change.at.main);
+        let mains: std::collections::BTreeSet<i64> = mains.collect();
+        assert!(step.changes.len() < budget + 8 || mains.len() == 1);
+        told.extend(step.changes);
+        next = step.next;
+    }
+    let wanted: Vec<_> = model.past.iter().filter(|it| (from..=to).contains(&it.0)).collect();
+    assert_eq!(told.len(), wanted.len());
+    for (told, (main, sub, key, pair)) in told.iter().zip(wanted) {
+        assert_eq!((told.at.main, u64::from(told.at.sub)), (*main, *sub));
+        assert_eq!(told.record.key(), key.as_ref());
+        let before = model.at(main - 1).get(key).map(|kv| (*kv).clone());
+        let before = before.filter(|_| *main > mark);
+        assert_eq!(told.previous.as_ref().map(|record| record.key_value()), before);
+        let kv = pair.as_ref().map_or(0, |pair| pair.version);
+        assert_eq!(told.record.key_value().version, kv);
+    }
+}
+
+fn check_hash(store: &Store, model: &Model, revision: i64, budget: usize) {
+    let mut cursor = None;
+    let found = loop {
+        match store.hash_kv(revision, cursor.take(), budget) {
+            Ok(HashStep::Done(hash)) => break Ok(hash),
+            Ok(HashStep::More(more)) => cursor = Some(more),
+            Err(refusal) => break Err(refusal),
+        }
+    };
+    let at = if revision == 0 { model.revision } else { revision };
+    let wanted = if revision > model.revision {
+        Err(Refusal::FutureRevision)
+    } else if model.mark.is_some_and(|mark| at < mark) {
+        Err(Refusal::Compacted)
+    } else {
+        let (compacted, current) = (model.mark.unwrap_or(-1), model.revision);
+        Ok(KvHash { hash: model.hash_kv(at), revision: at, compacted, current })
+    };
+    assert_eq!(found, wanted, "at {revision}");
+}
+
+/// A history on few keys.
+pub fn run(seed: u64, commands: u64) -> Seen {
+    let mut trial = Trial::new(seed, &["a", "aa", "b", "c", "d/e"]);
+    trial.run(commands);
+    trial.seen
+}

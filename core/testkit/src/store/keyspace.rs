@@ -1,0 +1,128 @@
+//! The store against a model that is too simple to be wrong: a list of all that ever happened.
+//!
+//! Random commands go to both; after each, random reads with every option must agree, in one step
+//! and in many. At random moments the rows are flushed, and the store that is loaded from the disk
+//! must be the one that wrote it.
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_core::api::mvccpb::KeyValue;
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::{Refusal, Response};
+use quorate_core::random::Random;
+
+use crate::store::generator::Draw;
+use crate::store::harness::{
+    Node, check_encoding, configuration, load, publish, read, read_in_steps,
+};
+use crate::store::model::Model;
+
+/// What the model answers to a command.
+fn expect(model: &mut Model, action: &Action) -> Result<Response, Refusal> {
+    match action {
+        Action::Put(put) => model.put(put).map(Response::Put),
+        Action::DeleteRange(delete) => Ok(Response::DeleteRange(model.delete(delete))),
+        Action::Configuration(_) | Action::Publish(_) => Ok(Response::Done),
+        Action::Txn(_)
+        | Action::Compact(_)
+        | Action::LeaseGrant(_)
+        | Action::LeaseRevoke(_)
+        | Action::LeaseCheckpoint(_)
+        | Action::Auth(_)
+        | Action::Alarm(_)
+        | Action::RaisedAlarm(_)
+        | Action::MemberChange(_)
+        | Action::Voters(_)
+        | Action::Downgrade(_)
+        | Action::Running(_)
+        | Action::V2Change(_)
+        | Action::LeaseEnd(_) => panic!("this model has none"),
+    }
+}
+
+fn compare_reads(node: &Node, model: &Model, draw: &mut Draw, reads: u64) {
+    for _ in 0..reads {
+        let request = draw.range(model.revision);
+        let expected = model.range(&request);
+        assert_eq!(read(&node.store, &request), expected, "{request:?}");
+        let budget = 1 + draw.random.below(5) as usize;
+        let in_steps = read_in_steps(&node.store, &request, budget);
+        assert_eq!(in_steps, expected, "in steps of {budget}: {request:?}");
+        if let Ok(response) = &expected {
+            check_encoding(&node.store, &request, response);
+        }
+    }
+    let now = model.at(model.revision);
+    assert_eq!(node.store.keys(), now.len());
+    assert_eq!(node.store.revision(), model.revision);
+}
+
+/// Goes on with the store as a restart would find it.
+pub fn restart(node: &mut Node) {
+    node.flush();
+    let loaded = load(&node.disk).unwrap();
+    assert_eq!(loaded.full_hash(), node.store.full_hash());
+    assert_eq!(loaded.state_hash(), node.store.state_hash());
+    assert_eq!(loaded.applied(), node.store.applied());
+    assert_eq!(loaded.revision(), node.store.revision());
+    assert_eq!(loaded.members(), node.store.members());
+    assert_eq!(loaded.keys(), node.store.keys());
+    let sizes = |store: &quorate_core::store::Store| (store.size_in_use(), store.size());
+    assert_eq!(sizes(&loaded), sizes(&node.store));
+    assert_eq!(loaded.position_row(), node.store.position_row());
+    node.store = loaded;
+}
+
+pub fn run(seed: u64, keys: Vec<Bytes>, commands: u64, reads: u64) {
+    let mut node = Node::new();
+    let mut model = Model::new();
+    let mut draw = Draw { random: Random::new(seed), keys };
+    node.run(configuration(&[3, 1, 2]));
+    for _ in 0..commands {
+        let action = match draw.random.below(20) {
+            0..4 => Action::DeleteRange(draw.delete()),
+            4 => publish(draw.random.below(4), "name"),
+            _ => Action::Put(draw.put()),
+        };
+        let expected = expect(&mut model, &action);
+        assert_eq!(node.answer(action.clone()), expected, "seed {seed}: {action:?}");
+        compare_reads(&node, &model, &mut draw, reads);
+        if draw.one_in(20) {
+            restart(&mut node);
+        }
+    }
+    check_rows(&node, &model);
+}
+
+/// On the disk is the past, in order, as any protobuf library encodes it.
+fn check_rows(node: &Node, model: &Model) {
+    let rows = node.disk.iter().filter(|(key, _)| key[0] == b'k');
+    for ((_, value), (_, _, key, pair)) in rows.zip(&model.past) {
+        let tombstone = KeyValue { key: key.clone(), ..Default::default() };
+        assert_eq!(*value, pair.as_ref().unwrap_or(&tombstone).encode_to_vec());
+    }
+}
+
+/// Few keys, so that they live and die often; prefixes of each other and odd bytes among them.
+fn few() -> Vec<Bytes> {
+    let keys: [&[u8]; 12] = [
+        b"a",
+        b"a\0",
+        b"aa",
+        b"ab",
+        b"b",
+        b"\0",
+        b"\0\0",
+        b"\xff",
+        b"\xff\xff",
+        b"b\xff",
+        b"ba",
+        b"c/d/e",
+    ];
+    keys.iter().map(|key| Bytes::from_static(key)).collect()
+}
+
+/// Commands on few keys.
+pub fn run_on_few(seed: u64, commands: u64, reads: u64) {
+    run(seed, few(), commands, reads);
+}

@@ -1,0 +1,13 @@
+//! The store: a harness with a Raft log and a backend, a reference model, and their worlds.
+
+pub mod auth;
+pub mod backend;
+pub mod generator;
+pub mod harness;
+pub mod history;
+pub mod keyspace;
+pub mod leases;
+pub mod many_keys;
+pub mod memory;
+pub mod model;
+pub mod v2;

@@ -1,0 +1,64 @@
+//! The keys of API version 2 in the store: what each change does, who hears of it, and that a restart finds
+//! all of it again.
+
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::v2_change::Change;
+use quorate_core::api::wire::{V2Change, V2Delete, V2Put};
+use quorate_core::api::{Response, V2Answer};
+use quorate_core::random::Random;
+use quorate_core::store::v2_path;
+
+use crate::store::harness::{Node, load};
+
+pub fn ask(node: &mut Node, path: &str, change: Change) -> V2Answer {
+    let change = V2Change { path: v2_path(path), change: Some(change) };
+    match node.answer(Action::V2Change(change)).unwrap() {
+        Response::V2(answer) => *answer,
+        other => panic!("a change answered {other:?}"),
+    }
+}
+
+fn any(random: &mut Random) -> (String, Change) {
+    let names = ["a", "b", "_c", "a-b", "d/e"];
+    let depth = 1 + random.below(3);
+    let path = (0..depth).map(|_| names[random.below(5) as usize]).collect::<Vec<_>>().join("/");
+    let flag = |random: &mut Random| random.below(3) == 0;
+    let some = V2Put {
+        value: "x".repeat(random.below(3) as usize),
+        dir: random.below(6) == 0,
+        exists: flag(random).then(|| flag(random)),
+        previous_index: if flag(random) { random.below(50) } else { 0 },
+        // Few moments, so that several keys have the same one, and a key gets its own again.
+        expiration: flag(random).then(|| random.below(10).cast_signed()),
+        refresh: flag(random),
+        ..V2Put::default()
+    };
+    let change = match random.below(10) {
+        0 => Change::Append(some),
+        1 => Change::Expire(random.below(10).cast_signed()),
+        2 | 3 => {
+            let (dir, recursive) = (flag(random), flag(random));
+            Change::Delete(V2Delete { dir, recursive, ..V2Delete::default() })
+        }
+        _ => Change::Put(some),
+    };
+    (path, change)
+}
+
+/// Changes, and now and then a restart, which must find all of it.
+pub fn world(seed: u64) {
+    let (mut random, mut node) = (Random::new(seed), Node::new());
+    for _ in 0..100 {
+        let (path, change) = any(&mut random);
+        ask(&mut node, &path, change);
+        if random.below(20) == 0 {
+            node.flush();
+            let again = load(&node.disk).unwrap();
+            assert_eq!(again.full_hash(), node.store.full_hash(), "seed {seed}");
+            assert_eq!(again.size_in_use(), node.store.size_in_use(), "seed {seed}");
+            assert_eq!(again.v2_get("/", true), node.store.v2_get("/", true), "seed {seed}");
+            assert_eq!(again.v2_next_end(), node.store.v2_next_end(), "seed {seed}");
+            node.store = again;
+        }
+    }
+}

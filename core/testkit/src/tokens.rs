@@ -1,0 +1,44 @@
+//! Tokens beside a list of when each was last used.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_core::api::{Login, TokenId};
+use quorate_core::random::Random;
+use quorate_core::tokens::Tokens;
+use quorate_core::types::Ticks;
+
+/// Between two uses a token counts for so long.
+const TTL: u64 = 3000;
+
+/// Clients log in, and use their tokens more or less often.
+pub fn world(seed: u64) {
+    let mut random = Random::new(seed);
+    let mut tokens = Tokens::new(Ticks(TTL));
+    let (mut now, mut used) = (0, BTreeMap::new());
+    for _ in 0..200 {
+        let user = random.below(5) as u8;
+        let token = TokenId([user; 32]);
+        match random.below(8) {
+            0 => {
+                let login = Login { user: Arc::from(user.to_string()), revision: Some(now) };
+                tokens.learn([(token, login)]);
+                used.insert(user, (now, now));
+            }
+            1..4 => {
+                let passed = random.below(TTL / 2);
+                now += passed;
+                tokens.tick(Ticks(passed));
+            }
+            _ => {
+                let known = used.get_mut(&user).filter(|(_, last)| now < *last + TTL);
+                let found = tokens.find(&token);
+                let since = known.map(|(since, last)| {
+                    *last = now;
+                    *since
+                });
+                assert_eq!(found.and_then(|login| login.revision), since, "seed {seed}, at {now}");
+            }
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Calls that wait at a member, are answered and give up in any order, beside a list of them.
+
+use std::collections::BTreeMap;
+
+use quorate_core::api::Unavailable;
+use quorate_core::member::Input;
+use quorate_core::random::Random;
+use quorate_core::request::Answer;
+use quorate_core::router::{WaitLimits, Waiters};
+use quorate_core::types::{NodeId, RequestId};
+
+const LIMITS: WaitLimits = WaitLimits { calls: 5, bytes: 100 };
+
+/// The bytes of each waiting call; none if it waits for the member to be ready.
+type List = BTreeMap<RequestId, Option<usize>>;
+
+/// A call waits if there is room (Q4), and whoever has not left is told once: also of a stop.
+pub fn world(seed: u64) {
+    let (mut random, mut list) = (Random::new(seed), List::new());
+    let mut waiters = Waiters::new(NodeId(1), 1, LIMITS);
+    let Some(Input::Request(catch_up, _)) = waiters.catch_up() else { panic!("it is not ready") };
+    for _ in 0..random.below(80) {
+        let any = list.keys().nth(random.below(5) as usize).copied();
+        match (random.below(12), any) {
+            (0, _) if !waiters.is_ready() => {
+                let told = settle(&mut waiters, catch_up, Answer::Readable);
+                let early = list.extract_if(.., |_, bytes| bytes.is_none());
+                assert_eq!(told, early.map(|(id, _)| (id, Answer::Ready)).collect::<Vec<_>>());
+            }
+            (1..4, Some(id)) => assert_eq!(waiters.take(id), list.remove(&id).map(drop)),
+            (4..7, Some(id)) if list[&id].is_some() => {
+                assert_eq!(settle(&mut waiters, id, Answer::Moved), [(id, Answer::Moved)]);
+                assert_eq!(settle(&mut waiters, id, Answer::Moved), [], "a second answer");
+                list.remove(&id);
+            }
+            (roll, _) => {
+                let is_early = roll % 2 == 0 && !waiters.is_ready();
+                arrive(&mut waiters, &mut list, (!is_early).then(|| 20 * random.below(4) as usize));
+            }
+        }
+    }
+    assert_eq!(waiters.stop().count(), list.len());
+    let late = waiters.id();
+    assert_eq!(waiters.wait(late, 0, ()), Err(Unavailable::Stopped), "nobody would answer");
+}
+
+fn arrive(waiters: &mut Waiters<()>, list: &mut List, bytes: Option<usize>) {
+    let taken: usize = list.values().chain([&bytes]).flatten().sum();
+    let fits = list.len() < LIMITS.calls && taken <= LIMITS.bytes;
+    let waits = match bytes {
+        None => waiters.wait_until_ready(()),
+        Some(bytes) => {
+            let id = waiters.id();
+            waiters.wait(id, bytes, ()).map(|()| id)
+        }
+    };
+    assert_eq!(waits.is_ok(), fits, "Q4: {bytes:?} beside {list:?}");
+    list.extend(waits.map(|id| (id, bytes)));
+}
+
+fn settle(waiters: &mut Waiters<()>, id: RequestId, answer: Answer) -> Vec<(RequestId, Answer)> {
+    let mut told = Vec::new();
+    waiters.settle([(id, answer)], |id, (), answer| told.push((id, answer)));
+    told
+}

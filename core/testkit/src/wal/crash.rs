@@ -1,0 +1,268 @@
+//! Power loss and process death between any two operations and inside, over and over.
+//!
+//! After each start the log must be exactly what the last receipt covers, or exactly that and the
+//! one plan that was under way: nothing less, nothing that was never written, no half of a plan.
+
+use std::collections::BTreeMap;
+
+use quorate_core::random::Random;
+use quorate_core::wal::{FileOp, Found, Layout, Preallocation, Recovered, Wal, Write, recover};
+
+use crate::wal::disk::Disk;
+use crate::wal::model::{Model, Wildness, creation, layout};
+
+/// What a sweep must have seen to count as one.
+pub type Counts = BTreeMap<&'static str, u64>;
+
+/// One life after another of one member.
+struct Run {
+    random: Random,
+    layout: Layout,
+    wild: Wildness,
+    disk: Disk,
+    /// What the last receipt covers; nothing before the log was completed.
+    receipted: Option<Model>,
+    /// What the plan under way would make of it.
+    planned: Option<Model>,
+    /// Whether a disk may fail to sync, and the process die of it.
+    failing: bool,
+    /// What the helper is at, and how many operations of it are done.
+    ahead: Option<(Preallocation, usize)>,
+    counts: Counts,
+}
+
+/// How executing operations ended.
+#[derive(PartialEq)]
+enum Outcome {
+    Done,
+    Died,
+}
+
+impl Run {
+    fn new(seed: u64, failing: bool) -> Self {
+        let mut random = Random::new(seed);
+        let segments = [1024, 4096, 16_384, 65_536];
+        let segment_size = segments[usize::try_from(random.below(4)).unwrap()];
+        let command = [40, 300, 1400][usize::try_from(random.below(3)).unwrap()];
+        let zeros = [0, 700, 5000, 40_000][usize::try_from(random.below(4)).unwrap()];
+        Self {
+            random,
+            layout: layout(segment_size),
+            wild: Wildness { command, zeros },
+            disk: Disk::default(),
+            receipted: None,
+            planned: None,
+            failing,
+            ahead: None,
+            counts: Counts::new(),
+        }
+    }
+
+    fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+
+    /// Starts, works and dies, a number of times.
+    fn live(&mut self, lives: u64) {
+        for _ in 0..lives {
+            let outcome = match self.start() {
+                Found::Nothing => self.create(),
+                Found::Log(log) => self.go_on(log),
+            };
+            self.leave_preallocation();
+            if outcome == Outcome::Done || self.random.below(2) == 0 {
+                self.count("power losses");
+                self.disk.lose_power(&mut self.random);
+            } else {
+                self.count("process deaths");
+            }
+        }
+    }
+
+    fn start(&mut self) -> Found {
+        let found = recover(&self.disk, self.layout).unwrap_or_else(|damage| panic!("{damage}"));
+        if let Found::Log(log) = &found {
+            let state = Some(Model::of(log));
+            if state != self.receipted {
+                assert!(state == self.planned, "neither what was receipted nor what was planned");
+                self.count("plans that came through without a receipt");
+            }
+            self.planned = state;
+            if log.torn > 0 {
+                self.count("torn tails");
+            }
+        } else {
+            assert!(self.receipted.is_none(), "a log that was receipted is gone");
+        }
+        found
+    }
+
+    fn create(&mut self) -> Outcome {
+        self.planned = Some(Model::founded());
+        let ops = creation(self.layout);
+        self.execute(&ops)
+    }
+
+    fn go_on(&mut self, log: Recovered) -> Outcome {
+        if self.repair(&log) == Outcome::Died {
+            self.count("deaths during repair");
+            return Outcome::Died;
+        }
+        let (mut wal, mut number) = (log.wal, 0);
+        for _ in 0..self.random.below(30) {
+            if self.plan(&mut wal, &mut number) == Outcome::Died {
+                return Outcome::Died;
+            }
+        }
+        Outcome::Done
+    }
+
+    /// A disk that has just failed is likely to fail again: half of the syncs that clear a torn batch do.
+    fn repair(&mut self, log: &Recovered) -> Outcome {
+        let sync = log.repairs.iter().position(|op| matches!(op, FileOp::Sync { .. }));
+        match sync.filter(|_| self.failing && log.torn > 0 && self.random.below(2) == 0) {
+            Some(sync) => {
+                self.disk.run_all(&log.repairs[..sync]);
+                self.die_inside(&log.repairs[sync]);
+                self.count("failed syncs of zeros");
+                Outcome::Died
+            }
+            None => self.execute(&log.repairs),
+        }
+    }
+
+    fn plan(&mut self, wal: &mut Wal, number: &mut u64) -> Outcome {
+        let mut model = self.receipted.clone().expect("it was repaired");
+        let mut writes = Vec::new();
+        for _ in 0..=self.random.below(4) {
+            *number += 1;
+            let write = model.invent(*number, self.wild, &mut self.random);
+            self.note(&model, &write);
+            model.apply(&write);
+            writes.push(write);
+        }
+        self.planned = Some(model);
+        self.hear_of_next_file(wal, &writes);
+        let mut ops = Vec::new();
+        let unsynced = wal.plan(&writes, &mut ops);
+        self.note_ops(&ops);
+        let removals = ops.split_off(unsynced.operations());
+        if self.execute(&ops) == Outcome::Died {
+            return Outcome::Died;
+        }
+        let receipt = unsynced.synced();
+        assert_eq!(receipt.number(), *number);
+        if let Some(order) = wal.preallocate(&receipt) {
+            self.ahead = Some((order, 0));
+        }
+        if removals.is_empty() {
+            return Outcome::Done;
+        }
+        self.planned.clone_from(&self.receipted);
+        self.execute(&removals)
+    }
+
+    /// The log waits if it must, and hears what became of its next file.
+    fn hear_of_next_file(&mut self, wal: &mut Wal, writes: &[Write]) {
+        if wal.must_wait(writes) {
+            self.count("plans that waited for the helper");
+            while self.preallocate() {}
+        }
+        if self.ahead.as_ref().is_some_and(|(order, done)| *done == order.ops.len())
+            && let Some((order, _)) = self.ahead.take()
+        {
+            self.count("segments made ahead");
+            wal.preallocated(&order.done());
+        }
+    }
+
+    /// The helper's next operation. Returns whether there was one.
+    fn preallocate(&mut self) -> bool {
+        let Some((order, done)) = &mut self.ahead else { return false };
+        let Some(op) = order.ops.get(*done) else { return false };
+        self.disk.run(op);
+        *done += 1;
+        true
+    }
+
+    /// The helper dies with the process, between two operations or inside one.
+    fn leave_preallocation(&mut self) {
+        let Some((order, done)) = self.ahead.take() else { return };
+        if let Some(op) = order.ops.get(done) {
+            self.count("deaths while a segment was made ahead");
+            self.disk.run_partly(op, &mut self.random);
+        }
+    }
+
+    fn note(&mut self, model: &Model, write: &Write) {
+        if write.entries.first().is_some_and(|first| first.index <= model.last().index) {
+            self.count("truncations");
+        }
+        if let Some(mark) = write.discard.filter(|mark| mark.index > model.base.index) {
+            let held = model.entries.iter().any(|entry| entry.id() == mark);
+            self.count(if held { "discards" } else { "restarts behind a snapshot" });
+        }
+    }
+
+    fn note_ops(&mut self, ops: &[FileOp]) {
+        for op in ops {
+            match op {
+                FileOp::Create { size: 0, .. } => self.count("outsized segments"),
+                FileOp::Create { .. } => self.count("segments"),
+                FileOp::Remove { .. } => self.count("segments removed"),
+                FileOp::Write { .. } | FileOp::Sync { .. } => (),
+                FileOp::Rename { .. } | FileOp::SyncDir => (),
+            }
+        }
+    }
+
+    /// Executes operations, or dies between two of them, or inside one.
+    fn execute(&mut self, ops: &[FileOp]) -> Outcome {
+        let stop = self.deadline(ops);
+        for (i, op) in (0..).zip(ops) {
+            if stop == Some(2 * i) {
+                return Outcome::Died;
+            }
+            if stop == Some(2 * i + 1) {
+                self.die_inside(op);
+                return Outcome::Died;
+            }
+            while self.random.below(4) == 0 && self.preallocate() {}
+            self.disk.run(op);
+        }
+        self.receipted = self.planned.take();
+        Outcome::Done
+    }
+
+    /// Where to die: anywhere, or where it hurts, between the beginning of a write and its sync.
+    fn deadline(&mut self, ops: &[FileOp]) -> Option<u64> {
+        let write = ops.iter().position(|op| matches!(op, FileOp::Write { .. }));
+        match self.random.below(16) {
+            0 => Some(self.random.below(ops.len() as u64 * 2)),
+            1 => write.map(|at| 2 * at as u64 + 1 + self.random.below(3)),
+            _ => None,
+        }
+    }
+
+    fn die_inside(&mut self, op: &FileOp) {
+        match op {
+            FileOp::Sync { name } if self.failing => {
+                self.disk.fail_sync(name);
+                self.count("failed syncs");
+            }
+            FileOp::Create { .. } | FileOp::Write { .. } | FileOp::Sync { .. } => {
+                self.disk.run_partly(op, &mut self.random);
+            }
+            FileOp::Rename { .. } | FileOp::Remove { .. } | FileOp::SyncDir => {
+                self.disk.run_partly(op, &mut self.random);
+            }
+        }
+    }
+}
+
+/// Some lives of a member, which die of what they do to its disk.
+pub fn live(seed: u64, failing: bool) -> Counts {
+    let mut run = Run::new(seed, failing);
+    run.live(12);
+    run.counts
+}

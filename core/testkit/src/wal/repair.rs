@@ -1,0 +1,250 @@
+//! Damaged logs are mended: nothing that was promised is forgotten, whatever is damaged and whenever a
+//! crash comes.
+
+use quorate_core::random::Random;
+use quorate_core::types::{HardState, LogId};
+use quorate_core::wal::{Damage, FileOp, Found, Layout, Recovered, SECTOR, mend, recover};
+
+use crate::wal::disk::Disk;
+use crate::wal::model::{IDENTITY, Model, Wildness, entry, founded, hard, reopen, run, write};
+
+const WILD: Wildness = Wildness { command: 700, zeros: 3000 };
+
+/// A log, and every state that it has had.
+struct Past {
+    layout: Layout,
+    disk: Disk,
+    states: Vec<Model>,
+}
+
+impl Past {
+    fn new(random: &mut Random) -> Self {
+        let layout = Layout { segment_size: 1024 << random.below(5), planted: None };
+        let (mut disk, mut wal) = founded(layout);
+        let mut states = vec![Model::founded()];
+        for number in 1..=3 + random.below(30) {
+            let mut model = states.last().unwrap().clone();
+            let write = model.invent(number, WILD, random);
+            run(&mut disk, &mut wal, std::slice::from_ref(&write));
+            model.apply(&write);
+            states.push(model);
+        }
+        Self { layout, disk, states }
+    }
+
+    fn model(&self) -> &Model {
+        self.states.last().unwrap()
+    }
+
+    /// How far the store may be: all up to the base is in it, and nothing that is not in the log.
+    fn stored(&self, random: &mut Random) -> LogId {
+        let model = self.model();
+        let ids: Vec<LogId> =
+            [model.base].into_iter().chain(model.entries.iter().map(|entry| entry.id())).collect();
+        ids[usize::try_from(random.below(ids.len() as u64)).unwrap()]
+    }
+
+    /// Whether these entries stood behind `base` at some time.
+    fn was(&self, log: &Recovered) -> bool {
+        self.states.iter().any(|model| {
+            let known =
+                [model.base].into_iter().chain(model.entries.iter().map(|entry| entry.id()));
+            let at = known.clone().position(|id| id == log.base);
+            at.is_some_and(|at| model.entries[at..].starts_with(&log.entries))
+        }) || log.entries.is_empty()
+    }
+}
+
+/// Damages a file. Returns its name.
+fn damage(disk: &mut Disk, random: &mut Random) -> String {
+    let mut names = disk.names();
+    names.retain(|name| !name.contains("promised")); // Without it, nobody could know.
+    let name = names[usize::try_from(random.below(names.len() as u64)).unwrap()].clone();
+    let mut bytes = disk.bytes(&name).to_vec();
+    let written = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) as u64 + 1;
+    let at = usize::try_from(random.below(written)).unwrap();
+    match random.below(6) {
+        0 => disk.run_all(&[FileOp::Remove { name: name.clone() }, FileOp::SyncDir]),
+        1 => {
+            bytes.truncate(at);
+            disk.replace(&name, bytes);
+        }
+        2 => {
+            let end = (at + 1 + usize::try_from(random.below(3000)).unwrap()).min(bytes.len());
+            bytes[at..end].iter_mut().for_each(|byte| *byte ^= 0x5a);
+            disk.replace(&name, bytes);
+        }
+        // What was written there went to another place.
+        4 => {
+            let (from, to) = (at / SECTOR * SECTOR, bytes.len() / SECTOR);
+            let to = to.min(at / SECTOR + 1 + usize::try_from(random.below(4)).unwrap()) * SECTOR;
+            if to + SECTOR <= bytes.len() {
+                bytes.copy_within(from..from + SECTOR, to);
+            }
+            bytes[from..].iter_mut().take(SECTOR).for_each(|byte| *byte = 0);
+            disk.replace(&name, bytes);
+        }
+        3 => {
+            bytes[at / SECTOR * SECTOR..].iter_mut().take(SECTOR).for_each(|byte| *byte = 0);
+            disk.replace(&name, bytes);
+        }
+        _ => disk.flip(&name, at, 1 << random.below(8)),
+    }
+    name
+}
+
+/// Mends a log, with crashes. None if it is beyond repair.
+fn repair(past: &Past, disk: &mut Disk, stored: LogId, random: &mut Random) -> Option<Recovered> {
+    loop {
+        let damage = match recover(disk, past.layout) {
+            Ok(Found::Log(log)) => {
+                disk.run_all(&log.repairs);
+                return Some(log);
+            }
+            Ok(Found::Nothing) => return None,
+            Err(damage) => damage,
+        };
+        let mending = mend(disk, past.layout, stored, &damage).ok()?;
+        assert_eq!(mending.identity, IDENTITY);
+        let crash = usize::try_from(random.below(2 * mending.plan.len() as u64)).unwrap();
+        for (at, op) in mending.plan.iter().enumerate() {
+            if at == crash {
+                disk.run_partly(op, random);
+                if random.below(2) == 0 {
+                    disk.lose_power(random);
+                }
+                break;
+            }
+            disk.run(op);
+        }
+    }
+}
+
+/// Damages a log, and sees what becomes of it. Returns that, unless the damage has no effect.
+pub fn world(seed: u64) -> Option<&'static str> {
+    let mut random = Random::new(seed);
+    let past = Past::new(&mut random);
+    let model = past.model();
+    let mut disk = past.disk.clone();
+    let (oldest, newest) = (disk.names().remove(0), disk.names().pop().unwrap());
+    let damaged = damage(&mut disk, &mut random);
+    let has_draft = random.below(2) == 0;
+    if has_draft {
+        add_draft(&mut disk, &newest, past.layout);
+    }
+    if let Ok(Found::Log(log)) = recover(&disk, past.layout) {
+        // Nothing reads those bytes. Or the newest file is gone without a trace, or the newest batch is, as if it had been torn.
+        let states = past.states.iter().rev().map(|state| *state == Model::of(&log));
+        let (is_newest, is_gone) = (damaged == newest, !disk.names().contains(&newest));
+        let missing = states.take_while(|is| !is).count();
+        assert!(
+            missing == 0 || is_newest && if is_gone { !has_draft } else { missing == 1 },
+            "seed {seed}: damage of {damaged} goes unnoticed, and {missing} writes are gone"
+        );
+        return None;
+    }
+    if !is_damaged(&disk, past.layout) {
+        return None;
+    }
+    let stored = past.stored(&mut random);
+    let Some(log) = repair(&past, &mut disk, stored, &mut random) else {
+        let may_be = damaged == newest
+            || damaged == oldest && !disk.names().contains(&oldest)
+            || stored == LogId::default();
+        assert!(may_be, "seed {seed}: {damaged} of {oldest} to {newest} can be spared");
+        return Some("refused");
+    };
+    let last = log.entries.last().map_or(log.base, |entry| entry.id());
+    assert!(log.base.index >= stored.index.min(model.base.index), "seed {seed}");
+    let outcome = if let Some(promised) = log.promised {
+        assert_eq!(promised, model.last(), "seed {seed}");
+        assert!(!last.is_as_recent_as(promised), "seed {seed}");
+        assert!(log.hard.term > model.hard.term, "seed {seed}: the old leader would count it");
+        assert!(past.was(&log), "seed {seed}: {log:?}");
+        "entries lost"
+    } else {
+        assert_eq!(last, model.last(), "seed {seed}");
+        assert_eq!(log.hard, model.hard, "seed {seed}");
+        assert!(model.entries.ends_with(&log.entries), "seed {seed}");
+        "whole"
+    };
+    let log = vote_often(&past, &mut disk, log, seed);
+    let stored = if log.base.index > stored.index { log.base } else { stored };
+    damage_again(&past, disk.clone(), stored, &mut random);
+    damage_for_a_while(&past, disk.clone(), stored, &mut random);
+    go_on(&past, &mut disk, log, seed);
+    Some(outcome)
+}
+
+/// The segment behind the newest one was made ahead.
+fn add_draft(disk: &mut Disk, newest: &str, layout: Layout) {
+    let next = u64::from_str_radix(newest.trim_end_matches(".wal"), 16).unwrap() + 1;
+    let (name, size) = (format!("{next:016x}.tmp"), layout.segment_size);
+    disk.run_all(&[FileOp::Create { name, size, filled: true }, FileOp::SyncDir]);
+}
+
+fn is_damaged(disk: &Disk, layout: Layout) -> bool {
+    matches!(recover(disk, layout), Err(Damage::Broken { .. } | Damage::Missing { .. }))
+}
+
+/// The member has got nothing back when its log is damaged once more: what it had promised before the first time
+/// still counts.
+fn damage_again(past: &Past, mut disk: Disk, stored: LogId, random: &mut Random) {
+    damage(&mut disk, random);
+    if !is_damaged(&disk, past.layout) {
+        return;
+    }
+    let Some(log) = repair(past, &mut disk, stored, random) else { return };
+    assert_knows_all(past, &log);
+}
+
+/// What the member had promised is in its log, or it knows that it is not.
+fn assert_knows_all(past: &Past, log: &Recovered) {
+    let last = log.entries.last().map_or(log.base, |entry| entry.id());
+    let knows = log.promised.unwrap_or(last);
+    assert!(knows.is_as_recent_as(past.model().last()), "{knows} is all that it knows of");
+}
+
+/// The log is about to be mended again when the disk gives back what it could not read. What the log had lost
+/// before that is still known, also when it has gone on in other files.
+fn damage_for_a_while(past: &Past, mut disk: Disk, stored: LogId, random: &mut Random) {
+    let whole = disk.clone();
+    let name = damage(&mut disk, random);
+    let Err(damage) = recover(&disk, past.layout) else { return };
+    let Ok(mending) = mend(&disk, past.layout, stored, &damage) else { return };
+    let done = usize::try_from(random.below(mending.plan.len() as u64)).unwrap();
+    disk.run_all(&mending.plan[..done]);
+    if !disk.names().contains(&name) {
+        return;
+    }
+    disk.replace(&name, whole.bytes(&name).to_vec());
+    let Ok(Found::Log(log)) = recover(&disk, past.layout) else { return };
+    disk.run_all(&log.repairs);
+    assert_knows_all(past, &log);
+    vote_often(past, &mut disk, log, 0);
+}
+
+/// The mended log gets so many terms that its first file is full, and goes if it holds no entry. What
+/// the member lacks is still known.
+fn vote_often(past: &Past, disk: &mut Disk, mut log: Recovered, seed: u64) -> Recovered {
+    let (promised, term) = (log.promised, log.hard.term.0);
+    for number in 1..=past.layout.segment_size / SECTOR as u64 {
+        run(disk, &mut log.wal, &[write(number, hard(term + number, None), vec![])]);
+    }
+    let log = reopen(disk, past.layout);
+    assert_eq!(log.promised, promised, "seed {seed}");
+    log
+}
+
+/// A leader sends what is missing: then nothing is left of the damage.
+fn go_on(past: &Past, disk: &mut Disk, mut log: Recovered, seed: u64) {
+    let last = log.entries.last().map_or(log.base, |entry| entry.id());
+    let term = log.hard.term.next();
+    let next = entry(last.index.0 + 1, term.0, b"a leader's first entry");
+    run(disk, &mut log.wal, &[write(1, HardState { term, vote: None }, vec![next.clone()])]);
+    let log = reopen(disk, past.layout);
+    assert_eq!((log.promised, log.entries.last()), (None, Some(&next)), "seed {seed}");
+    assert!(!disk.names().iter().any(|name| name.contains("promised")), "{:?}", disk.names());
+    let bytes: usize = disk.names().iter().map(|name| disk.bytes(name).len()).sum();
+    assert!(bytes.is_multiple_of(SECTOR));
+}

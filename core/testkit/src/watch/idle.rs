@@ -1,0 +1,53 @@
+//! A hub that sleeps for as long as it says, while streams come and go and the leader is lost and found.
+//!
+//! In a simulated cluster its next input is never far, and hides a deadline that it has not told.
+
+use quorate_core::api::Subject;
+use quorate_core::api::etcdserverpb::WatchCreateRequest;
+use quorate_core::random::Random;
+use quorate_core::types::{Term, Ticks};
+use quorate_core::watch::{StreamId, WatchInput};
+
+use crate::faults::one_in;
+use crate::watch::harness::{Rig, SETTINGS, Stream, watch};
+
+/// Nothing falls due before the end of a rest. Returns how many streams have ended for want of a leader.
+pub fn world(seed: u64) -> usize {
+    let (mut random, mut rig, mut ended) = (Random::new(seed), Rig::new(SETTINGS), 0);
+    for number in 0..60 {
+        match random.below(12) {
+            0 => open(&mut rig, StreamId(number), &mut random),
+            1 => rig.input(WatchInput::Leader { term: Term(3), known: one_in(&mut random, 3) }),
+            2..6 => rig.input(WatchInput::Tick(Ticks(random.below(50)))),
+            _ => sleep(&mut rig),
+        }
+        for stream in rig.streams.keys().copied().collect::<Vec<_>>() {
+            if rig.streams[&stream].ended.is_some() {
+                rig.streams.remove(&stream);
+                ended += 1;
+            } else {
+                while rig.read(stream.0).is_some() {}
+            }
+        }
+    }
+    ended
+}
+
+fn open(rig: &mut Rig, stream: StreamId, random: &mut Random) {
+    let (needs_leader, progress_notify) = (one_in(random, 2), one_in(random, 2));
+    rig.streams.insert(stream, Stream::default());
+    rig.input(WatchInput::Open { stream, needs_leader, subject: Subject::Anonymous });
+    if rig.streams[&stream].ended.is_none() {
+        rig.create(stream.0, WatchCreateRequest { progress_notify, ..watch("a", "") });
+    }
+}
+
+fn sleep(rig: &mut Rig) {
+    let rest = rig.watching.hub().rest();
+    if let Some(idle) = rest.map_or(Some(10_000), |Ticks(rest)| rest.checked_sub(1)) {
+        rig.input(WatchInput::Tick(Ticks(idle)));
+        let is_told = |stream: &Stream| stream.ended.is_some() || !stream.waiting.is_empty();
+        assert!(!rig.streams.values().any(is_told), "something falls due within {rest:?}");
+    }
+    rig.input(WatchInput::Tick(Ticks(1)));
+}

@@ -1,0 +1,194 @@
+//! Watchers whose users gain and lose rights, at a hub that is behind its store (AU-6, AU-7).
+//!
+//! ```text
+//!   store: puts, grants, revocations --+--> inbox --any number at a time--> hub --> streams
+//!   clients: new watchers -------------+
+//! ```
+//! A new watcher is checked by the store's present state. From then on it hears all puts of its key until its user loses
+//! the right, and then it ends. The hub may skip a loss that is made good already: the user can read all of the past then.
+//!
+//! Not here: what a right covers (`tests/suite/store/users.rs`), the order of events and slow clients (`model.rs`).
+
+use std::collections::{BTreeSet, VecDeque};
+
+use quorate_core::actors::Watching;
+use quorate_core::api::etcdserverpb::WatchCreateRequest;
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::{Login, Subject};
+use quorate_core::random::Random;
+use quorate_core::watch::{Hub, Settings, StreamId, WatchInput};
+
+use crate::store::auth::{
+    add_role, add_user, allow, certificate, checked, disable, enable, forbid, give, take,
+};
+use crate::store::harness::{Node, pick, put};
+use crate::watch::harness::SETTINGS;
+
+const USERS: [&str; 2] = ["ann", "bob"];
+const ROLES: [&str; 2] = ["dev", "ops"];
+const KEYS: [&str; 2] = ["a", "b"];
+
+type Pairs = BTreeSet<(&'static str, &'static str)>;
+
+/// Who may read what.
+struct Rights {
+    are_checked: bool,
+    roles_of_users: Pairs,
+    keys_of_roles: Pairs,
+}
+
+/// One watcher, on a stream of its own.
+#[derive(Debug, Default)]
+struct Watcher {
+    user: &'static str,
+    key: &'static str,
+    /// Whether the hub has taken its request.
+    has_begun: bool,
+    /// The puts of its key since then: all, and those until its user last had the right.
+    puts: usize,
+    readable: usize,
+    has_lacked_right: bool,
+    heard: usize,
+    has_ended: bool,
+}
+
+struct World {
+    random: Random,
+    node: Node,
+    rights: Rights,
+    hub: Watching,
+    inbox: VecDeque<WatchInput>,
+    watchers: Vec<Watcher>,
+}
+
+impl Rights {
+    fn permit(&self, watcher: &Watcher) -> bool {
+        let gives = |role| {
+            self.roles_of_users.contains(&(watcher.user, role))
+                && self.keys_of_roles.contains(&(role, watcher.key))
+        };
+        !self.are_checked || ROLES.into_iter().any(gives)
+    }
+
+    /// Turns something on or off. Returns the command that does the same.
+    fn change(&mut self, random: &mut Random) -> Action {
+        let [user, role, key] = [USERS, ROLES, KEYS].map(|names| *pick(random, &names));
+        let turn = |pairs: &mut Pairs, pair| !pairs.remove(&pair) && pairs.insert(pair);
+        let (is_on, on, off) = match random.below(9) {
+            0..4 => {
+                (turn(&mut self.roles_of_users, (user, role)), give(user, role), take(user, role))
+            }
+            4..8 => (
+                turn(&mut self.keys_of_roles, (role, key)),
+                allow(role, 0, key, ""),
+                forbid(role, key, ""),
+            ),
+            _ => {
+                self.are_checked ^= true;
+                (self.are_checked, enable(), disable())
+            }
+        };
+        if is_on { on } else { off }
+    }
+}
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let node = checked();
+        let (roles_of_users, keys_of_roles) = (Pairs::from([("ann", "dev")]), Pairs::new());
+        let settings = Settings { queue: 1 << 20, ..SETTINGS };
+        let mut world = Self {
+            random: Random::new(seed),
+            hub: Watching::new(Hub::new(settings, node.store.revision(), 0)),
+            node,
+            rights: Rights { are_checked: true, roles_of_users, keys_of_roles },
+            inbox: VecDeque::new(),
+            watchers: Vec::new(),
+        };
+        world.apply(add_user("bob"));
+        world.apply(add_role("ops"));
+        world
+    }
+
+    /// Applies a command, and tells the hub of it as the apply thread does.
+    fn apply(&mut self, action: Action) {
+        let effects = self.node.run_as(certificate("root"), action);
+        let (changes, revision) = (effects.events, self.node.store.revision());
+        self.inbox.extend(effects.auth.then(|| WatchInput::auth(&self.node.store)));
+        if !changes.is_empty() {
+            self.inbox.push_back(WatchInput::Published { changes, revision, compacted: 0 });
+        }
+    }
+
+    fn put(&mut self) {
+        let key = *pick(&mut self.random, &KEYS);
+        self.apply(Action::Put(put(key, "")));
+        let hears = |it: &&mut Watcher| it.has_begun && it.key == key;
+        self.watchers.iter_mut().filter(hears).for_each(|watcher| watcher.puts += 1);
+        self.note_rights();
+    }
+
+    fn change_rights(&mut self) {
+        let change = self.rights.change(&mut self.random);
+        self.apply(change);
+        self.note_rights();
+    }
+
+    fn note_rights(&mut self) {
+        for watcher in self.watchers.iter_mut().filter(|it| it.has_begun) {
+            match self.rights.permit(watcher) {
+                true => watcher.readable = watcher.puts,
+                false => watcher.has_lacked_right = true,
+            }
+        }
+    }
+
+    fn watch(&mut self) {
+        let [user, key] = [USERS, KEYS].map(|names| *pick(&mut self.random, &names));
+        let stream = StreamId(self.watchers.len() as u64);
+        let subject = Subject::User(Login { user: user.into(), revision: None });
+        let request = WatchCreateRequest { key: key.into(), ..Default::default() };
+        self.inbox.push_back(WatchInput::Open { stream, needs_leader: false, subject });
+        self.inbox.push_back(WatchInput::Create(stream, request));
+        self.watchers.push(Watcher { user, key, ..Watcher::default() });
+    }
+
+    /// The hub takes some of its inputs.
+    fn drain(&mut self, most: usize) {
+        let mut inputs: VecDeque<_> = self.inbox.drain(..most.min(self.inbox.len())).collect();
+        for input in &inputs {
+            if let WatchInput::Create(stream, _) = input {
+                self.watchers[stream.0 as usize].has_begun = true;
+            }
+        }
+        self.note_rights();
+        for (stream, message) in self.hub.drain(&mut inputs, &self.node.store).messages {
+            let watcher = &mut self.watchers[stream.0 as usize];
+            watcher.heard += message.segments().len();
+            watcher.has_ended |= message.head().canceled;
+            assert!(watcher.heard <= watcher.readable, "it hears too much: {watcher:?}");
+            assert!(watcher.has_lacked_right || !watcher.has_ended, "it ends: {watcher:?}");
+        }
+    }
+}
+
+/// Returns how many watchers have heard something and were ended.
+pub fn world(seed: u64) -> usize {
+    let mut world = World::new(seed);
+    for _ in 0..60 {
+        match world.random.below(10) {
+            0..2 => world.put(),
+            2..6 => world.change_rights(),
+            6..8 => world.watch(),
+            _ => {
+                let most = world.random.below(12) as usize;
+                world.drain(most);
+            }
+        }
+    }
+    world.drain(usize::MAX);
+    for watcher in world.watchers.iter().filter(|it| !it.has_ended) {
+        assert!(world.rights.permit(watcher) && watcher.heard == watcher.puts, "{watcher:?}");
+    }
+    world.watchers.iter().filter(|it| it.heard > 0 && it.has_ended).count()
+}
