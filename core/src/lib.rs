@@ -21,7 +21,8 @@
 //! with); [`store`] (the key space and its
 //! leases, users), [`tokens`] (who is logged in), [`watch`] (watchers and what they receive);
 //! [`router`] (the steps of a client's call), [`lock`] (locks and elections, made of such calls);
-//! [`actors`] and [`snapshotter`] (how a driver connects these state machines); [`link`] (the
+//! [`limits`] (admission control), [`maintenance`] (background tasks), [`snapshotter`] (snapshot
+//! transfer); [`link`] (the
 //! connections to another member); [`proxy`] (what stands between clients and a cluster).
 
 #![no_std]
@@ -32,11 +33,14 @@ extern crate alloc;
 
 pub mod actors;
 pub mod api;
-mod digest;
+#[doc(hidden)] // Public for the fuzz tests, which forge checksums.
+pub mod digest;
 pub mod discovery;
 pub mod entry;
+pub mod limits;
 pub mod link;
 pub mod lock;
+pub mod maintenance;
 pub mod member;
 pub mod planted;
 pub mod proxy;

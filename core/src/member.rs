@@ -27,16 +27,21 @@
 //! Not here: the inputs and outputs (`member/border.rs`), the store, and what a command does. Most
 //! of this code sees a command as bytes with a request id.
 
+mod actor;
 mod admission;
+mod batching;
 mod border;
 mod forwards;
+mod inbox;
 mod lease;
 mod membership;
 mod moves;
 mod pending;
 mod proposals;
+mod publish;
 mod reads;
 mod ready;
+mod shutdown;
 mod versions;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -51,15 +56,20 @@ use crate::raft::{self, Bounds, Envelope, Message, Raft, Reader, Start, View};
 use crate::request::{Request, publishes};
 use crate::types::{ClusterId, LogId, NodeId, RequestId, Seconds, Term, Ticks};
 
+pub use actor::{Consensus, Round, install};
 use admission::Admission;
 pub use admission::FORWARDS;
+pub use batching::{Gathering, Urgency, Wait};
 pub use border::{Input, Output};
+pub use inbox::{Dropped, INBOX_BYTES, Inbox};
 use lease::Leases;
 use membership::Membership;
 use moves::{Goal, Moves};
 use pending::PendingRequests;
 use proposals::{Pending, Repetitions};
+pub use publish::{Publish, PublishInput, PublishStep};
 use reads::Reads;
+pub use shutdown::{LastCalls, Resign, ResignInput, ResignStep, Resigned};
 use versions::Versions;
 
 /// Back-pressure: committed entries that wait to be applied (semantics KV-35).

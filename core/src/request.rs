@@ -25,6 +25,7 @@ use crate::api::etcdserverpb::{
     self, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
     RangeRequest, TxnRequest,
 };
+use crate::api::v2_path;
 use crate::api::wire::auth_command::Change;
 use crate::api::wire::command::Action;
 use crate::api::wire::{
@@ -32,7 +33,6 @@ use crate::api::wire::{
 };
 use crate::api::{Refusal, Response, Unavailable};
 use crate::digest::Digest;
-use crate::store::v2_path;
 use crate::types::{LeaseId, LeaseLife, NodeId, RequestId, Seconds};
 
 pub use self::cost::{cost, kept_bytes};

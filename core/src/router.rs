@@ -32,6 +32,7 @@
 //! Not here: who has which right (`store/auth`).
 
 mod access;
+mod keep_alive;
 mod reading;
 mod response;
 mod room;
@@ -53,6 +54,7 @@ use crate::api::{Credentials, Method, TokenId, Unavailable};
 use crate::request::{RequestLimits, TxnKind, check_txn, txn_kind};
 use crate::types::{LeaseId, NodeId, Seconds};
 
+pub use self::keep_alive::{KeepAliveLimits, KeepAlives, KeptAlive};
 pub use self::response::Response;
 pub use self::room::{DiskRoom, Past, Room, USUAL_QUOTA, quota};
 pub use self::route::{Next, Route};

@@ -16,7 +16,7 @@ DOORS=(
   'quorate_core::member::Member::flush'
   'quorate_core::wal::plan::Wal::plan'
   'quorate_core::store::apply::*::apply'
-  'quorate_core::actors::watching::Watching::step'
+  'quorate_core::watch::actor::Watching::step'
   'quorate_core::router::route::Route::look'
 )
 DIR=$(mktemp -d)

@@ -18,7 +18,7 @@ pub use range::KeyRange;
 pub use refusal::{Code, Failure, Refusal, Unavailable};
 pub use response::{Header, Response, field_len, short_header};
 pub use subject::{Credentials, Login, Subject, TokenId};
-pub use v2::{V2Answer, V2Reason, V2Refusal};
+pub use v2::{V2Answer, V2Reason, V2Refusal, v2_path};
 
 /// The etcd v3 API.
 #[allow(missing_docs, clippy::all, clippy::pedantic)]

@@ -3,6 +3,7 @@
 //! Not here: its JSON, and the codes of HTTP (`node/src/v2/`).
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt;
 
 use crate::api::wire::V2Event;
@@ -76,5 +77,35 @@ impl fmt::Display for V2Reason {
             Self::DirectoryNotEmpty => "Directory not empty",
             Self::HistoryCleared => "The event in requested index is outdated and cleared",
         })
+    }
+}
+
+/// The path of a key as it is stored: `/a/b`, without what `.`, `..` and repeated slashes stand for.
+#[must_use]
+pub fn v2_path(text: &str) -> String {
+    let mut names = Vec::new();
+    for name in text.split('/') {
+        match name {
+            "" | "." => {}
+            ".." => drop(names.pop()),
+            name => names.push(name),
+        }
+    }
+    let mut path = String::from("/");
+    path.push_str(&names.join("/"));
+    path
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_stay_below_the_root() {
+        for (text, path) in
+            [("", "/"), ("/", "/"), ("a//b/", "/a/b"), ("/a/./b/../c", "/a/c"), ("/../../a", "/a")]
+        {
+            assert_eq!(v2_path(text), path, "{text:?}");
+        }
     }
 }

@@ -12,7 +12,7 @@
 //! - R1. A client is answered by a request that was sent after its own had come.
 //! - R2. At most one request for a lease is under way.
 //!
-//! Not here: the order of answers on a client's stream (`actors/keep_alive.rs`).
+//! Not here: the order of answers on a client's stream (`router/keep_alive.rs`).
 
 use alloc::collections::BTreeMap;
 use alloc::vec;

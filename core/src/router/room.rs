@@ -9,7 +9,7 @@
 //! exceed the quota. From the alarm on all members refuse, at the same position of the log.
 //!
 //! Records count, and not the files that hold them: these may have removed history for a while, whose pages etcd
-//! would use again (`actors/reclaim.rs`).
+//! would use again (`maintenance/auto_defrag.rs`).
 //!
 //! A disk that is nearly full counts like a reached quota: a member that cannot write its log any more
 //! could only end. So could one whose storage engine has no room for a merge, after each start again.
@@ -26,7 +26,7 @@ pub const USUAL_QUOTA: u64 = 2 << 30;
 /// compact and defragment: an eighth, but at least and at most so much.
 const RESERVE: (u64, u64) = (64 << 20, 256 << 20);
 
-/// What the storage engine writes in a merge that it begins by itself, at most: the new tables (`actors/unmerged.rs`),
+/// What the storage engine writes in a merge that it begins by itself, at most: the new tables (`maintenance/write_stall.rs`),
 /// and the first level of older ones.
 const LARGEST_MERGE: u64 = 3 << 30;
 

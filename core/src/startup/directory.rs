@@ -4,8 +4,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use super::recovery;
 use super::report::{ErrorKind, Notice, StartError};
-use crate::actors;
 use crate::snap::{Opening, SnapshotFiles, file_name};
 use crate::store::{Row, Store};
 use crate::types::{ClusterId, LogId};
@@ -109,7 +109,7 @@ impl Keyspace {
                 Self { store, resumed: Some(snapshot) }
             }
         };
-        actors::fit(wal, &keyspace.store).map_err(|mismatch| {
+        recovery::fit(wal, &keyspace.store).map_err(|mismatch| {
             ErrorKind::Mismatch.because(format!("{} and {path}: {mismatch}", dir.path(Area::Wal)))
         })?;
         Ok(keyspace)

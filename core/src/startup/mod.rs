@@ -43,13 +43,16 @@
 
 mod admission;
 mod directory;
+mod download_progress;
 mod file;
 mod force;
 mod handshake;
 mod markers;
 mod members;
 mod newcomer;
+mod not_ready;
 mod planner;
+mod recovery;
 mod report;
 mod roster;
 mod search;
@@ -61,12 +64,15 @@ use crate::types::{HardState, Index, LogId, Term};
 
 pub use admission::{Admission, AdmissionState, HandshakeError, LISTEN};
 pub use directory::{Area, BackendError, Directory, Keyspace, Operation};
+pub use download_progress::Download;
 pub use file::{FILE, Unreadable, read};
 pub use handshake::{Evidence, Hello};
 pub use markers::Markers;
 pub use members::replayed;
 pub use newcomer::{Input, JoinReply, Newcomer, Output, Verdict};
+pub use not_ready::{TurnedAway, TurningAway};
 pub use planner::{Options, Planner, Started, Step};
+pub use recovery::{fit, start};
 pub use report::{ErrorKind, Notice, StartError};
 pub use roster::{Earlier, Introduction, Known, LogLost, Refusal, Rejection, Roster, Status};
 pub use search::{RunningCluster, Search, SearchStep};

@@ -39,6 +39,7 @@ mod cluster;
 mod compact;
 mod held;
 mod image;
+mod inline_apply;
 mod lease;
 mod load;
 mod members;
@@ -70,6 +71,7 @@ pub use self::cluster::Standing;
 pub use self::compact::Swept;
 pub use self::held::Held;
 pub use self::image::{Batch, Image};
+pub use self::inline_apply::are_brief;
 pub use self::lease::Span;
 pub use self::load::Loader;
 pub use self::mvcc::{
@@ -81,7 +83,8 @@ pub use self::operation::Operation;
 pub use self::refill::{Refill, RefillStep, position_key, position_of};
 pub use self::rows::{Damage, Row};
 pub use self::snapshot::{Blocks, Capture, Reader};
-pub use self::v2::{V2Limits, v2_path};
+pub use self::v2::V2Limits;
+pub use crate::api::v2_path;
 
 use self::alarms::Alarms;
 use self::cluster::Cluster;

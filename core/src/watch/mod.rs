@@ -36,7 +36,9 @@
 //!
 //! Not here: the history itself (`Store::events`); sockets.
 
+mod actor;
 mod audience;
+mod backlog;
 mod catchup;
 mod events;
 mod group;
@@ -57,7 +59,9 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+pub use self::actor::{Dispatch, StoreAccess, Watching};
 pub use self::audience::Audience;
+pub use self::backlog::{BACKLOG_BYTES, Backlog};
 pub use self::input::{Ending, Fetch, Past, StreamId, WatchId, WatchInput, WatchOutput};
 pub use self::intervals::{End, Interval};
 pub use self::message::{Events, Message};

@@ -1,6 +1,6 @@
 //! The inbox of the consensus actor. In some runs proposals wait there, to be sent together.
 //!
-//! Not here: whether they wait (core's `actors/gathering.rs`).
+//! Not here: whether they wait (core's `member/batching.rs`).
 
 use std::time::Duration;
 

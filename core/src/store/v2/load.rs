@@ -6,9 +6,10 @@ use alloc::vec::Vec;
 
 use prost::Message as _;
 
+use super::V2Keys;
 use super::history::{index, row};
 use super::tree::{Node, parent};
-use super::{V2Keys, v2_path};
+use crate::api::v2_path;
 use crate::api::wire::{V2Event, V2Node};
 use crate::store::rows::{Damage, Row};
 

@@ -10,7 +10,7 @@
 //! Clients from before version 3 of the API use them, and the discovery of founding members. Each change
 //! has an index, one above that of the last change, and is kept as an event for those who wait. Moments at
 //! which keys end are chosen before the proposal; that the time has come, the leader tells the log
-//! (`actors/v2_expiry.rs`).
+//! (`maintenance/v2_expiry.rs`).
 //!
 //! The whole tree is small: a snapshot copies it at once, and so does each event its values.
 //!
@@ -29,7 +29,6 @@ mod load;
 mod tree;
 
 use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::Store;
@@ -52,22 +51,6 @@ pub struct V2Keys {
 
 /// Rows that a change replaces: what they were, and what they are now.
 type Replaced = Vec<(Option<Row>, Option<Row>)>;
-
-/// The path of a key as it is stored: `/a/b`, without what `.`, `..` and repeated slashes stand for.
-#[must_use]
-pub fn v2_path(text: &str) -> String {
-    let mut names = Vec::new();
-    for name in text.split('/') {
-        match name {
-            "" | "." => {}
-            ".." => drop(names.pop()),
-            name => names.push(name),
-        }
-    }
-    let mut path = String::from("/");
-    path.push_str(&names.join("/"));
-    path
-}
 
 impl Store {
     /// Reads a key, or a directory with its keys, or with everything in it.
@@ -131,19 +114,5 @@ impl Store {
 
     fn v2_answer(&self, outcome: Result<Option<V2Event>, V2Refusal>) -> V2Answer {
         V2Answer { index: self.v2_index(), outcome }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn paths_stay_below_the_root() {
-        for (text, path) in
-            [("", "/"), ("/", "/"), ("a//b/", "/a/b"), ("/a/./b/../c", "/a/c"), ("/../../a", "/a")]
-        {
-            assert_eq!(v2_path(text), path, "{text:?}");
-        }
     }
 }

@@ -4,9 +4,6 @@
 //! `make fuzz` searches for inputs that say otherwise; `cargo test` tries some. Sums that chance would never
 //! hit are put right before the input is read: who wants to do harm can do that, too.
 
-#[path = "../../../src/digest.rs"]
-mod digest;
-
 mod backups;
 mod log;
 mod messages;

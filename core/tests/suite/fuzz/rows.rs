@@ -9,14 +9,13 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{AuthCommand, V2Change, V2Put, v2_change};
+use quorate_core::digest::Digest;
 use quorate_core::store::{Loader, Reader, Store};
 use quorate_core::types::ClusterId;
 use quorate_reached::fuzz::Fuzz;
 use quorate_testkit::store::harness::{
     Disk, Node, all, configuration, delete, entry, load, publish, put, read,
 };
-
-use super::digest::Digest;
 
 const CLUSTER: ClusterId = ClusterId(1);
 const POSITION: &[u8] = b"a";

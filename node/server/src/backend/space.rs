@@ -4,7 +4,7 @@
 //! lock. It is noted anew whenever something may have changed: entries were applied, history was
 //! removed, tables were written or merged, or a second has passed.
 //!
-//! Not here: what follows from it (core's `router/room.rs` and `actors/reclaim.rs`).
+//! Not here: what follows from it (core's `router/room.rs` and `maintenance/auto_defrag.rs`).
 
 mod disks;
 

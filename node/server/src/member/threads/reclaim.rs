@@ -3,7 +3,7 @@
 //! It looks at the sizes once after each removal of history has become durable: before that, a merge would
 //! keep the rows. A merge takes long, so the storage thread does not do it.
 //!
-//! Not here: whether a merge is worth it (core's `actors/reclaim.rs`), the merge (`backend/tables.rs`).
+//! Not here: whether a merge is worth it (core's `maintenance/auto_defrag.rs`), the merge (`backend/tables.rs`).
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};

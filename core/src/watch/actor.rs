@@ -16,7 +16,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use super::Load;
+use crate::limits::Load;
 use crate::store::Store;
 use crate::watch::{Audience, Ending, Fetch, Hub, Message, StreamId, WatchInput, WatchOutput};
 

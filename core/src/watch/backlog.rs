@@ -19,6 +19,7 @@
 
 use alloc::vec::Vec;
 
+use crate::limits::Load;
 use crate::planted::Bug;
 use crate::store::{Store, Written};
 use crate::watch::WatchInput;
@@ -34,13 +35,6 @@ pub struct Backlog {
     waiting: Load,
     /// The compact revision that was handed over last.
     mark: i64,
-}
-
-/// The number and size of inputs that wait for an actor.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Load {
-    pub(super) inputs: usize,
-    pub(super) bytes: usize,
 }
 
 impl Backlog {
@@ -108,26 +102,6 @@ impl Load {
     pub fn of(input: &WatchInput) -> Self {
         let WatchInput::Published { changes, .. } = input else { return Self::default() };
         Self { inputs: 1, bytes: changes.iter().map(weight).sum() }
-    }
-
-    /// Adds a load.
-    pub fn add(&mut self, more: Self) {
-        self.inputs += more.inputs;
-        self.bytes += more.bytes;
-    }
-
-    /// Subtracts a load that was added before.
-    pub(super) fn take(&mut self, less: Self) {
-        assert!(less.inputs <= self.inputs && less.bytes <= self.bytes, "{less:?} of {self:?}");
-        self.inputs -= less.inputs;
-        self.bytes -= less.bytes;
-        assert!(self.inputs > 0 || self.bytes == 0, "nothing waits, and has {} bytes", self.bytes);
-    }
-
-    /// Whether nothing waits.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.inputs == 0
     }
 }
 

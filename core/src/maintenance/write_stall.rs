@@ -10,7 +10,7 @@
 //! clients for that. With a limit alone they would write at full speed, and then wait for the rest of the merge, longer
 //! than a call may take. Growing pauses spread that wait over many calls.
 //!
-//! Not here: when all tables are merged (`reclaim.rs`), how many the process can open (`connections.rs`).
+//! Not here: when all tables are merged (`auto_defrag.rs`), how many the process can open (`connections.rs`).
 
 use crate::types::Ticks;
 

@@ -13,7 +13,7 @@
 //!
 //! Not here: the requests of this member's own clients (`router/waiters.rs`).
 
-use super::Load;
+use crate::limits::Load;
 use crate::member::Input;
 use crate::planted::Bug;
 use crate::raft::{Entry, Envelope, LeaseAnswer, LeaseQuestion, Message};

@@ -1,0 +1,135 @@
+//! The member as an actor. The server and the simulator both drive it through [`Consensus`], so
+//! batching and routing are simulated too.
+//!
+//! ```text
+//!   inputs ==drain==> Consensus --writes--> Wal::plan --file operations--> receipt --+
+//!     ^                  |   |                                                       |
+//!     |                  |   +--apply--> Applier --answers--> Waiters                |
+//!     |                  |                  |   --rows-----> Image (durable copy)    |
+//!     |                  +--sends, answers  |                                        |
+//!     |                  +--orders--> Snapshotter: to and from other members ---------+
+//!     +---------------------applied---------+----------------------------------------+
+//! ```
+
+use alloc::vec::Vec;
+
+use super::{Input, Member, Output};
+use crate::quorum::Configuration;
+use crate::raft::{self, Entry, Envelope, View};
+use crate::request::Answer;
+use crate::snap::Order;
+use crate::store::Store;
+use crate::types::{LogId, RequestId};
+use crate::wal::Write;
+
+/// Consensus as an actor: consumes all waiting inputs, then emits their outputs as one round.
+#[derive(Debug)]
+pub struct Consensus {
+    member: Member,
+    outputs: Vec<Output>,
+}
+
+/// The outputs of one drain of the consensus actor.
+#[derive(Debug, Default)]
+pub struct Round {
+    /// For the log: one plan, one sync, one receipt.
+    pub writes: Vec<Write>,
+    /// For the peers. None of them relies on the writes above.
+    pub sends: Vec<Envelope>,
+    /// For the applier, before any entry: a received snapshot that replaces the store.
+    pub install: Option<LogId>,
+    /// For the applier, in order.
+    pub apply: Vec<Entry>,
+    /// For the snapshotter, in order.
+    pub orders: Vec<Order>,
+    /// For the calls that wait.
+    pub answers: Vec<(RequestId, Answer)>,
+}
+
+impl Consensus {
+    /// Wraps a member.
+    #[must_use]
+    pub fn new(member: Member) -> Self {
+        Self { member, outputs: Vec::new() }
+    }
+
+    /// Consumes all inputs, in order, and returns their outputs together.
+    pub fn drain(&mut self, inputs: impl IntoIterator<Item = Input>) -> Round {
+        for input in inputs {
+            self.member.handle(input);
+        }
+        self.member.flush(&mut self.outputs);
+        let mut round = Round::default();
+        for output in self.outputs.drain(..) {
+            match output {
+                Output::Raft(output) => round.add(output),
+                Output::Readable(id) => round.answers.push((id, Answer::Readable)),
+                Output::Lease(id, life) => round.answers.push((id, Answer::Lease(life))),
+                Output::Reply(id, why) => round.answers.push((id, Answer::Failed(why))),
+                Output::Moved(id) => round.answers.push((id, Answer::Moved)),
+            }
+        }
+        round
+    }
+
+    /// Whether an [`Input::Applied`] without facts should be handed in at once
+    /// ([`Member::awaits_store`]).
+    #[must_use]
+    pub fn awaits_store(&self) -> bool {
+        self.member.awaits_store()
+    }
+
+    /// Who counts in quorums, by this member's log.
+    #[must_use]
+    pub fn configuration(&self) -> &Configuration {
+        self.member.configuration()
+    }
+
+    /// The state that invariants and metrics read.
+    #[must_use]
+    pub fn view(&self) -> View {
+        self.member.view()
+    }
+
+    /// What is under way ([`Member::under_way`]).
+    pub fn under_way(&self) -> impl Iterator<Item = (&'static str, usize)> {
+        self.member.under_way()
+    }
+}
+
+impl Round {
+    /// Whether there is nothing to do.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.writes.is_empty()
+            && self.sends.is_empty()
+            && self.apply.is_empty()
+            && self.answers.is_empty()
+            && self.orders.is_empty()
+            && self.install.is_none()
+    }
+
+    fn add(&mut self, output: raft::Output) {
+        match output {
+            raft::Output::Persist(write) => self.writes.push(write),
+            raft::Output::Send(envelope) => self.sends.push(envelope),
+            raft::Output::Apply(group) => self.apply.extend(group.entries),
+            raft::Output::Snapshot(order) => self.orders.push(order),
+            raft::Output::Install(snapshot) => {
+                assert!(self.apply.is_empty() && self.install.is_none(), "J3: {snapshot}");
+                self.install = Some(snapshot);
+            }
+        }
+    }
+}
+
+/// Replaces the store by a received snapshot. Returns the former store, to be dropped when the
+/// caller no longer borrows `store`, and an [`Input::Applied`] for consensus. Rows of the former
+/// store that wait to be written are void.
+pub fn install(store: &mut Store, mut snapshot: Store) -> (Store, Input) {
+    snapshot.keep_v2_events(store.v2_limits());
+    let (before, id) = (store.applied(), snapshot.applied());
+    assert!(id.index > before.index, "J2: a snapshot of {id} for a store at {before}");
+    let former = core::mem::replace(store, snapshot);
+    (former, Input::Applied { id, facts: store.facts() })
+}

@@ -1,0 +1,61 @@
+//! Starts a member from its recovered WAL and store, after checking that they are consistent.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::member::{Config, Input, Member};
+use crate::raft::{Entry, Start};
+use crate::store::Store;
+use crate::types::NodeId;
+use crate::wal::Recovered;
+
+/// Checks that the log and the store on a disk fit together. The error says what does not fit, and
+/// what to do.
+pub fn fit(recovered: &Recovered, store: &Store) -> Result<(), String> {
+    let applied = store.applied();
+    let (base, last) = (recovered.base, recovered.entries.last().map_or(recovered.base, Entry::id));
+    if applied.index < base.index {
+        return Err(format!(
+            "the store ends at entry {applied}, but the log begins behind entry {base}: the entries \
+             between are gone; put the store's directory back"
+        ));
+    }
+    if applied.index > last.index {
+        return Err(format!(
+            "the store holds entry {applied}, but the log ends at entry {last}: acknowledged entries \
+             are missing from the log; put the log's directory back"
+        ));
+    }
+    let at = applied.index.0.checked_sub(base.index.0 + 1).and_then(|at| usize::try_from(at).ok());
+    let term = at.and_then(|at| recovered.entries.get(at)).map_or(base.term, |entry| entry.term);
+    if term != applied.term {
+        return Err(format!(
+            "the store holds entry {applied}, but the log has term {term} in that place: the two are \
+             not of one member; restore both from one copy"
+        ));
+    }
+    Ok(())
+}
+
+/// Starts a member from what its disk holds, if log and store fit together ([`fit`]). If the store is
+/// lost, `store` is an empty one, and one of the `others` gives its own.
+pub fn start(
+    config: Config,
+    recovered: &mut Recovered,
+    store: &Store,
+    others: Option<Vec<NodeId>>,
+) -> Result<Member, String> {
+    if others.is_none() {
+        fit(recovered, store)?;
+    }
+    let (base, applied) = (recovered.base, store.applied());
+    let entries = core::mem::take(&mut recovered.entries);
+    let configuration = store.configuration().clone();
+    let (hard, promised) = (recovered.hard, recovered.promised);
+    let lost_store = others;
+    let start = Start { hard, base, entries, applied, configuration, promised, lost_store };
+    let mut member = Member::new(config, start);
+    member.handle(Input::Applied { id: applied, facts: store.facts() });
+    Ok(member)
+}
