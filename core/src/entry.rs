@@ -37,6 +37,31 @@ impl Entry {
     }
 }
 
+/// The stored format has no entry types: a no-op is empty, and a membership change is a command.
+impl quorate_raft::LogEntry for Entry {
+    type Membership = Configuration;
+
+    fn new(LogId { index, term }: LogId, command: Bytes) -> Self {
+        Self { index, term, command }
+    }
+
+    fn noop(id: LogId) -> Self {
+        Self::new(id, Bytes::new())
+    }
+
+    fn id(&self) -> LogId {
+        self.id()
+    }
+
+    fn size(&self) -> usize {
+        self.command.len()
+    }
+
+    fn membership(&self) -> Option<Configuration> {
+        Configuration::in_command(&self.command)
+    }
+}
+
 /// Writes the first and the last of consecutive entries.
 pub fn write_span(f: &mut fmt::Formatter<'_>, entries: &[Entry]) -> fmt::Result {
     match entries {

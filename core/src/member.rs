@@ -272,6 +272,12 @@ impl Member {
         out.append(&mut self.replies);
     }
 
+    /// Returns the member's Raft state: its election timer, votes, log and follower progress.
+    #[must_use]
+    pub fn raft_node(&self) -> &raft::Node {
+        self.raft.node()
+    }
+
     /// Who counts in quorums, by this member's log.
     #[must_use]
     pub fn configuration(&self) -> &Configuration {

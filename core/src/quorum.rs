@@ -1,46 +1,16 @@
-//! Majorities, and who counts in them (Raft paper §5.2, §5.3, §6; thesis §4).
-//!
-//! Any two majorities of one set of voters share a voter: all of Raft's safety rests on it.
-//! ```text
-//!   matched   a: 7   b: 4   c: 9      sorted: 9 7 4      majority of 3 is 2
-//!                                               ^ at least two voters reach 7: agreed
-//! ```
-//! Two sets need not overlap, so the voters cannot change in one step. Between the old ones and the
-//! new ones lies a *joint* configuration, in which a quorum is a majority of both:
-//! ```text
-//!   {a b c}  -->  {b c d} with {a b c} going out  -->  {b c d}
-//!            any quorum of one row shares a voter with any quorum of the next
-//! ```
-//!
-//! Invariants:
-//! - Q1. There is at least one voter, except before the first entry of a log.
-//!
-//! Not here: when the voters change (`member/membership.rs`).
+//! The voters of a cluster, and their encoding in log entries. [`Quorum`] has the quorum rules.
 
 use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
 use prost::Message as _;
+use quorate_raft::Quorum;
+pub use quorate_raft::{majority, majority_value as agreed};
 
 use crate::api::wire::command::Action;
 use crate::api::wire::{Command, Voters};
 use crate::types::NodeId;
-
-/// How many of `voters` make a quorum.
-#[must_use]
-pub const fn majority(voters: usize) -> usize {
-    voters / 2 + 1
-}
-
-/// The largest value that a majority reaches or exceeds. There is one value per voter.
-#[must_use]
-pub fn agreed<T: Ord + Copy>(values: &mut [T]) -> T {
-    assert!(!values.is_empty(), "a quorum of a cluster without voters");
-    values.sort_unstable_by(|a, b| b.cmp(a));
-    values[majority(values.len()) - 1]
-}
 
 /// Who counts in quorums.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -78,41 +48,41 @@ impl Configuration {
         }
     }
 
-    /// Whether two sets of voters count.
+    /// Whether a quorum needs a majority of two sets.
     #[must_use]
     pub fn is_joint(&self) -> bool {
-        !self.outgoing.is_empty()
+        Quorum::is_joint(self)
     }
 
-    /// Whether a node counts in any quorum.
+    /// Whether a node is a voter in either set.
     #[must_use]
     pub fn counts(&self, node: NodeId) -> bool {
-        self.voters.contains(&node) || self.outgoing.contains(&node)
+        self.is_voter(node)
     }
 
-    /// Everybody who counts.
+    /// Returns the voters of both sets.
     pub fn all(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.voters.union(&self.outgoing).copied()
+        self.voters()
     }
 
-    /// Whether those who agree are a quorum.
+    /// Whether the voters that agree form a quorum.
     pub fn is_quorum(&self, agrees: impl Fn(NodeId) -> bool) -> bool {
-        let has_majority = |set: &BTreeSet<NodeId>| {
-            set.iter().filter(|node| agrees(**node)).count() >= majority(set.len())
-        };
-        !self.voters.is_empty()
-            && has_majority(&self.voters)
-            && (self.outgoing.is_empty() || has_majority(&self.outgoing))
+        Quorum::is_quorum(self, agrees)
     }
 
-    /// The largest value that a quorum reaches or exceeds.
+    /// Returns the highest value that a quorum has reached.
     pub fn agreed<T: Ord + Copy>(&self, value: impl Fn(NodeId) -> T) -> T {
-        let reached = |set: &BTreeSet<NodeId>| {
-            let mut values: Vec<T> = set.iter().map(|node| value(*node)).collect();
-            agreed(&mut values)
-        };
-        let incoming = reached(&self.voters);
-        if self.is_joint() { incoming.min(reached(&self.outgoing)) } else { incoming }
+        self.quorum_index(value)
+    }
+}
+
+impl Quorum for Configuration {
+    fn incoming(&self) -> &BTreeSet<NodeId> {
+        &self.voters
+    }
+
+    fn outgoing(&self) -> &BTreeSet<NodeId> {
+        &self.outgoing
     }
 }
 

@@ -32,35 +32,11 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
-use bytes::Bytes;
+pub use quorate_raft::{Chunk, IncomingId, OutgoingId};
 
 use crate::quorum::Configuration;
 use crate::types::{Index, LogId, NodeId, Term};
 use crate::wal::{FileOp, ReadDisk};
-
-/// One snapshot on its way to one peer, counted from 1 in each run of a member. The upper half of the number of a
-/// state for a lost store tells that run.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct OutgoingId(pub u64);
-
-/// One received snapshot, counted from 1 in each run of a member.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct IncomingId(pub u64);
-
-/// A part of a snapshot. The receiver checks the bytes as it reads the snapshot.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Chunk {
-    /// The last entry that the snapshot holds.
-    pub snapshot: LogId,
-    /// Bytes of the snapshot before this part.
-    pub offset: u64,
-    /// The part.
-    pub bytes: Bytes,
-    /// Whether nothing follows.
-    pub last: bool,
-    /// How many bytes the whole snapshot has, about; 0 if its sender does not tell.
-    pub total: u64,
-}
 
 /// A received chunk, to be kept.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -188,14 +164,6 @@ impl fmt::Display for Order {
     }
 }
 
-impl Chunk {
-    /// Bytes of the snapshot up to the end of this part.
-    #[must_use]
-    pub fn end(&self) -> u64 {
-        self.offset + self.bytes.len() as u64
-    }
-}
-
 impl SnapshotFiles {
     /// Lists the whole snapshots that earlier runs left.
     pub fn open<D: ReadDisk>(disk: &D) -> Result<Self, String> {
@@ -319,26 +287,6 @@ fn parse(text: &str) -> Option<(LogId, Form)> {
         LogId { index: Index(number(text.get(..16))?), term: Term(number(text.get(17..33))?) };
     let form = [Form::Draft, Form::Whole].into_iter().find(|form| name(snapshot, *form) == text)?;
     Some((snapshot, form))
-}
-
-impl fmt::Display for Chunk {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { snapshot, offset, bytes, last, total: _ } = self;
-        write!(f, "snapshot {snapshot} bytes {offset}+{}", bytes.len())?;
-        if *last { f.write_str(" last") } else { Ok(()) }
-    }
-}
-
-impl fmt::Display for OutgoingId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)
-    }
-}
-
-impl fmt::Display for IncomingId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)
-    }
 }
 
 impl fmt::Display for Kept {

@@ -19,7 +19,7 @@ use crate::workspace::{Variant, read, read_tree};
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 /// The crates that edits can change, and their directories. Each depends on the previous one.
-const CRATES: &[(&str, &str)] = &[("core", "core"), ("sim", "sim")];
+const CRATES: &[(&str, &str)] = &[("raft", "core/raft"), ("core", "core"), ("sim", "sim")];
 
 const USAGE: &str = "Usage, from the workspace root:
   quorate-bugs check          Check that every bug has an edit and that every edit applies

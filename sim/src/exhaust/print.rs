@@ -27,8 +27,8 @@ pub const IDLE_COUNTERS: &[Field] = &[
     (None, "durable"),
 ];
 const CHANGES: Field = (None, "changes");
-const LISTED: Field = (None, "listed");
-const SETTLED: Field = (None, "settled");
+const LISTED: Field = (None, "members_version");
+const SETTLED: Field = (None, "replicated_index");
 /// Those of reads count in answers, too.
 const LEASE_ROUND: Field = (Some("Rounds"), "round");
 

@@ -1,0 +1,126 @@
+//! What a node starts with: its settings and the state recovered from storage.
+
+use alloc::vec::Vec;
+
+use crate::{Entry, HardState, LogEntry, LogId, NodeId, Ticks};
+
+/// The settings of a node.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Config {
+    /// This node's ID.
+    pub id: NodeId,
+    /// Seeds the randomized election timeouts. Must differ between nodes.
+    pub seed: u64,
+    /// Distinguishes snapshots that this node sent before and after a restart. The low 32 bits
+    /// must differ on every start.
+    pub incarnation: u64,
+    /// The time between a leader's heartbeats.
+    pub heartbeat_interval: Ticks,
+    /// The minimum election timeout. Each timeout is drawn between this and twice this.
+    pub election_timeout: Ticks,
+    /// Limits on memory and on unacknowledged messages.
+    pub limits: Limits,
+}
+
+impl Config {
+    /// Returns settings with a heartbeat every 10 ticks and an election timeout of 100. `seed`
+    /// also serves as the incarnation, so pass a new random number on every start.
+    #[must_use]
+    pub fn new(id: NodeId, seed: u64) -> Self {
+        Self {
+            id,
+            seed,
+            incarnation: seed,
+            heartbeat_interval: Ticks(10),
+            election_timeout: Ticks(100),
+            limits: Limits::DEFAULT,
+        }
+    }
+
+    /// How long a sender waits for an acknowledgment before it suspects a loss.
+    pub(crate) fn retry_timeout(&self) -> Ticks {
+        Ticks(self.election_timeout.0 / 2)
+    }
+}
+
+/// Limits on memory and on unacknowledged messages. They affect performance but not safety.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Limits {
+    /// Maximum unacknowledged AppendEntries requests per follower.
+    pub max_inflight_appends: usize,
+    /// Unacknowledged command bytes at which the leader stops sending to a follower.
+    pub max_inflight_bytes: usize,
+    /// Maximum unacknowledged snapshot chunks per receiver.
+    pub max_inflight_chunks: usize,
+    /// How long a snapshot may go unacknowledged before it is aborted, in half election timeouts.
+    pub max_chunk_timeouts: u64,
+    /// Maximum entries passed to the state machine but not yet reported as applied.
+    pub max_applying_entries: u64,
+    /// Committed but unapplied bytes above which a follower stops accepting entries.
+    pub max_unapplied_bytes: u64,
+    /// Entries whose commands stay in memory after they are applied and fully replicated.
+    pub cached_entries: u64,
+    /// The number of removable entries that triggers a log compaction.
+    pub compaction_batch: u64,
+    /// Applied entries that compaction leaves for lagging followers.
+    pub trailing_entries: u64,
+    /// Additional log bytes retained for a follower that is catching up from a snapshot. A larger
+    /// snapshot raises the limit to its own size.
+    pub catch_up_bytes: usize,
+}
+
+impl Limits {
+    /// Limits suitable for a production server.
+    pub const DEFAULT: Self = Self {
+        max_inflight_appends: 256,
+        max_inflight_bytes: 8 << 20,
+        max_inflight_chunks: 32,
+        max_chunk_timeouts: 20,
+        max_applying_entries: 8192,
+        max_unapplied_bytes: 256 << 20,
+        cached_entries: 1000,
+        compaction_batch: 1000,
+        trailing_entries: 5000,
+        catch_up_bytes: 64 << 20,
+    };
+}
+
+/// The state that a node recovered from storage.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct InitialState<E: LogEntry = Entry> {
+    /// The term and vote.
+    pub hard_state: HardState,
+    /// The last entry removed by compaction, or `0@0`.
+    pub base: LogId,
+    /// The entries after `base`.
+    pub entries: Vec<E>,
+    /// The last entry that the state machine contains. Later entries are applied again.
+    pub applied: LogId,
+    /// The membership as of `applied`.
+    pub membership: E::Membership,
+    /// If corruption truncated the log, the entry that it used to end with. Pass it on every start
+    /// until the durable log is as up-to-date again. The term in `hard_state` must also be advanced
+    /// once, so that no leader keeps a `matchIndex` from before the loss.
+    pub lost_through: Option<LogId>,
+    /// If the state machine was lost but the log is intact, the nodes to request a snapshot from.
+    pub recover_from: Option<Vec<NodeId>>,
+}
+
+impl<E: LogEntry> InitialState<E> {
+    /// Returns the state of a node with empty storage. Every node, including one that joins later,
+    /// passes the membership that the cluster was bootstrapped with.
+    pub fn new(membership: E::Membership) -> Self {
+        Self {
+            hard_state: HardState::default(),
+            base: LogId::default(),
+            entries: Vec::new(),
+            applied: LogId::default(),
+            membership,
+            lost_through: None,
+            recover_from: None,
+        }
+    }
+}

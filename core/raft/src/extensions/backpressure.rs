@@ -1,0 +1,60 @@
+//! Bounds the memory of a follower whose state machine is slow.
+//!
+//! Entries stay in memory until they are applied. A follower with too large a backlog therefore
+//! ignores AppendEntries, as if the network had lost them, but still responds to heartbeats. Only
+//! committed entries count as backlog, so it drains without help from other nodes.
+
+use alloc::vec::Vec;
+
+use crate::{AppendEntries, Index, LogEntry, LogId, Node, Term};
+
+/// Remembers enough of the ignored requests to resume without waiting for the leader to retry.
+#[derive(Clone, Debug)]
+pub(crate) struct Backpressure<E>(Option<Deferred<E>>);
+
+/// The first ignored request of a term.
+#[derive(Clone, Debug)]
+struct Deferred<E> {
+    term: Term,
+    prev_log: LogId,
+    entries: Vec<E>,
+    /// The last entry of the most recent ignored request.
+    latest: LogId,
+}
+
+impl<E: LogEntry> Backpressure<E> {
+    pub fn new() -> Self {
+        Self(None)
+    }
+
+    pub fn has_deferred(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Takes a request that the follower has no capacity for.
+    pub fn defer(&mut self, term: Term, request: AppendEntries<E>) {
+        let AppendEntries { prev_log, entries, commit_only, .. } = request;
+        if !commit_only {
+            let latest = entries.last().map_or(prev_log, E::id);
+            self.0.take_if(|deferred| deferred.term < term);
+            self.0.get_or_insert(Deferred { term, prev_log, entries, latest }).latest = latest;
+        }
+    }
+
+    /// Handles the deferred request as a delayed message. If later requests were dropped, rejects
+    /// the most recent one, which makes the leader resend them immediately.
+    pub fn resume<M>(&mut self, node: &mut Node<E, M>) {
+        let Some(Deferred { term, prev_log, entries, latest }) = self.0.take() else { return };
+        let Some(leader) = node.leader_id.filter(|_| term == node.current_term) else { return };
+        let request = |prev_log, entries| AppendEntries {
+            prev_log,
+            entries,
+            leader_commit: Index(0),
+            commit_only: false,
+        };
+        node.handle_append_entries(leader, request(prev_log, entries));
+        if !node.log.contains(latest) {
+            node.handle_append_entries(leader, request(latest, Vec::new()));
+        }
+    }
+}

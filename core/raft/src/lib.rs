@@ -1,0 +1,36 @@
+#![doc = include_str!("../README.md")]
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod config;
+mod entry;
+mod error;
+mod extensions;
+mod log;
+mod membership;
+mod message;
+mod node;
+mod outbox;
+mod output;
+mod progress;
+mod raft;
+mod random;
+mod snapshot;
+mod types;
+
+pub use config::{Config, InitialState, Limits};
+pub use entry::{Entry, LogEntry, Payload};
+pub use error::ProposeError;
+pub use extensions::Activity;
+pub use log::Log;
+pub use membership::{Membership, Quorum, majority, majority_value};
+pub use message::{AppendEntries, Envelope, Message};
+pub use node::{Node, ReadId, RoleKind};
+pub use output::{Output, Write};
+pub use progress::Progress;
+pub use raft::{Pending, Raft};
+pub use random::Random;
+pub use snapshot::{Chunk, ChunkOutcome, IncomingId, OutgoingId, SnapshotTask};
+pub use types::{HardState, Index, LogId, NodeId, Term, Ticks};

@@ -1,0 +1,359 @@
+//! The driver's interface. It connects the algorithm in [`Node`] with the extensions.
+//!
+//! Inputs only change state in memory. [`Raft::flush`] then produces the outputs for all of them,
+//! so a burst of proposals shares one write and one message per follower.
+
+mod step;
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::extensions::{Backpressure, QuorumCheck, Retention, StallDetector, Transfer};
+use crate::outbox::WaitFor;
+use crate::snapshot::{SnapshotReceiver, SnapshotSender};
+use crate::{
+    Chunk, ChunkOutcome, Config, Entry, HardState, IncomingId, Index, InitialState, Limits,
+    LogEntry, LogId, Membership, Message, Node, NodeId, OutgoingId, Output, Payload, ProposeError,
+    Quorum, ReadId, Ticks, Write,
+};
+
+/// One Raft server, without I/O. The [crate documentation](crate) shows how to drive it.
+///
+/// `E` is the type of log entries and `M` the type of [custom messages](Message::Custom).
+#[derive(Clone, Debug)]
+pub struct Raft<E: LogEntry = Entry, M = ()> {
+    node: Node<E, M>,
+    backpressure: Backpressure<E>,
+    retention: Retention,
+    sender: SnapshotSender,
+    receiver: SnapshotReceiver,
+    /// The term and vote in the latest write.
+    written: HardState,
+    /// The commit index at the previous flush.
+    flushed_commit: Index,
+}
+
+/// Counts of unfinished work. All of them return to zero in an idle, healthy cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Pending {
+    /// Messages that wait for a write.
+    pub held_messages: usize,
+    /// AppendEntries requests that wait for the state machine.
+    pub deferred_appends: usize,
+    /// Snapshots open for sending, plus recovery requests being served.
+    pub outgoing_snapshots: usize,
+    /// Snapshots being received or installed.
+    pub incoming_snapshots: usize,
+}
+
+impl<E: LogEntry, M> Raft<E, M> {
+    /// Starts or restarts a node.
+    ///
+    /// # Panics
+    /// If `state` is inconsistent or the election timeout is zero.
+    pub fn new(config: Config, state: InitialState<E>) -> Self {
+        let receiver = SnapshotReceiver::new(state.recover_from.clone());
+        let node = Node::new(config, state);
+        Self {
+            backpressure: Backpressure::new(),
+            // The state machine may have been read from the page cache, so it proves no checkpoint.
+            retention: Retention::new(node.log.base().index),
+            sender: SnapshotSender::default(),
+            receiver,
+            written: node.hard_state(),
+            flushed_commit: node.log.commit_index(),
+            node,
+        }
+    }
+
+    /// Returns the node's state: its term, role, log and so on.
+    pub fn node(&self) -> &Node<E, M> {
+        &self.node
+    }
+
+    /// Reports that time has passed. Call it every tick, after delivering any waiting messages.
+    ///
+    /// Only the heartbeat timer advances by more than one tick per call, so that a process that
+    /// was paused does not mistake its own pause for a failure of other nodes.
+    pub fn tick(&mut self, elapsed: Ticks) {
+        if elapsed == Ticks(0) {
+            return;
+        }
+        self.sender.tick();
+        self.receiver.tick(&mut self.node);
+        if self.node.is_leader() {
+            self.node.tick_replication(elapsed);
+            Transfer::tick(&mut self.node);
+            StallDetector::tick(&mut self.node);
+            QuorumCheck::tick(&mut self.node);
+        } else {
+            self.node.tick_election(self.can_campaign());
+        }
+    }
+
+    fn can_campaign(&self) -> bool {
+        // A node removed by an uncommitted membership change may still campaign, because it may
+        // have the only copy of that entry (thesis §4.2.2).
+        self.node.log.may_be_voter(self.node.id())
+            && self.node.repair.is_complete()
+            && !self.is_recovering()
+    }
+
+    /// Appends a command to the leader's log. The command has taken effect when an entry with the
+    /// returned ID is applied. If another entry is applied at that index, it never will.
+    pub fn propose(&mut self, command: Bytes) -> Result<LogId, ProposeError> {
+        self.check_accepts_proposals()?;
+        Ok(self.node.log.append(self.node.current_term, |id| E::new(id, command)))
+    }
+
+    fn check_accepts_proposals(&self) -> Result<(), ProposeError> {
+        if !self.node.is_leader() {
+            return Err(ProposeError::NotLeader(self.node.leader_id));
+        }
+        if self.node.is_transferring() {
+            return Err(ProposeError::Transferring);
+        }
+        Ok(())
+    }
+
+    /// Starts a linearizable read, whose result appears in [`Self::confirmed_reads`]. The request
+    /// can be lost, for example when there is no leader, so retry it after a timeout.
+    pub fn read_index(&mut self, id: ReadId) {
+        if self.node.is_leader() {
+            self.node.handle_read_index(self.node.id(), id);
+        } else if let Some(leader) = self.node.leader_id {
+            self.node.send(leader, Message::ReadIndex { id }, WaitFor::HardState);
+        }
+    }
+
+    /// Removes and returns the confirmed reads, each with the index to apply before serving it.
+    /// Call it after every flush: the leader confirms no further reads until then.
+    pub fn confirmed_reads(&mut self) -> impl ExactSizeIterator<Item = (ReadId, Index)> {
+        self.node.confirmed_reads.drain(..)
+    }
+
+    /// Reports that [write](Write) `number` and all earlier writes are durable.
+    pub fn persisted(&mut self, number: u64) {
+        let node = &mut self.node;
+        node.outbox.persisted(number);
+        node.log.persisted(number);
+        node.repair.persisted(&node.log);
+        self.receiver.persisted(node, number);
+        // A candidate's own vote counts once it has been both flushed and confirmed.
+        if self.written == node.hard_state() && node.outbox.is_hard_state_durable() {
+            node.count_vote(node.id());
+        }
+    }
+
+    /// Reports that the state machine has applied all entries through `index`.
+    pub fn applied(&mut self, index: Index) {
+        assert!(index <= self.node.log.applying_index(), "entry {index} was applied too early");
+        self.node.last_applied = self.node.last_applied.max(index);
+        if self.backpressure.has_deferred() && !self.is_backlogged() {
+            self.backpressure.resume(&mut self.node);
+        }
+    }
+
+    /// Returns the outputs caused by all inputs since the previous flush.
+    #[must_use = "the driver must perform the outputs"]
+    pub fn flush(&mut self) -> Vec<Output<E, M>> {
+        let mut outputs = Vec::new();
+        self.flush_with(|output| outputs.push(output));
+        outputs
+    }
+
+    /// Like [`Self::flush`], but passes each output to `emit` instead of allocating a list.
+    pub fn flush_with(&mut self, mut emit: impl FnMut(Output<E, M>)) {
+        self.flush_snapshots();
+        if self.node.is_leader() {
+            self.flush_leader();
+        }
+        let previous = self.written;
+        if let Some(write) = self.next_write() {
+            emit(Output::Persist(write));
+        }
+        self.node.outbox.flush(&mut emit);
+        if !self.receiver.blocks_apply() {
+            let entries = self.node.take_committed();
+            if !entries.is_empty() {
+                emit(Output::Apply(entries));
+            }
+        }
+        self.assert_invariants(previous);
+        self.flushed_commit = self.node.log.commit_index();
+    }
+
+    fn flush_snapshots(&mut self) {
+        if self.sender.pending() > 0 || !self.receiver.is_idle() {
+            self.sender.release_finished(&mut self.node);
+            self.receiver.abort_if_obsolete(&mut self.node);
+            self.sender.send_recovery_chunks(&mut self.node);
+        }
+    }
+
+    fn flush_leader(&mut self) {
+        let node = &mut self.node;
+        node.update_followers();
+        node.update_commit();
+        node.confirm_reads();
+        let Some(leader) = node.role.leader() else { return };
+        for follower in leader.followers.keys().copied().collect::<Vec<_>>() {
+            self.sender.send_snapshot(node, follower);
+            node.send_append_entries(follower);
+        }
+        Transfer::send_timeout_now(node);
+        node.send_heartbeats();
+    }
+
+    /// Collects all changes to persistent state into one write.
+    fn next_write(&mut self) -> Option<Write<E>> {
+        let node = &mut self.node;
+        let new_base = self.receiver.unwritten_base().or_else(|| self.retention.compact(node));
+        let hard_state = node.hard_state();
+        if hard_state == self.written && !node.log.has_unwritten() && new_base.is_none() {
+            return None;
+        }
+        let number = node.outbox.begin_write(hard_state != self.written);
+        self.receiver.begin_write(number);
+        self.written = hard_state;
+        let entries = node.log.take_unwritten(number);
+        Some(Write { number, hard_state, compact_through: new_base, entries })
+    }
+
+    fn assert_invariants(&self, previous: HardState) {
+        let Node { current_term, voted_for, last_applied, ref log, .. } = self.node;
+        assert!(current_term >= previous.term, "the term decreased");
+        if current_term == previous.term && previous.vote.is_some() {
+            assert_eq!(voted_for, previous.vote, "voted twice in one term");
+        }
+        assert_eq!(self.written, self.node.hard_state(), "the hard state was not written");
+        assert!(log.commit_index() >= self.flushed_commit, "the commit index decreased");
+        assert!(last_applied <= log.applying_index(), "an entry was applied too early");
+        assert!(log.last().term <= current_term, "the log is ahead of the current term");
+    }
+}
+
+/// # Compaction and snapshots
+impl<E: LogEntry, M> Raft<E, M> {
+    /// Reports that the state machine is durable through `index`, which allows log compaction.
+    pub fn checkpointed(&mut self, index: Index) {
+        assert!(index <= self.node.last_applied, "entry {index} is checkpointed but not applied");
+        self.retention.checkpointed(index);
+    }
+
+    /// Completes [`SnapshotTask::Read`](crate::SnapshotTask::Read).
+    pub fn chunk_read(&mut self, id: OutgoingId, chunk: Chunk) {
+        self.sender.chunk_read(&mut self.node.role, id, chunk);
+    }
+
+    /// Completes [`SnapshotTask::Write`](crate::SnapshotTask::Write).
+    pub fn chunk_written(&mut self, id: IncomingId, outcome: ChunkOutcome<E::Membership>) {
+        self.receiver.chunk_written(&mut self.node, id, outcome);
+        if self.receiver.blocks_apply() {
+            // They read from the state machine that is about to be replaced.
+            self.sender.abort_recoveries(|_| true);
+        }
+    }
+
+    /// Completes [`SnapshotTask::Install`](crate::SnapshotTask::Install).
+    pub fn snapshot_installed(&mut self, snapshot: LogId) {
+        self.receiver.installed(&mut self.node, snapshot);
+        self.retention.checkpointed(snapshot.index);
+    }
+
+    /// Whether the node is waiting for a snapshot to replace its lost state machine.
+    pub fn is_recovering(&self) -> bool {
+        self.receiver.is_recovering()
+    }
+
+    /// Sets whether a node in [`InitialState::recover_from`] may be asked for a snapshot.
+    pub fn allow_recovery_source(&mut self, id: NodeId, allowed: bool) {
+        self.receiver.allow_recovery_source(id, allowed);
+    }
+}
+
+/// # Operating a cluster
+impl<E: LogEntry, M> Raft<E, M> {
+    /// Sets the nodes that receive the log in addition to the voters. Those that are not voters
+    /// are learners (thesis §4.2.1). The set is neither replicated nor persisted.
+    pub fn set_members(&mut self, members: BTreeSet<NodeId>) {
+        self.sender.abort_recoveries(|id| self.node.members.contains(id) && !members.contains(id));
+        self.node.members = members;
+        self.node.members_version += 1;
+    }
+
+    /// Starts transferring leadership to `target`. Has no effect unless this node is the leader.
+    ///
+    /// # Panics
+    /// If `target` is not a voter.
+    pub fn transfer_leadership(&mut self, target: NodeId) {
+        Transfer::start(&mut self.node, target);
+    }
+
+    /// Reports a lost connection. The follower counts as inactive until it responds again.
+    pub fn report_unreachable(&mut self, id: NodeId) {
+        if let Some(progress) = self.node.role.progress_mut(id) {
+            progress.activity.record_unreachable();
+        }
+    }
+
+    /// Sends an application message in the current term, once that term is durable.
+    pub fn send_custom(&mut self, to: NodeId, message: M) {
+        self.node.send(to, Message::Custom(message), WaitFor::HardState);
+    }
+
+    /// Replaces the limits. Existing followers and transfers keep their in-flight limits.
+    pub fn set_limits(&mut self, limits: Limits) {
+        self.node.config.limits = limits;
+    }
+
+    /// Whether the backlog exceeds [`Limits::max_unapplied_bytes`]. A follower then stops accepting
+    /// entries, and a leader's driver should stop proposing.
+    pub fn is_backlogged(&self) -> bool {
+        let Node { log, last_applied, config, .. } = &self.node;
+        let backlog = log.bytes_between(*last_applied, log.commit_index());
+        // The others may need a recovering node's acknowledgments before they can send a snapshot.
+        backlog > config.limits.max_unapplied_bytes && !self.is_recovering()
+    }
+
+    /// Whether entries are waiting for a call to [`Self::applied`].
+    pub fn is_waiting_for_apply(&self) -> bool {
+        self.backpressure.has_deferred()
+            || (!self.receiver.blocks_apply() && self.node.log.has_applicable())
+    }
+
+    /// Returns counts of unfinished work.
+    pub fn pending(&self) -> Pending {
+        Pending {
+            held_messages: self.node.outbox.held_messages(),
+            deferred_appends: self.backpressure.has_deferred().into(),
+            outgoing_snapshots: self.sender.pending(),
+            incoming_snapshots: (!self.receiver.is_idle()).into(),
+        }
+    }
+}
+
+impl<M> Raft<Entry, M> {
+    /// Appends a membership change, which takes effect immediately (§6).
+    ///
+    /// A change takes two steps. First propose [`Membership::joint`] with the current and the new
+    /// voters. Once that is committed, propose [`Membership::new`] with the new voters, on
+    /// whichever node is then the leader.
+    pub fn propose_membership(&mut self, membership: Membership) -> Result<LogId, ProposeError> {
+        self.check_accepts_proposals()?;
+        if !self.node.can_change_membership() {
+            return Err(ProposeError::ChangePending);
+        }
+        if !self.node.membership().can_change_to(&membership) {
+            return Err(ProposeError::InvalidChange);
+        }
+        if !membership.is_voter(self.node.id()) {
+            return Err(ProposeError::RemovesLeader);
+        }
+        let payload = Payload::Membership(membership);
+        Ok(self.node.log.append(self.node.current_term, |id| Entry { id, payload }))
+    }
+}

@@ -1,0 +1,67 @@
+//! Recovery of a lost state machine on a node whose log is intact.
+//!
+//! Everything that the node has promised is in its log, so it keeps voting and acknowledging, and
+//! the cluster keeps its quorum. But it cannot replay compacted entries, so it requests a snapshot
+//! from each other node in turn, leader or not. The snapshot must reach the log's base, and the log
+//! retains all entries after it.
+//!
+//! Meanwhile the node does not campaign, because it has lost the membership too.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crate::{NodeId, Ticks};
+
+/// Election timeouts without a chunk after which a transfer in progress is abandoned.
+const TRANSFER_TIMEOUTS: u64 = 10;
+
+/// Chooses the node to request a snapshot from.
+#[derive(Clone, Debug)]
+pub(super) struct Recovery {
+    peers: Vec<NodeId>,
+    excluded: BTreeSet<NodeId>,
+    source: Option<NodeId>,
+    /// The time since the request or the latest chunk.
+    elapsed: Ticks,
+}
+
+impl Recovery {
+    pub fn new(peers: Vec<NodeId>) -> Self {
+        Self { peers, excluded: BTreeSet::new(), source: None, elapsed: Ticks(0) }
+    }
+
+    pub fn source(&self) -> Option<NodeId> {
+        self.source
+    }
+
+    pub fn allow_source(&mut self, id: NodeId, allowed: bool) {
+        if allowed {
+            self.excluded.remove(&id);
+        } else {
+            self.excluded.insert(id);
+        }
+    }
+
+    pub fn reset_timer(&mut self) {
+        self.elapsed = Ticks(0);
+    }
+
+    /// Returns whether it is time to try the next source.
+    pub fn tick(&mut self, election_timeout: Ticks, is_receiving: bool) -> bool {
+        self.elapsed.0 += 1;
+        if is_receiving {
+            self.elapsed.0 > TRANSFER_TIMEOUTS * election_timeout.0
+        } else {
+            self.source.is_none() || self.elapsed > election_timeout
+        }
+    }
+
+    /// Selects the next source in round-robin order.
+    pub fn next_source(&mut self) -> Option<NodeId> {
+        self.reset_timer();
+        let current = self.peers.iter().position(|id| Some(*id) == self.source);
+        let (before, after) = self.peers.split_at(current.map_or(0, |position| position + 1));
+        self.source = after.iter().chain(before).find(|id| !self.excluded.contains(id)).copied();
+        self.source
+    }
+}

@@ -1,0 +1,5 @@
+//! Tests of the standalone API and its guide. The golden traces and the simulator test the
+//! algorithm itself, through `quorate-core`.
+
+mod api;
+mod guide;
