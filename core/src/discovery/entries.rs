@@ -124,18 +124,18 @@ fn check_names<'a>(entries: impl Iterator<Item = &'a Entry>) -> Result<(), Refus
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoSize => f.write_str("it does not say how many members the cluster will have"),
+            Self::NoSize => f.write_str("the cluster size is not set"),
             Self::BadSize(text) => {
-                write!(f, "the size of the cluster is \"{text}\", and not 1 to {MOST_MEMBERS}")
+                write!(f, "the cluster size is \"{text}\", but must be 1 to {MOST_MEMBERS}")
             }
             Self::Full(members) => {
-                write!(f, "the cluster has all its members: {}", members.join(", "))
+                write!(f, "the cluster is full: {}", members.join(", "))
             }
             Self::SameName(name, [first, second]) => {
                 write!(f, "two members are named \"{name}\": {first} and {second}")
             }
-            Self::OtherValue(value) => write!(f, "this member is there as {value}"),
-            Self::SeveralMembers(value) => write!(f, "one entry is of several members: {value}"),
+            Self::OtherValue(value) => write!(f, "this member is already registered as {value}"),
+            Self::SeveralMembers(value) => write!(f, "one entry lists several members: {value}"),
             Self::Refused(why) => f.write_str(why),
         }
     }

@@ -146,7 +146,7 @@ impl Registration {
         }
         match &self.stage {
             Stage::Asked(Question::Size | Question::Entries | Question::Register(_), _) => {
-                let late = format!("no answer within {} s", self.patience.0.div_ceil(100));
+                let late = format!("no response within {} s", self.patience.0.div_ceil(100));
                 self.pause(late, out);
             }
             Stage::Pause(_) | Stage::Asked(Question::Changes(_), _) => {
@@ -187,7 +187,8 @@ impl Registration {
             // It was removed at once, or another server has answered, which is behind.
             Standing::Missing if core::mem::take(&mut self.is_registered) => {
                 self.pause(
-                    "it took the entry of this member, but does not have it".to_string(),
+                    "the service accepted this member's registration, but does not list it"
+                        .to_string(),
                     out,
                 );
             }

@@ -28,7 +28,7 @@ fn no_revision_is_raised_so_far_that_changes_would_overflow_it() {
     let highest = 9 * 10i64.pow(18);
     assert_eq!(raised(highest - 1), Ok(highest));
     for bump in [highest, i64::MAX - 1, i64::MAX] {
-        assert!(raised(bump).unwrap_err().contains("no room for further changes"));
+        assert!(raised(bump).unwrap_err().contains("too high to allow further writes"));
     }
 }
 

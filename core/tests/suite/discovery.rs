@@ -67,7 +67,7 @@ fn a_registry_that_does_not_answer_is_asked_ever_more_rarely() {
             match output {
                 Output::Ask(_, question) => asked.push((now, question)),
                 Output::Trouble(why, pause) => {
-                    assert_eq!(why, "no answer within 5 s");
+                    assert_eq!(why, "no response within 5 s");
                     pauses.push(pause.0);
                 }
                 other => panic!("{other:?}"),

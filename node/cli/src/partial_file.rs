@@ -103,7 +103,7 @@ fn open_alone(path: &Path) -> io::Result<File> {
         OpenOptions::new().create(true).write(true).truncate(false).mode(0o600).open(path)?;
     // Another error: this file system has no locks. Another name: the other backup has just become whole.
     if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) || !has_name(&file, path) {
-        return Err(io::Error::other("another backup is being saved there"));
+        return Err(io::Error::other("another backup is being saved to this path"));
     }
     file.set_len(0).map(|()| file)
 }

@@ -95,7 +95,7 @@ impl AsyncRead for Watched {
         if let Poll::Ready(Err(error)) = &result
             && let Some(why) = tls::refusal(error)
         {
-            self.trouble.set(format!("the TLS connection has ended: {why}"));
+            self.trouble.set(format!("the TLS connection was closed: {why}"));
         }
         if let Some(heard) = self.heard.take_if(|_| result.is_ready()) {
             heard.notify_one();
@@ -142,7 +142,7 @@ impl Connector {
             .map_err(|error| innermost(&error).to_string())?;
         if let Some(patience) = patience {
             let heard = tokio::time::timeout(patience, heard.notified()).await;
-            heard.map_err(|_| "it accepts a connection, and says nothing")?;
+            heard.map_err(|_| "the server accepted the connection but did not respond")?;
         }
         Ok(channel)
     }

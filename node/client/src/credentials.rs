@@ -110,7 +110,7 @@ impl Login {
         let token = match AuthClient::new(channel).authenticate(request).await {
             Ok(answer) => Token::new(&answer.into_inner().token)?,
             Err(status) if status.message() == NOT_ENABLED => {
-                log("warn", &format!("{NOT_ENABLED}: going on without a user"));
+                log("warn", &format!("{NOT_ENABLED}: continuing without credentials"));
                 Token::default()
             }
             Err(status) => return Err(status),
@@ -137,7 +137,7 @@ impl Token {
 
     fn new(text: &str) -> Result<Self, Status> {
         let mut value: MetadataValue<Ascii> =
-            text.parse().map_err(|_| Status::internal("the server has sent an invalid token"))?;
+            text.parse().map_err(|_| Status::internal("the server returned an invalid token"))?;
         // `Debug` hides it then.
         value.set_sensitive(true);
         Ok(Self { value: Some(value), needs_leader: false })

@@ -71,8 +71,8 @@ impl Domain {
             let service = domain.service(Whom::Members, is_secure);
             if is_url || name.is_empty() || Name::from_utf8(&service).is_err() {
                 return Err(format!(
-                    "--discovery-srv: \"{service}\" is no name in DNS: write a domain, such as \
-                     example.com"
+                    "--discovery-srv: \"{service}\" is not a valid DNS name: expected a domain \
+                     such as example.com"
                 ));
             }
         }
@@ -105,7 +105,7 @@ impl Domain {
         let domains = self.completions(&config, options.ndots);
         let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
         let resolver = builder.with_options(options).build();
-        let resolver = &resolver.map_err(|error| format!("cannot ask DNS: {error}"))?;
+        let resolver = &resolver.map_err(|error| format!("cannot query DNS: {error}"))?;
         let ask = |domain: Self| async move {
             let kind = |is_secure| domain.look_up(resolver, whom, is_secure);
             tokio::join!(kind(true), kind(false)).into()
@@ -120,7 +120,7 @@ impl Domain {
         }
         if records.len() > MOST_RECORDS {
             return Err(format!(
-                "{} has {} SRV records {}: a cluster has {MOST_RECORDS} members at most",
+                "{} has {} SRV records {}: a cluster can have at most {MOST_RECORDS} members",
                 self.source(),
                 records.len(),
                 self.services(whom)
@@ -134,7 +134,7 @@ impl Domain {
                 format!(" ({})", refusals.join("; "))
             };
             return Err(format!(
-                "{} has no SRV records {}{why}; see what dig SRV {} prints",
+                "{} has no SRV records {}{why}; check with dig SRV {}",
                 self.source(),
                 self.services(whom),
                 self.service(whom, false)
@@ -145,8 +145,9 @@ impl Domain {
 
     fn configuration(&self) -> Result<(ResolverConfig, ResolverOpts), String> {
         let Some(server) = self.server else {
-            return read_system_conf()
-                .map_err(|error| format!("cannot read which DNS server the system uses: {error}"));
+            return read_system_conf().map_err(|error| {
+                format!("cannot read the system resolver configuration: {error}")
+            });
         };
         let connections = [ConnectionConfig::udp(), ConnectionConfig::tcp()];
         let connections = connections.map(|mut connection| {
@@ -186,12 +187,12 @@ impl Domain {
             Err(NetError::Dns(DnsError::NoRecordsFound(_))) => return Ok(Found::Nothing(None)),
             // Some servers refuse names that they do not know. One that has failed may know this one.
             Err(NetError::Dns(DnsError::ResponseCode(code))) if code != ResponseCode::ServFail => {
-                return Ok(Found::Nothing(Some(format!("it answers: {code}"))));
+                return Ok(Found::Nothing(Some(format!("response code: {code}"))));
             }
             Err(error) => {
                 return Err(format!(
-                    "{} was asked for SRV {service}: {error}; try again when it answers, or name another \
-                     one with --discovery-dns",
+                    "cannot query {} for SRV {service}: {error}; retry, or select another server \
+                     with --discovery-dns",
                     self.source()
                 ));
             }
@@ -253,7 +254,9 @@ pub fn server_of(text: &str) -> Result<SocketAddr, String> {
     let with_port = text.parse().ok();
     let alone = || text.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, 53));
     with_port.or_else(alone).ok_or_else(|| {
-        format!("\"{text}\" is no address of a DNS server: write 10.0.0.2 or 10.0.0.2:8600")
+        format!(
+            "\"{text}\" is not a valid DNS server address: use the form 10.0.0.2 or 10.0.0.2:8600"
+        )
     })
 }
 

@@ -58,12 +58,13 @@ impl Location {
     pub fn new(url: &str, proxy: Option<&str>) -> Result<Self, String> {
         let url = url.trim().trim_end_matches('/');
         let wrong = |why: &str| format!("--discovery: \"{url}\" {why}");
-        let uri: Uri = url.parse().map_err(|_| wrong("is no URL: write http://host:port/path"))?;
+        let uri: Uri =
+            url.parse().map_err(|_| wrong("is not a valid URL: expected http://host:port/path"))?;
         if uri.authority().is_some_and(|authority| authority.as_str().contains('@')) {
-            return Err("--discovery: the URL must have no name and password in it".to_owned());
+            return Err("--discovery: the URL must not contain a user name or password".to_owned());
         }
         if uri.query().is_some() {
-            return Err(wrong("must end with the token, without a question mark"));
+            return Err(wrong("must end with the token and have no query string"));
         }
         let server = server(&uri).map_err(|why| wrong(&why))?;
         let proxy = proxy.map(Proxy::new).transpose()?;
@@ -106,7 +107,7 @@ impl Location {
         let index = index.and_then(|index| index.parse().ok());
         let body = Limited::new(response.into_body(), MOST_BYTES).collect().await;
         drop(connection);
-        let body = body.map_err(|error| format!("its answer ends early: {error}"))?.to_bytes();
+        let body = body.map_err(|error| format!("incomplete response: {error}"))?.to_bytes();
         Ok(Reply { status, index, body })
     }
 
@@ -127,7 +128,7 @@ impl Location {
         };
         let stream = proxy.connect(stream, &self.server).await.map_err(through)?;
         let Stream::Tcp(stream) = stream else {
-            return Err(through("the connection is not the one that was made".to_owned()));
+            return Err(through("unexpected connection type".to_owned()));
         };
         let stream = tls.connect(stream, self.server.address().0).await.map_err(through)?;
         Ok((stream, Request::builder().uri(path)))
@@ -137,13 +138,13 @@ impl Location {
 impl Proxy {
     fn new(text: &str) -> Result<Self, String> {
         // It may have a password in it, so it is not repeated.
-        let wrong = |why: &str| format!("--discovery-proxy {why}: write http://host:port");
+        let wrong = |why: &str| format!("--discovery-proxy {why}: expected http://host:port");
         let text = text.trim().trim_end_matches('/');
         let text = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
-        let uri: Uri = text.parse().map_err(|_| wrong("is no URL"))?;
+        let uri: Uri = text.parse().map_err(|_| wrong("is not a valid URL"))?;
         let server = server(&uri).map_err(|why| wrong(&why))?;
         if server.is_secure() {
-            return Err(wrong("must be reached without TLS"));
+            return Err(wrong("does not support TLS"));
         }
         let authority = uri.authority().map_or("", |authority| authority.as_str());
         let login = authority.rsplit_once('@').map(|(login, _)| percent_decode_str(login));
@@ -170,11 +171,11 @@ impl Proxy {
         let request = request.map_err(|error| error.to_string())?;
         let response = sender.send_request(request).await.map_err(|error| describe(&error))?;
         if !response.status().is_success() {
-            return Err(format!("it does not connect to {target}: {}", response.status()));
+            return Err(format!("CONNECT to {target} failed: {}", response.status()));
         }
         let upgraded = hyper::upgrade::on(response).await.map_err(|error| describe(&error))?;
         let parts = upgraded.downcast::<TokioIo<Stream>>();
-        let parts = parts.map_err(|_| "the connection is not the one that was made".to_owned())?;
+        let parts = parts.map_err(|_| "unexpected connection type".to_owned())?;
         Ok(parts.io.into_inner())
     }
 }

@@ -32,8 +32,8 @@ impl Service {
         let location = Location::new(url, proxy)?;
         if location.path() == "/" {
             return Err(format!(
-                "--discovery: \"{url}\" names no token: write \
-                 http://host:2379/v2/keys/discovery/TOKEN, for example"
+                "--discovery: \"{url}\" has no token: expected a URL such as \
+                 http://host:2379/v2/keys/discovery/TOKEN"
             ));
         }
         Ok(Self(location))
@@ -79,7 +79,7 @@ fn read(question: &Question, reply: &Reply) -> Answer {
     let start: String = text.trim().chars().take(200).collect();
     let is_busy = matches!(*status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
     if (status.is_server_error() || is_busy) && !text.contains("errorCode") {
-        return Answer::Failed(format!("it answers {status}: {start}"));
+        return Answer::Failed(format!("the service returned {status}: {start}"));
     }
     let Ok(value) = serde_json::from_slice::<Value>(body) else {
         return Answer::Refused(not_v2(*status, &start));
@@ -113,7 +113,7 @@ fn read_error(question: &Question, code: i64, value: &Value, index: Option<u64>)
         (Question::Changes(_), INDEX_CLEARED) => Answer::Changed,
         _ => {
             let text = |name: &str| value[name].as_str().unwrap_or_default().to_owned();
-            let why = format!("it answers: {} ({})", text("message"), text("cause"));
+            let why = format!("the service returned: {} ({})", text("message"), text("cause"));
             if SERVER_ERRORS.contains(&code) { Answer::Failed(why) } else { Answer::Refused(why) }
         }
     }
@@ -121,8 +121,9 @@ fn read_error(question: &Question, code: i64, value: &Value, index: Option<u64>)
 
 fn not_v2(status: StatusCode, start: &str) -> String {
     format!(
-        "it does not speak etcd's v2 API (it answers {status}: {start}); Quorate and etcd 3.4 and 3.5 do \
-         with --enable-v2, and for later ones there are --discovery-endpoints and --discovery-token"
+        "the service does not support etcd's v2 API (it returned {status}: {start}); set \
+         --enable-v2 on Quorate or etcd 3.4 and 3.5, or use --discovery-endpoints and \
+         --discovery-token"
     )
 }
 
@@ -163,12 +164,12 @@ mod tests {
             assert_eq!(Service::new(url, None).unwrap().url(), url.trim_end_matches('/'));
         }
         for (url, proxy, part) in [
-            ("https://discovery.etcd.io", None, "names no token"),
-            ("discovery.etcd.io/x", None, "is no URL"),
+            ("https://discovery.etcd.io", None, "has no token"),
+            ("discovery.etcd.io/x", None, "is not a valid URL"),
             ("ftp://discovery.etcd.io/x", None, "does not begin with http:// or https://"),
-            ("http://h/new?size=3", None, "without a question mark"),
-            ("http://me:secret@h/t", None, "no name and password"),
-            ("http://h/t", Some("https://me:secret@h"), "without TLS"),
+            ("http://h/new?size=3", None, "no query string"),
+            ("http://me:secret@h/t", None, "not contain a user name or password"),
+            ("http://h/t", Some("https://me:secret@h"), "does not support TLS"),
         ] {
             let refusal = Service::new(url, proxy).unwrap_err();
             assert!(refusal.contains(part) && !refusal.contains("secret"), "{refusal}");
@@ -185,19 +186,19 @@ mod tests {
             (&Question::Entries, 404, error(100), Answer::Entries(Vec::new(), 9)),
             (&register, 412, error(105), Answer::Registered),
             (&Question::Changes(1), 400, error(401), Answer::Changed),
-            (&register, 500, error(300), Answer::Failed("it answers: m (c)".into())),
+            (&register, 500, error(300), Answer::Failed("the service returned: m (c)".into())),
             (
                 &register,
                 429,
                 "x".into(),
-                Answer::Failed("it answers 429 Too Many Requests: x".into()),
+                Answer::Failed("the service returned 429 Too Many Requests: x".into()),
             ),
-            (&register, 401, error(110), Answer::Refused("it answers: m (c)".into())),
+            (&register, 401, error(110), Answer::Refused("the service returned: m (c)".into())),
             (
                 &register,
                 502,
                 "no gateway".to_owned(),
-                Answer::Failed("it answers 502 Bad Gateway: no gateway".into()),
+                Answer::Failed("the service returned 502 Bad Gateway: no gateway".into()),
             ),
         ] {
             assert_eq!(read(question, &reply(status, &body)), expected, "{body}");

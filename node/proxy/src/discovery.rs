@@ -56,12 +56,12 @@ async fn search(
         let refusal = match (flags.insecure_discovery, record.is_secure) {
             (true, _) => None,
             (false, false) => {
-                Some("it has no TLS, and --insecure-discovery is not given".to_owned())
+                Some("it does not use TLS, and --insecure-discovery is not set".to_owned())
             }
             (false, true) => distrust(&client, &record, &flags.discovery_srv).await,
         };
         match refusal {
-            Some(why) => tracing::warn!("{} is left out: {why}", record.url()),
+            Some(why) => tracing::warn!("ignoring endpoint {}: {why}", record.url()),
             None => found.push(Endpoint {
                 address: Arc::from(record.url()),
                 priority: record.priority,
@@ -72,10 +72,11 @@ async fn search(
     if found.is_empty() {
         let services = domain.services(Whom::Clients);
         return Err(format!(
-            "no member that {services} name can be trusted; --insecure-discovery accepts them all"
+            "no endpoint in {services} passed TLS verification; set --insecure-discovery to skip \
+             it"
         ));
     }
-    tracing::info!("DNS names {} members", found.len());
+    tracing::info!("discovered {} endpoints in DNS", found.len());
     Ok(found)
 }
 

@@ -8,7 +8,7 @@ use quorate_common::go::{parse_bool, parse_duration};
 
 use crate::grpc::GrpcProxyFlags;
 
-/// Forwards connections of clients to members that work
+/// TCP proxy that forwards client connections to available members
 #[derive(Parser, Debug)]
 #[command(args_override_self = true)]
 pub struct GatewayLine {
@@ -22,7 +22,7 @@ pub enum GatewayCommand {
     Start(GatewayFlags),
 }
 
-/// Answers clients as a member would, and asks the members as little as it can
+/// gRPC proxy that caches reads and coalesces watches and lease renewals
 #[derive(Parser, Debug)]
 #[command(args_override_self = true)]
 pub struct GrpcProxyLine {
@@ -39,19 +39,19 @@ pub enum GrpcProxyCommand {
 #[derive(Args, Debug)]
 #[command(args_override_self = true)]
 pub struct GatewayFlags {
-    /// Where to listen for clients
+    /// Address to listen on for client connections
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:23790")]
     pub listen_addr: String,
-    /// The members
+    /// Comma-separated client endpoints of the cluster members
     #[arg(long, value_name = "ENDPOINTS", value_delimiter = ',', action = ArgAction::Set,
         default_value = "127.0.0.1:2379")]
     pub endpoints: Vec<String>,
-    /// Time until a failed endpoint is tried again; 0: five minutes
+    /// Delay before retrying a failed endpoint; 0 means five minutes
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = parse_duration)]
     pub retry_delay: Duration,
     #[command(flatten)]
     pub discovery: DiscoveryFlags,
-    /// Authorities of the certificates of discovered endpoints
+    /// CA bundle for verifying discovered endpoints
     #[arg(long, value_name = "FILE")]
     pub trusted_ca_file: Option<PathBuf>,
 }
@@ -59,16 +59,16 @@ pub struct GatewayFlags {
 /// Where endpoints are looked up instead.
 #[derive(Args, Debug)]
 pub struct DiscoveryFlags {
-    /// A domain whose SRV records name the members
+    /// Domain whose DNS SRV records list the endpoints
     #[arg(long, value_name = "DOMAIN", default_value = "", hide_default_value = true)]
     pub discovery_srv: String,
-    /// A suffix of the service's name in these records
+    /// Suffix of the SRV service name for --discovery-srv
     #[arg(long, value_name = "SUFFIX", default_value = "", hide_default_value = true)]
     pub discovery_srv_name: String,
-    /// The DNS server to ask, instead of that of the system
+    /// DNS server for --discovery-srv, instead of the system resolver
     #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
     pub discovery_dns: String,
-    /// Accept members without TLS, and any certificate
+    /// Accept discovered endpoints without TLS or certificate verification
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     pub insecure_discovery: bool,

@@ -88,7 +88,7 @@ async fn members(config: &ProxyConfig) -> Result<Vec<String>, String> {
                     }
                 }
                 Err(why) if !is_told => {
-                    tracing::warn!("{peer} does not say who the members are: {why}");
+                    tracing::warn!("cannot get the member list from {peer}: {why}");
                 }
                 Err(_) => {}
             }

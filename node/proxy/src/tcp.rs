@@ -52,7 +52,7 @@ pub fn run(flags: &GatewayFlags) -> Result<(), String> {
         let address = &endpoint.address;
         if resolve(address, "--endpoints")?.iter().any(|found| own.contains(found)) {
             return Err(format!(
-                "--endpoints: {address} is where the gateway itself listens; name the members"
+                "--endpoints: {address} is the gateway's own address; list the members instead"
             ));
         }
     }
@@ -108,7 +108,7 @@ impl Gateway {
             let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
         }
         if let Err(error) = copy_bidirectional(&mut client, &mut member).await {
-            tracing::debug!("a connection ended: {error}");
+            tracing::debug!("connection closed: {error}");
         }
     }
 
@@ -126,7 +126,7 @@ impl Gateway {
                         let pause = self.pause;
                         tracing::warn!(
                             address = &*address,
-                            "deactivated endpoint; it is tried again in {pause:?}: {error}"
+                            "deactivated endpoint; retrying in {pause:?}: {error}"
                         );
                     }
                     tried.push(address);
@@ -146,7 +146,7 @@ impl Gateway {
                 tokio::spawn(async move {
                     match dial(&address).await {
                         Ok(_) => gateway.worked(&address),
-                        Err(error) => tracing::debug!("{address} is still not there: {error}"),
+                        Err(error) => tracing::debug!("{address} is still unreachable: {error}"),
                     }
                 });
             }
@@ -171,7 +171,7 @@ async fn dial(address: &str) -> io::Result<TcpStream> {
 fn resolve(address: &str, flag: &str) -> Result<Vec<SocketAddr>, String> {
     let found = address.to_socket_addrs().map(Iterator::collect);
     let found: Vec<SocketAddr> = found.map_err(|error| {
-        format!("{flag}: \"{address}\" is no address: {error}; write HOST:PORT")
+        format!("{flag}: \"{address}\" is not a valid address: {error}; expected HOST:PORT")
     })?;
     if found.is_empty() {
         return Err(format!("{flag}: \"{address}\" does not resolve"));

@@ -97,7 +97,7 @@ fn a_check_that_is_stopped_says_so() {
         check.signal("TERM");
         let (code, error) = check.end();
         assert_eq!(code, Some(1), "{error}");
-        let text = "Error: the check has ended early, after ";
+        let text = "Error: the check stopped early, after ";
         assert!(error.starts_with(text) && error.ends_with(" of 10000 keys\n"), "{error}");
         assert!(!wait("an answer", has_keys), "keys are left");
     }

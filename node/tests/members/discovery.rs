@@ -79,7 +79,7 @@ async fn members_and_clients_find_a_cluster_in_dns() {
     let run = |more: &[&str]| ctl(&[&found, more].concat());
     assert_eq!(run(&["get", "k"]), (Some(0), "k\nv\n".to_owned()));
     let (code, text) = run(&["--insecure-discovery=false", "get", "k"]);
-    assert!(code == Some(1) && text.contains("no endpoint with TLS"), "{text}");
+    assert!(code == Some(1) && text.contains("no TLS endpoint"), "{text}");
     let (code, text) = ctl(&["-d", "other.test", &at, "get", "k"]);
     assert_eq!(code, Some(1));
     assert!(text.contains("no SRV records _etcd-client-ssl._tcp.other.test"), "{text}");
@@ -150,11 +150,11 @@ fn records_that_do_not_help_are_explained() {
     dns.forget(&service);
     dns.fail();
     let text = refusal(&member);
-    assert!(text.contains("try again when it answers"), "{text}");
+    assert!(text.contains("retry, or select another server"), "{text}");
 
     dns.fall_silent();
     let text = refusal(&member);
-    assert!(text.contains(&format!("the DNS server {} was asked", dns.address)), "{text}");
+    assert!(text.contains(&format!("cannot query the DNS server {}", dns.address)), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,7 +184,7 @@ async fn members_find_each_other_in_another_cluster() {
 
     let text = refusal(&late);
     let add = format!("quorate ctl member add m3 --peer-urls={}", late.peer_url);
-    assert!(text.contains("the cluster has all its members") && text.contains(&add), "{text}");
+    assert!(text.contains("the cluster is full") && text.contains(&add), "{text}");
 
     // The registry is not needed any more.
     drop(registry);
@@ -236,7 +236,7 @@ async fn find_over_v2(registry: &str) {
     start_all(&mut members);
     assert_cluster(&members).await;
     let text = refusal(&late);
-    assert!(text.contains("the cluster has all its members"), "{text}");
+    assert!(text.contains("the cluster is full"), "{text}");
 }
 
 #[test]
@@ -263,7 +263,7 @@ fn a_proxy_leads_to_the_v2_api_with_tls_and_without() {
         command.env("SSL_CERT_FILE", authority.path("ca.crt"));
         let (code, text) = ended(command);
         assert_eq!(code, Some(1), "{text}");
-        assert!(text.contains("does not say how many members"), "{text}");
+        assert!(text.contains("the cluster size is not set"), "{text}");
         assert!(!text.contains("password"), "{text}");
     }
 }
@@ -294,12 +294,12 @@ fn what_is_no_registry_is_explained() {
     let url = format!("{}/v2/keys/discovery/t", member.client_url);
     let lost = searching(1, &["--discovery", &url]).remove(0);
     let text = refusal(&lost);
-    assert!(text.contains("does not speak etcd's v2 API") && text.contains(&url), "{text}");
+    assert!(text.contains("does not support etcd's v2 API") && text.contains(&url), "{text}");
 
     let nobody = format!("--discovery-endpoints={}", free_address());
     let mut waiting = searching(1, &[&nobody, "--discovery-token=t"]).remove(0);
     waiting.start();
-    wait("a warning", || waiting.log().contains("no answer within").then_some(()));
+    wait("a warning", || waiting.log().contains("no response within").then_some(()));
 }
 
 /// The member is of a release with a v3 registry: 3.6 or later, from the directory that

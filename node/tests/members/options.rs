@@ -123,8 +123,8 @@ fn a_variable_may_have_quotes_around_its_value() {
 #[test]
 fn what_would_mislead_is_refused() {
     for (flag, words) in [
-        ("--discovery=http://127.0.0.1:1", "names no token"),
-        ("--discovery-srv=http://example.test", "write a domain"),
+        ("--discovery=http://127.0.0.1:1", "has no token"),
+        ("--discovery-srv=http://example.test", "expected a domain"),
         ("--discovery-token=t", "both --discovery-token and --discovery-endpoints must be set"),
         ("--client-cert-auth=perhaps", "true or false"),
         ("--listen-peer-urls=http://localhost:2379", "take another port"),

@@ -68,15 +68,15 @@ async fn members_are_found_in_dns() {
         let mut command = quorate();
         command.args([what, "start", "--listen-addr", &free_address()]).args(&flags[..2]);
         let (code, text) = ended(command);
-        assert!(code == Some(1) && text.contains("--insecure-discovery accepts"), "{text}");
+        assert!(code == Some(1) && text.contains("--insecure-discovery to skip"), "{text}");
     }
 }
 
 #[test]
 fn a_gateway_and_a_proxy_say_what_is_wrong_with_their_flags() {
     for (line, part) in [
-        ("gateway start --endpoints nothing", "\"nothing\" is no address"),
-        ("gateway start --endpoints 127.0.0.1:19 --listen-addr 127.0.0.1:19", "itself listens"),
+        ("gateway start --endpoints nothing", "\"nothing\" is not a valid address"),
+        ("gateway start --endpoints 127.0.0.1:19 --listen-addr 127.0.0.1:19", "own address"),
         ("gateway start --retry-delay soon", "invalid duration"),
         ("gateway start --nonsense", "--nonsense"),
         ("grpc-proxy start --resolver-prefix p", "--resolver-ttl"),
@@ -294,7 +294,7 @@ fn a_proxy_speaks_tls_on_both_sides_and_passes_users_on() {
     ];
     let flags = [flags.as_flattened(), &["--allow-cert-common-name"]].concat();
     let proxy = Front::start("grpc-proxy", &[&secure(&server.client_url)], &flags);
-    assert!(proxy.log().contains("has the common name proxy: if that is a user"));
+    assert!(proxy.log().contains("has the common name proxy: if that user exists"));
     let url = secure(&proxy.url());
     let run = |certificate, line: &str| authority.ctl(&QUORATE, &url, certificate, line);
     for line in [
@@ -416,7 +416,7 @@ async fn a_proxy_passes_a_member_by_that_accepts_connections_and_says_nothing() 
         {
             assert!(begin.elapsed() < SOON, "{}", proxy.log());
         }
-        if proxy.log().contains("says nothing") {
+        if proxy.log().contains("did not respond") {
             return;
         }
     }

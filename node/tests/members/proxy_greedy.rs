@@ -86,11 +86,13 @@ async fn what_is_no_call_of_grpc_does_not_reach_the_member() {
     let mut call = connection.stream("/v2/keys/outside?value=x").await;
     call.send(&RangeRequest::default());
     call.finish();
-    assert!(call.next::<TxnResponse>().await.unwrap_err().message().contains("no call of gRPC"));
+    assert!(
+        call.next::<TxnResponse>().await.unwrap_err().message().contains("expected an etcd gRPC")
+    );
     assert_eq!(member.get("/v2/keys/outside").0, 404);
     let headers = format!("Content-Type: application/grpc\r\nX: {}", "x".repeat(100_000));
     http_post_with(&proxy.url(), "/etcdserverpb.KV/Range", &headers, "\0\0\0\0\0");
-    assert!(!proxy.log().contains("calls go to another member"), "{}", proxy.log());
+    assert!(!proxy.log().contains("failing over to another member"), "{}", proxy.log());
 }
 
 /// Together they are more than the room for large requests.

@@ -17,7 +17,7 @@ async fn a_watch_survives_restarts_of_the_only_member() {
     let mut server = Server::single();
     server.run();
     let (proxy, mut stream) = watch_through_proxy(&server).await;
-    let attempts = || proxy.log().matches("a stream of watches is lost").count();
+    let attempts = || proxy.log().matches("lost an upstream watch stream").count();
     for signal in ["TERM", "KILL"] {
         let before = attempts();
         server.stop(signal);

@@ -168,9 +168,9 @@ fn the_key_space_of_a_member_whose_log_is_lost_can_be_saved_alone() {
     fs::remove_dir_all(member.data.join("member/wal")).unwrap();
     let save = ["snapshot", "save", "--data-dir", text(&member.data), text(&file)];
     let (code, said) = utl(save);
-    assert!(code == Some(1) && said.contains("--without-log saves"), "{said}");
+    assert!(code == Some(1) && said.contains("--without-log to save"), "{said}");
     let said = done(save.into_iter().chain(["--without-log"]));
-    assert!(said.contains("after revision 2 is left out"), "{said}");
+    assert!(said.contains("omits all writes after revision 2\n"), "{said}");
     let mut restored = Server::single();
     restore(&restored, &file, &[]);
     restored.run();
@@ -343,7 +343,7 @@ fn the_last_writes_of_a_killed_etcd_with_users_come_along() {
     let file = directory.path().join("backup");
     let data = format!("--data-dir={}", etcd.data.display());
     let (code, said) = utl(["snapshot", "save", &data, "--wal-dir", text(&etcd.data), text(&file)]);
-    assert!(code == Some(1) && said.contains("no file *.wal") && !file.exists(), "{said}");
+    assert!(code == Some(1) && said.contains("no *.wal files") && !file.exists(), "{said}");
     done(["snapshot", "save", &data, text(&file)]);
     let mut ours = Server::single();
     restore(&ours, &file, &[]);
@@ -359,7 +359,7 @@ fn the_last_writes_of_a_killed_etcd_with_users_come_along() {
     assert_eq!(http_post_with(&etcd.client_url, "/v3/kv/txn", &token, txn).0, 403);
     etcd.kill();
     let (code, said) = utl(["snapshot", "save", &data, text(&file)]);
-    assert!(code == Some(1) && said.contains("has permitted a transaction"), "{said}");
+    assert!(code == Some(1) && said.contains("authorized a transaction"), "{said}");
     etcd.run();
     shown(&["etcdctl"], &etcd.client_url, "--user=root:r put any 1");
     etcd.stop("TERM");
@@ -378,7 +378,7 @@ fn what_is_no_whole_backup_is_refused_and_leaves_nothing() {
     refuses_all_but_the_whole(&good);
     let data = format!("--data-dir={}", text(&directory.path().join("new")));
     let (code, said) = utl(["snapshot", "restore", text(directory.path()), &data]);
-    assert!(code == Some(1) && said.contains("it is no file"), "{said}");
+    assert!(code == Some(1) && said.contains("not a regular file"), "{said}");
     done(["snapshot", "restore", text(&good), &data]);
     let (code, said) = utl(["snapshot", "restore", text(&good), &data]);
     assert!(code == Some(1) && said.contains("not empty or could not be read"), "{said}");
@@ -407,9 +407,9 @@ fn refuses_all_but_the_whole(good: &Path) {
             &bytes[..bytes.len() - 32],
             "snapshot missing hash but --skip-hash-check=false",
         ),
-        ("cut", &bytes[..bytes.len() - 100], "the database is cut off"),
-        ("empty", b"", "no database of etcd"),
-        ("text", b"k v\n", "no database of etcd"),
+        ("cut", &bytes[..bytes.len() - 100], "the database is truncated"),
+        ("empty", b"", "not an etcd database"),
+        ("text", b"k v\n", "not an etcd database"),
     ] {
         let file = directory.path().join(name);
         fs::write(&file, bytes).unwrap();

@@ -48,7 +48,7 @@ impl ReadAt for Bytes {
     fn read_at(&self, offset: u64, length: usize) -> Result<Bytes, String> {
         let from = usize::try_from(offset).unwrap_or(usize::MAX);
         let end = from.checked_add(length).filter(|end| *end <= self.len());
-        end.map(|end| self.slice(from..end)).ok_or_else(|| "the file is cut off".into())
+        end.map(|end| self.slice(from..end)).ok_or_else(|| "the file is truncated".into())
     }
 }
 
@@ -118,12 +118,12 @@ impl<F: ReadAt> Database<F> {
         };
         let newest = first.into_iter().chain(second).max_by_key(|meta| meta.number);
         let Some(Meta { page, root, pages, .. }) = newest else {
-            return Err(damage("this is no database of etcd, or its beginning is damaged".into()));
+            return Err(damage("not an etcd database, or its header is corrupted".into()));
         };
         let (size, whole) = (file.size(), pages.saturating_mul(page));
         if size < whole {
             return Err(damage(format!(
-                "the database is cut off: {size} bytes of {whole} are there"
+                "the database is truncated: found {size} of {whole} bytes"
             )));
         }
         Ok(Self { file, page, pages, root })
@@ -139,7 +139,7 @@ impl<F: ReadAt> Database<F> {
         let (mut all, mut pairs) = (Vec::new(), self.walk(self.read(self.root)?));
         while let Some(pair) = pairs.next_pair()? {
             if !pair.is_bucket {
-                return Err(damage(format!("\"{}\" is no bucket", pair.key.escape_ascii())));
+                return Err(damage(format!("\"{}\" is not a bucket", pair.key.escape_ascii())));
             }
             all.push(pair);
         }
@@ -172,20 +172,20 @@ impl<F: ReadAt> Database<F> {
     fn read(&self, id: u64) -> Result<Page, Damage> {
         let wrong = |what: &str| damage(format!("page {id} of the database {what}"));
         if id < 2 || id >= self.pages {
-            return Err(wrong("does not exist, but is referred to"));
+            return Err(wrong("is referenced but does not exist"));
         }
         let length =
             |pages: u64| usize::try_from(pages * self.page).map_err(|_| wrong("is too large"));
         let bytes = self.file.read_at(id * self.page, length(1)?).map_err(damage)?;
         let (own, overflow) = (number(&bytes, 0), u64::from(short(&bytes, 12)));
         if own != Some(id) {
-            return Err(wrong("is damaged: it has another number"));
+            return Err(wrong("is corrupted: wrong page ID"));
         }
         if overflow == 0 {
             return Page::parse(bytes, id);
         }
         if overflow >= self.pages - id {
-            return Err(wrong("is damaged: it reaches beyond the end"));
+            return Err(wrong("is corrupted: it extends past the end of the file"));
         }
         let bytes = self.file.read_at(id * self.page, length(overflow + 1)?).map_err(damage)?;
         Page::parse(bytes, id)
@@ -268,7 +268,7 @@ impl Page {
         let count = usize::try_from(count).unwrap_or(usize::MAX);
         let fits = HEAD + count * ELEMENT <= bytes.len();
         if !fits || !(is_leaf || flags == u32::from(BRANCH)) {
-            return Err(damage(format!("page {id} of the database holds no pairs")));
+            return Err(damage(format!("page {id} of the database has an invalid header")));
         }
         Ok(Self { bytes, is_leaf, count, id })
     }
@@ -278,7 +278,7 @@ impl Page {
         let word = |offset| short(&self.bytes, at + offset) as usize;
         let slice = |from: usize, length: usize| {
             let end = from.checked_add(length).filter(|end| *end <= self.bytes.len());
-            let what = || damage(format!("page {} of the database is damaged", self.id));
+            let what = || damage(format!("page {} of the database is corrupted", self.id));
             end.map(|end| self.bytes.slice(from..end)).ok_or_else(what)
         };
         if !self.is_leaf {

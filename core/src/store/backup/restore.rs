@@ -68,8 +68,8 @@ impl Store {
             if pair.value.len() > LARGEST_RECORD {
                 let (at, size) = (main_of(&pair.key).unwrap_or(0), pair.value.len() >> 20);
                 return Err(damage(format!(
-                    "a pair of revision {at} has {size} MiB, and members can send each other at most 32: delete \
-                     it, compact, and save again"
+                    "a key-value pair at revision {at} is {size} MiB, above the replication \
+                     limit of 32 MiB: delete it, compact, and save again"
                 )));
             }
             // A restored etcd whose revision was raised has an empty record at the new revision.
@@ -94,7 +94,8 @@ fn lineage(position: Position) -> u64 {
 }
 
 fn required<'a, F: ReadAt>(database: &'a Database<F>, name: &str) -> Result<Pairs<'a, F>, Damage> {
-    let missing = || damage(format!("the database has no bucket \"{name}\": it is not of etcd 3"));
+    let missing =
+        || damage(format!("the database has no bucket \"{name}\": it is not an etcd v3 database"));
     database.bucket(name)?.ok_or_else(missing)
 }
 
@@ -120,7 +121,7 @@ fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Posi
     let raised = bump.map(|bump| revision.saturating_add(bump));
     let highest = if bump.is_some() { HIGHEST_RAISED } else { HIGHEST };
     if !(1..=highest).contains(&raised.unwrap_or(revision)) {
-        let what = format!("a revision above {highest} leaves no room for further changes");
+        let what = format!("a revision above {highest} is too high to allow further writes");
         return Err(damage(what));
     }
     // Removal begins anew: how far another program has come with it does not matter.
@@ -217,13 +218,13 @@ fn row(key: RowKey<'_>, value: &impl Message) -> Row {
 }
 
 fn text(name: &[u8]) -> Result<&str, Damage> {
-    let wrong = || damage(format!("\"{}\" is no name of a user or role", name.escape_ascii()));
+    let wrong = || damage(format!("\"{}\" is not a valid user or role name", name.escape_ascii()));
     str::from_utf8(name).map_err(|_| wrong())
 }
 
 fn decoded<M: Message + Default>(bytes: &Bytes, what: &str) -> Result<M, Damage> {
     M::decode(bytes.clone())
-        .map_err(|_| damage(format!("the database holds {what} that is damaged")))
+        .map_err(|_| damage(format!("the database contains {what} that is corrupted")))
 }
 
 fn damage(what: String) -> Damage {

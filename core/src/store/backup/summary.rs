@@ -60,7 +60,7 @@ fn note(at: &[u8], record: &[u8], keys: &mut BTreeSet<Box<[u8]>>) -> Result<(), 
         return Ok(()); // It only raises the revision.
     }
     let what =
-        || Damage::table(format!("revision \"{}\" is no record of a key", at.escape_ascii()));
+        || Damage::table(format!("revision \"{}\" is not a valid record", at.escape_ascii()));
     let view = View::parse(record).ok_or_else(what)?;
     if at.ends_with(b"t") && at.len() == super::KEY + 1 {
         keys.remove(view.key);

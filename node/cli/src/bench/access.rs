@@ -30,8 +30,7 @@ impl Access {
 
     /// Logs in as `name:password`.
     pub async fn log_in(mut self, authority: &str, user: &str) -> Result<Self, String> {
-        let (name, password) =
-            user.split_once(':').ok_or("--user: it has the form name:password")?;
+        let (name, password) = user.split_once(':').ok_or("--user: expected name:password")?;
         let (name, password) = (name.to_owned(), password.to_owned());
         let mut connection =
             Connection::open(authority, "/etcdserverpb.Auth/Authenticate", &self).await?;

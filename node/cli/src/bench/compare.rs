@@ -84,7 +84,7 @@ pub fn tables(lines: &str) -> Result<String, String> {
     write_loads(&mut text, &loads)
         .and_then(|()| write_floor(&mut text, &loads))
         .and_then(|()| write_others(&mut text, &all))
-        .map_err(|_| "a table could not be formatted".to_owned())?;
+        .map_err(|_| "cannot format a table".to_owned())?;
     Ok(text)
 }
 
@@ -123,7 +123,7 @@ fn write_floor(text: &mut String, lines: &[Load<'_>]) -> fmt::Result {
     }
     writeln!(
         text,
-        "| the floor: a bare gRPC echo | clients | op/s | server CPU, us/op | p50, us |"
+        "| baseline: gRPC echo server | clients | op/s | server CPU, us/op | p50, us |"
     )?;
     writeln!(text, "|---|---:|---:|---:|---:|")?;
     for ((_, load, clients), lines) in rows {
@@ -137,12 +137,15 @@ fn write_floor(text: &mut String, lines: &[Load<'_>]) -> fmt::Result {
 
 fn write_others(text: &mut String, lines: &[Line]) -> fmt::Result {
     let figures: [(&str, Other); 6] = [
-        ("Resident memory of one member after the filling, MiB", memory),
-        ("From the start of a killed member with as many keys to its first answer, s", restart),
-        ("A backup of as many keys, s", backup),
-        ("Throughput while a member is caught up, as a share of what the others do before", share),
-        ("The same, as a share of what all three do afterwards", share_of_three),
-        ("From the start of that member to its first answer under this load, s", caught_up),
+        ("Resident memory of one member after loading the keys, MiB", memory),
+        ("Time from restart after SIGKILL to first response, with the keys loaded, s", restart),
+        ("Time to save a backup of the loaded keys, s", backup),
+        ("Throughput during a member's catch-up, relative to two members before it", share),
+        (
+            "Throughput during a member's catch-up, relative to three members after it",
+            share_of_three,
+        ),
+        ("Time from a lagging member's start to its first response under load, s", caught_up),
     ];
     for (title, figure) in figures {
         let of = |store: &str| -> Vec<f64> {
@@ -280,12 +283,12 @@ mod tests {
                    | 70.0 / 70.0 (1.00) | 2.00 / 2.00 (1.00) |";
         assert!(text.contains(row), "{text}");
         assert!(text.contains("| range | 64 | 900 | 20.5 | 7.00 |"), "{text}");
-        assert!(text.contains("after the filling, MiB: 2.00 / -."), "{text}");
-        assert!(text.contains("to its first answer, s: 1.50 / 3.00 (0.50)."), "{text}");
-        assert!(text.contains("A backup of as many keys, s: 1.00 / -."), "{text}");
-        assert!(text.contains("what the others do before: 0.90 / -."), "{text}");
-        assert!(text.contains("what all three do afterwards: 0.95 / -."), "{text}");
-        assert!(text.contains("first answer under this load, s: 4.00 / -."), "{text}");
+        assert!(text.contains("after loading the keys, MiB: 2.00 / -."), "{text}");
+        assert!(text.contains("response, with the keys loaded, s: 1.50 / 3.00 (0.50)."), "{text}");
+        assert!(text.contains("backup of the loaded keys, s: 1.00 / -."), "{text}");
+        assert!(text.contains("two members before it: 0.90 / -."), "{text}");
+        assert!(text.contains("three members after it: 0.95 / -."), "{text}");
+        assert!(text.contains("first response under load, s: 4.00 / -."), "{text}");
         assert_eq!(tables("x").unwrap_err(), "line 1: expected value at line 1 column 1");
     }
 }

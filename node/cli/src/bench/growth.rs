@@ -59,7 +59,7 @@ pub fn table_and_chart(lines: &str) -> Result<(String, String), String> {
     let costs = curves(&all, |line| Some((line.run.load.clone(), line.run.server.cpu_us_per_op)));
     let memory = curves(&all, |line| Some(("memory".to_owned(), line.bytes_of_one()?)));
     let rows = [
-        Row { unit: "us of CPU an operation", panels: panels(&costs) },
+        Row { unit: "us of CPU per operation", panels: panels(&costs) },
         Row { unit: "bytes of memory each", panels: panels(&memory) },
     ];
     Ok((table(&costs, &memory), chart::draw(&rows)))
@@ -112,7 +112,7 @@ fn panels(curves: &[Curve]) -> Vec<Panel<'_>> {
 fn table(costs: &[Curve], memory: &[Curve]) -> String {
     let both = || costs.iter().chain(memory);
     let counts: BTreeSet<u64> = both().flat_map(|curve| curve.values.keys().copied()).collect();
-    let mut text = "| beside so many | |".to_owned();
+    let mut text = "| number of objects | |".to_owned();
     let mut line = |cells: &str| text.push_str(cells);
     for count in &counts {
         line(&format!(" {} |", chart::decimal(*count as f64)));
@@ -151,7 +151,7 @@ mod tests {
             line("leases", 100_000, "keep-alive", 1.5, 51_000),
         ];
         let (table, chart) = table_and_chart(&lines.join("\n")).unwrap();
-        let expected = "| beside so many | | 10⁴ | 10⁵ |\n|---|---|---:|---:|\n\
+        let expected = "| number of objects | | 10⁴ | 10⁵ |\n|---|---|---:|---:|\n\
                         | keys | put, us | 24.0 | 25.2 |\n\
                         | leases | keep-alive, us | | 1.50 |\n\
                         | keys | memory, B | | 102 |\n\

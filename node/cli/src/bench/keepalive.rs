@@ -68,7 +68,7 @@ impl KeepAliveLoad {
         let mut leases = Vec::with_capacity(self.clients);
         for (grants, streams) in connections.iter().cycle().take(self.clients) {
             let lease = Lease::open(grants.clone(), streams.clone(), self.ttl).await;
-            leases.push(lease.map_err(|failure| format!("cannot keep a lease: {failure}"))?);
+            leases.push(lease.map_err(|failure| format!("cannot renew a lease: {failure}"))?);
         }
         Ok(Leases(leases))
     }
@@ -131,7 +131,7 @@ async fn renew(run: Arc<RunState>, mut lease: Lease) -> Tally {
         let since = pace::due(run.start, run.rate, ticket).await;
         match lease.renew().await {
             Ok(true) => tally.answered(since.elapsed()),
-            Ok(false) => tally.failed("the lease has ended".to_owned()),
+            Ok(false) => tally.failed("the lease expired".to_owned()),
             Err(failure) => {
                 tally.failed(failure.to_string());
                 break;

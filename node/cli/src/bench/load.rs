@@ -132,7 +132,7 @@ impl RunState {
         if since.elapsed() < STALL {
             return Ok((count, since));
         }
-        Err(format!("no answer for {} s, {done} before that", STALL.as_secs()))
+        Err(format!("no response for {} s, after {done} responses", STALL.as_secs()))
     }
 }
 
@@ -179,7 +179,7 @@ async fn client(run: Arc<RunState>, mut connection: Connection, number: u64) -> 
                 match plan.kind.found(answer) {
                     Some(true) => {}
                     Some(false) => tally.absent += 1,
-                    None => tally.failed("an answer that does not decode".to_owned()),
+                    None => tally.failed("cannot decode the response".to_owned()),
                 }
             }
             Err(Failure::Refused(text)) => tally.failed(text),

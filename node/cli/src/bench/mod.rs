@@ -44,7 +44,7 @@ use request::{Keys, Kind};
 use watch::WatchLoad;
 use wire::Connection;
 
-/// Puts a load on an etcd-compatible store.
+/// Load generator for etcd-compatible stores.
 #[derive(Parser)]
 #[command(name = "quorate bench", disable_help_subcommand = true)]
 struct Cli {
@@ -58,76 +58,76 @@ enum Command {
     Put {
         #[command(flatten)]
         load: LoadArgs,
-        /// Bytes of a value.
+        /// Value size in bytes.
         #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(..=1 << 30))]
         val_size: u32,
     },
-    /// Reads one key at a time, from those that `put` with the same key options writes.
+    /// Reads single keys. Run `put` with the same key options first.
     Range {
         #[command(flatten)]
         load: LoadArgs,
-        /// l: linearizable; s: serializable, from the member that is asked.
+        /// Read consistency: l (linearizable) or s (serializable).
         #[arg(long, value_enum, default_value_t = Consistency::L)]
         consistency: Consistency,
-        /// Read every key of the store with each request.
+        /// Read the entire keyspace with each request.
         #[arg(long, conflicts_with_all = ["consistency", "sequential_keys"])]
         everything: bool,
     },
-    /// Writes neighbouring keys in transactions, each guarded by a compare that always holds.
+    /// Writes adjacent keys in transactions, each guarded by a comparison that always succeeds.
     Txn {
         #[command(flatten)]
         load: LoadArgs,
-        /// Bytes of a value.
+        /// Value size in bytes.
         #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(..=1 << 20))]
         val_size: u32,
-        /// Puts in each transaction.
+        /// Number of puts per transaction.
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=128))]
         puts: u32,
     },
-    /// Watches keys while they are written; an operation is an event that reached a watcher.
+    /// Watches keys while writing them. Each delivered event counts as one operation.
     Watch {
         #[command(flatten)]
         load: LoadArgs,
-        /// Bytes of a value.
+        /// Value size in bytes.
         #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(12..=1 << 20))]
         val_size: u32,
-        /// Watchers, each of one key.
+        /// Number of watchers, each on a single key.
         #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
         watchers: u64,
-        /// Streams that they share.
+        /// Number of gRPC streams that the watchers share.
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=100_000))]
         streams: u64,
     },
-    /// Renews leases, one to a client; or grants them.
+    /// Renews one lease per client, or grants leases.
     Lease {
         #[command(flatten)]
         load: LoadArgs,
-        /// In seconds.
+        /// Lease TTL in seconds.
         #[arg(long, default_value_t = 3600, value_parser = clap::value_parser!(i64).range(1..=9_000_000_000))]
         ttl: i64,
-        /// Grant a new lease with each request instead.
+        /// Grant a new lease with each request instead of renewing one.
         #[arg(long)]
         grant: bool,
     },
-    /// Makes the tables of scripts/bench.sh from its JSON lines.
+    /// Formats the results of scripts/bench.sh as tables.
     Compare {
-        /// The file with the lines.
+        /// Results file in JSON Lines format.
         results: PathBuf,
     },
-    /// Makes the table and the chart of scripts/growth.sh from its JSON lines.
+    /// Formats the results of scripts/growth.sh as a table and a chart.
     Growth {
-        /// The file with the lines.
+        /// Results file in JSON Lines format.
         results: PathBuf,
-        /// Where to write the chart, as SVG.
+        /// Output path for the SVG chart.
         #[arg(long)]
         chart: Option<PathBuf>,
     },
-    /// Serves fixed answers without any store: the floor under every figure.
+    /// Serves fixed responses without a store, to measure the gRPC baseline.
     EchoServer {
-        /// Where to listen.
+        /// Address to listen on.
         #[arg(long, default_value = "127.0.0.1:2379")]
         listen: SocketAddr,
-        /// Bytes of the value that every read is answered with.
+        /// Size in bytes of the value that every read returns.
         #[arg(long, default_value_t = 256)]
         val_size: usize,
     },
@@ -135,46 +135,46 @@ enum Command {
 
 #[derive(Args)]
 struct LoadArgs {
-    /// Where the store listens: host:port or http://host:port, more of them by comma.
+    /// Comma-separated server endpoints: `host:port` or `http://host:port`.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:2379", value_parser = authority)]
     endpoints: Vec<String>,
-    /// Speak TLS, whatever the certificate of the server.
+    /// Connect with TLS, without verifying the server certificate.
     #[arg(long)]
     tls: bool,
-    /// The user to log in as, name:password.
+    /// Credentials for authentication, as name:password.
     #[arg(long)]
     user: Option<String>,
-    /// Requests under way at a time.
+    /// Number of concurrent requests.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     clients: u32,
-    /// Connections that they share, dealt to the endpoints in turn.
+    /// Number of connections that the clients share, assigned to endpoints round-robin.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     conns: u32,
-    /// More connections, which make one call each and then stay open.
+    /// Number of extra connections that send one request and then stay idle.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     idle_conns: u32,
-    /// Bytes of a key.
+    /// Key size in bytes.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     key_size: u32,
-    /// How many different keys there are.
+    /// Number of distinct keys.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     key_space_size: u64,
-    /// Take the keys in their order instead of at random.
+    /// Use keys in sequential instead of random order.
     #[arg(long)]
     sequential_keys: bool,
-    /// Requests in all.
+    /// Total number of requests.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     total: u64,
-    /// Requests per second, of a watch: puts; 0: as fast as the answers come.
+    /// Requests per second (puts per second for `watch`); 0 means unlimited.
     #[arg(long, default_value_t = 0)]
     rate: u64,
-    /// Processes of the server, by comma: their CPU time and memory are told too.
+    /// Comma-separated server process IDs whose CPU time and memory to report.
     #[arg(long, value_delimiter = ',')]
     pid: Vec<u32>,
-    /// What to call the load in the report.
+    /// Name of the workload in the report.
     #[arg(long)]
     title: Option<String>,
-    /// Print one line of JSON.
+    /// Print the report as one line of JSON.
     #[arg(long)]
     json: bool,
 }
@@ -243,8 +243,8 @@ impl Command {
                 let (value_size, puts) = (val_size as usize, puts as usize);
                 if puts as u64 > load.key_space_size {
                     return Err(format!(
-                        "--puts {puts} is more than --key-space-size: a \
-                        transaction puts no key twice"
+                        "--puts {puts} is more than --key-space-size: a transaction cannot put a \
+                         key twice"
                     ));
                 }
                 (load, Kind::Txn { value_size, puts })
@@ -376,7 +376,7 @@ impl LoadArgs {
 /// Takes `host:port` out of an endpoint.
 fn authority(endpoint: &str) -> Result<String, String> {
     if endpoint.starts_with("https://") {
-        return Err("for TLS, give --tls and host:port".to_owned());
+        return Err("for TLS, use --tls with host:port".to_owned());
     }
     let authority = endpoint.strip_prefix("http://").unwrap_or(endpoint);
     match authority.parse::<http::uri::Authority>() {

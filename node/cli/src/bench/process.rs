@@ -24,7 +24,8 @@ impl Usage {
             let gone = |why| format!("--pid {pid}: cannot read /proc/{pid}: {why}");
             let stat = fs::read_to_string(format!("/proc/{pid}/stat")).map_err(gone)?;
             let status = fs::read_to_string(format!("/proc/{pid}/status")).map_err(gone)?;
-            let cpu = cpu(&stat).ok_or_else(|| format!("--pid {pid}: unknown form of stat"))?;
+            let cpu =
+                cpu(&stat).ok_or_else(|| format!("--pid {pid}: cannot parse the stat file"))?;
             sum.cpu += cpu;
             // A process that has ended but was not waited for has no memory lines.
             sum.rss += number_behind(&status, "VmRSS:").unwrap_or(0);

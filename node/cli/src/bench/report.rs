@@ -158,7 +158,7 @@ impl fmt::Display for Summary {
         let failed: u64 = self.errors.values().sum();
         match requests.saturating_sub(self.answered + failed) {
             0 => Ok(()),
-            unsent => writeln!(f, "not sent    {unsent} requests: no connection was left"),
+            unsent => writeln!(f, "not sent    {unsent} requests: all connections failed"),
         }
     }
 }

@@ -116,7 +116,7 @@ impl WatchLoad {
             let answer = WatchResponse::decode(incoming.next().await?);
             let created = answer.is_ok_and(|answer| answer.created && !answer.canceled);
             if !created {
-                return Err(Failure::Refused("a watcher was not created".to_owned()));
+                return Err(Failure::Refused("cannot create a watcher".to_owned()));
             }
             missing -= 1;
         }
@@ -168,7 +168,9 @@ impl RunState {
                         seen = (delivered, Instant::now());
                     } else if seen.1.elapsed() >= STALL {
                         let (all, wait) = (self.plan.events(), STALL.as_secs());
-                        return Err(format!("no event for {wait} s, {delivered} of {all} before"));
+                        return Err(format!(
+                            "no event for {wait} s, after {delivered} of {all} events"
+                        ));
                     }
                     show(delivered);
                 }

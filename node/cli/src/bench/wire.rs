@@ -51,7 +51,7 @@ impl Connection {
         let dialled = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(authority)).await;
         let socket = match dialled {
             Ok(connected) => connected.map_err(|why| failed(&why))?,
-            Err(_) => return Err(failed(&"no answer in time")),
+            Err(_) => return Err(failed(&"timed out waiting for a response")),
         };
         socket.set_nodelay(true).map_err(|why| failed(&why))?;
         let socket = access.begin(socket, authority).await.map_err(|why| failed(&why))?;
@@ -239,7 +239,7 @@ fn accepted(headers: &HeaderMap) -> Result<(), Failure> {
             let message = headers.get("grpc-message").map_or(&b""[..], |text| text.as_bytes());
             Err(Failure::Refused(format!("{} (code {code})", plain(message))))
         }
-        None => Err(Failure::Refused("an answer without a gRPC status".to_owned())),
+        None => Err(Failure::Refused("the response has no gRPC status".to_owned())),
     }
 }
 
@@ -265,13 +265,13 @@ fn plain(mut encoded: &[u8]) -> String {
 /// Takes the prefix off what was kept of so many bytes.
 fn unwrapped(mut message: Bytes, received: usize) -> Result<Bytes, Failure> {
     if message.len() < PREFIX {
-        return Err(Failure::Refused("an answer without a message".to_owned()));
+        return Err(Failure::Refused("the response has no message".to_owned()));
     }
     if message.get_u8() != 0 {
-        return Err(Failure::Refused("an answer that is compressed".to_owned()));
+        return Err(Failure::Refused("compressed responses are not supported".to_owned()));
     }
     if message.get_u32() as usize != received - PREFIX {
-        return Err(Failure::Refused("an answer of the wrong length".to_owned()));
+        return Err(Failure::Refused("the response has the wrong length".to_owned()));
     }
     Ok(message)
 }

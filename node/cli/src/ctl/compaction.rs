@@ -12,7 +12,7 @@ use super::settings::Settings;
 
 /// The flags of `compaction`.
 pub static FLAGS: [Flag; 1] =
-    [Flag::switch("physical", "wait until what was given up is gone from the disk, too")];
+    [Flag::switch("physical", "wait until the compacted revisions are removed from the backend")];
 
 /// `compaction <revision>`
 pub async fn compaction(

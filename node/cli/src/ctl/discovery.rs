@@ -41,8 +41,10 @@ pub async fn find_endpoints(settings: &mut Settings, flags: &Flags) -> Result<()
     }
     if endpoints.is_empty() {
         let services = domain.services(Whom::Clients);
-        let why =
-            format!("{services} name no endpoint with TLS; --insecure-discovery takes the others");
+        let why = format!(
+            "{services} list no TLS endpoint; set --insecure-discovery to accept plaintext \
+             endpoints"
+        );
         return Err(failed(why));
     }
     settings.client.endpoints = endpoints;

@@ -26,7 +26,7 @@ use super::settings::Settings;
 
 /// The flags of `elect`.
 pub static FLAGS: [Flag; 1] =
-    [Flag::switch("listen", "tell who leads, without taking part").short('l')];
+    [Flag::switch("listen", "observe the election without campaigning").short('l')];
 
 /// The TTL of a candidate's lease, in seconds.
 const TTL: i64 = 60;

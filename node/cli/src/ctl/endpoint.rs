@@ -22,15 +22,14 @@ use super::settings::Settings;
 use crate::output::Format;
 
 /// The flag of all three.
-const CLUSTER: Flag =
-    Flag::switch("cluster", "ask all members of the cluster instead of --endpoints");
+const CLUSTER: Flag = Flag::switch("cluster", "query all cluster members instead of --endpoints");
 
 /// The flags of `endpoint status` and `endpoint health`.
 pub static FLAGS: [Flag; 1] = [CLUSTER];
 
 /// The flags of `endpoint hashkv`.
 pub static HASH_KV: [Flag; 2] =
-    [CLUSTER, Flag::new("rev", Kind::Int, "0", "leave out what was written later")];
+    [CLUSTER, Flag::new("rev", Kind::Int, "0", "maximum revision to hash; 0 means the latest")];
 
 /// The key that is read to see whether there is a quorum. It need not exist.
 const PROBE: &str = "health";

@@ -88,7 +88,7 @@ impl Flag {
         let value = match str::from_utf8(value) {
             Ok(value) => value,
             Err(_) if self.kind == Kind::Bytes => return Ok(()),
-            Err(_) => return Err("it is not valid UTF-8".to_owned()),
+            Err(_) => return Err("not valid UTF-8".to_owned()),
         };
         match self.kind {
             Kind::Bool => go::parse_bool(value).map(drop),
@@ -363,7 +363,7 @@ mod tests {
         static KEY: Flag = Flag::new("key", Kind::Bytes, "", "");
         let mut flags = Flags::new(FLAGS.iter().chain([&KEY]).collect());
         let mut parse = |arg: &[u8]| flags.parse(&[OsString::from_vec(arg.to_vec())]);
-        let refused = "invalid argument for \"-w, --write-out\" flag: it is not valid UTF-8";
+        let refused = "invalid argument for \"-w, --write-out\" flag: not valid UTF-8";
         assert_eq!(parse(b"--write-out=p\xe4ss"), Err(Refused::Bad(refused.to_owned())));
         assert_eq!(parse(b"--key=\xff="), Ok(Vec::new()));
         assert_eq!(flags.bytes("key"), b"\xff=");

@@ -32,7 +32,7 @@ use super::print::Printer;
 use super::settings::Settings;
 
 /// The flags of `lease keep-alive`.
-pub static FLAGS: [Flag; 1] = [Flag::switch("once", "renew it one time only")];
+pub static FLAGS: [Flag; 1] = [Flag::switch("once", "renew the lease once and exit")];
 
 /// `lease keep-alive <id>`
 pub async fn keep_alive(

@@ -28,37 +28,42 @@ const DELETE_PAUSE: Duration = Duration::from_secs(2);
 
 /// The flags of `put`.
 pub static PUT: [Flag; 4] = [
-    Flag::switch("ignore-lease", "leave the key on the lease it has"),
-    Flag::switch("ignore-value", "leave the key the value it has"),
-    Flag::new("lease", Kind::Text, "0", "lease (in hexadecimal) that the key is to end with"),
-    Flag::switch("prev-kv", "show the pair that was replaced"),
+    Flag::switch("ignore-lease", "keep the key's current lease"),
+    Flag::switch("ignore-value", "keep the key's current value"),
+    Flag::new("lease", Kind::Text, "0", "ID of the lease to attach the key to, in hexadecimal"),
+    Flag::switch("prev-kv", "return the previous key-value pair"),
 ];
 
 /// The flags of `get`.
 pub static GET: [Flag; 15] = [
-    Flag::new("consistency", Kind::Text, "l", "linearizable (l) or serializable (s)"),
-    Flag::switch("count-only", "only how many keys there are"),
-    Flag::switch("from-key", "all keys from this one on"),
-    Flag::switch("keys-only", "keys without their values"),
-    Flag::new("limit", Kind::Int, "0", "most pairs to show"),
-    Flag::new("max-create-rev", Kind::Int, "0", "leave out keys created later"),
-    Flag::new("max-mod-rev", Kind::Int, "0", "leave out keys changed later"),
-    Flag::new("min-create-rev", Kind::Int, "0", "leave out keys created before"),
-    Flag::new("min-mod-rev", Kind::Int, "0", "leave out keys changed before"),
-    Flag::new("order", Kind::Text, "", "ASCEND or DESCEND"),
-    Flag::switch("prefix", "all keys that begin with this"),
-    Flag::switch("print-value-only", "values without their keys"),
-    Flag::new("rev", Kind::Int, "0", "as it was at this revision"),
-    Flag::new("sort-by", Kind::Text, "", "CREATE, KEY, MODIFY, VALUE or VERSION"),
-    Flag::switch("stream", "let the server send page by page (etcd 3.7 and Quorate)"),
+    Flag::new(
+        "consistency",
+        Kind::Text,
+        "l",
+        "read consistency: linearizable (l) or serializable (s)",
+    ),
+    Flag::switch("count-only", "return only the number of keys"),
+    Flag::switch("from-key", "match all keys greater than or equal to the given key"),
+    Flag::switch("keys-only", "return keys without their values"),
+    Flag::new("limit", Kind::Int, "0", "maximum number of keys to return"),
+    Flag::new("max-create-rev", Kind::Int, "0", "maximum create revision of returned keys"),
+    Flag::new("max-mod-rev", Kind::Int, "0", "maximum mod revision of returned keys"),
+    Flag::new("min-create-rev", Kind::Int, "0", "minimum create revision of returned keys"),
+    Flag::new("min-mod-rev", Kind::Int, "0", "minimum mod revision of returned keys"),
+    Flag::new("order", Kind::Text, "", "sort order: ASCEND or DESCEND"),
+    Flag::switch("prefix", "match all keys with the given prefix"),
+    Flag::switch("print-value-only", "print values without their keys"),
+    Flag::new("rev", Kind::Int, "0", "revision to read at; 0 means the latest"),
+    Flag::new("sort-by", Kind::Text, "", "sort field: CREATE, KEY, MODIFY, VALUE or VERSION"),
+    Flag::switch("stream", "stream the result in chunks (requires Quorate or etcd 3.7)"),
 ];
 
 /// The flags of `del`.
 pub static DEL: [Flag; 4] = [
-    Flag::switch("from-key", "all keys from this one on"),
-    Flag::switch("prefix", "all keys that begin with this"),
-    Flag::switch("prev-kv", "show the pairs that were deleted"),
-    Flag::switch("range", "the second argument is meant as the end of a range"),
+    Flag::switch("from-key", "match all keys greater than or equal to the given key"),
+    Flag::switch("prefix", "match all keys with the given prefix"),
+    Flag::switch("prev-kv", "return the deleted key-value pairs"),
+    Flag::switch("range", "confirm that the second argument is a range end, skipping the delay"),
 ];
 
 /// `put <key> [<value>]`

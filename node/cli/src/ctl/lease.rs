@@ -17,7 +17,8 @@ use super::print::Printer;
 use super::settings::Settings;
 
 /// The flags of `lease timetolive`.
-pub static TIME_TO_LIVE: [Flag; 1] = [Flag::switch("keys", "show the keys bound to it, too")];
+pub static TIME_TO_LIVE: [Flag; 1] =
+    [Flag::switch("keys", "also list the keys attached to the lease")];
 
 /// `lease grant <ttl>`
 pub async fn grant(

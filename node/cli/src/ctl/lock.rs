@@ -30,7 +30,7 @@ use super::settings::Settings;
 
 /// The flags of `lock`.
 pub static FLAGS: [Flag; 1] =
-    [Flag::new("ttl", Kind::Int, "10", "seconds after which the lock of a dead holder ends")];
+    [Flag::new("ttl", Kind::Int, "10", "seconds until the lock expires if its holder fails")];
 
 /// The error when the lease has ended.
 const EXPIRED: &str = "session expired";
@@ -61,7 +61,7 @@ fn ttl(flags: &Flags) -> i64 {
     if ttl > 0 {
         return ttl;
     }
-    log("warn", &format!("--ttl must be more than 0: it is {DEFAULT_TTL} instead of {ttl}"));
+    log("warn", &format!("--ttl must be positive: using {DEFAULT_TTL} instead of {ttl}"));
     DEFAULT_TTL
 }
 
@@ -83,7 +83,7 @@ async fn hold(
         let end = tokio::select! {
             end = &mut program => end,
             () = &mut expired => {
-                log("warn", "the lock has expired while its program runs: others can take it");
+                log("warn", "the lock has expired while the command runs: others can acquire it");
                 program.await
             }
         };

@@ -22,8 +22,12 @@ use super::user::text;
 use super::{endpoint, kv};
 
 /// The flags of `member list`.
-pub static LIST: [Flag; 1] =
-    [Flag::new("consistency", Kind::Text, "l", "linearizable (l) or serializable (s)")];
+pub static LIST: [Flag; 1] = [Flag::new(
+    "consistency",
+    Kind::Text,
+    "l",
+    "read consistency: linearizable (l) or serializable (s)",
+)];
 
 /// The flags of `member add`.
 pub static ADD: [Flag; 2] = [

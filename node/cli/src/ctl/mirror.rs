@@ -41,17 +41,22 @@ use super::{kv, watch};
 
 /// The flags of `make-mirror`.
 pub static FLAGS: [Flag; 11] = [
-    Flag::new("dest-cacert", Kind::Text, "", "authorities to check the destination with"),
-    Flag::new("dest-cert", Kind::Text, "", "certificate of this client for the destination"),
-    Flag::new("dest-insecure-transport", Kind::Bool, "true", "connect there without TLS"),
-    Flag::new("dest-key", Kind::Text, "", "private key of that certificate"),
-    Flag::new("dest-password", Kind::Text, "", "password of --dest-user"),
-    Flag::new("dest-prefix", Kind::Bytes, "", "beginning of the copies, in the place of --prefix"),
-    Flag::new("dest-user", Kind::Text, "", "name[:password] to log in with at the destination"),
-    Flag::new("max-txn-ops", Kind::Unsigned, "128", "most operations in one transaction"),
-    Flag::switch("no-dest-prefix", "copy without --prefix at the beginning of the keys"),
-    Flag::new("prefix", Kind::Bytes, "", "copy only keys that begin with this"),
-    Flag::new("rev", Kind::Int, "0", "copy only changes, from this revision on"),
+    Flag::new("dest-cacert", Kind::Text, "", "CA bundle for verifying the destination cluster"),
+    Flag::new("dest-cert", Kind::Text, "", "TLS client certificate for the destination cluster"),
+    Flag::new(
+        "dest-insecure-transport",
+        Kind::Bool,
+        "true",
+        "connect to the destination without TLS",
+    ),
+    Flag::new("dest-key", Kind::Text, "", "private key for --dest-cert"),
+    Flag::new("dest-password", Kind::Text, "", "password for --dest-user"),
+    Flag::new("dest-prefix", Kind::Bytes, "", "prefix that replaces --prefix at the destination"),
+    Flag::new("dest-user", Kind::Text, "", "name[:password] for authentication at the destination"),
+    Flag::new("max-txn-ops", Kind::Unsigned, "128", "maximum operations per transaction"),
+    Flag::switch("no-dest-prefix", "strip --prefix from keys at the destination"),
+    Flag::new("prefix", Kind::Bytes, "", "mirror only keys with this prefix"),
+    Flag::new("rev", Kind::Int, "0", "skip the initial copy and mirror from this revision"),
 ];
 
 /// How often the count of copied keys is shown.
@@ -170,8 +175,8 @@ impl Mirror<'_> {
                 if answer.compact_revision != 0 {
                     log(
                         "warn",
-                        "the source has given up changes that were not copied yet: start \
-                         again without --rev to copy all keys first",
+                        "the source compacted revisions that were not mirrored yet: start again \
+                         without --rev to copy all keys first",
                     );
                 }
                 return Err(Failure::new(Exit::Error, watch::reason(&answer)));

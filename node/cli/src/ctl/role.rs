@@ -26,8 +26,8 @@ use super::user::{self, texts};
 
 /// The flags of `role grant-permission` and `role revoke-permission`.
 pub static RANGE: [Flag; 2] = [
-    Flag::switch("from-key", "all keys from this one on"),
-    Flag::switch("prefix", "all keys that begin with this"),
+    Flag::switch("from-key", "match all keys greater than or equal to the given key"),
+    Flag::switch("prefix", "match all keys with the given prefix"),
 ];
 
 /// `role add <name>`

@@ -18,39 +18,44 @@ use crate::output::Format;
 
 /// The global flags.
 pub static GLOBAL: [Flag; 21] = [
-    Flag::new("cacert", Kind::Text, "", "authorities to check servers' certificates with"),
-    Flag::new("cert", Kind::Text, "", "certificate of this client"),
-    Flag::new("command-timeout", Kind::Duration, "5s", "time for one short command"),
+    Flag::new("cacert", Kind::Text, "", "CA bundle for verifying server certificates"),
+    Flag::new("cert", Kind::Text, "", "TLS client certificate file"),
+    Flag::new("command-timeout", Kind::Duration, "5s", "timeout for short-running commands"),
     Flag::switch("debug", "print the settings to stderr"),
     Flag::new(
         "dial-timeout",
         Kind::Duration,
         "2s",
-        "time for one attempt to connect, and for the login",
+        "timeout for each connection attempt and for authentication",
     ),
-    Flag::new("discovery-dns", Kind::Text, "", "DNS server to ask, instead of that of the system"),
-    Flag::new("discovery-srv", Kind::Text, "", "domain whose SRV records name the endpoints")
+    Flag::new("discovery-dns", Kind::Text, "", "DNS server to use instead of the system resolver"),
+    Flag::new("discovery-srv", Kind::Text, "", "domain whose SRV records list the endpoints")
         .short('d'),
     Flag::new("discovery-srv-name", Kind::Text, "", "suffix of the SRV service name"),
-    Flag::new("endpoints", Kind::List, "127.0.0.1:2379", "where the cluster listens"),
-    Flag::switch("hex", "write bytes and ids in hex"),
-    Flag::new("insecure-discovery", Kind::Bool, "true", "take plain endpoints from SRV records"),
-    Flag::switch("insecure-skip-tls-verify", "do not check the certificate of a server"),
+    Flag::new("endpoints", Kind::List, "127.0.0.1:2379", "comma-separated gRPC endpoints"),
+    Flag::switch("hex", "print byte strings and IDs in hexadecimal"),
+    Flag::new("insecure-discovery", Kind::Bool, "true", "accept non-TLS endpoints in SRV records"),
+    Flag::switch("insecure-skip-tls-verify", "skip server certificate verification"),
     Flag::new("insecure-transport", Kind::Bool, "true", "connect without TLS"),
-    Flag::new("keepalive-time", Kind::Duration, "2s", "idle time before a ping"),
-    Flag::new("keepalive-timeout", Kind::Duration, "6s", "wait for the answer to a ping"),
-    Flag::new("key", Kind::Text, "", "private key of this client"),
-    Flag::new("max-recv-bytes", Kind::Int, "0", "largest answer (not yet)"),
-    Flag::new("max-request-bytes", Kind::Int, "0", "largest request (not yet)"),
-    Flag::new("password", Kind::Text, "", "password of the user; --user is only the name then"),
+    Flag::new("keepalive-time", Kind::Duration, "2s", "idle time before a keepalive ping"),
+    Flag::new("keepalive-timeout", Kind::Duration, "6s", "timeout for a keepalive ping"),
+    Flag::new("key", Kind::Text, "", "private key for --cert"),
+    Flag::new("max-recv-bytes", Kind::Int, "0", "maximum response size (not supported)"),
+    Flag::new("max-request-bytes", Kind::Int, "0", "maximum request size (not supported)"),
+    Flag::new("password", Kind::Text, "", "password for --user, which is then only the name"),
     Flag::new(
         "user",
         Kind::Text,
         "",
-        "name[:password] to log in with; a missing password is asked for",
+        "name[:password] for authentication; prompts if the password is omitted",
     ),
-    Flag::new("write-out", Kind::Text, "simple", "fields, json, protobuf, simple or table")
-        .short('w'),
+    Flag::new(
+        "write-out",
+        Kind::Text,
+        "simple",
+        "output format: fields, json, protobuf, simple or table",
+    )
+    .short('w'),
 ];
 
 /// Flags of etcdctl that are not supported yet. They are known here so that the error says so.

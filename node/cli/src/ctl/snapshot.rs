@@ -83,7 +83,7 @@ async fn receive(
     if last.len() != SHA256_OUTPUT_LEN || sum.finish().as_ref() != last {
         return Err(Failure::new(
             Exit::Interrupted,
-            "the backup does not match its checksum, or is cut off",
+            "the backup is truncated or does not match its checksum",
         ));
     }
     Ok(version)
@@ -101,26 +101,26 @@ async fn connect(client: &Client, endpoints: &[String]) -> Result<UserChannel, F
 
 /// The flags of `snapshot restore`, which are those of etcdutl.
 pub static RESTORE: [Flag; 10] = [
-    Flag::new("data-dir", Kind::Text, "", "the new data directory"),
-    Flag::new("wal-dir", Kind::Text, "", "the new directory of the log, if elsewhere"),
+    Flag::new("data-dir", Kind::Text, "", "data directory to create"),
+    Flag::new("wal-dir", Kind::Text, "", "WAL directory to create, if outside --data-dir"),
     Flag::new("name", Kind::Text, "default", "name of this member"),
     Flag::new(
         "initial-cluster",
         Kind::Text,
         "default=http://localhost:2380",
-        "all members of the new cluster",
+        "initial members of the restored cluster, as name=peer-URL pairs",
     ),
-    Flag::new("initial-cluster-token", Kind::Text, "etcd-cluster", "the new cluster's token"),
+    Flag::new("initial-cluster-token", Kind::Text, "etcd-cluster", "token of the restored cluster"),
     Flag::new(
         "initial-advertise-peer-urls",
         Kind::Text,
         "http://localhost:2380",
-        "where the other members find this one",
+        "peer URLs that this member advertises",
     ),
-    Flag::switch("skip-hash-check", "take a file without a checksum"),
-    Flag::new("bump-revision", Kind::Int, "0", "raise the revision by so much"),
-    Flag::switch("mark-compacted", "count all revisions of the backup as compacted"),
-    Flag::new("initial-memory-map-size", Kind::Int, "0", "has no effect here"),
+    Flag::switch("skip-hash-check", "accept a backup without a checksum"),
+    Flag::new("bump-revision", Kind::Int, "0", "amount to add to the restored revision"),
+    Flag::switch("mark-compacted", "mark all revisions of the backup as compacted"),
+    Flag::new("initial-memory-map-size", Kind::Int, "0", "ignored; for etcd compatibility"),
 ];
 
 /// `snapshot status` and `snapshot restore`: the same as with etcdutl, which has them since etcd 3.5.

@@ -37,7 +37,7 @@ use super::{kv, line};
 
 /// The flags of `txn`.
 pub static FLAGS: [Flag; 1] =
-    [Flag::switch("interactive", "show what is to be typed next").short('i')];
+    [Flag::switch("interactive", "prompt for each part of the transaction").short('i')];
 
 /// `txn`
 pub async fn txn(

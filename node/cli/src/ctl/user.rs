@@ -26,18 +26,19 @@ const INTERACTIVE: Flag = Flag::new(
     "interactive",
     Kind::Bool,
     "true",
-    "ask for the password twice; if false, read it from one line of stdin",
+    "prompt for the password; if false, read it from one line of stdin",
 );
 
 /// The flags of `user add`.
 pub static ADD: [Flag; 3] = [
     INTERACTIVE,
     Flag::new("new-user-password", Kind::Text, "", "password of the new user"),
-    Flag::switch("no-password", "the user can only log in with a certificate"),
+    Flag::switch("no-password", "create a user that authenticates only by client certificate"),
 ];
 
 /// The flags of `user get`.
-pub static GET: [Flag; 1] = [Flag::switch("detail", "show what the roles allow, too")];
+pub static GET: [Flag; 1] =
+    [Flag::switch("detail", "also show the permissions of the user's roles")];
 
 /// The flags of `user passwd`.
 pub static PASSWD: [Flag; 1] = [INTERACTIVE];

@@ -30,11 +30,11 @@ use super::{kv, line, program};
 
 /// The flags of `watch`.
 pub static FLAGS: [Flag; 5] = [
-    Flag::switch("interactive", "read what to watch from stdin, line by line").short('i'),
-    Flag::switch("prefix", "all keys that begin with this"),
-    Flag::switch("prev-kv", "show what a pair was before the change, too"),
-    Flag::switch("progress-notify", "have the server tell from time to time how far it is"),
-    Flag::new("rev", Kind::Int, "0", "first revision to show"),
+    Flag::switch("interactive", "read watch commands from stdin, one per line").short('i'),
+    Flag::switch("prefix", "match all keys with the given prefix"),
+    Flag::switch("prev-kv", "include the previous key-value pair in each event"),
+    Flag::switch("progress-notify", "request periodic progress notifications from the server"),
+    Flag::new("rev", Kind::Int, "0", "revision to start watching from"),
 ];
 
 /// The errors for the two reasons to cancel a watch that the server does not send as text.

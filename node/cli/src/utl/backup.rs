@@ -30,7 +30,7 @@ impl BackupFile {
         let wrong = |why: &dyn std::fmt::Display| failed(format!("open {}: {why}", path.display()));
         let file = File::open(path).map_err(|error| wrong(&error))?;
         if file.metadata().is_ok_and(|metadata| !metadata.is_file()) {
-            return Err(wrong(&"it is no file; a backup is what `snapshot save` has written"));
+            return Err(wrong(&"not a regular file; expected a backup written by `snapshot save`"));
         }
         Self::new(file).map_err(|error| wrong(&error))
     }
@@ -51,8 +51,8 @@ impl BackupFile {
         let Some(end) = self.size.checked_sub(SHA256_OUTPUT_LEN as u64).filter(|it| it % UNIT == 0)
         else {
             return Err(failed(
-                "snapshot missing hash but --skip-hash-check=false: the file is cut off, or a copy of \
-                 a database from a data directory, which --skip-hash-check takes",
+                "snapshot missing hash but --skip-hash-check=false: the file is truncated, or is \
+                 a database copied from a data directory, which requires --skip-hash-check",
             ));
         };
         let (mut sum, mut at) = (Context::new(&SHA256), 0);
@@ -67,7 +67,7 @@ impl BackupFile {
                 |bytes: &[u8]| bytes.iter().map(u8::to_string).collect::<Vec<_>>().join(" ");
             let (expected, got) = (numbers(&expected), numbers(got.as_ref()));
             return Err(failed(format!(
-                "expected sha256 [{expected}], got [{got}]: the backup is damaged"
+                "expected sha256 [{expected}], got [{got}]: the backup is corrupted"
             )));
         }
         Ok(())

@@ -7,11 +7,11 @@ use clap::{ArgAction, Args, Parser, Subcommand};
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 pub const DEFAULT_TOKEN: &str = "etcd-cluster";
 
-/// Works on backups and on the files of stopped members, as etcdutl
+/// Offline tools for backups and data directories, compatible with etcdutl
 #[derive(Parser, Debug)]
 #[command(name = "etcdutl", infer_subcommands = true, args_override_self = true)]
 pub struct Line {
-    /// fields, json, protobuf, simple or table
+    /// Output format: fields, json, protobuf, simple or table
     #[arg(short, long, global = true, default_value = "simple")]
     pub write_out: String,
     #[command(subcommand)]
@@ -20,33 +20,33 @@ pub struct Line {
 
 #[derive(Subcommand, Debug)]
 pub enum Command {
-    /// Looks at backups, restores and makes them
+    /// Inspects, restores and saves backups
     #[command(subcommand)]
     Snapshot(Snapshot),
-    /// Tells the hash of all keys and their history in a backup
+    /// Prints the hash of the key-value history in a backup
     Hashkv {
         file: PathBuf,
-        /// Up to this revision; 0: the newest one
+        /// Maximum revision to hash; 0 means the latest
         #[arg(long, default_value_t = 0)]
         rev: i64,
     },
-    /// Gives the room of what was deleted back to the disk of a stopped member
+    /// Defragments the backend of a stopped member to reclaim disk space
     Defrag {
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
     },
-    /// Makes a data directory from that of a stopped etcd, which stays as it is
+    /// Converts a stopped etcd member's data directory, leaving the original unchanged
     Migrate {
-        /// The data directory of the etcd
+        /// Data directory of the etcd member
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
-        /// The directory of its log, if that is elsewhere
+        /// WAL directory to read, if outside --data-dir
         #[arg(long, value_name = "DIR")]
         wal_dir: Option<PathBuf>,
-        /// The new one
+        /// Quorate data directory to create
         #[arg(long, value_name = "DIR")]
         new_data_dir: PathBuf,
-        /// The cluster's token
+        /// Token of the migrated cluster
         #[arg(long, value_name = "TOKEN", default_value = DEFAULT_TOKEN)]
         initial_cluster_token: String,
     },
@@ -56,22 +56,22 @@ pub enum Command {
 
 #[derive(Subcommand, Debug)]
 pub enum Snapshot {
-    /// Tells what is in a backup, and whether it is damaged
+    /// Verifies a backup and prints its status
     Status {
         #[arg(value_name = "FILE")]
         files: Vec<PathBuf>,
     },
-    /// Makes the data directory of a member of a new cluster
+    /// Restores a backup into the data directory of a new cluster's member
     Restore(Restore),
-    /// Saves what a stopped member has, without the other members
+    /// Saves a backup from the data directory of a stopped member
     Save {
-        /// Its data directory
+        /// Data directory of the stopped member
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
-        /// The directory of its log, if that is elsewhere
+        /// WAL directory to read, if outside --data-dir
         #[arg(long, value_name = "DIR")]
         wal_dir: Option<PathBuf>,
-        /// Save the key space alone, because the log is damaged or lost: the last writes are left out
+        /// Save only the backend, if the WAL is corrupted or lost; omits the latest writes
         #[arg(long, conflicts_with = "wal_dir")]
         without_log: bool,
         #[arg(value_name = "FILE")]
@@ -83,37 +83,37 @@ pub enum Snapshot {
 pub struct Restore {
     #[arg(value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// The new data directory [default: NAME.etcd, from --name]
+    /// Data directory to create [default: NAME.etcd, from --name]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// The new directory of the log [default: in --data-dir]
+    /// WAL directory to create [default: in --data-dir]
     #[arg(long, value_name = "DIR")]
     pub wal_dir: Option<PathBuf>,
     /// Name of this member
     #[arg(long, default_value = "default")]
     pub name: String,
-    /// All members of the new cluster
+    /// Initial members of the restored cluster, as comma-separated name=peer-URL pairs
     #[arg(long, value_name = "NAME=URL,..", default_value = "default=http://localhost:2380")]
     pub initial_cluster: String,
-    /// Keeps clusters apart that have the same URLs
+    /// Token that distinguishes clusters with the same peer URLs
     #[arg(long, value_name = "TOKEN", default_value = DEFAULT_TOKEN)]
     pub initial_cluster_token: String,
-    /// Where the other members find this one
+    /// Peer URLs that this member advertises to the cluster
     #[arg(long, value_name = "URLS", value_delimiter = ',', action = ArgAction::Set,
         default_value = DEFAULT_PEER_URL)]
     pub initial_advertise_peer_urls: Vec<String>,
-    /// Take a file without a checksum, as a copy of an etcd's member/snap/db
+    /// Accept a backup without a checksum, such as a copy of etcd's member/snap/db
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true")]
     pub skip_hash_check: bool,
-    /// Raise the revision by so much, so that clients notice that time went back
+    /// Amount to add to the restored revision, so that clients never see it decrease
     #[arg(long, value_name = "REVISIONS", default_value_t = 0)]
     pub bump_revision: u64,
-    /// Count all revisions of the backup as compacted; goes with --bump-revision
+    /// Mark all revisions of the backup as compacted; required with --bump-revision
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true")]
     pub mark_compacted: bool,
-    /// Has no effect here
+    /// Ignored; accepted for compatibility with etcd
     #[arg(long, value_name = "BYTES", hide = true)]
     pub initial_memory_map_size: Option<u64>,
 }

@@ -39,11 +39,12 @@ fn read(data: &Path, wal: Option<&Path>) -> Result<(LogId, Store), String> {
         return etcd::read(data, wal).map(|etcd| (etcd.last, etcd.store));
     }
     let (store, promised) = read_stopped(&open(data, wal)?).map_err(|why| {
-        format!("{why}; if only the log is beyond help, --without-log saves the key space")
+        format!("{why}; if only the WAL is unusable, use --without-log to save the backend alone")
     })?;
     if let Some(LogId { index, term }) = promised {
         to_stderr!(
-            "Warning: this member has lost acknowledged entries, up to index {} in term {}; prefer another one",
+            "Warning: this member has lost acknowledged entries, up to index {} in term {}; use \
+             another member if possible",
             index.0,
             term.0
         );
@@ -55,12 +56,13 @@ fn read(data: &Path, wal: Option<&Path>) -> Result<(LogId, Store), String> {
 pub fn save_without_log(data: &Path, path: &Path) -> Result<(), Failure> {
     if etcd::is_here(data).map_err(failed)? {
         return Err(failed(
-            "--without-log is for members of Quorate: of an etcd, restore member/snap/db with --skip-hash-check",
+            "--without-log requires a Quorate data directory; for etcd, restore member/snap/db \
+             with --skip-hash-check",
         ));
     }
     let store = open(data, None).and_then(|data| read_without_log(&data)).map_err(failed)?;
     save_store(&store, path)?;
-    to_stderr!("Warning: whatever was written after revision {} is left out", store.revision());
+    to_stderr!("Warning: the backup omits all writes after revision {}", store.revision());
     Ok(())
 }
 
@@ -76,12 +78,12 @@ fn save_store(store: &Store, path: &Path) -> Result<(), Failure> {
 pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Result<(), Failure> {
     if !etcd::is_here(data).map_err(failed)? {
         return Err(failed(format!(
-            "{0} is no data directory of an etcd: there is no {0}/member/snap/db",
+            "{0} is not an etcd data directory: {0}/member/snap/db does not exist",
             data.display()
         )));
     }
     if new.starts_with(data) {
-        return Err(failed("--new-data-dir is in --data-dir, which must stay as it is"));
+        return Err(failed("--new-data-dir must be outside --data-dir"));
     }
     let target = Target { data: new, wal: None };
     target.check().map_err(failed)?;
@@ -100,7 +102,7 @@ pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Re
     let store = begin_anew(&store, founders.members(), &target.data)?;
     target.make(&founders, &store).map_err(failed)?;
     to_stderr!(
-        "took over {} keys at revision {} as member {name}: start it with --data-dir {}",
+        "migrated {} keys at revision {} as member {name}: start it with --data-dir {}",
         store.keys(),
         store.revision(),
         target.data.display()
@@ -156,7 +158,7 @@ fn require_member(data: &Path) -> Result<(), String> {
     let is_there = member.try_exists().map_err(|error| format!("{}: {error}", member.display()))?;
     if !is_there {
         return Err(format!(
-            "{} is no data directory of a member: it has no directory \"member\"",
+            "{} is not a data directory: it has no \"member\" subdirectory",
             data.display()
         ));
     }

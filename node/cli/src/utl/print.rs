@@ -60,7 +60,7 @@ pub fn hash(hash: &KvHash, format: Format) -> Result<(), Failure> {
 
 fn write(text: &[u8]) -> Result<(), Failure> {
     let written = std::io::stdout().write_all(text);
-    written.map_err(|why| Failure::new(Exit::Output, format!("cannot write the answer: {why}")))
+    written.map_err(|why| Failure::new(Exit::Output, format!("cannot write the response: {why}")))
 }
 
 fn unsupported() -> Failure {

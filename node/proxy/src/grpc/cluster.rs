@@ -221,8 +221,9 @@ async fn take(proxy: &Arc<Proxy>, step: Step) -> Result<Done, Status> {
         }
         Step::Renew(lease) => {
             let answer = timeout(CALL, renew(proxy, &MetadataMap::new(), lease)).await;
-            let answer = answer.map_err(|_| Status::deadline_exceeded("no answer"))?;
-            let answer = answer.map_err(|_| Status::unavailable("the proxy stops"))??;
+            let answer = answer.map_err(|_| Status::deadline_exceeded("request timed out"))?;
+            let answer =
+                answer.map_err(|_| Status::unavailable("the proxy is shutting down"))??;
             Ok(if answer.ttl > 0 { Done::Worked } else { Done::Lost })
         }
     }
@@ -232,7 +233,7 @@ async fn take(proxy: &Arc<Proxy>, step: Step) -> Result<Done, Status> {
 async fn call(proxy: &Proxy, path: &PathAndQuery, message: &impl Message) -> Result<Bytes, Status> {
     let metadata = MetadataMap::new();
     let call = proxy.upstream.unary(path, &metadata, message.encode_to_vec().into(), false);
-    let late = |_| Err(Status::deadline_exceeded("no answer"));
+    let late = |_| Err(Status::deadline_exceeded("request timed out"));
     Ok(timeout(CALL, call).await.unwrap_or_else(late)?.into_inner())
 }
 

@@ -111,11 +111,14 @@ impl Pages {
         let is_reading = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
             || request.uri().path() == "/v3/kv/range";
         if self.proxy.is_readonly && !is_reading {
-            let why = "this proxy is for reading only (--proxy=readonly)\n";
+            let why = "this proxy is read-only (--proxy=readonly)\n";
             return text(StatusCode::NOT_IMPLEMENTED, why);
         }
         if websocket::is_wanted(request.headers()) {
-            return text(StatusCode::NOT_IMPLEMENTED, "a proxy has no websockets: ask a member\n");
+            return text(
+                StatusCode::NOT_IMPLEMENTED,
+                "the proxy does not support WebSockets: connect to a member\n",
+            );
         }
         let may_change_permissions = !is_reading && request.uri().path().contains("/auth/");
         let result = self.send(request).await;
@@ -128,7 +131,7 @@ impl Pages {
                 response.map(Body::new)
             }
             Err(why) => {
-                tracing::debug!("cannot pass on a request: {why}");
+                tracing::debug!("cannot forward a request: {why}");
                 text(StatusCode::BAD_GATEWAY, "no member of the cluster can be reached\n")
             }
         }

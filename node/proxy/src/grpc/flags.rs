@@ -40,127 +40,127 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[derive(Args, Debug)]
 #[command(args_override_self = true)]
 pub struct GrpcProxyFlags {
-    /// Where to listen for clients
+    /// Address to listen on for client connections
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:23790")]
     listen_addr: String,
-    /// The members
+    /// Comma-separated client endpoints of the cluster members
     #[arg(long, value_name = "ENDPOINTS", value_delimiter = ',', action = ArgAction::Set,
         default_value = "127.0.0.1:2379")]
     endpoints: Vec<String>,
-    /// Replace --endpoints by what the members say about themselves, so often; 0: that is only used
-    /// when none of --endpoints answers
+    /// Interval for refreshing the endpoints from the member list; with 0, the list is used only
+    /// when all of --endpoints are unreachable
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = parse_duration)]
     endpoints_auto_sync_interval: Duration,
     #[command(flatten)]
     discovery: DiscoveryFlags,
-    /// A URL at which there are only the pages about health and the metrics
+    /// Additional URL that serves only the health and metrics endpoints
     #[arg(long, value_name = "URL")]
     metrics_addr: Option<Url>,
-    /// Where clients find this proxy: it is all that they are told of the cluster
+    /// Address of this proxy, returned to clients in place of the member list
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:23790")]
     advertise_client_url: String,
-    /// Where proxies are listed in the cluster, so that clients are told all of them
+    /// Key prefix under which proxies register, so that clients can discover all of them
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     resolver_prefix: String,
-    /// Seconds for which this proxy stays listed after its end
+    /// TTL in seconds of this proxy's registration under --resolver-prefix
     #[arg(long, value_name = "SECONDS", default_value_t = 0)]
     resolver_ttl: i64,
-    /// A prefix that all keys of clients get
+    /// Prefix to add to all keys in client requests
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     namespace: String,
-    /// Serve profiles at /debug/pprof/profile
+    /// Serve CPU profiles at /debug/pprof/profile
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     enable_pprof: bool,
-    /// Where the certificate of --auto-tls is kept
+    /// Directory for the certificate that --auto-tls generates
     #[arg(long, value_name = "DIR", default_value = "default.proxy")]
     data_dir: PathBuf,
-    /// Bytes of a request to a member
+    /// Maximum size in bytes of a request to a member
     #[arg(long, value_name = "BYTES", default_value_t = 1_572_864)]
     max_send_bytes: usize,
-    /// Bytes of an answer of a member
+    /// Maximum size in bytes of a response from a member
     #[arg(long, value_name = "BYTES", default_value_t = 2_147_483_647)]
     max_recv_bytes: usize,
-    /// Requests and streams that a client may have open on one connection
+    /// Maximum number of concurrent requests and streams per client connection
     #[arg(long, value_name = "STREAMS", default_value_t = u32::MAX)]
     max_concurrent_streams: u32,
-    /// Clients may ping as often as they like
+    /// Ignored: client keepalive pings are not rate-limited
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_duration,
         hide = true)]
     grpc_keepalive_min_time: Duration,
-    /// Time until a silent client is pinged; 0: never
+    /// Idle time before sending a keepalive ping to a client; 0 disables pings
     #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = parse_duration)]
     grpc_keepalive_interval: Duration,
-    /// Time that it has to answer
+    /// Time to wait for a client to acknowledge a keepalive ping
     #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = parse_duration)]
     grpc_keepalive_timeout: Duration,
-    /// Time until a silent member is pinged; 0: 30 s
+    /// Idle time before sending a keepalive ping to a member; 0 means 30 s
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = parse_duration)]
     dial_keepalive_time: Duration,
-    /// Time that it has to answer
+    /// Time to wait for a member to acknowledge a keepalive ping
     #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = parse_duration)]
     dial_keepalive_timeout: Duration,
-    /// Has no effect: connections without calls are not pinged
+    /// Ignored: connections without active requests are not pinged
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool, hide = true)]
     permit_without_stream: bool,
-    /// Certificate of this proxy for members
+    /// TLS client certificate for connections to members
     #[arg(long, value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// Its private key
+    /// Private key for --cert
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     /// Allow a common name in --cert; clients without a token then act as that user
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     allow_cert_common_name: bool,
-    /// Authorities of members' certificates
+    /// CA bundle for verifying member certificates
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
-    /// Accept any certificate of a member
+    /// Skip verification of member certificates
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     insecure_skip_tls_verify: bool,
-    /// Certificate of this proxy for clients; with it, they must use TLS
+    /// TLS server certificate; if set, clients must use TLS
     #[arg(long, value_name = "FILE")]
     cert_file: Option<PathBuf>,
-    /// Its private key
+    /// Private key for --cert-file
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Authorities of clients' certificates; with it, they must show one
+    /// CA bundle for verifying client certificates; if set, clients must present one (mTLS)
     #[arg(long, value_name = "FILE")]
     trusted_ca_file: Option<PathBuf>,
-    /// Certificates of clients that are revoked
+    /// Certificate revocation list (CRL) for client certificates
     #[arg(long, value_name = "FILE")]
     client_crl_file: Option<PathBuf>,
-    /// Make a certificate for clients, which they cannot check
+    /// Generate a self-signed certificate for client connections
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     auto_tls: bool,
-    /// Years for which it is valid
+    /// Validity in years of the certificate that --auto-tls generates
     #[arg(long, value_name = "YEARS", default_value_t = 1)]
     self_signed_cert_validity: u32,
-    /// Cipher suites for TLS 1.2 with clients, by the names that Go gives them
+    /// Comma-separated TLS 1.2 cipher suites for client connections, by their Go names
     #[arg(long, value_name = "NAMES", value_delimiter = ',', action = ArgAction::Set)]
     listen_cipher_suites: Vec<String>,
-    /// Lowest version of TLS with clients: TLS1.2 or TLS1.3
+    /// Minimum TLS version for client connections: TLS1.2 or TLS1.3
     #[arg(long, value_name = "VERSION", default_value = "TLS1.2")]
     tls_min_version: String,
-    /// Highest version
+    /// Maximum TLS version for client connections: TLS1.2 or TLS1.3
     #[arg(long, value_name = "VERSION", default_value = "", hide_default_value = true)]
     tls_max_version: String,
-    /// A serializable read never shows an older state than another one before
+    /// Ensure that a serializable read never returns an older revision than an earlier read
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     experimental_serializable_ordering: bool,
-    /// Has no effect: linearizable reads always ask the members
+    /// Ignored: linearizable reads are always forwarded to a member
     #[arg(long, value_name = "PREFIX", default_value = "", hide = true)]
     experimental_leasing_prefix: String,
-    /// Has no effect: calls are not logged
+    /// Ignored: gRPC requests are not logged
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool, hide = true)]
     experimental_enable_grpc_logging: bool,
-    /// Log more
+    /// Enable debug logging
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     debug: bool,
@@ -286,12 +286,15 @@ impl GrpcProxyFlags {
     fn check_registration(&self) -> Result<(), String> {
         match (self.resolver_prefix.is_empty(), self.resolver_ttl) {
             (false, ..1) => Err(format!(
-                "invalid resolver-ttl {}: --resolver-prefix needs --resolver-ttl of 1 s at least",
+                "invalid resolver-ttl {}: --resolver-prefix requires a --resolver-ttl of at \
+                 least 1 s",
                 self.resolver_ttl
             )),
-            (true, 1..) => Err("invalid resolver-prefix \"\": --resolver-ttl needs it".to_owned()),
+            (true, 1..) => {
+                Err("invalid resolver-prefix \"\": required with --resolver-ttl".to_owned())
+            }
             (false, _) if self.advertise_client_url.is_empty() => {
-                Err("invalid advertise-client-url \"\": --resolver-prefix needs it".to_owned())
+                Err("invalid advertise-client-url \"\": required with --resolver-prefix".to_owned())
             }
             _ => Ok(()),
         }
@@ -301,21 +304,21 @@ impl GrpcProxyFlags {
         let mut remarks = Vec::new();
         if !self.experimental_leasing_prefix.is_empty() {
             remarks.push(
-                "--experimental-leasing-prefix has no effect: linearizable reads always ask the \
-                 members. Do not mix this proxy with ones of etcd that have it: they would not hear \
-                 of writes through this one"
+                "--experimental-leasing-prefix has no effect: linearizable reads are always \
+                 forwarded to a member. Do not combine this proxy with etcd leasing proxies: \
+                 writes through it would not invalidate their caches"
                     .to_owned(),
             );
         }
         if self.experimental_enable_grpc_logging {
             remarks.push(
-                "--experimental-enable-grpc-logging has no effect: calls are not logged".to_owned(),
+                "--experimental-enable-grpc-logging has no effect: requests are not logged"
+                    .to_owned(),
             );
         }
         if self.insecure_skip_tls_verify {
             remarks.push(
-                "--insecure-skip-tls-verify: the certificates of members are not checked"
-                    .to_owned(),
+                "--insecure-skip-tls-verify: member certificates are not verified".to_owned(),
             );
         }
         remarks
@@ -356,7 +359,7 @@ impl GrpcProxyFlags {
         let trusted = self.trusted_ca_file.clone();
         if own.is_none() && self.auto_tls {
             if self.self_signed_cert_validity == 0 {
-                return Err("--self-signed-cert-validity must be 1 year at least".to_owned());
+                return Err("--self-signed-cert-validity must be at least 1 year".to_owned());
             }
             own = Some(self.make_certificate(&self.data_dir)?);
         }

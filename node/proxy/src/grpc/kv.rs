@@ -260,5 +260,5 @@ fn header(response: &Bytes) -> ResponseHeader {
 /// A message of a client or a member.
 pub fn decoded<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
     M::decode(bytes)
-        .map_err(|error| Status::internal(format!("not a message of this method: {error}")))
+        .map_err(|error| Status::internal(format!("invalid message for this method: {error}")))
 }

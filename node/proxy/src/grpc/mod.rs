@@ -122,8 +122,8 @@ fn check_identity(Config { members, .. }: &Config) -> Result<(), String> {
         && let Some(name) = names::common_name(&identity.cert[0]).filter(|name| !name.is_empty())
     {
         tracing::warn!(
-            "the certificate for members has the common name {name}: if that is a user, every client \
-             without a token has its permissions"
+            "the proxy's client certificate has the common name {name}: if that user exists, \
+             every client without a token gets its permissions"
         );
     }
     Ok(())

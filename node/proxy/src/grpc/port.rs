@@ -159,17 +159,17 @@ fn page_outside(proxy: &Proxy, message: Bytes) -> Result<Bytes, Status> {
 impl Proxy {
     async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
         let Some(path) = request.uri().path_and_query().cloned() else {
-            return Status::unimplemented("a call without a method").into_http();
+            return Status::unimplemented("the request has no gRPC method").into_http();
         };
         // Headers of HTTP/1 may be so long that the member would close the connection of all clients.
         let is_call = request.version() == Version::HTTP_2
             && path.query().is_none()
             && PACKAGES.iter().any(|package| path.path().starts_with(package));
         if !is_call {
-            return Status::unimplemented("no call of gRPC to etcd, over HTTP/2").into_http();
+            return Status::unimplemented("expected an etcd gRPC request over HTTP/2").into_http();
         }
         if self.is_readonly && !is_reading(path.path()) {
-            let why = "this proxy is for reading only (--proxy=readonly)";
+            let why = "this proxy is read-only (--proxy=readonly)";
             return Status::permission_denied(why).into_http();
         }
         let limit = self.limit;

@@ -147,7 +147,7 @@ impl<M: Message + Default + 'static> Member<M> {
 
     /// What comes next.
     pub async fn next(&mut self) -> Said<M> {
-        let lost = || Said::End(Status::unavailable("the stream has ended"));
+        let lost = || Said::End(Status::unavailable("the stream was closed"));
         self.said.recv().await.unwrap_or_else(lost)
     }
 }
@@ -173,7 +173,7 @@ async fn listen<M: Message + Default>(
     let end = loop {
         let message = match messages.message().await {
             Ok(Some(message)) => decoded(message),
-            Ok(None) => break Status::unavailable("the member has ended the stream"),
+            Ok(None) => break Status::unavailable("the member closed the stream"),
             Err(status) => break status,
         };
         match message {

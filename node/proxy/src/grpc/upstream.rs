@@ -118,7 +118,7 @@ impl Upstream {
 
     /// A connection for HTTP/1 to the member that calls go to, or to the next one that accepts it.
     pub async fn connect_for_page(&self) -> Result<(Arc<str>, TokioIo<Watched>), String> {
-        let (mut tried, mut why) = (Vec::new(), "there is no member".to_owned());
+        let (mut tried, mut why) = (Vec::new(), "no endpoints available".to_owned());
         loop {
             let Some(address) = lock(&self.endpoints).stay(&tried) else { return Err(why) };
             let place = place(&address, &self.settings, b"http/1.1").map_err(Failure::into_text)?;
@@ -262,7 +262,7 @@ impl Upstream {
             lock(&self.channels).remove(address);
         }
         if lock(&self.endpoints).failed(address, self.clock.now()) {
-            tracing::info!(address = &**address, "calls go to another member: {trouble:?}");
+            tracing::info!(address = &**address, "failing over to another member: {trouble:?}");
         }
     }
 
@@ -306,7 +306,7 @@ impl Upstream {
             Ok(channel) => {
                 lock(&self.channels).insert(Arc::clone(&address), channel);
                 if lock(&self.endpoints).worked(&address) {
-                    tracing::info!(address = &*address, "reached a member again");
+                    tracing::info!(address = &*address, "reconnected to a member");
                 }
             }
             Err(why) => {
@@ -387,7 +387,7 @@ fn told(status: Status) -> Status {
     }
     match trouble(&status) {
         Some(Trouble::Broken) => Status::unavailable(format!(
-            "the connection to the member broke, and the request may have been carried out: {}",
+            "the connection to the member was lost, and the request may have been applied: {}",
             status.message()
         )),
         Some(Trouble::Unsent) if !is_of_learner(&status) => unreachable(),

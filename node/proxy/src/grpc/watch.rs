@@ -248,7 +248,7 @@ impl Task {
                 let members = self.proxy.upstream.endpoints().len();
                 match retry_after(&mut self.reopening, &status, members) {
                     Some(pause) => {
-                        tracing::debug!("a stream of watches is lost: {status}");
+                        tracing::debug!("lost an upstream watch stream: {status}");
                         let pause = TICK * u32::try_from(pause.0).unwrap_or(u32::MAX);
                         self.connect_after(pause);
                     }

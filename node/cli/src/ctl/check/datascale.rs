@@ -67,7 +67,7 @@ pub async fn check(
     }
     let done = tally.latencies.len();
     if done < total {
-        let text = format!("the check has ended early, after {done} of {total} keys");
+        let text = format!("the check stopped early, after {done} of {total} keys");
         return Err(Failure::new(Exit::Error, text));
     }
     let used = (after - before) / f64::from(1 << 20);

@@ -20,7 +20,7 @@ const LONGEST_PAGE: usize = 16 << 20;
 /// Asks an endpoint for its memory, in bytes. The error says why that is not known.
 pub async fn of(endpoint: &str, settings: &Settings) -> Result<f64, String> {
     let page = tokio::time::timeout(ANSWER, fetch(endpoint, settings)).await;
-    let page = page.map_err(|_| format!("fetch error: no answer within {ANSWER:?}"))?;
+    let page = page.map_err(|_| format!("fetch error: no response within {ANSWER:?}"))?;
     let page = page.map_err(|why| format!("fetch error: {why}"))?;
     resident(&page).ok_or_else(|| format!("could not find: {METRIC}"))
 }
@@ -36,7 +36,7 @@ async fn fetch(endpoint: &str, settings: &Settings) -> Result<String, String> {
     let request = request.map_err(|why| why.to_string())?;
     let answer = sender.send_request(request).await.map_err(|why| why.to_string())?;
     if answer.status() != StatusCode::OK {
-        return Err(format!("{endpoint}/metrics has answered {}", answer.status()));
+        return Err(format!("{endpoint}/metrics returned {}", answer.status()));
     }
     let body = Limited::new(answer.into_body(), LONGEST_PAGE).collect().await;
     let body = body.map_err(|why| why.to_string())?.to_bytes();

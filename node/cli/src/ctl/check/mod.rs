@@ -39,15 +39,10 @@ const LOADS: [[&str; 2]; 4] = [["s", "small"], ["m", "medium"], ["l", "large"], 
 /// The flags of a check that writes its keys below `prefix`.
 const fn flags(prefix: &'static str) -> [Flag; 4] {
     [
-        Flag::switch("auto-compact", "give up the history afterwards"),
-        Flag::switch("auto-defrag", "give the room of the keys back to the disk afterwards"),
-        Flag::new("load", Kind::Text, "s", "how much: s (small), m (medium), l (large) or xl"),
-        Flag::new(
-            "prefix",
-            Kind::Text,
-            prefix,
-            "the beginning of the keys; there must be none yet",
-        ),
+        Flag::switch("auto-compact", "compact the history after the check"),
+        Flag::switch("auto-defrag", "defragment the endpoints after the check"),
+        Flag::new("load", Kind::Text, "s", "workload size: s (small), m (medium), l (large) or xl"),
+        Flag::new("prefix", Kind::Text, prefix, "prefix for the test keys; no key may have it yet"),
     ]
 }
 
@@ -64,8 +59,7 @@ impl<'a> Check<'a> {
     async fn new(flags: &'a Flags, settings: &'a Settings, mark: &str) -> Result<Self, Failure> {
         let prefix = flags.text("prefix");
         if prefix.is_empty() {
-            let text = "--prefix must not be empty: all keys that begin with it are deleted \
-                        afterwards";
+            let text = "--prefix must not be empty: the check deletes all keys with that prefix";
             return Err(Failure::new(Exit::Arguments, text));
         }
         let client = Client::new(settings)?;

@@ -395,7 +395,7 @@ impl<W: Write> Printer<W> {
             if why.kind() == ErrorKind::BrokenPipe {
                 return Failure::silent(Exit::Output);
             }
-            Failure::new(Exit::Output, format!("cannot write the answer: {why}"))
+            Failure::new(Exit::Output, format!("cannot write the response: {why}"))
         })
     }
 

@@ -78,8 +78,8 @@ fn replay(store: &mut Store, entry: Entry) -> Result<(), String> {
     let mut done = None;
     store.apply_each(&[entry], |_| false, |_, applied| done = applied);
     if store.auth().is_enabled() && done == Some((Operation::Txn, false)) {
-        let why = "it cannot be told whether this etcd has permitted a transaction right before it ended; \
-                   start it once more, put a key, and stop it with SIGTERM";
+        let why = "cannot determine whether etcd authorized a transaction just before it exited; \
+             restart etcd, put a key, and stop it with SIGTERM";
         return Err(why.to_owned());
     }
     Ok(())
@@ -91,8 +91,8 @@ fn lock(path: &Path) -> Result<File, String> {
     match file.try_lock_shared() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(format!(
-            "{} is in use: stop the etcd that runs on it, or let it run and take a backup with \
-             `quorate ctl snapshot save`",
+            "{} is in use: stop the etcd process, or take an online backup with `quorate ctl \
+             snapshot save`",
             path.display()
         )),
         Err(TryLockError::Error(error)) => Err(format!("cannot lock {}: {error}", path.display())),
@@ -128,7 +128,7 @@ fn read_backend(database: &Database<BackupFile>) -> Result<Backend, String> {
     let members = read_bucket(database, "members")?.into_iter().map(|(key, value)| {
         let id = str::from_utf8(&key).ok().and_then(|id| u64::from_str_radix(id, 16).ok());
         let member = id.zip(serde_json::from_slice(&value).ok());
-        member.ok_or_else(|| format!("member {} cannot be read", key.escape_ascii()))
+        member.ok_or_else(|| format!("cannot decode member {}", key.escape_ascii()))
     });
     Ok(Backend { members: members.collect::<Result<_, _>>()?, is_authoritative, applied })
 }

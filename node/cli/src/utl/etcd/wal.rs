@@ -142,8 +142,11 @@ impl Log {
     pub fn read(wal: &Path) -> Result<Self, String> {
         let files = numbered_files(wal, "wal").map_err(|error| error.to_string())?;
         if files.is_empty() {
-            return Err("there is no file *.wal, so the last writes would be lost: give the --wal-dir of this etcd"
-                .to_owned());
+            return Err(
+                "no *.wal files found, so the latest writes would be lost: set --wal-dir to \
+                 etcd's WAL directory"
+                    .to_owned(),
+            );
         }
         let (mut log, mut sum) = (Self::default(), 0);
         for (place, (path, _)) in files.iter().enumerate() {
@@ -151,9 +154,7 @@ impl Log {
             let bytes = fs::read(path).map_err(|error| format!("{name}: {error}"))?;
             let end = read(&bytes.into(), &mut sum, &mut log);
             let end = end.filter(|end| place + 1 == files.len() || *end == End::Whole);
-            end.ok_or_else(|| {
-                format!("{name} is damaged: what was written there last would be lost")
-            })?;
+            end.ok_or_else(|| format!("{name} is corrupted: its latest writes would be lost"))?;
         }
         Ok(log)
     }
@@ -173,8 +174,8 @@ fn commands(entries: &BTreeMap<u64, Entry>, applied: u64) -> Result<Vec<Bytes>, 
     let mut steps = std::iter::once(applied).chain(indexes.clone()).zip(indexes);
     if let Some((before, next)) = steps.find(|(before, next)| next - before > 1) {
         return Err(format!(
-            "database and log end at entry {before}, and the log goes on at entry {next}: this etcd was \
-             receiving a snapshot; start it once more, and stop it when it is ready"
+            "the database and WAL end at entry {before}, but the WAL resumes at entry {next}: \
+             etcd was receiving a snapshot; restart etcd, and stop it when it is ready"
         ));
     }
     let requests = later.filter(|(_, entry)| {
@@ -182,7 +183,7 @@ fn commands(entries: &BTreeMap<u64, Entry>, applied: u64) -> Result<Vec<Bytes>, 
     });
     let commands = requests.map(|(index, entry)| {
         let request = Request::decode(entry.data.clone());
-        let request = request.map_err(|_| format!("entry {index} is no request"))?;
+        let request = request.map_err(|_| format!("entry {index} is not a valid request"))?;
         command(request).map_err(|why| format!("entry {index}: {why}"))
     });
     commands.filter_map(Result::transpose).collect()
@@ -222,8 +223,8 @@ fn command(mut request: Request) -> Result<Option<Bytes>, String> {
         .or(lease_revoke.map(Action::LeaseRevoke))
         .or(alarm.map(Action::Alarm));
     let Some(action) = action else {
-        let users = "users or roles were changed right before this etcd ended; start it once more, \
-                     put a key, and stop it with SIGTERM";
+        let users = "users or roles were changed immediately before etcd exited; restart etcd, \
+             put a key, and stop it with SIGTERM";
         return if is_known { Err(users.to_owned()) } else { Ok(None) };
     };
     check(&action).map_err(|refusal| refusal.to_string())?;
@@ -365,9 +366,9 @@ mod tests {
     fn a_gap_behind_the_database_is_refused_wherever_it_is() {
         let entries = [4, 5, 6, 101].map(|index| (index, Entry { index, ..Entry::default() }));
         let behind = |applied| commands(&entries.clone().into(), applied);
-        assert!(behind(2).unwrap_err().contains("end at entry 2, and the log goes on at entry 4"));
+        assert!(behind(2).unwrap_err().contains("end at entry 2, but the WAL resumes at entry 4"));
         assert!(
-            behind(4).unwrap_err().contains("end at entry 6, and the log goes on at entry 101")
+            behind(4).unwrap_err().contains("end at entry 6, but the WAL resumes at entry 101")
         );
         assert_eq!(behind(100), Ok(Vec::new()));
     }
