@@ -127,7 +127,7 @@ fn a_value_that_no_snapshot_could_carry_is_refused() {
         node.put("key", &"x".repeat(mib << 20));
         let refused = restore(at_once(&node.store), None).err();
         assert_eq!(
-            refused.map(|why| why.contains("revision 2 has 33 MiB")),
+            refused.map(|why| why.contains("revision 2 is 33 MiB")),
             (!fits).then_some(true)
         );
     }
