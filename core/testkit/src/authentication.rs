@@ -30,6 +30,7 @@ pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let (sources, parallel) = (1 + random.below(5), 1 + random.below(3));
     let mut log_ins = LogIns::new(parallel as usize);
+    narrate!("{sources} sources, at most {parallel} password checks at a time");
     let (mut now, mut last) = (0, 0);
     let mut waiting: BTreeMap<u64, Waiting> = BTreeMap::new();
     let mut running: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
@@ -40,18 +41,24 @@ pub fn world(seed: u64) {
             0 | 1 => {
                 last += 1;
                 let (source, user) = (random.below(sources), random.below(3));
+                narrate!("attempt {last} arrives from source {source} for user {user}");
                 if log_ins.arrive(Attempt(last), Source(source), &user.to_string()).is_ok() {
                     waiting.insert(last, Waiting { source, user, passed: BTreeMap::new() });
                 }
             }
             2 => {
                 let ticks = random.below(30);
+                narrate!("time advances to tick {}", now + ticks);
                 log_ins.tick(Ticks(ticks));
                 now += ticks;
             }
             _ => {
                 let Some((attempt, key)) = running.pop_first() else { continue };
                 let right = random.below(2) == 0;
+                narrate!(
+                    "attempt {attempt} {}",
+                    if right { "succeeds" } else { "has a wrong password" }
+                );
                 log_ins.finish(Attempt(attempt), right);
                 let count = wrong.remove(&key).map_or(0, |(count, _)| count) + 1;
                 if !right {
@@ -70,6 +77,7 @@ pub fn world(seed: u64) {
             let is_free = running.len() < parallel as usize;
             assert_eq!(begun.is_some(), is_free && !due.is_empty(), "seed {seed}: {due:?}");
             let Some(Attempt(attempt)) = begun else { break };
+            narrate!("  the password check of attempt {attempt} starts");
             assert!(due.contains(&attempt), "seed {seed}: {attempt} had to wait");
             let Waiting { source, user, .. } = waiting.remove(&attempt).unwrap();
             running.insert(attempt, (source, user));
@@ -84,6 +92,7 @@ pub fn world(seed: u64) {
             own.for_each(|it| it.passed.clear());
         }
     }
+    narrate!("all attempts are canceled, and each user that failed authenticates");
     waiting.into_keys().for_each(|attempt| log_ins.leave(Attempt(attempt)));
     running.into_keys().for_each(|attempt| log_ins.skip(Attempt(attempt)));
     check_end(log_ins, wrong.into_keys());

@@ -15,15 +15,18 @@ pub fn world(seed: u64) -> usize {
     let mut random = Random::new(seed);
     let most = [30, 6000, 3 * HOUR, 48 * HOUR][random.below(4) as usize];
     let kept = 1 + random.below(most);
+    narrate!("the retention is {kept} ticks");
     let mut machine = AutoCompaction::new(Retention::Time(Ticks(kept)), None);
     let (mut now, mut oldest, mut count, mut input) = (0, 0, 0, CompactionInput::Tick(Ticks(0)));
     while now < 5 * kept {
         let goes_wrong = now < 2 * kept && one_in(&mut random, 4);
+        narrate!("tick {now}: {input:?}");
         input = match machine.step(input) {
             CompactionStep::Look => {
                 CompactionInput::Seen { revision: now.cast_signed() + 1, leads: !goes_wrong }
             }
             CompactionStep::Compact(revision) => {
+                narrate!("  compact at revision {revision}");
                 let time = revision.unsigned_abs() - 1;
                 assert!(time + kept <= now, "G1: {time} is given up at {now}, of {kept}");
                 (oldest, count) = if goes_wrong { (oldest, count) } else { (time, count + 1) };

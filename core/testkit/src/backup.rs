@@ -72,12 +72,15 @@ pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let mut node = Node::new();
     (0..random.below(300)).for_each(|_| change(&mut node, &mut random));
+    narrate!("take a backup at revision {}, and restore it", node.store.revision());
     let expected = at_once(&node.store);
     check_restored(expected.clone(), &node.store, seed);
     let mut backup = node.store.back_up();
     let budget = 1 + random.below(9000) as usize;
+    narrate!("take the same backup in steps, while the store changes");
     let file = whole(&mut backup, budget, |backup, budget| {
         (0..random.below(3)).for_each(|_| change(&mut node, &mut random));
+        narrate!("backup step with budget {budget}");
         backup.step(&node.store, budget)
     });
     assert!(file == expected, "seed {seed}: {} and {} bytes", file.len(), expected.len());
@@ -101,6 +104,7 @@ fn check_restored(mut file: Vec<u8>, store: &Store, seed: u64) {
 
 /// The same file with a raised revision gives another store with the same keys.
 fn check_raised(file: Vec<u8>, restored: &Store, seed: u64) {
+    narrate!("restore with the revision bumped by 1000");
     let raised = restore(file, Some(1000)).unwrap();
     let (revision, compacted) = (raised.revision(), raised.compact_revision());
     assert_eq!((revision, compacted), (restored.revision() + 1000, revision));

@@ -29,6 +29,7 @@ struct Cluster {
 pub fn world(seed: u64) -> usize {
     let mut random = Random::new(seed);
     let count = 3 + random.below(3) as usize;
+    narrate!("{count} initial members, all down");
     let mut cluster = Cluster::new(count);
     for _ in 0..random.below(200) {
         let [one, other] = [(); 2].map(|()| random.below(count as u64) as usize);
@@ -70,8 +71,10 @@ impl Cluster {
 
     fn step(&mut self, at: usize, input: Input) {
         let mut out = Vec::new();
+        narrate!("n{at}: {input:?}");
         self.members[at].newcomer.step(input, &mut out);
         for output in out {
+            narrate!("  -> {output:?}");
             match output {
                 Output::Ask(NodeId(other)) => self.questions.push((at, other as usize)),
                 Output::Decided(Verdict::Join) => self.members[at].roster.join(),
@@ -93,6 +96,11 @@ impl Cluster {
 
     /// One member introduces itself to another one.
     fn meet(&mut self, one: usize, other: usize) -> Result<Known, Refusal> {
+        narrate!(
+            "n{one} sends a handshake to n{other} (has served: {} and {})",
+            self.members[one].has_served,
+            self.members[other].has_served
+        );
         let said = self.members[one].roster.introduce(NodeId(one as u64));
         let promised = self.members[other].has_served;
         let published = promised && self.members[one].has_served;
@@ -101,6 +109,7 @@ impl Cluster {
 
     /// All are up, and nothing is lost, for three seconds.
     fn come_to_rest(&mut self) {
+        narrate!("all members are up, and no message is lost");
         self.members.iter_mut().for_each(|member| member.is_up = true);
         for _ in 0..15 {
             (0..self.members.len()).for_each(|at| self.step(at, Input::Tick(Ticks(20))));

@@ -46,6 +46,7 @@ pub fn world(seed: u64) -> usize {
     // What is wrong with each member: nothing, if it is 0. Two may be wrong in the same way.
     let flaws = (0..=random.below(5)).map(|_| random.below(8).saturating_sub(5) as u32);
     let flaws: Vec<u32> = flaws.collect();
+    narrate!("corruption of each member (0: none): {flaws:?}");
     let mut leader = Leader::new(flaws.len());
     let slowness = 1 + random.below(30);
     // Comparisons of a cluster that is hardly written to are about the same revision.
@@ -96,8 +97,10 @@ impl Leader {
 
     fn step(&mut self, input: ComparisonInput) {
         let (mut out, mut named) = (Vec::new(), BTreeSet::new());
+        narrate!("tick {}: {input:?}", self.now);
         self.comparison.step(input, &mut out);
         for output in out {
+            narrate!("  -> {output:?}");
             match output {
                 ComparisonOutput::Ask(question) => {
                     assert!(!self.questions.contains(&question), "{question:?} is not new");

@@ -95,8 +95,10 @@ impl Schedule {
 
     fn step(&mut self, name: &str, input: Input) {
         let Some(process) = self.running.get_mut(name) else { return };
+        narrate!("{name}: {input:?}");
         let life = process.life;
         for output in step(&mut process.machine, input) {
+            narrate!("  -> {output:?}");
             match output {
                 Output::Ask(number, question) => self.ask((name, life), number, question),
                 Output::Waiting(..) | Output::Trouble(..) => {}
@@ -111,6 +113,7 @@ impl Schedule {
     fn ask(&mut self, (name, life): (&str, u64), number: u64, question: Question) {
         let letter = |answer| Letter { name: name.to_owned(), life, number, answer };
         if self.random.below(5) == 0 {
+            narrate!("  the request is lost");
             return; // The question is lost.
         }
         if let Question::Changes(after) = question {
@@ -144,6 +147,7 @@ impl Schedule {
         match self.random.below(40) {
             0 => {
                 let process = self.running.get_mut(&name).expect("it runs");
+                narrate!("{name} restarts");
                 *process = Process { life: process.life + 1, machine: member(&name) };
             }
             1 => {
@@ -164,6 +168,7 @@ pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let (size, extra) = (1 + random.below(5) as usize, random.below(3) as usize);
     let names: Vec<String> = (0..size + extra).map(|at| format!("n{at}")).collect();
+    narrate!("{} members register for a cluster of {size}", names.len());
     let mut schedule = Schedule::new(random, size, &names);
     let mut steps = 0;
     while !schedule.running.is_empty() {

@@ -4,13 +4,14 @@
 //! Not here: what the events are, and what must hold.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::fmt;
 
 use quorate_core::raft::Envelope;
 use quorate_core::random::Random;
 use quorate_core::types::NodeId;
 
 /// What moves in a node.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Part {
     Clock,
     Log,
@@ -84,6 +85,9 @@ impl Wire {
             self.queue.pop_front()?
         };
         let is_lost = self.cut.contains(&(envelope.from, envelope.to)) || one_in(random, 40);
+        if is_lost {
+            narrate!("drop {envelope}");
+        }
         if one_in(random, if is_lost { 5 } else { 40 }) {
             self.hold(envelope.clone());
         }
@@ -93,5 +97,21 @@ impl Wire {
     /// A message may come at any later time.
     pub fn hold(&mut self, envelope: Envelope) {
         self.late.push(envelope);
+    }
+}
+
+impl fmt::Display for Stalls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let stalls = self.0.iter().map(|(at, part)| format!("n{} {part:?}", at + 1));
+        f.write_str(&stalls.collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// Lists the partitioned links.
+impl fmt::Display for Wire {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let links = self.cut.iter().filter(|(from, to)| from != to);
+        let links = links.map(|(from, to)| format!("{from} -> {to}"));
+        f.write_str(&links.collect::<Vec<_>>().join(", "))
     }
 }

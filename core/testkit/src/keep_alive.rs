@@ -23,19 +23,28 @@ pub fn world(seed: u64) {
         match random.below(4) {
             0 if step < 300 && stream.has_room() => {
                 let lease = random.below(4) as i64;
+                narrate!("{now}: the client sends a keep-alive for lease {lease}");
                 stream.request(LeaseId(lease));
                 open.entry(lease).or_default().push_back(now);
             }
-            1 => asked.extend(stream.question(|| now, || usize::MAX).map(|lease| lease.0)),
+            1 => {
+                narrate!("{now}: the stream may send a renewal; in flight: {asked:?}");
+                asked.extend(stream.question(|| now, || usize::MAX).map(|lease| lease.0));
+            }
             2 if !asked.is_empty() => {
                 let lease = asked.swap_remove(random.below(asked.len() as u64) as usize);
                 let life = LeaseLife { granted: Seconds(lease), left: Seconds(1) };
+                narrate!("{now}: the leader renews lease {lease}");
                 stream.answered(LeaseId(lease), Some(life));
             }
             _ => {
                 let Some(KeptAlive { lease, life, revision }) = stream.answer() else {
                     continue;
                 };
+                narrate!(
+                    "{now}: the client reads the renewal of lease {} sent at {revision}",
+                    lease.0
+                );
                 assert_eq!(life.unwrap().granted.0, lease.0, "seed {seed}");
                 let request = open.get_mut(&lease.0).unwrap().pop_front().unwrap();
                 assert!(request < revision, "seed {seed}: S1 of lease {}", lease.0);

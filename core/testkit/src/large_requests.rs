@@ -13,9 +13,11 @@ pub fn world(seed: u64) {
     for _ in 0..100 {
         let leaving = random.below(8) as usize;
         if leaving < queue.len() {
+            narrate!("{:?} completes", queue[leaving].0);
             receiving.leave(queue.remove(leaving).0);
         } else {
             let bytes = [1, 25, 50, 75, LIMIT + 1][random.below(5) as usize];
+            narrate!("a request of {bytes} bytes arrives; the limit is {LIMIT}");
             queue.push((receiving.arrive(bytes).unwrap(), bytes));
         }
         let mut taken = 0;

@@ -5,9 +5,12 @@
 //! in `core/tests/suite` run each world with fixed seeds; the simulator runs [`worlds::ALL`] with
 //! the seeds of a sweep.
 //!
-//! Apart from [`worlds`], this crate is internal to the workspace and has no stable API.
+//! Apart from [`worlds`] and [`narration`], this crate is internal to the workspace and has no stable API.
 #![allow(clippy::unwrap_used, reason = "test code fails by panicking")]
 #![allow(missing_docs, clippy::new_without_default, reason = "items are public only for tests")]
+
+#[macro_use]
+pub mod narration;
 
 pub mod authentication;
 pub mod auto_compaction;

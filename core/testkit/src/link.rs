@@ -99,7 +99,11 @@ pub fn world(seed: u64) {
             }
             _ => Input::Tick(Ticks(random.below(300))),
         };
+        narrate!("{input:?}");
         let out = rig.step(input.clone());
+        for output in &out {
+            narrate!("  -> {output:?}");
+        }
         heard.retain(|id| open.contains(id));
         check_closed(&input, &closed(&out), &mut heard);
         for output in out {

@@ -13,6 +13,7 @@ use quorate_core::startup::{Search, SearchStep};
 use quorate_core::types::{LeaseId, Ticks};
 
 use crate::faults::one_in;
+use crate::narration::NEW_RUN;
 
 /// Nobody pauses for longer, and after a failure a search or a registration waits for just so long.
 const SECOND: Ticks = Ticks::from_millis(1000);
@@ -28,14 +29,17 @@ pub fn world(seed: u64) {
 /// Nobody lists the member. Some rounds find nobody at all, and others find several.
 fn search(random: &mut Random) {
     let (places, rarity) = (1 + random.below(4) as usize, 1 + random.below(12));
+    narrate!("{NEW_RUN}a new member searches for its cluster at {places} peers");
     let mut search = Search::new(places);
     let mut rounds_with_answer = 0;
     while rounds_with_answer < 5 {
         let mut is_answered = false;
         for place in 0..places {
+            narrate!("query peer {place}");
             assert_eq!(search.step(), SearchStep::Ask(place), "each one is asked in each round");
             if one_in(random, rarity) {
                 is_answered = true;
+                narrate!("  the peer does not list the member");
                 search.not_listed();
             }
         }
@@ -49,23 +53,27 @@ fn search(random: &mut Random) {
 fn reopening(random: &mut Random) {
     let (needs_leader, members) = (one_in(random, 2), 1 + random.below(5) as usize);
     let luck = 2 + random.below(60);
+    narrate!("{NEW_RUN}a proxy stream to {members} members (requires a leader: {needs_leader})");
     let mut stream = Reopening::new(needs_leader);
     // Those since it has worked, or has ended for its clients.
     let mut pauses: Vec<Ticks> = Vec::new();
     for _ in 0..100 {
         if one_in(random, luck) {
+            narrate!("the stream receives a response");
             stream.worked();
             pauses.clear();
         }
         let end = if one_in(random, 2 * luck) { StreamEnd::Refused } else { StreamEnd::Lost };
         // The first attempt may have been on its way to a member that had failed before.
         let is_over = end == StreamEnd::Refused || (needs_leader && pauses.len() > members);
+        narrate!("the stream closes: {end:?}");
         let pause = stream.ended(end, members);
         assert_eq!(pause.is_none(), is_over, "{end:?} at {members} members, after {pauses:?}");
         let Some(pause) = pause else {
             pauses.clear();
             continue;
         };
+        narrate!("  reopen after {pause:?}");
         let is_right = match pauses.last() {
             None => pause == Ticks(0),
             Some(last) => pause == SECOND || (*last < pause && pause < SECOND),
@@ -90,6 +98,7 @@ fn registration(random: &mut Random) {
     let (life, luck) = (200 + random.below(2000), 2 + random.below(20));
     let mut registry = Registry { life, lease: LeaseId(0), ends: 0, has_key: false, promised: 0 };
     let mut now = random.below(1000);
+    narrate!("{NEW_RUN}a proxy registers with a TTL of {life} ticks");
     let mut proxy = Registration::new(Ticks(life), Ticks(now));
     // How many calls in a row the cluster has answered, with nobody revoking the lease, and how many more will fail.
     let (mut answered, mut outage) = (0, 0);
@@ -97,15 +106,18 @@ fn registration(random: &mut Random) {
     for _ in 0..100 {
         let (step, at) = proxy.next();
         let asked = now.max(at.0);
+        narrate!("tick {asked}: {step:?}");
         assert!(due.contains(&asked), "{step:?} at {asked}, and not within {due:?}");
         now = asked + random.below(20);
         if outage == 0 && one_in(random, luck) {
             outage = 1 + random.below(2 * life / SECOND.0);
         } else if one_in(random, 4 * luck) {
+            narrate!("  the lease is revoked");
             (registry.ends, answered) = (0, 0);
         }
         if outage > 0 {
             (outage, answered) = (outage - 1, 0);
+            narrate!("  the request fails");
             proxy.failed(Ticks(now));
             due = now + SECOND.0..=now + SECOND.0;
             let needs_lease = now >= registry.promised;

@@ -22,16 +22,19 @@ pub fn world(seed: u64) {
         match random.below(8) {
             0 => {
                 let login = Login { user: Arc::from(user.to_string()), revision: Some(now) };
+                narrate!("tick {now}: user {user} authenticates");
                 tokens.learn([(token, login)]);
                 used.insert(user, (now, now));
             }
             1..4 => {
                 let passed = random.below(TTL / 2);
                 now += passed;
+                narrate!("time advances to tick {now}");
                 tokens.tick(Ticks(passed));
             }
             _ => {
                 let known = used.get_mut(&user).filter(|(_, last)| now < *last + TTL);
+                narrate!("tick {now}: user {user} presents its token");
                 let found = tokens.find(&token);
                 let since = known.map(|(since, last)| {
                     *last = now;

@@ -27,7 +27,10 @@ pub fn world(seed: u64) {
                 let early = list.extract_if(.., |_, bytes| bytes.is_none());
                 assert_eq!(told, early.map(|(id, _)| (id, Answer::Ready)).collect::<Vec<_>>());
             }
-            (1..4, Some(id)) => assert_eq!(waiters.take(id), list.remove(&id).map(drop)),
+            (1..4, Some(id)) => {
+                narrate!("request {id} is canceled");
+                assert_eq!(waiters.take(id), list.remove(&id).map(drop));
+            }
             (4..7, Some(id)) if list[&id].is_some() => {
                 assert_eq!(settle(&mut waiters, id, Answer::Moved), [(id, Answer::Moved)]);
                 assert_eq!(settle(&mut waiters, id, Answer::Moved), [], "a second answer");
@@ -39,6 +42,7 @@ pub fn world(seed: u64) {
             }
         }
     }
+    narrate!("the member stops");
     assert_eq!(waiters.stop().count(), list.len());
     let late = waiters.id();
     assert_eq!(waiters.wait(late, 0, ()), Err(Unavailable::Stopped), "nobody would answer");
@@ -47,6 +51,7 @@ pub fn world(seed: u64) {
 fn arrive(waiters: &mut Waiters<()>, list: &mut List, bytes: Option<usize>) {
     let taken: usize = list.values().chain([&bytes]).flatten().sum();
     let fits = list.len() < LIMITS.calls && taken <= LIMITS.bytes;
+    narrate!("a request arrives {}", bytes.map_or("early".into(), |it| format!("with {it} bytes")));
     let waits = match bytes {
         None => waiters.wait_until_ready(()),
         Some(bytes) => {
@@ -60,6 +65,7 @@ fn arrive(waiters: &mut Waiters<()>, list: &mut List, bytes: Option<usize>) {
 
 fn settle(waiters: &mut Waiters<()>, id: RequestId, answer: Answer) -> Vec<(RequestId, Answer)> {
     let mut told = Vec::new();
+    narrate!("request {id} completes: {answer:?}");
     waiters.settle([(id, answer)], |id, (), answer| told.push((id, answer)));
     told
 }

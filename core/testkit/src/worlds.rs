@@ -1,5 +1,6 @@
 //! The model worlds that the simulator runs in addition to the cluster of a seed.
 
+use crate::narration::NEW_RUN;
 use crate::{
     authentication, auto_compaction, backup, bootstrap, corruption_check, discovery, keep_alive,
     large_requests, link, lock, proxy, raft, requests, retries, store, tokens, waiters, wal, watch,
@@ -45,6 +46,8 @@ pub const ALL: [World; 30] = [
 /// Runs a short world `count` times, with seeds derived from `seed`.
 fn repeat<T>(seed: u64, count: u64, world: fn(u64) -> T) {
     for run in 0..count {
-        world(seed.wrapping_mul(count).wrapping_add(run));
+        let seed = seed.wrapping_mul(count).wrapping_add(run);
+        narrate!("{NEW_RUN}run {} of {count}, with derived seed {seed}", run + 1);
+        world(seed);
     }
 }

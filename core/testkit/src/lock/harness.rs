@@ -17,6 +17,7 @@ use quorate_core::api::{Failure, Refusal, Response as Applied};
 use quorate_core::lock::{Next, Place, Request, Response, Work};
 use quorate_core::router;
 
+use crate::narration::brief;
 use crate::store::harness::{Node, outcome, span};
 
 /// A store, and the calls that are made of other calls.
@@ -52,6 +53,7 @@ impl Room {
     }
 
     pub fn begin(&mut self, who: &'static str, request: Request) {
+        narrate!("{who} calls {}", brief(&request));
         self.watches.remove(who);
         self.calls.insert(who, Work::new(request, None));
     }
@@ -105,15 +107,18 @@ impl Room {
             Next::Admit(_) => call.admitted(Ok(())),
             Next::Call(request) => {
                 let (line, action) = asked(request);
+                narrate!("{who}: {line}");
                 self.lines.push(format!("{who}: {line}"));
                 let answer = self.apply(action).map(router::Response::Applied);
                 call.answered(answer.map_err(Failure::Refused));
             }
             Next::Watch(requests) => {
                 let Some(message) = self.change(who, requests) else { return false };
+                narrate!("{who} receives {}", brief(&message.events));
                 call.watched(&message);
             }
             Next::Tell(told) => {
+                narrate!("{who} returns {}", brief(&told));
                 if let Some(place @ Place { granted: Some(at), .. }) = call.place() {
                     assert_eq!(
                         self.queue(&place.key, at).first(),

@@ -19,6 +19,7 @@ use quorate_core::lock::{Request, Work};
 use quorate_core::random::Random;
 
 use crate::lock::harness::{Room, text};
+use crate::narration::brief;
 use crate::store::harness::span;
 
 const STEPS: usize = 150;
@@ -44,7 +45,10 @@ pub fn run(seed: u64) -> [usize; 2] {
                 room.campaign(who, lease, value);
             }
             (0..14, true) => step(&mut room, who, values.get(who).copied()),
-            (14, true) => room.calls.get_mut(who).unwrap().give_up(),
+            (14, true) => {
+                narrate!("{who} cancels its call");
+                room.calls.get_mut(who).unwrap().give_up();
+            }
             (15, _) => _ = room.apply(Action::LeaseRevoke(LeaseRevokeRequest { id: lease })),
             (16..18, _) => {
                 _ = room.apply(Action::LeaseGrant(LeaseGrantRequest { id: lease, ttl: 60 }));
@@ -76,6 +80,7 @@ fn step(room: &mut Room, who: &'static str, value: Option<&str>) {
 }
 
 fn at_once(room: &mut Room, request: Request) {
+    narrate!("another client calls {}", brief(&request));
     let mut call = Work::new(request, None);
     while room.go_on("somebody", &mut call) {}
 }
@@ -103,6 +108,7 @@ fn speak(room: &mut Room, leader: LeaderKey, resigns: bool) -> bool {
 
 /// All calls go on as far as they can. Returns how many still wait.
 fn check_waiters(room: &mut Room) -> usize {
+    narrate!("all calls run until they block");
     room.run();
     let candidates = room.node.range(&span("e/", "e0")).kvs;
     let leader = candidates.into_iter().min_by_key(|it| it.create_revision);

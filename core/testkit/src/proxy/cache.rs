@@ -11,6 +11,7 @@ use quorate_core::random::Random;
 use quorate_core::request::check;
 use quorate_core::types::Ticks;
 
+use crate::narration::{NEW_RUN, brief};
 use crate::store::generator::Draw;
 use crate::store::harness::{Node, outcome};
 
@@ -67,10 +68,19 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
     for now in 0..steps {
         let now = Ticks(now);
         match random.below(13) {
-            0 => member.0.push(b'a' + random.below(6) as u8), // Somebody else writes.
+            0 => {
+                let key = b'a' + random.below(6) as u8;
+                member.0.push(key);
+                narrate!("put {} directly, at revision {}", char::from(key), member.revision());
+            }
             1 => {
                 let key = [b'a' + random.below(6) as u8];
                 member.0.push(key[0]);
+                narrate!(
+                    "put {} through the proxy, at revision {}",
+                    char::from(key[0]),
+                    member.revision()
+                );
                 writes.push((key, member.revision()));
             }
             3 | 4 if !writes.is_empty() => {
@@ -79,17 +89,23 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
                 // What was deleted with it is between the others.
                 let range = KeyRange::Span(b"a", b"g");
                 let touched = if random.below(3) == 0 { range } else { KeyRange::One(&key) };
+                narrate!(
+                    "the proxy receives the response for revision {revision}, which changed {touched}"
+                );
                 cache.wrote(Member::header(revision), &[touched]);
                 newest = newest.max(revision);
                 kept_over_a_write += usize::from(before > 0 && !cache.is_empty());
             }
             2 => {
                 newest = newest.max(member.revision());
+                narrate!("the proxy observes revision {newest}");
                 cache.seen(Member::header(newest));
             }
             _ => {
                 let request = any_request(&mut random, member.revision());
+                narrate!("tick {}: {}", now.0, brief(&request));
                 if let Some(answer) = cache.answer(&request, now) {
+                    narrate!("  cache hit");
                     let answer = RangeResponse::decode(&answer[..]).unwrap();
                     assert_eq!(answer, member.range(&request, newest));
                     hits += 1;
@@ -98,6 +114,7 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
                 // The member that is asked may be behind.
                 let applied = (member.revision() - random.below(2) as i64).max(1);
                 let applied = applied.max(request.revision);
+                narrate!("  cache miss; a member responds at revision {applied}");
                 cache.keep(&request, &member.range(&request, applied), now);
                 newest = newest.max(applied);
             }
@@ -110,6 +127,7 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
 /// What the proxy reads from the answers to transactions, against what they have done to a store. Returns how many of them
 /// have changed nothing.
 pub fn transactions(seed: u64) -> usize {
+    narrate!("{NEW_RUN}the key ranges that transactions invalidate");
     let keys = ["a", "b", "c", "d"].map(Bytes::from).to_vec();
     let (mut node, mut draw, mut idle) = (Node::new(), Draw { random: Random::new(seed), keys }, 0);
     for _ in 0..20 {

@@ -16,6 +16,7 @@ pub fn world(seed: u64) {
     let mut random = Random::new(seed);
     let names = ["a", "b", "c", "d"];
     let all = names.map(|name| endpoint(name, random.below(2) as u16, random.below(3) as u16));
+    narrate!("{all:?}");
     let mut endpoints = Endpoints::new(all.to_vec(), Ticks(50), seed);
     let mut works = BTreeMap::from(names.map(|name| (name, true)));
     for now in 0..500 {
@@ -23,8 +24,10 @@ pub fn world(seed: u64) {
         if random.below(10) == 0 {
             let name = names[random.below(4) as usize];
             works.insert(name, random.below(2) == 0);
+            narrate!("{name} is {}", if works[name] { "up" } else { "down" });
         }
         for address in endpoints.due(now) {
+            narrate!("tick {}: probe {address}", now.0);
             if works[&*address] {
                 endpoints.worked(&address);
             }
@@ -33,6 +36,7 @@ pub fn world(seed: u64) {
         let found = loop {
             let next = if stays { endpoints.stay(&tried) } else { endpoints.next(&tried) };
             let Some(next) = next else { break None };
+            narrate!("tick {}: connect to {next} (sticky: {stays})", now.0);
             assert!(!tried.contains(&next), "nobody is tried twice");
             if works[&*next] {
                 endpoints.worked(&next);

@@ -10,7 +10,8 @@ use crate::store::harness::{Node, all};
 /// Transactions get the same answers in a namespace as in a store of their own, and leave the keys around it alone (N1).
 pub fn world(seed: u64) {
     const FOREIGN: [&str; 5] = ["\0", "a", "app", "app0", "b"];
-    let (space, mut own, mut shared) = (Namespace::new("app/"), Node::new(), Node::new());
+    let (space, mut own, mut shared) =
+        (Namespace::new("app/"), Node::named("dedicated store"), Node::named("shared store"));
     for key in FOREIGN {
         shared.put(key, "foreign");
         own.put("gone", "");

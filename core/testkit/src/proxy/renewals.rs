@@ -18,16 +18,21 @@ pub fn world(seed: u64) -> (u32, u32) {
                 let lease = LeaseId(random.below(3) as i64);
                 waiting += 1;
                 asked += 1;
+                narrate!("{time}: a client sends a keep-alive for lease {lease}");
                 if renewals.ask(lease, time) {
                     under_way.push((lease, time));
                 }
             }
             8 if random.below(10) == 0 => {
+                narrate!("{time}: the proxy reconnects");
                 under_way = renewals.restart().into_iter().map(|lease| (lease, time)).collect();
             }
             _ if under_way.is_empty() => {}
             _ => {
                 let (lease, since) = under_way.remove(0);
+                narrate!(
+                    "{time}: the member responds to the renewal of lease {lease} sent at {since}"
+                );
                 let renewed = renewals.answered(lease);
                 assert!(!renewed.clients.is_empty());
                 assert!(renewed.clients.iter().all(|came| *came <= since));

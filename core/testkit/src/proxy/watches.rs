@@ -13,6 +13,7 @@ use quorate_core::random::Random;
 use quorate_core::watch::StreamId;
 
 use crate::footprint::assert_holds_no_more;
+use crate::narration::brief;
 use crate::proxy::member::Member;
 
 /// A client that notes what it hears.
@@ -68,8 +69,10 @@ impl World {
 
     pub fn step(&mut self, input: WatchInput) {
         let mut out = Vec::new();
+        narrate!("proxy: {}", brief(&input));
         self.proxy.step(input, &mut out);
         for output in out {
+            narrate!("  -> {}", brief(&output));
             match output {
                 WatchOutput::Ask(request) => {
                     assert!(self.is_connected);
@@ -90,6 +93,7 @@ impl World {
                 let newest = self.member.revision() as u64;
                 let revision = newest - self.random.below(newest.min(12));
                 self.member.compacted = self.member.compacted.max(revision as i64);
+                narrate!("the member compacts at revision {}", self.member.compacted);
             }
             5 => self.open(),
             6 => self.close(),
@@ -105,6 +109,11 @@ impl World {
         let first = b'a' + self.random.below(6) as u8;
         let keys = [first, first + 1];
         self.member.put(&keys[..1 + self.random.below(2) as usize]);
+        narrate!(
+            "the member writes revision {}, starting at key {}",
+            self.member.revision(),
+            char::from(first)
+        );
     }
 
     pub fn work(&mut self) {
@@ -184,6 +193,7 @@ impl World {
     pub fn read(&mut self, id: StreamId) {
         let client = self.clients.get_mut(&id).unwrap();
         let Some(response) = client.unread.pop_front() else { return };
+        narrate!("{id} reads {}", brief(&response));
         let bytes = response.encoded_len();
         let revision = response.header.unwrap().revision;
         if response.created {
@@ -240,6 +250,7 @@ impl World {
 
     /// Everybody hears everything. Then few watchers are left at the member.
     pub fn finish(&mut self) {
+        narrate!("writes stop, and all clients read their remaining responses");
         if !self.is_connected {
             self.change_connection();
         }

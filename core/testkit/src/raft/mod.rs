@@ -118,6 +118,14 @@ impl Cluster {
     fn start(&mut self, at: usize, disk: Disk) -> Node {
         self.config.boot += 1;
         let config = Config { id: self.all[at], seed: self.random.below(u64::MAX), ..self.config };
+        narrate!(
+            "n{} starts: {} log={}..{} stored={}",
+            config.id,
+            disk.log.hard,
+            disk.log.base,
+            disk.log.last(),
+            disk.stored
+        );
         Node::start((config, self.bounds), &self.all, disk, &self.judge)
     }
 
@@ -137,6 +145,7 @@ impl Cluster {
         self.stalls.disturb(&mut self.random, self.nodes.len());
         let one = self.any();
         self.wire.disturb(&mut self.random, self.all[one], self.nodes.len());
+        narrate!("new phase; stalled: [{}]; partitioned: [{}]", self.stalls, self.wire);
         if self.one_in(3) {
             self.crash();
         }
@@ -150,6 +159,7 @@ impl Cluster {
         let at = self.random.below(self.nodes.len() as u64) as usize;
         let replaced = self.nodes.iter().position(|node| node.disk.former_log().is_some());
         let at = replaced.filter(|_| self.one_in(2)).unwrap_or(at);
+        narrate!("n{} crashes", at + 1);
         let mut disk = self.nodes[at].disk.clone();
         let all_are_whole = self.nodes.iter().all(|node| node.disk.is_whole());
         match self.random.below(4) {
@@ -185,6 +195,7 @@ impl Cluster {
                 let (raft, target) =
                     (&mut self.nodes[at].raft, self.all[(at + most) % self.all.len()]);
                 if raft.is_voter(target) {
+                    narrate!("n{}: request a leadership transfer to n{target}", at + 1);
                     raft.hand_over(target);
                 }
             }
@@ -203,7 +214,10 @@ impl Cluster {
         let node = &mut self.nodes[at];
         match part {
             _ if self.stalls.has(at, part) => {}
-            Part::Clock => tick_and_check(node, self.config.election),
+            Part::Clock => {
+                narrate!("n{} tick", at + 1);
+                tick_and_check(node, self.config.election);
+            }
             Part::Log => node.sync(most),
             Part::Store => node.apply(most),
             Part::Storage => node.store(),
@@ -218,6 +232,7 @@ impl Cluster {
 
     fn receive(&mut self, envelope: Envelope) -> usize {
         let at = envelope.to.0 as usize - 1;
+        narrate!("deliver {envelope}");
         receive_and_check(&mut self.nodes[at], envelope);
         at
     }
@@ -239,6 +254,7 @@ impl Cluster {
     /// Now and then a burst, with a command that is larger than any bound of a batch.
     fn propose(&mut self, at: usize) {
         static HUGE: LazyLock<Bytes> = LazyLock::new(|| vec![0; 16 << 20].into());
+        narrate!("n{}: propose a command", at + 1);
         if self.one_in(50) {
             self.nodes[at].raft.propose(HUGE.clone());
         }
@@ -246,6 +262,7 @@ impl Cluster {
     }
 
     fn read(&mut self, at: usize) {
+        narrate!("n{}: request a read index", at + 1);
         let (raft, round) = (&mut self.nodes[at].raft, self.judge.read());
         match raft.leader().filter(|leader| *leader != raft.id()) {
             Some(leader) => raft.send(leader, Message::AskReadIndex { boot: 0, round }),
@@ -267,6 +284,7 @@ impl Cluster {
         };
         let is_sound = next.voters.len() >= 3 && next.voters != next.outgoing;
         if is_sound && next.counts(raft.id()) && raft.may_reconfigure() {
+            narrate!("n{}: propose the configuration {next}", at + 1);
             let action = Some(Action::Voters(Voters::from(&next)));
             raft.propose(Command { action, ..Command::default() }.encode_to_vec().into());
         }
@@ -275,6 +293,7 @@ impl Cluster {
     fn flush(&mut self, at: usize) {
         let (node, judge, mut out) = (&mut self.nodes[at], &mut self.judge, Vec::new());
         node.raft.flush(&mut out);
+        narrate_state!(at, "  {node}");
         for output in &out {
             if let Output::Persist(write) = output {
                 node.written.apply(write);
@@ -290,6 +309,7 @@ impl Cluster {
                     node.writes.push_back(write);
                 }
                 Output::Send(envelope) => {
+                    narrate!("  send {envelope}");
                     judge.sent(node, &envelope);
                     self.wire.queue.push_back(envelope);
                 }
@@ -340,6 +360,7 @@ impl Cluster {
         }
         let up: Vec<usize> = (0..self.nodes.len()).filter(|at| Some(*at) != down).collect();
         let down = down.map(|at| self.all[at]);
+        narrate!("faults stop{}", down.map_or(String::new(), |id| format!(", but n{id} is down")));
         for _ in 0..PATIENCE {
             for part in PARTS.into_iter().chain(PARTS.into_iter().skip(1).cycle().take(8)) {
                 for at in up.iter().copied() {

@@ -98,6 +98,7 @@ impl Disk {
 
     /// The log has ended with `last` before the damage.
     fn mend(&mut self, last: LogId) {
+        narrate!("  WAL corruption: the last entry was {last}, and is now {}", self.log.last());
         if self.log.last() != last {
             self.promised = self.promised.or(Some(last));
             self.log.hard = HardState { term: self.log.hard.term.next(), vote: None };
@@ -117,6 +118,7 @@ impl Disk {
     }
 
     pub fn lose_store(&mut self) {
+        narrate!("  the restarting node loses its store");
         (self.stored, self.lacks_store) = (LogId::default(), true);
     }
 }
@@ -174,6 +176,7 @@ impl Node {
     pub fn sync(&mut self, most: usize) {
         let mut last = None;
         for write in self.writes.drain(..most.min(self.writes.len())) {
+            narrate!("n{} persists {write}", self.raft.id());
             if write.entries.first().is_some_and(|it| it.index <= self.disk.log.last().index) {
                 self.disk.replaced = Some(self.disk.log.clone());
             }
@@ -189,6 +192,7 @@ impl Node {
     pub fn apply(&mut self, most: usize) {
         for work in self.work.drain(..most.min(self.work.len())) {
             let (Work::Apply(id) | Work::Install(id)) = work;
+            narrate!("n{} applies up to {id}", self.raft.id());
             if matches!(work, Work::Install(_)) {
                 (self.disk.stored, self.refill) = (LogId::default(), Some(id));
                 self.captures.values_mut().for_each(|state| *state = None);
@@ -200,6 +204,9 @@ impl Node {
 
     /// The store's durable copy is synced.
     pub fn store(&mut self) {
+        if self.stored != self.applied.index {
+            narrate!("n{} persists its store at {}", self.raft.id(), self.applied);
+        }
         if let Some(snapshot) = self.refill.take() {
             (self.disk.stored, self.disk.lacks_store) = (snapshot, false);
             self.raft.installed(snapshot);
@@ -212,6 +219,9 @@ impl Node {
 
     /// Carries out the next order, for snapshots of so many parts.
     pub fn obey(&mut self, parts: u64, judge: &Judge) {
+        if let Some(order) = self.orders.front() {
+            narrate!("n{} snapshot: {order}", self.raft.id());
+        }
         match self.orders.pop_front() {
             Some(Order::Capture { outgoing, offset, .. }) => {
                 let state = self.captures.entry(outgoing).or_insert(Some(self.applied));

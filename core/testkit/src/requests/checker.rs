@@ -27,6 +27,7 @@ use quorate_core::types::{
     Index, LeaseId, LeaseLife, LogId, NodeId, RequestId, Seconds, Term, Ticks,
 };
 
+use crate::narration::brief;
 use crate::requests::LEASES;
 
 /// How often some things have happened.
@@ -200,6 +201,7 @@ impl Judge {
 
     /// A member whose store has `applied` so far answers. The first answer counts.
     pub fn answered(&mut self, id: RequestId, answer: &Answer, applied: Index) {
+        narrate!("  response to {id}: {}", brief(answer));
         let Some(call) = self.calls.remove(&id) else { return };
         match (&call.request, answer) {
             (Request::Propose(_), Answer::Applied(_)) => {

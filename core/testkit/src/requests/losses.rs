@@ -50,6 +50,9 @@ impl Cluster {
                 self.wire.queue.retain(|envelope| {
                     let may_be_lost = losses > 0 && is_about_requests(&envelope.message);
                     let is_lost = may_be_lost && one_in(&mut self.random, 3);
+                    if is_lost {
+                        narrate!("drop {envelope}");
+                    }
                     losses -= u64::from(is_lost);
                     !is_lost
                 });

@@ -186,6 +186,7 @@ impl Cluster {
     fn start(&mut self, at: usize, disk: Disk) -> Node {
         let (boot, seed) = (1 + self.random.below(1 << 40), self.random.below(u64::MAX));
         let config = Config { id: id_of(at), boot, seed, ..self.config };
+        narrate!("n{} starts from its disk", config.id);
         Node::start((config, self.bounds), disk, &mut self.judge)
     }
 
@@ -197,6 +198,7 @@ impl Cluster {
         let count = self.nodes.len();
         self.end_removed();
         self.stalls.disturb(&mut self.random, count);
+        narrate!("new phase; stalled: [{}]", self.stalls);
         self.pace = [1, 2, 6, 20, 60][self.below(5)];
         if !self.is_rough {
             return;
@@ -205,6 +207,7 @@ impl Cluster {
             self.nodes.iter().find_map(Node::leads).filter(|_| one_in(&mut self.random, 3));
         let one = leader.unwrap_or_else(|| id_of(self.below(count)));
         self.wire.disturb(&mut self.random, one, count);
+        narrate!("partitioned: [{}]", self.wire);
         if one_in(&mut self.random, 3) {
             let at = self.below(count);
             self.nodes[at] = self.start(at, self.nodes[at].disk.clone());
@@ -257,6 +260,7 @@ impl Cluster {
 
     fn receive(&mut self, envelope: Envelope) -> usize {
         let at = envelope.to.0 as usize - 1;
+        narrate!("deliver {envelope}");
         self.nodes[at].receive(envelope);
         at
     }
@@ -292,6 +296,7 @@ impl Cluster {
 
     /// Nothing goes wrong any more, and nothing new is asked for.
     fn come_to_rest(&mut self) {
+        narrate!("faults stop until all requests complete");
         self.stalls = Stalls::default();
         (0..self.nodes.len()).for_each(|at| self.tell_releases(at));
         for _ in 0..PATIENCE.0 {

@@ -12,7 +12,9 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use bytes::Bytes;
+use prost::Message as _;
 use quorate_core::actors;
+use quorate_core::api::wire::Command;
 use quorate_core::member::{Config, Input, Member, Output};
 use quorate_core::raft::{self, Bounds, Entry, Envelope, Message, RoleKind, Start, View};
 use quorate_core::request::{Answer, Request, requester_of};
@@ -22,6 +24,7 @@ use quorate_core::types::{HardState, LeaseLife, LogId, NodeId, RequestId, Term, 
 use quorate_core::wal::Write;
 
 use crate::faults::Wire;
+use crate::narration::brief;
 use crate::requests::checker::Judge;
 use crate::requests::contact::Contact;
 use crate::requests::put;
@@ -121,6 +124,14 @@ impl Node {
     }
 
     pub fn ask(&mut self, id: RequestId, request: Request, judge: &mut Judge) {
+        if let Request::Propose(command) = &request {
+            narrate!(
+                "request {id}: {}",
+                brief(&Command::decode(&command[..]).unwrap().action.unwrap())
+            );
+        } else {
+            narrate!("request {id}: {request:?}");
+        }
         judge.asked(id, &request, self.leads());
         self.member.handle(Input::Request(id, request));
     }
@@ -144,10 +155,12 @@ impl Node {
     pub fn flush(&mut self, wire: &mut Wire, judge: &mut Judge) {
         let before = std::mem::replace(&mut self.seen, judge.now);
         if before < judge.now {
+            narrate!("n{} advances to tick {}", self.last.member, judge.now.0);
             self.member.handle(Input::Tick(Ticks(judge.now.0 - before.0)));
         }
         let mut out = Vec::new();
         self.member.flush(&mut out);
+        narrate_state!(self.last.member.0 as usize, "  {self}");
         let (applied, term) = (self.store.applied().index, self.member.view().term);
         let since = self.led.filter(|(led, _)| *led == term).unwrap_or((term, self.last.n));
         self.led = self.leads().map(|_| since);
@@ -236,6 +249,7 @@ impl Node {
     pub fn sync(&mut self, most: usize, judge: &mut Judge) {
         let writes = self.writes.drain(..most.min(self.writes.len()));
         if let Some(last) = writes.inspect(|write| self.disk.log.apply(write)).last() {
+            narrate!("n{} persists its log up to {}", self.last.member, self.disk.log.last());
             judge.written(self.last.member, self.disk.log.last().index);
             self.member.handle(Input::Persisted(receipt(last.number)));
         }
@@ -245,6 +259,7 @@ impl Node {
         for work in self.work.drain(..most.min(self.work.len())) {
             let told = match work {
                 Work::Apply(entry) => {
+                    narrate!("n{} applies {}", self.last.member, entry.id());
                     let effects = self.store.apply(std::slice::from_ref(&entry));
                     let is_own = |id: &RequestId| RequestId { n: id.n, ..self.last } == *id;
                     for (id, answer) in effects.answers.iter().filter(|(id, _)| is_own(id)) {
@@ -253,6 +268,7 @@ impl Node {
                     Input::Applied { id: entry.id(), facts: effects.facts }
                 }
                 Work::Install(snapshot) => {
+                    narrate!("n{} installs the snapshot {snapshot}", self.last.member);
                     self.refill = Some(snapshot);
                     judge.installed(self.last.member);
                     actors::install(&mut self.store, judge.store_at(snapshot)).1

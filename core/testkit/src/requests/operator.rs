@@ -38,6 +38,7 @@ impl Cluster {
     /// All run the next release. Only one member is told so for now.
     pub(super) fn upgrade(&mut self, at: usize) {
         self.release.minor += 1;
+        narrate!("all members are upgraded to {}", self.release);
         self.tell_releases(at);
     }
 
@@ -62,6 +63,7 @@ impl Cluster {
         let (leader, voters) = (self.leader(), self.judge.store().configuration().all().count());
         let follower = self.listed().into_iter().find(|at| *at != leader);
         let Some(follower) = follower.filter(|_| voters >= 3) else { return };
+        narrate!("n{} receives no messages until it is removed", follower + 1);
         let change = Some(Change::Remove(id_of(follower).0));
         let action = Action::MemberChange(MemberChange { change, ..MemberChange::default() });
         let id = self.nodes[leader].next_id();

@@ -22,12 +22,16 @@ use quorate_core::store::{
 };
 use quorate_core::types::{Index, NodeId, RequestId, Term};
 
+use crate::narration::brief;
+
 /// The durable table: what the disk holds after some batches.
 pub type Disk = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// A store, its image and its disk.
 #[derive(Debug)]
 pub struct Node {
+    /// Identifies the node in a replay.
+    pub name: &'static str,
     pub store: Store,
     pub image: Image,
     pub disk: Disk,
@@ -36,12 +40,21 @@ pub struct Node {
 
 impl Node {
     pub fn new() -> Self {
+        Self::named("store")
+    }
+
+    pub fn named(name: &'static str) -> Self {
         let (store, image) = (Store::new(), Image::new(None));
-        Self { store, image, disk: Disk::new(), log: Vec::new() }
+        Self { name, store, image, disk: Disk::new(), log: Vec::new() }
+    }
+
+    fn narrate(&self, action: &Action) {
+        narrate!("{} at revision {}: {}", self.name, self.store.revision(), brief(action));
     }
 
     /// Proposes, commits and applies.
     pub fn run(&mut self, action: Action) -> Effects {
+        self.narrate(&action);
         let entry = entry(self.log.len() as u64 + 1, Some(action));
         self.log.push(entry.clone());
         let effects = self.store.apply(&[entry]);
@@ -51,6 +64,7 @@ impl Node {
 
     /// The same for a user.
     pub fn run_as(&mut self, caller: Option<Caller>, action: Action) -> Effects {
+        self.narrate(&action);
         let mut entry = entry(self.log.len() as u64 + 1, Some(action));
         let command = Command::decode(entry.command).unwrap();
         entry.command = Command { caller, ..command }.encode_to_vec().into();
@@ -89,6 +103,7 @@ impl Node {
 
     /// One step of removal.
     pub fn sweep(&mut self, budget: usize) -> Left {
+        narrate!("{}: remove compacted history, with budget {budget}", self.name);
         let swept = self.store.sweep(budget);
         self.image.push(swept.rows);
         swept.left
@@ -111,6 +126,7 @@ impl Node {
 
     /// Writes everything that waits to the disk.
     pub fn flush(&mut self) {
+        narrate!("{}: flush to the backend", self.name);
         for batch in self.image.take(&self.store) {
             write(&mut self.disk, &batch);
         }
@@ -246,6 +262,7 @@ pub fn load(disk: &Disk) -> Result<Store, Damage> {
 }
 
 pub fn load_with(mut loader: Loader, disk: &Disk) -> Result<Store, Damage> {
+    narrate!("restart from the {} rows of the backend", disk.len());
     for (key, value) in disk {
         loader.row(key, value)?;
     }

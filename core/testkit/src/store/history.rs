@@ -16,6 +16,7 @@ use quorate_core::random::Random;
 use quorate_core::request::{MAX_TXN_OPS, TxnKind, check_txn, txn_kind};
 use quorate_core::store::{HashStep, KvHash, Left, Revision, Step, Store, TxnStep};
 
+use crate::narration::brief;
 use crate::store::backend::DiskCopy;
 use crate::store::generator::Draw;
 use crate::store::harness::{Node, all, load, read, read_in_steps, read_txn, whole};
@@ -55,7 +56,7 @@ impl Trial {
     fn new(seed: u64, keys: &[&str]) -> Self {
         let keys = keys.iter().map(|key| Bytes::copy_from_slice(key.as_bytes())).collect();
         let draw = Draw { random: Random::new(seed), keys };
-        let (mut sweeping, lazy, model) = (Node::new(), Node::new(), Model::new());
+        let (mut sweeping, lazy, model) = (Node::new(), Node::named("replica"), Model::new());
         let copy = DiskCopy::of(&mut sweeping.store, RECENT);
         Self { sweeping, copy, lazy, model, draw, seen: Seen::default() }
     }
@@ -110,6 +111,7 @@ impl Trial {
         let txn = self.draw.txn(self.model.revision, 2);
         let repeating = [&txn.success, &txn.failure].map(|list| repeats(list, &self.draw.keys));
         let wanted = if repeating == [false; 2] { Ok(()) } else { Err(Refusal::DuplicateKey) };
+        narrate!("validate {}", brief(&txn));
         assert_eq!(check_txn(&txn, MAX_TXN_OPS), wanted, "{txn:?}");
         if wanted.is_err() {
             self.seen.repeating += 1;
@@ -156,6 +158,7 @@ impl Trial {
         let request = drawn.find(is_long).unwrap_or_else(all);
         let wanted = self.model.range(&request);
         let at = if request.revision > 0 { request.revision } else { self.model.revision };
+        narrate!("start an incremental read: {}", brief(&request));
         let mut step = self.sweeping.store.range(&request, None, 1);
         let (mut steps, mut is_replaced) = (0, false);
         while let Ok(Step::More(cursor)) = step {
@@ -181,6 +184,7 @@ impl Trial {
             ranges.into_iter().map(|it| RequestOp { request: Some(Op::RequestRange(it)) });
         let txn = TxnRequest { success: success.collect(), ..TxnRequest::default() };
         let (mut wanted, mut cursor) = (vec![self.model.clone().txn(&txn)], None);
+        narrate!("start an incremental transaction: {}", brief(&txn));
         let (begun, mut is_replaced) = (self.model.revision, false);
         let answer = loop {
             match self.sweeping.store.read_txn(&txn, cursor, 2) {
@@ -199,6 +203,7 @@ impl Trial {
     fn hash_across_compaction(&mut self) {
         let (current, compacted) = (self.model.revision, self.model.mark.unwrap_or(-1));
         let hash = self.model.hash_kv(current);
+        narrate!("start an incremental HashKV at revision {current}");
         let mut step = self.sweeping.store.hash_kv(0, None, 1);
         let mut is_replaced = false;
         while let Ok(HashStep::More(cursor)) = step {
@@ -259,6 +264,7 @@ impl Trial {
             self.copy.follow(&self.sweeping.disk, self.sweeping.store.revision());
         }
         let budget = 1 + self.draw.random.below(9) as usize;
+        narrate!("evict old values from memory, with budget {budget}");
         self.seen.archived += self.sweeping.store.archive(budget);
     }
 
@@ -269,10 +275,12 @@ impl Trial {
         assert_eq!((one.revision(), one.keys()), (model.revision, model.at(model.revision).len()));
         let request = self.draw.range(model.revision);
         let wanted = model.range(&request);
+        narrate!("  check {}", brief(&request));
         assert_eq!(read(one, &request), wanted, "{request:?}");
         assert_eq!(read_in_steps(other, &request, 2), wanted, "{request:?}");
         let from = self.draw.random.below(model.revision as u64 + 3) as i64;
         let budget = 1 + self.draw.random.below(4) as usize;
+        narrate!("  check events and HashKV for revision {from}");
         for store in [one, other] {
             check_events(store, model, from, budget);
             check_hash(store, model, from, budget);

@@ -11,6 +11,7 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Refusal, Response};
 use quorate_core::random::Random;
 
+use crate::narration::brief;
 use crate::store::generator::Draw;
 use crate::store::harness::{
     Node, check_encoding, configuration, load, publish, read, read_in_steps,
@@ -43,6 +44,7 @@ fn expect(model: &mut Model, action: &Action) -> Result<Response, Refusal> {
 fn compare_reads(node: &Node, model: &Model, draw: &mut Draw, reads: u64) {
     for _ in 0..reads {
         let request = draw.range(model.revision);
+        narrate!("  check {}", brief(&request));
         let expected = model.range(&request);
         assert_eq!(read(&node.store, &request), expected, "{request:?}");
         let budget = 1 + draw.random.below(5) as usize;

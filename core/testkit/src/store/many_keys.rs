@@ -7,6 +7,7 @@ use quorate_core::api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use quorate_core::random::Random;
 use quorate_core::store::Left;
 
+use crate::narration::brief;
 use crate::store::harness::{Node, put, read_in_steps, span};
 
 const KEYS: u64 = 300;
@@ -45,6 +46,7 @@ pub fn world(seed: u64) {
             let (from, to) = (random.below(40), KEYS - random.below(40));
             let all = span(&key(from), &key(to));
             let page = RangeRequest { revision: revision.cast_signed(), limit: 1, ..all };
+            narrate!("  check {}", brief(&page));
             let found = read_in_steps(&node.store, &page, 50).unwrap();
             let expected = past[revision as usize].range(from..to).count();
             assert_eq!(found.count, expected as i64, "{page:?}");

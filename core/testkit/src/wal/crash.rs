@@ -80,8 +80,10 @@ impl Run {
     }
 
     fn start(&mut self) -> Found {
+        narrate!("restart, and recover from {:?}", self.disk.names());
         let found = recover(&self.disk, self.layout).unwrap_or_else(|damage| panic!("{damage}"));
         if let Found::Log(log) = &found {
+            narrate!("  recovered {} log={}..{}", log.hard, log.base, Model::of(log).last());
             let state = Some(Model::of(log));
             if state != self.receipted {
                 assert!(state == self.planned, "neither what was receipted nor what was planned");
@@ -137,6 +139,7 @@ impl Run {
         for _ in 0..=self.random.below(4) {
             *number += 1;
             let write = model.invent(*number, self.wild, &mut self.random);
+            narrate!("plan {write}");
             self.note(&model, &write);
             model.apply(&write);
             writes.push(write);
@@ -151,6 +154,7 @@ impl Run {
             return Outcome::Died;
         }
         let receipt = unsynced.synced();
+        narrate!("  write {number} is acknowledged");
         assert_eq!(receipt.number(), *number);
         if let Some(order) = wal.preallocate(&receipt) {
             self.ahead = Some((order, 0));

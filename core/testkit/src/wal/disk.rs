@@ -35,6 +35,7 @@ enum Change {
 
 impl Disk {
     pub fn run(&mut self, op: &FileOp) {
+        narrate!("  {op}");
         match op {
             FileOp::Create { name, size, .. } => self.create(name, *size),
             FileOp::Write { name, offset, bytes } => self.write(name, *offset, bytes),
@@ -57,6 +58,7 @@ impl Disk {
     /// The process dies inside an operation: a write stops at some sector, anything else is
     /// done or not.
     pub fn run_partly(&mut self, op: &FileOp, random: &mut Random) {
+        narrate!("crash during {op}");
         if let FileOp::Write { name, offset, bytes } = op {
             let sectors = random.below((bytes.len() / SECTOR) as u64 + 1);
             self.write(name, *offset, &bytes[..usize::try_from(sectors).unwrap() * SECTOR]);
@@ -67,10 +69,12 @@ impl Disk {
 
     /// A sync fails: the page cache calls its pages clean, and they are not on the disk.
     pub fn fail_sync(&mut self, name: &str) {
+        narrate!("fsync of {name} fails");
         self.file(name).dirty.clear();
     }
 
     pub fn lose_power(&mut self, random: &mut Random) {
+        narrate!("power loss");
         self.lose_changes(random);
         for file in self.files.values_mut() {
             file.lose_power(random);

@@ -10,6 +10,7 @@ use quorate_core::wal::{
     Damage, FileOp, Found, Identity, Layout, Receipt, Recovered, Wal, Write, recover,
 };
 
+use crate::narration::with_reader;
 use crate::wal::disk::Disk;
 
 pub const IDENTITY: Identity = Identity { cluster: ClusterId(0xc1), member: NodeId(0xa11ce) };
@@ -77,7 +78,7 @@ pub fn founded(layout: Layout) -> (Disk, Wal) {
 pub fn receipt(number: u64) -> Receipt {
     static RECEIPTS: OnceLock<Vec<Receipt>> = OnceLock::new();
     let receipts = RECEIPTS.get_or_init(|| {
-        let mut wal = founded(layout(1 << 16)).1;
+        let mut wal = with_reader(|_| {}, || founded(layout(1 << 16))).1;
         let write = |number| write(number, Model::founded().hard, Vec::new());
         (1..=WRITES).map(|number| wal.plan(&[write(number)], &mut Vec::new()).synced()).collect()
     });
@@ -86,6 +87,7 @@ pub fn receipt(number: u64) -> Receipt {
 
 /// Recovers and repairs.
 pub fn reopen(disk: &mut Disk, layout: Layout) -> Recovered {
+    narrate!("recover from {:?}", disk.names());
     let log = found(recover(disk, layout)).expect("a log was made here");
     disk.run_all(&log.repairs);
     log
@@ -101,6 +103,9 @@ pub fn found(found: Result<Found, Damage>) -> Option<Recovered> {
 /// Plans, executes all of it, takes the receipt.
 pub fn run(disk: &mut Disk, wal: &mut Wal, writes: &[Write]) -> Vec<FileOp> {
     let mut ops = Vec::new();
+    for write in writes {
+        narrate!("plan {write}");
+    }
     let unsynced = wal.plan(writes, &mut ops);
     disk.run_all(&ops);
     assert_eq!(unsynced.synced().number(), writes[writes.len() - 1].number);

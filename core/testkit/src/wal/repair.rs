@@ -64,13 +64,18 @@ fn damage(disk: &mut Disk, random: &mut Random) -> String {
     let written = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) as u64 + 1;
     let at = usize::try_from(random.below(written)).unwrap();
     match random.below(6) {
-        0 => disk.run_all(&[FileOp::Remove { name: name.clone() }, FileOp::SyncDir]),
+        0 => {
+            narrate!("corruption: {name} is deleted");
+            disk.run_all(&[FileOp::Remove { name: name.clone() }, FileOp::SyncDir]);
+        }
         1 => {
+            narrate!("corruption: {name} is truncated to {at} bytes");
             bytes.truncate(at);
             disk.replace(&name, bytes);
         }
         2 => {
             let end = (at + 1 + usize::try_from(random.below(3000)).unwrap()).min(bytes.len());
+            narrate!("corruption: bytes {at}..{end} of {name} are overwritten");
             bytes[at..end].iter_mut().for_each(|byte| *byte ^= 0x5a);
             disk.replace(&name, bytes);
         }
@@ -78,6 +83,7 @@ fn damage(disk: &mut Disk, random: &mut Random) -> String {
         4 => {
             let (from, to) = (at / SECTOR * SECTOR, bytes.len() / SECTOR);
             let to = to.min(at / SECTOR + 1 + usize::try_from(random.below(4)).unwrap()) * SECTOR;
+            narrate!("corruption: the sector at {from} of {name} is misdirected to {to}");
             if to + SECTOR <= bytes.len() {
                 bytes.copy_within(from..from + SECTOR, to);
             }
@@ -85,10 +91,14 @@ fn damage(disk: &mut Disk, random: &mut Random) -> String {
             disk.replace(&name, bytes);
         }
         3 => {
+            narrate!("corruption: the sector with byte {at} of {name} is zeroed");
             bytes[at / SECTOR * SECTOR..].iter_mut().take(SECTOR).for_each(|byte| *byte = 0);
             disk.replace(&name, bytes);
         }
-        _ => disk.flip(&name, at, 1 << random.below(8)),
+        _ => {
+            narrate!("corruption: a bit flips in byte {at} of {name}");
+            disk.flip(&name, at, 1 << random.below(8));
+        }
     }
     name
 }
@@ -104,6 +114,7 @@ fn repair(past: &Past, disk: &mut Disk, stored: LogId, random: &mut Random) -> O
             Ok(Found::Nothing) => return None,
             Err(damage) => damage,
         };
+        narrate!("repair, with the store at {stored}: {damage}");
         let mending = mend(disk, past.layout, stored, &damage).ok()?;
         assert_eq!(mending.identity, IDENTITY);
         let crash = usize::try_from(random.below(2 * mending.plan.len() as u64)).unwrap();
@@ -217,6 +228,7 @@ fn damage_for_a_while(past: &Past, mut disk: Disk, stored: LogId, random: &mut R
     if !disk.names().contains(&name) {
         return;
     }
+    narrate!("{name} becomes readable again");
     disk.replace(&name, whole.bytes(&name).to_vec());
     let Ok(Found::Log(log)) = recover(&disk, past.layout) else { return };
     disk.run_all(&log.repairs);

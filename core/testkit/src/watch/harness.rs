@@ -15,6 +15,7 @@ use quorate_core::store::Written;
 use quorate_core::types::{ClusterId, NodeId, Term, Ticks};
 use quorate_core::watch::{Ending, Hub, Message, Settings, StreamId, WatchId, WatchInput};
 
+use crate::narration::brief;
 use crate::watch::checker::Judge;
 use crate::watch::ledger::{Ledger, Op};
 
@@ -77,11 +78,13 @@ impl Rig {
     }
 
     pub fn input(&mut self, input: WatchInput) {
+        narrate!("hub: {input}");
         let mut inputs = VecDeque::from([input]);
         let Dispatch { messages, endings, more, .. } =
             self.watching.drain(&mut inputs, &self.ledger);
         self.more = more;
         for (id, message) in messages {
+            narrate!("  -> {id}: {message}");
             let stream = self.streams.get_mut(&id).expect("a stream that is open");
             let before: usize = stream.waiting.iter().map(Message::encoded_len).sum();
             if !message.segments().is_empty() && !message.head().fragment {
@@ -91,6 +94,7 @@ impl Rig {
             stream.waiting.push_back(message);
         }
         for (id, why) in endings {
+            narrate!("  -> {id} closes: {why:?}");
             self.streams.get_mut(&id).unwrap().ended = Some(why);
         }
     }
@@ -123,6 +127,7 @@ impl Rig {
     /// A transaction that is not published yet.
     pub fn transact(&mut self, ops: &[Op]) {
         let written = self.ledger.transact(ops);
+        narrate!("revision {}: {}", self.ledger.current(), brief(&ops));
         self.unpublished.extend(written);
     }
 
@@ -159,6 +164,7 @@ impl Rig {
         let id = StreamId(stream);
         let open = self.streams.get_mut(&id)?;
         let message = open.waiting.pop_front()?;
+        narrate!("{id} reads {message}");
         open.judge.read(&message, &self.ledger);
         let bytes = message.encoded_len();
         self.input(WatchInput::Drained { stream: id, bytes });
@@ -181,6 +187,7 @@ impl Rig {
 
     /// Everybody reads everything, and nothing may be missing then.
     pub fn settle(&mut self) {
+        narrate!("writes stop, and all clients read their remaining responses");
         self.publish();
         let streams: Vec<u64> = self.streams.keys().map(|id| id.0).collect();
         for _ in 0..2 {

@@ -129,6 +129,7 @@ impl Play {
         let (mark, current) = (self.rig.ledger.mark, self.rig.ledger.current());
         let back = i64::try_from(self.random.below(10)).unwrap();
         self.rig.ledger.mark = mark.max(current - back);
+        narrate!("compact at revision {}", self.rig.ledger.mark);
     }
 
     /// Streams without watchers come or go, and with them a part of the room of the others.

@@ -146,6 +146,7 @@ impl World {
     fn watch(&mut self) {
         let [user, key] = [USERS, KEYS].map(|names| *pick(&mut self.random, &names));
         let stream = StreamId(self.watchers.len() as u64);
+        narrate!("{user} watches {key} on {stream}");
         let subject = Subject::User(Login { user: user.into(), revision: None });
         let request = WatchCreateRequest { key: key.into(), ..Default::default() };
         self.inbox.push_back(WatchInput::Open { stream, needs_leader: false, subject });
@@ -157,12 +158,14 @@ impl World {
     fn drain(&mut self, most: usize) {
         let mut inputs: VecDeque<_> = self.inbox.drain(..most.min(self.inbox.len())).collect();
         for input in &inputs {
+            narrate!("hub: {input}");
             if let WatchInput::Create(stream, _) = input {
                 self.watchers[stream.0 as usize].has_begun = true;
             }
         }
         self.note_rights();
         for (stream, message) in self.hub.drain(&mut inputs, &self.node.store).messages {
+            narrate!("  -> {stream}: {message}");
             let watcher = &mut self.watchers[stream.0 as usize];
             watcher.heard += message.segments().len();
             watcher.has_ended |= message.head().canceled;
