@@ -56,8 +56,8 @@ traces: ## record the golden transcripts anew, to be reviewed like code
 mutants: ## make small mistakes in the core, and count what finds them (N=50 SEED=1 SEEDS=1..1000 ONLY=3,7)
 	cargo run -q -p quorate-mutants -- --count $(or $(N),50) --seed $(SEED) --seeds $(SEEDS) $(if $(ONLY),--only $(ONLY))
 
-sim: ## run one seed and tell its story (SEED=1 ENGINE=madsim|raw BUG=name PLAN=file HTML=out.html)
-	$(SIMULATE) run $(if $(PLAN),--plan $(PLAN),--seed $(SEED)) --engine $(ENGINE) $(if $(BUG),--bug $(BUG)) $(if $(HTML),--quiet --html $(HTML))
+sim: ## run one seed and tell its story (SEED=1 ENGINE=madsim|raw BUG=name PLAN=file HTML=out.html WORLD=name)
+	$(SIMULATE) run $(if $(PLAN),--plan $(PLAN),--seed $(SEED)) --engine $(ENGINE) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(if $(HTML),--quiet --html $(HTML))
 
 shrink: ## take out of a failing plan what it can do without (SEED=1 | PLAN=file; BUG=name OUT=file)
 	$(SIMULATE) shrink $(if $(PLAN),--plan $(PLAN),--seed $(SEED)) $(if $(BUG),--bug $(BUG)) $(if $(OUT),--out $(OUT))

@@ -38,6 +38,7 @@ pub mod log_model;
 pub mod network;
 pub mod oracle;
 pub mod page;
+mod panics;
 pub mod plan;
 pub mod processor;
 pub mod record;

@@ -15,6 +15,7 @@ mod cli {
     pub mod coverage;
     pub mod exhaust;
     pub mod explore;
+    pub mod run;
     pub mod shrink;
     pub mod speed;
     pub mod startup;
@@ -24,7 +25,7 @@ use std::fmt::Display;
 use std::fs;
 use std::io::{self, Write as _};
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{self, ExitCode};
 use std::time::{Duration, Instant};
 
@@ -32,17 +33,15 @@ use clap::{Args, Parser, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_core::planted::Bug;
 use quorate_sim::clock::SECOND;
-use quorate_sim::page::Recorder;
 use quorate_sim::sweep::{Sweep, Tally};
-use quorate_sim::trace::Reader;
-use quorate_sim::{Engine, Outcome, Plan, bugs, engine, run};
+use quorate_sim::{Engine, Plan, bugs, engine};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Runs a Quorate cluster in one process, under faults drawn from a seed.
+/// Simulate a Quorate cluster in one process, with faults generated from a seed.
 #[derive(Parser)]
-#[command(version, about, arg_required_else_help = true)]
+#[command(version, arg_required_else_help = true)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -50,84 +49,59 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run one seed and show every event, the verdict, the counters and the hash.
-    Run(RunArgs),
-    /// Run many seeds and show what they add up to.
+    /// Run one seed or plan, and print its events and verdict.
+    Run(cli::run::RunArgs),
+    /// Run a range of seeds, and print the failures and the combined counters.
     Sweep(SweepArgs),
-    /// Put each planted bug in, see how many seeds it takes to catch it, and shrink what caught it.
+    /// Enable each planted bug in turn, find a seed that detects it, and shrink that seed's plan.
     Bugs(cli::bugs::BugsArgs),
-    /// Take out of a failing plan whatever it can do without, and print what is left.
+    /// Reduce a failing cluster plan to a minimal plan with the same failure.
     Shrink(cli::shrink::ShrinkArgs),
-    /// Try everything that can happen to a small cluster within some bounds.
+    /// Model-check a small cluster: visit every reachable state within the given bounds.
     Exhaust(cli::exhaust::ExhaustArgs),
-    /// Search for plans that break an invariant, guided by what earlier ones have reached.
+    /// Search for a failing plan, guided by the behaviors that earlier runs covered.
     Explore(cli::explore::ExploreArgs),
-    /// Run many seeds and show which lines of the core they have not reached.
+    /// Run a range of seeds to measure line coverage (used by `make coverage`).
     Coverage(cli::coverage::CoverageArgs),
-    /// Measure how much of a usual run fits into a second of one processor.
+    /// Measure simulated seconds per CPU second on a fixed workload.
     Speed(cli::speed::SpeedArgs),
     /// Run startup plans: stale data directories, forced clusters, restores, interrupted startups.
     Startup(cli::startup::StartupArgs),
     /// Print the plan of a seed.
     Plan {
-        /// The seed.
+        /// Seed from which the plan is generated.
         #[arg(long)]
         seed: u64,
     },
-    /// Print one hash per engine for some seeds, to compare builds.
+    /// Print the combined hash of a range of seeds for each engine, to compare builds.
     Hash {
-        /// The seeds, as 1..100.
+        /// Range of seeds, such as 1..100 (the end is exclusive).
         #[arg(long, value_parser = seeds, default_value = "1..50")]
         seeds: Range<u64>,
-        /// Only this engine.
+        /// Use only this simulation engine: raw or madsim (default: both).
         #[arg(long)]
         engine: Option<Engine>,
     },
 }
 
 #[derive(Args)]
-struct RunArgs {
-    /// The seed.
-    #[arg(long, required_unless_present = "plan")]
-    seed: Option<u64>,
-    /// Who decides when an actor runs: raw or madsim.
-    #[arg(long, default_value_t = Engine::Raw)]
-    engine: Engine,
-    /// Run the plan in this file instead of the seed's.
-    #[arg(long)]
-    plan: Option<PathBuf>,
-    /// Put this bug in (planted builds only).
-    #[arg(long = "bug", value_parser = bug)]
-    planted: Option<Bug>,
-    /// Show neither the plan nor the events.
-    #[arg(long)]
-    quiet: bool,
-    /// Write the run to this file as a page to look at.
-    #[arg(long)]
-    html: Option<PathBuf>,
-    /// Write what the clients saw to this file, for the judges.
-    #[arg(long)]
-    history: Option<PathBuf>,
-}
-
-#[derive(Args)]
 struct SweepArgs {
-    /// The seeds, as 1..1000 (the end is not included).
+    /// Range of seeds, such as 1..1000 (the end is exclusive).
     #[arg(long, value_parser = seeds, default_value = "1..1001")]
     seeds: Range<u64>,
-    /// Who decides when an actor runs: raw or madsim.
+    /// Simulation engine: raw (an event queue, faster) or madsim (async tasks).
     #[arg(long, default_value_t = Engine::Raw)]
     engine: Engine,
-    /// Put this bug in (planted builds only).
+    /// Enable this planted bug (requires a build with planted bugs).
     #[arg(long = "bug", value_parser = bug)]
     planted: Option<Bug>,
-    /// Shrink the first plan that fails.
+    /// Shrink the plan of the first seed whose cluster fails.
     #[arg(long)]
     shrink: bool,
-    /// How many runs at once; all processors unless said otherwise.
+    /// Number of parallel runs (default: the number of CPUs).
     #[arg(long)]
     threads: Option<usize>,
-    /// End after so many failures.
+    /// Stop after this many failed seeds.
     #[arg(long, default_value_t = 10)]
     failures: usize,
 }
@@ -139,7 +113,7 @@ type Answer = Result<bool, CliError>;
 
 fn main() -> ExitCode {
     let answer = match Cli::parse().command {
-        Command::Run(args) => run_one(&args),
+        Command::Run(args) => cli::run::run_one(&args),
         Command::Sweep(args) => run_many(&args),
         Command::Bugs(hunts) => cli::bugs::hunt_all(&hunts),
         Command::Shrink(failing) => cli::shrink::shrink_one(&failing),
@@ -164,50 +138,6 @@ fn main() -> ExitCode {
     }
 }
 
-fn run_one(args: &RunArgs) -> Answer {
-    check_build(args.engine, args.planted)?;
-    let plan = match &args.plan {
-        Some(file) => read_plan(file)?,
-        None => Plan::of(args.seed.unwrap_or_default(), args.planted),
-    };
-    let mut reader: Option<Reader> = None;
-    if !args.quiet {
-        show(&plan);
-        reader = Some(Box::new(|line| say!("{line}")));
-    }
-    let recorder = Recorder::default();
-    if args.html.is_some() {
-        reader = Some(recorder.reader(reader));
-    }
-    let outcome = run(plan.clone(), args.engine, args.planted, reader);
-    say!("{outcome}");
-    if let Some(explanation) = outcome.explanation(&plan) {
-        say!("\n{explanation}\n");
-    }
-    if let Some(file) = &args.html {
-        let page = recorder.page(&plan, &origin(args), &outcome);
-        fs::write(file, page).map_err(|error| file_error(file, &error))?;
-        say!("page: {}", file.display());
-    }
-    if outcome.verdict.is_err() {
-        say!("{}", cli::shrink::command(args));
-    }
-    if let Some(file) = &args.history {
-        write_history(&outcome, file)?;
-    }
-    Ok(outcome.verdict.is_ok())
-}
-
-/// The command that repeats a run.
-fn origin(args: &RunArgs) -> String {
-    let what = match (&args.plan, args.seed) {
-        (Some(file), _) => format!("PLAN={}", file.display()),
-        (None, seed) => format!("SEED={}", seed.unwrap_or_default()),
-    };
-    let bug = args.planted.map_or_else(String::new, |bug| format!(" BUG={bug}"));
-    format!("make sim {what}{bug} ENGINE={}", args.engine)
-}
-
 /// Prints, and ends the process if the output is closed.
 fn show(text: &dyn Display) {
     if write!(io::stdout(), "{text}").is_err() {
@@ -228,8 +158,11 @@ fn run_many(args: &SweepArgs) -> Answer {
     tally.failures.iter().for_each(|failure| say!("{failure}"));
     say!("{}", summary(&tally, start.elapsed()));
     say!("hash: {:016x}", tally.hash);
-    if let Some(first) = tally.failures.first().filter(|_| args.shrink) {
-        cli::shrink::shrink_failure(first)?;
+    if args.shrink && !tally.failures.is_empty() {
+        match tally.failures.iter().find(|failure| failure.violation.is_shrinkable()) {
+            Some(first) => cli::shrink::shrink_failure(first)?,
+            None => say!("nothing to shrink: only small worlds failed"),
+        }
     }
     Ok(tally.failures.is_empty())
 }
@@ -259,12 +192,6 @@ fn read_plan(file: &Path) -> Result<Plan, CliError> {
     text.parse().map_err(|error| file_error(file, &error))
 }
 
-fn write_history(outcome: &Outcome, file: &Path) -> Result<(), CliError> {
-    let Some(history) = &outcome.history else { return Ok(()) };
-    let out = fs::File::create(file).map_err(|error| file_error(file, &error))?;
-    history.write(out).map(drop).map_err(|error| file_error(file, &error))
-}
-
 fn file_error(file: &Path, why: &dyn Display) -> CliError {
     CliError(format!("{}: {why}", file.display()))
 }
@@ -273,8 +200,8 @@ fn summary(tally: &Tally, took: Duration) -> String {
     let wall = took.as_secs_f64();
     let simulated = tally.simulated as f64 / SECOND as f64;
     format!(
-        "{} seeds, {} failed; {simulated:.0} simulated seconds in {wall:.1} s: {:.0} seeds a \
-         minute, {:.0} simulated seconds a second",
+        "{} seeds, {} failed; {simulated:.0} simulated seconds in {wall:.1} s: {:.0} seeds per \
+         minute, {:.0} simulated seconds per second",
         tally.runs,
         tally.failures.len(),
         tally.runs as f64 * 60.0 / wall,
@@ -293,7 +220,7 @@ fn progress(length: u64, what: &'static str) -> ProgressBar {
 }
 
 fn seeds(text: &str) -> Result<Range<u64>, String> {
-    let (from, to) = text.split_once("..").ok_or("seeds are written 1..1000")?;
+    let (from, to) = text.split_once("..").ok_or("expected a range such as 1..1000")?;
     let number = |text: &str| text.parse::<u64>().map_err(|error| format!("\"{text}\": {error}"));
     Ok(number(from)?..number(to)?)
 }
@@ -301,5 +228,5 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
 fn bug(name: &str) -> Result<Bug, String> {
     let names: Vec<&str> = Bug::ALL.iter().map(|bug| bug.name()).collect();
     let found = Bug::ALL.iter().copied().find(|bug| bug.name() == name);
-    found.ok_or_else(|| format!("no bug is called {name}: {}", names.join(", ")))
+    found.ok_or_else(|| format!("unknown bug {name}; expected one of: {}", names.join(", ")))
 }

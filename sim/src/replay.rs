@@ -38,14 +38,14 @@ impl fmt::Display for Bad {
             Self::Stale(missed) => {
                 f.write_str("is stale:")?;
                 missed.iter().try_for_each(|(what, least, count)| {
-                    write!(f, " {} {count} of {least};", what.name())
+                    write!(f, " {} is {count}, expected at least {least};", what.name())
                 })
             }
             Self::Blind(Broken { bug, invariant }, found) => {
-                write!(f, "with {bug}, {invariant} should break, ")?;
+                write!(f, "with {bug}, expected a violation of {invariant}, ")?;
                 match found {
-                    None => f.write_str("and everything holds"),
-                    Some(violation) => write!(f, "and it is {violation}"),
+                    None => f.write_str("but the run passes"),
+                    Some(violation) => write!(f, "but found {violation}"),
                 }
             }
         }

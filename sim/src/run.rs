@@ -2,21 +2,19 @@
 //!
 //! Not here: many runs (`sweep.rs`), what happens in one (`world/`).
 
-use std::cell::Cell;
 use std::fmt;
-use std::panic::{self, AssertUnwindSafe};
 use std::str::FromStr;
-use std::sync::Once;
 use std::thread;
 
 use quorate_core::planted::Bug;
 
 use crate::engine;
+use crate::panics;
 use crate::plan::Plan;
 #[cfg(not(target_family = "wasm"))]
 use crate::small_worlds::try_small_worlds;
 use crate::trace::Reader;
-use crate::verdict::{Outcome, panic_message};
+use crate::verdict::{Invariant, Outcome, Violation};
 use crate::watchdog;
 use crate::world::World;
 
@@ -63,7 +61,7 @@ impl FromStr for Engine {
 
     fn from_str(name: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|engine| engine.name() == name);
-        found.ok_or_else(|| format!("no engine is called {name}: raw, madsim"))
+        found.ok_or_else(|| format!("unknown engine {name}; expected raw or madsim"))
     }
 }
 
@@ -73,57 +71,60 @@ impl FromStr for Engine {
 /// If this build does not have the engine.
 #[must_use]
 pub fn run(plan: Plan, engine: Engine, planted: Option<Bug>, reader: Option<Reader>) -> Outcome {
+    let (seed, has_small_worlds) = (plan.settings.seed, has_small_worlds(&plan, planted));
+    let mut outcome = run_cluster(plan, engine, planted, reader);
+    if has_small_worlds && outcome.verdict.is_ok() {
+        outcome.verdict = try_small_worlds(seed);
+    }
+    outcome
+}
+
+/// Whether a run includes the model worlds. Planted bugs are enabled only in the cluster.
+pub(crate) fn has_small_worlds(plan: &Plan, planted: Option<Bug>) -> bool {
+    plan.settings.small_worlds > 0 && planted.is_none()
+}
+
+/// Like [`run`], but without the model worlds and the startup plan.
+///
+/// # Panics
+/// If this build does not have the engine.
+#[must_use]
+pub fn run_cluster(
+    plan: Plan,
+    engine: Engine,
+    planted: Option<Bug>,
+    reader: Option<Reader>,
+) -> Outcome {
     let seed = plan.settings.seed;
     assert!(engine.is_built(), "{}", engine::NO_MADSIM);
     let body = move || {
-        let has_small_worlds = plan.settings.small_worlds > 0 && planted.is_none();
         let world = World::new(plan, planted, reader);
         let mut outcome = match engine {
             Engine::Raw => engine::raw::run(world),
             Engine::Madsim => engine::mad::run(world, seed),
         };
-        if has_small_worlds && outcome.verdict.is_ok() {
-            outcome.verdict = try_small_worlds(seed);
+        // Added after the trace is complete, so that its hash does not depend on line numbers.
+        if let Err(Violation { invariant: Invariant::Assertion, what }) = &mut outcome.verdict {
+            *what = panics::with_location(what);
         }
         outcome
     };
-    let ended = match engine {
-        // Memory that the last run has freed is the fastest there is.
-        Engine::Raw => quietly(body),
-        // It keeps state in its thread, which must not go from one run into the next.
-        Engine::Madsim => thread::spawn(watchdog::elsewhere(|| quietly(body))).join().flatten(),
+    let result = match engine {
+        // Staying on this thread reuses the memory of the previous run.
+        Engine::Raw => panics::catch(body),
+        // madsim has thread-local state, which must not leak into the next run.
+        Engine::Madsim => thread::spawn(watchdog::elsewhere(|| panics::catch(body)))
+            .join()
+            .expect("the thread catches its panics"),
     };
-    ended.unwrap_or_else(|panic| {
-        // A panic of a member is a verdict, so this one is a bug in the simulator.
-        let what = panic_message(panic.as_ref());
-        panic!("the simulator failed at seed {seed}, engine {engine}: {what}")
+    // A panic of a member is a verdict, so this one is a bug in the simulator.
+    result.unwrap_or_else(|panic| {
+        panic!("the simulator failed at seed {seed}, engine {engine}: {panic}")
     })
 }
 
 /// The playground shows clusters only.
 #[cfg(target_family = "wasm")]
-fn try_small_worlds(_: u64) -> Result<(), crate::Violation> {
+fn try_small_worlds(_: u64) -> Result<(), Violation> {
     Ok(())
-}
-
-thread_local! {
-    /// Whether this thread is in a run.
-    static RUNS: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Does not print the panics of a run: a failed assertion there is a verdict.
-fn quietly(run: impl FnOnce() -> Outcome) -> thread::Result<Outcome> {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        let before = panic::take_hook();
-        panic::set_hook(Box::new(move |info| {
-            if !RUNS.get() {
-                before(info);
-            }
-        }));
-    });
-    RUNS.set(true);
-    let ended = panic::catch_unwind(AssertUnwindSafe(run));
-    RUNS.set(false);
-    ended
 }

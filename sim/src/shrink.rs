@@ -36,7 +36,7 @@ use crate::clock::{Micros, SECOND};
 use crate::fate::fold;
 use crate::plan::Plan;
 use crate::replay;
-use crate::run::{Engine, run};
+use crate::run::{Engine, run_cluster};
 use crate::verdict::{Invariant, Outcome, Violation};
 use crate::watchdog;
 
@@ -121,11 +121,13 @@ pub struct Shrunk {
 /// Called for every candidate, with the number of runs so far and the size of the present plan.
 pub type Each<'a> = &'a mut dyn FnMut(u64, Size);
 
-/// Shrinks a plan that fails on the raw engine. None if it holds.
+/// Shrinks a plan whose cluster fails on the raw engine. Returns `None` if the cluster passes.
+///
+/// The small worlds are not run: their failures do not depend on the plan.
 pub fn shrink(plan: Plan, planted: Option<Bug>, budget: Budget, each: Each<'_>) -> Option<Shrunk> {
     let raw = |plan: &Plan, planted| {
         let _guard = watchdog::watch_plan(plan, planted);
-        run(plan.clone(), Engine::Raw, planted, None)
+        run_cluster(plan.clone(), Engine::Raw, planted, None)
     };
     let violation = raw(&plan, planted).verdict.err()?;
     let mut fails = |candidate: &Plan| {

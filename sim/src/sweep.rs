@@ -87,7 +87,11 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}\n  shrink: make shrink SEED={}{}", self.with_replay(), self.seed, self.bug())
+        f.write_str(&self.with_replay())?;
+        if self.violation.is_shrinkable() {
+            write!(f, "\n  shrink: make shrink SEED={}{}", self.seed, self.bug())?;
+        }
+        Ok(())
     }
 }
 

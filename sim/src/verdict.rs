@@ -200,6 +200,12 @@ pub struct Violation {
 }
 
 impl Violation {
+    /// Whether the cluster's plan can be shrunk to this failure. Small worlds do not use that plan.
+    #[must_use]
+    pub fn is_shrinkable(&self) -> bool {
+        self.invariant != Invariant::SmallWorlds
+    }
+
     /// Shorthand for a failed check.
     pub(crate) fn of<T>(invariant: Invariant, what: String) -> Result<T, Self> {
         Err(Self { invariant, what })
@@ -255,5 +261,5 @@ impl fmt::Display for Outcome {
 pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-    text.unwrap_or_else(|| "a panic without words".to_owned())
+    text.unwrap_or_else(|| "panic without a message".to_owned())
 }

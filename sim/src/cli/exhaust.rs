@@ -16,11 +16,11 @@ use crate::{Answer, CliError, bug, check_build};
 pub struct ExhaustArgs {
     #[command(flatten)]
     bounds: Bounds,
-    /// Several searches instead of one, each with a budget of its own: elections with crashes, and with
-    /// them reads, snapshots, or members that change.
+    /// Run several searches with separate bounds: elections with crashes, alone and combined with
+    /// reads, snapshots or membership changes.
     #[arg(long)]
     all: bool,
-    /// Put this bug in (planted builds only).
+    /// Enable this planted bug (requires a build with planted bugs).
     #[arg(long = "bug", value_parser = bug)]
     planted: Option<Bug>,
 }

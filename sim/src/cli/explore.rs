@@ -25,34 +25,34 @@ const HEAD: &str = "bug                             random     time guided     t
 
 #[derive(Args)]
 pub struct ExploreArgs {
-    /// Search for so long.
+    /// Time limit for the search, in minutes.
     #[arg(long, default_value_t = 10)]
     minutes: u64,
-    /// Run so many plans at most; in a comparison for each hunt, and 1000 unless said otherwise.
+    /// Maximum number of plans to run (default: unlimited, or 1000 per search with --compare).
     #[arg(long)]
     runs: Option<u64>,
-    /// Decides the search; another one each time unless said otherwise.
+    /// Seed of the search (default: the current time).
     #[arg(long)]
     seed: Option<u64>,
-    /// Put this bug in (planted builds only).
+    /// Enable this planted bug (requires a build with planted bugs).
     #[arg(long, value_parser = crate::bug)]
     bug: Option<Bug>,
-    /// Where a plan that fails is written.
+    /// Directory in which to save a failing plan.
     #[arg(long, default_value = FOLDER)]
     folder: PathBuf,
-    /// How many runs at once; all processors unless said otherwise.
+    /// Number of parallel runs (default: the number of CPUs).
     #[arg(long)]
     threads: Option<usize>,
-    /// Compare with drawing at random: hunt so many of the slowest planted bugs in both ways.
+    /// Compare guided and random search on this many of the hardest planted bugs.
     #[arg(long)]
     compare: Option<usize>,
-    /// Choose them among so many, by the seeds that are recorded for them.
+    /// Number of candidate bugs for --compare, starting with the highest recorded seed.
     #[arg(long, default_value_t = 30)]
     among: usize,
-    /// Hunt each so often in each way, and take the medians.
+    /// Number of searches per bug and strategy for --compare, which reports the median.
     #[arg(long, default_value_t = 1)]
     times: u64,
-    /// Where these seeds are recorded.
+    /// File with the recorded seed of each planted bug, for --compare.
     #[arg(long, default_value = "sim/src/bugs/seeds.txt")]
     seeds: PathBuf,
 }
@@ -73,7 +73,7 @@ pub fn explore(args: &ExploreArgs) -> Answer {
         search.run(Budget { runs: args.runs.unwrap_or(u64::MAX), time }, threads, &|| bar.inc(1));
     bar.finish_and_clear();
     say!(
-        "seed {seed}: {} runs in {:.0} s have reached {} different things",
+        "seed {seed}: {} runs in {:.0} s covered {} distinct behaviors",
         search.runs(),
         start.elapsed().as_secs_f64(),
         search.corpus().reached()
@@ -105,7 +105,11 @@ fn compare(args: &ExploreArgs, count: usize, seed: u64, threads: usize) -> Answe
     }
     bar.finish_and_clear();
     say!("{:<32}{}{}", "median", Cost::median(&random), Cost::median(&guided));
-    say!("seed {seed}; hunts in each way: {}, of {} runs at most", args.times, comparison.most);
+    say!(
+        "seed {seed}; searches per strategy: {}, each with at most {} runs",
+        args.times,
+        comparison.most
+    );
     Ok(true)
 }
 

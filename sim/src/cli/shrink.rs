@@ -9,29 +9,30 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_core::planted::Bug;
 use quorate_sim::shrink::{Budget, Shrunk, Size, shrink};
+use quorate_sim::small_worlds::WorldFailure;
 use quorate_sim::sweep::Failure;
 use quorate_sim::{Engine, Plan};
 
-use crate::{Answer, CliError, RunArgs, check_build, file_error, read_plan, show};
+use crate::{Answer, CliError, check_build, file_error, read_plan, show};
 
 #[derive(Args)]
 pub struct ShrinkArgs {
-    /// The seed.
+    /// Seed from which the plan is generated.
     #[arg(long, required_unless_present = "plan")]
     seed: Option<u64>,
-    /// Shrink the plan in this file instead of the seed's.
+    /// Shrink the plan in this file instead of generating one from a seed.
     #[arg(long)]
     plan: Option<PathBuf>,
-    /// Put this bug in (planted builds only); a stored plan may name one itself.
+    /// Enable this planted bug (default: the bug that the plan file names, if any).
     #[arg(long, value_parser = crate::bug)]
     bug: Option<Bug>,
-    /// Write what is left to this file, too.
+    /// Also write the shrunk plan to this file.
     #[arg(long)]
     out: Option<PathBuf>,
-    /// Take so long at most.
+    /// Time limit for shrinking, in seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Run so many candidates at most.
+    /// Maximum number of candidate plans to run.
     #[arg(long, default_value_t = Budget::default().runs)]
     runs: u64,
 }
@@ -44,7 +45,7 @@ pub fn shrink_one(args: &ShrinkArgs) -> Answer {
     let bug = args.bug.or_else(|| plan.expect.broken.map(|broken| broken.bug));
     check_build(Engine::Raw, bug)?;
     let budget = Budget { runs: args.runs, time: Duration::from_secs(args.seconds) };
-    let text = shrink_plan(plan, bug, budget)?;
+    let text = shrink_plan(&plan, bug, budget)?;
     if let Some(file) = &args.out {
         fs::write(file, &text).map_err(|error| file_error(file, &error))?;
     }
@@ -55,32 +56,36 @@ pub fn shrink_one(args: &ShrinkArgs) -> Answer {
 /// Shrinks the plan of a failed seed of a sweep.
 pub fn shrink_failure(failure: &Failure) -> Result<(), CliError> {
     let plan = Plan::of(failure.seed, failure.planted);
-    show(&shrink_plan(plan, failure.planted, Budget::default())?);
+    show(&shrink_plan(&plan, failure.planted, Budget::default())?);
     Ok(())
 }
 
-/// The command that shrinks a run.
-pub fn command(args: &RunArgs) -> String {
-    let mut line = "shrink: make shrink".to_owned();
-    match (&args.plan, args.seed) {
-        (Some(file), _) => line += &format!(" PLAN={}", file.display()),
-        (None, seed) => line += &format!(" SEED={}", seed.unwrap_or_default()),
-    }
-    line + &args.planted.map_or_else(String::new, |bug| format!(" BUG={bug}"))
+/// Explains why a plan could not be shrunk.
+fn nothing_to_shrink(plan: &Plan, bug: Option<Bug>) -> CliError {
+    let seed = plan.settings.seed;
+    CliError(match WorldFailure::of_plan(plan, bug) {
+        None => format!("seed {seed}: nothing to shrink: the plan passes on the raw engine"),
+        Some(WorldFailure { violation, .. }) => format!(
+            "seed {seed}: nothing to shrink: the cluster passes, and the small world that fails \
+             does not use the cluster's plan\n  {}\n  replay: make sim SEED={seed}",
+            violation.what
+        ),
+    })
 }
 
-fn shrink_plan(plan: Plan, bug: Option<Bug>, budget: Budget) -> Result<String, CliError> {
+fn shrink_plan(plan: &Plan, bug: Option<Bug>, budget: Budget) -> Result<String, CliError> {
     let seed = plan.settings.seed;
-    let shrunk = with_progress(|each| shrink(plan, bug, budget, each));
-    let shrunk = shrunk.ok_or_else(|| {
-        let why = "the plan holds on the plain engine: there is nothing to shrink".to_owned();
-        CliError(format!("seed {seed}: {why}"))
-    })?;
+    let shrunk = with_progress(|each| shrink(plan.clone(), bug, budget, each));
+    let shrunk = shrunk.ok_or_else(|| nothing_to_shrink(plan, bug))?;
     eprintln!(
         "{} runs in {:.1} s; {}",
         shrunk.runs,
         shrunk.took.as_secs_f64(),
-        if shrunk.complete { "nothing more can be taken out" } else { "the budget is spent" }
+        if shrunk.complete {
+            "no further reduction found"
+        } else {
+            "stopped at --seconds or --runs"
+        }
     );
     Ok(text(&shrunk, seed, bug))
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   3 members, 20 calls a second, and every 4 seconds a crash, a cut or lost messages
-//!     --one run after the other, on one thread--> simulated seconds a second of CPU
+//!     --one run after the other, on one thread--> simulated seconds per CPU second
 //! ```
 //! Seeds are no measure: what they draw changes with each new kind of fault.
 
@@ -56,10 +56,10 @@ const PAUSE: u64 = 200;
 /// How long to measure.
 #[derive(Args)]
 pub struct SpeedArgs {
-    /// Who decides when an actor runs: raw or madsim.
+    /// Simulation engine: raw (an event queue, faster) or madsim (async tasks).
     #[arg(long, default_value_t = Engine::Raw)]
     engine: Engine,
-    /// Seconds of CPU to use.
+    /// Duration of the measurement, in CPU seconds.
     #[arg(long, default_value_t = 5)]
     seconds: u64,
 }
@@ -67,7 +67,7 @@ pub struct SpeedArgs {
 /// Runs the usual plan with one seed after the other, and prints how fast that was.
 pub fn speed(args: &SpeedArgs) -> Answer {
     check_build(args.engine, None)?;
-    let unknown = || CliError("the system does not tell processor time".to_owned());
+    let unknown = || CliError("cannot measure CPU time on this platform".to_owned());
     let mut plan = usual();
     let begun = processor_time().ok_or_else(unknown)?;
     let (mut simulated, mut seed) = (0, 0);
@@ -76,7 +76,9 @@ pub fn speed(args: &SpeedArgs) -> Answer {
         plan.settings.seed = seed;
         let outcome = run(plan.clone(), args.engine, None, None);
         if let Err(violation) = outcome.verdict {
-            return Err(CliError(format!("the usual plan fails with seed {seed}: {violation}")));
+            return Err(CliError(format!(
+                "the benchmark plan fails with seed {seed}: {violation}"
+            )));
         }
         simulated += outcome.simulated;
         let used = processor_time().ok_or_else(unknown)?.saturating_sub(begun);
@@ -85,7 +87,7 @@ pub fn speed(args: &SpeedArgs) -> Answer {
         }
     };
     let simulated = simulated as f64 / SECOND as f64;
-    say!("{seed} runs, {:.0} simulated seconds a second of CPU", simulated / used);
+    say!("{seed} runs, {:.0} simulated seconds per CPU second", simulated / used);
     Ok(true)
 }
 

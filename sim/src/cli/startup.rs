@@ -19,7 +19,7 @@ pub struct StartupArgs {
     /// Run the startup plan in this file, and show every event.
     #[arg(long)]
     plan: Option<PathBuf>,
-    /// Run the startup plans of these seeds, as 1..1000 (the end is not included).
+    /// Run the startup plans of a range of seeds, such as 1..1000 (the end is exclusive).
     #[arg(long, value_parser = crate::seeds)]
     seeds: Option<Range<u64>>,
 }

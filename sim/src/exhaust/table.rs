@@ -8,7 +8,6 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -22,7 +21,8 @@ use super::past::Past;
 use super::print::{COUNTERS, IDLE_COUNTERS, print_of};
 use crate::fast_map::FastMap;
 use crate::oracle::overlap;
-use crate::verdict::{Invariant, Violation, panic_message};
+use crate::panics;
+use crate::verdict::{Invariant, Violation};
 
 /// Stands for a state of a member, a message, an entry or a past.
 pub type Number = u32;
@@ -182,9 +182,8 @@ impl Table {
             Cause::Add(id) => Event::Add(id),
             Cause::Remove(id) => Event::Remove(id),
         };
-        let effects = catch_unwind(AssertUnwindSafe(|| next.step(event))).map_err(|panic| {
-            Violation { invariant: Invariant::Assertion, what: panic_message(&*panic) }
-        })?;
+        let effects = panics::catch(|| next.step(event))
+            .map_err(|panic| Violation { invariant: Invariant::Assertion, what: panic })?;
         let sends = effects.sends.into_iter().map(|envelope| self.number_message(envelope));
         let sends = sends.collect();
         Ok(Step { next: self.number_node(next)?, sends, shown: effects.shown })

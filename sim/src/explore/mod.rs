@@ -83,10 +83,13 @@ impl Finding {
         fs::write(&file, text)?;
         let (file, violation) = (file.display(), &self.violation);
         let bug = planted.map_or_else(String::new, |bug| format!(" BUG={bug}"));
-        Ok(format!(
-            "plan {file}, engine raw: {violation}\n  replay: make sim PLAN={file} ENGINE=raw{bug}\n  \
-             shrink: make shrink PLAN={file}{bug}"
-        ))
+        let mut report = format!(
+            "plan {file}, engine raw: {violation}\n  replay: make sim PLAN={file} ENGINE=raw{bug}"
+        );
+        if violation.is_shrinkable() {
+            report += &format!("\n  shrink: make shrink PLAN={file}{bug}");
+        }
+        Ok(report)
     }
 }
 

@@ -20,13 +20,12 @@ mod operator;
 mod plan;
 mod stale;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 pub use plan::{ParseError, StartupPlan};
 
+use crate::panics;
 use crate::shrink::ddmin;
 use crate::trace::Reader;
-use crate::verdict::{Invariant, Violation, panic_message};
+use crate::verdict::{Invariant, Violation};
 use operator::Operator;
 
 impl StartupPlan {
@@ -35,8 +34,8 @@ impl StartupPlan {
     /// # Errors
     /// An invariant does not hold.
     pub fn run(&self, reader: Option<Reader>) -> Result<(), Violation> {
-        catch_unwind(AssertUnwindSafe(|| Operator::run(self, reader)))
-            .unwrap_or_else(|panic| Violation::of(Invariant::Assertion, panic_message(&*panic)))
+        panics::catch(|| Operator::run(self, reader))
+            .unwrap_or_else(|panic| Violation::of(Invariant::Assertion, panic))
     }
 
     /// Removes the steps that are not needed to violate `invariant`.

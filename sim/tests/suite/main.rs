@@ -6,6 +6,7 @@
 //! regressions   stored plans hold, and still reach what they are for
 //! determinism   the same plan is the same run, in any process and on any number of threads
 //! plans, fuzz   plans are text
+//! replay        a replay shows the simulation that failed, and where
 //! shrinking     a failing plan loses what its failure does not need
 //! explore       the guided search
 //! exhaust       everything that can happen to a small cluster
@@ -26,6 +27,7 @@ mod page;
 mod plans;
 mod raw;
 mod regressions;
+mod replay;
 mod shrinking;
 mod startup;
 

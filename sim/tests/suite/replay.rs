@@ -1,0 +1,98 @@
+//! A replay shows the steps of the simulation that failed, and the location of a failed assertion.
+
+use std::process::Command;
+use std::sync::mpsc;
+
+use quorate_sim::small_worlds::{SmallWorld, WorldFailure};
+use quorate_sim::sweep::Failure;
+use quorate_sim::trace::Reader;
+use quorate_sim::{Engine, Invariant, Plan, Violation, run};
+use quorate_testkit::narration::NEW_RUN;
+use quorate_testkit::worlds::ALL;
+
+const FAILING_LINE: u32 = line!() + 2;
+fn fail() {
+    panic!("1 < 2");
+}
+
+fn message() -> String {
+    format!("{}:{FAILING_LINE}: 1 < 2", file!())
+}
+
+/// Injects a failed assertion into a running simulation.
+fn failing_reader(mut lines: i32) -> Reader {
+    Box::new(move |_| {
+        lines -= 1;
+        if lines == 0 {
+            fail();
+        }
+    })
+}
+
+fn steps(world: SmallWorld, seed: u64) -> Vec<String> {
+    let (sender, steps) = mpsc::channel();
+    world.run(seed, Some(Box::new(move |step| sender.send(step.to_owned()).unwrap()))).unwrap();
+    steps.try_iter().collect()
+}
+
+#[test]
+fn every_small_world_narrates_its_steps_deterministically() {
+    for world in SmallWorld::all() {
+        let (name, first) = (world.name(), steps(world, 1));
+        assert!(first.len() >= 10, "{name}: {first:?}");
+        assert!(first.iter().all(|step| !step.contains('\n')), "{name}");
+        assert!(first == steps(world, 1), "{name}");
+    }
+}
+
+#[test]
+fn a_failure_has_only_the_steps_of_the_run_that_failed() {
+    let passing = SmallWorld::Model(("retries", quorate_testkit::retries::world));
+    let failing = SmallWorld::Model(("broken", |seed| {
+        quorate_testkit::retries::world(seed);
+        fail();
+    }));
+    assert!(WorldFailure::find([passing], 1).is_none());
+
+    let failure = WorldFailure::find([SmallWorld::Model(ALL[0]), failing, passing], 1).unwrap();
+    assert_eq!(failure.violation.what, format!("broken: {}", message()));
+    assert!(steps(passing, 1).ends_with(&failure.steps));
+    assert_eq!(failure.steps.iter().rposition(|step| step.starts_with(NEW_RUN)), Some(0));
+
+    let page = failure.page("make sim SEED=1");
+    assert!(page.contains("1 &lt; 2") && page.contains(&failure.steps.join("\n")), "{page}");
+}
+
+#[test]
+fn a_failed_assertion_in_the_cluster_has_its_location() {
+    for engine in Engine::ALL {
+        let verdict = run(Plan::draw(3), engine, None, Some(failing_reader(50))).verdict;
+        assert_eq!(verdict, Err(Violation { invariant: Invariant::Assertion, what: message() }));
+    }
+}
+
+#[test]
+fn a_failed_startup_plan_has_its_location_and_its_own_shrink_command() {
+    let last = i32::try_from(steps(SmallWorld::Startup, 1).len()).unwrap();
+    let what = SmallWorld::Startup.run(1, Some(failing_reader(last))).unwrap_err().what;
+    assert!(what.contains(&message()) && what.ends_with("shrink: make startup SEED=1"), "{what}");
+}
+
+#[test]
+fn a_sweep_offers_to_shrink_only_cluster_failures() {
+    for (invariant, offered) in [(Invariant::Liveness, true), (Invariant::SmallWorlds, false)] {
+        let violation = Violation { invariant, what: String::new() };
+        let report = Failure { seed: 7, engine: Engine::Raw, planted: None, violation }.to_string();
+        assert!(report.contains("replay: make sim SEED=7"), "{report}");
+        assert_eq!(report.contains("make shrink"), offered, "{report}");
+    }
+}
+
+#[test]
+fn the_command_line_runs_a_world_by_name() {
+    let args = ["run", "--seed", "1", "--world", ALL[0].0];
+    let output = Command::new(env!("CARGO_BIN_EXE_quorate-sim")).args(args).output().unwrap();
+    let expected = steps(SmallWorld::Model(ALL[0]), 1).join("\n") + "\nverdict: everything held\n";
+    assert!(output.status.success());
+    assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
+}
