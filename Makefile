@@ -84,14 +84,9 @@ bugs: ## build with planted bugs, find every one of them, and shrink what found 
 fuzz: ## search for inputs that parsers read wrongly (TARGET=name SECONDS=120 INPUT=file)
 	@TARGET="$(TARGET)" TIME="$(SECONDS)" INPUT="$(INPUT)" sim/reached/fuzz.sh
 
-# What is selected besides the simulator has cargo use on what `make fuzz` has built.
-# The profile is the usual one whatever the environment says: with more inlining, lines that ran seem not to be reached.
 coverage: SEEDS = 1..10001
 coverage: ## run many seeds, and list the lines of the core that none has reached (SEEDS=1..10001)
-	RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/sim/reached/rustc.sh" CARGO_TARGET_DIR=target-reached \
-	  CARGO_INCREMENTAL=1 CARGO_PROFILE_DEV_CODEGEN_UNITS=256 CARGO_PROFILE_DEV_DEBUG=line-tables-only \
-	  cargo build -q --workspace --bin quorate-sim --test suite --test checks
-	@target-reached/debug/quorate-sim coverage --seeds $(SEEDS)
+	@sim/coverage.sh $(SEEDS)
 
 bench: ## compare with Debian's etcd, or another (QUICK=1: two minutes instead of 25; ETCD=program; GROWTH=1: curves instead; PGO=1)
 	@$(if $(PGO),QUORATE=$$(.cargo/pgo.sh quorate) && export QUORATE && )node/scripts/$(if $(GROWTH),growth,bench).sh

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Compiles the crates of this workspace so that they count which of their code runs. Cargo calls it in
-# place of rustc, as RUSTC_WORKSPACE_WRAPPER, for `make fuzz` and `make coverage`.
+# place of rustc, as RUSTC_WORKSPACE_WRAPPER, for `make fuzz`.
 #
 # What runs while something is built counts nothing, nor does the crate that holds the counters.
 # Libraries from elsewhere are compiled as always.

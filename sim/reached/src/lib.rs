@@ -6,7 +6,7 @@
 //!   Reached                the counters that a run has moved
 //!   fuzz::Fuzz             inputs that move counters which no earlier one has moved are kept and varied
 //! ```
-//! Only `make fuzz` and `make coverage` build that way, with `--cfg reached`. In any other build nothing
+//! Only `make fuzz` builds that way, with `--cfg reached`. In any other build nothing
 //! counts, and [`Reached`] stays empty.
 //!
 //! It is what libFuzzer does, without its C++ and without a nightly compiler: the pass that adds the

@@ -60,7 +60,7 @@ pub struct Search {
 }
 
 /// Where plans that fail are written, unless said otherwise.
-pub const FOLDER: &str = "target-explore";
+pub const FOLDER: &str = "target/explore";
 
 /// A plan that breaks an invariant.
 #[derive(Clone, Debug)]

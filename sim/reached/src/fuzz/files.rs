@@ -1,4 +1,4 @@
-//! What a target keeps in `target-reached/fuzz/<name>/`.
+//! What a target keeps in `target/reached/fuzz/<name>/`.
 //!
 //! ```text
 //!   corpus/    inputs that reached something new: the next search begins with them
@@ -24,7 +24,7 @@ pub struct Running(File);
 
 impl Files {
     pub fn of(name: &'static str) -> Self {
-        Self { name, directory: Path::new(WORKSPACE).join("target-reached/fuzz").join(name) }
+        Self { name, directory: Path::new(WORKSPACE).join("target/reached/fuzz").join(name) }
     }
 
     /// The inputs of earlier searches.
