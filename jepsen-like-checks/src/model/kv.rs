@@ -27,11 +27,13 @@
 //!
 //! Not here: transactions (`txn.rs`), leases (`lease.rs`), time and concurrency (`linearizable/`).
 
-use std::cmp::Ordering;
+use std::ops::Bound;
 use std::sync::Arc;
 
+// Persistent, because a search keeps many states that differ in a few keys.
+use rpds::RedBlackTreeMapSync as Map;
+
 use super::digest;
-use super::map::Map;
 pub use super::refused::Refused;
 use crate::history::{
     ByteString, CompactRequest, CompactResponse, DeleteRangeRequest, DeleteRangeResponse,
@@ -98,7 +100,7 @@ impl State {
     /// The oldest revision that can still be read, once there was a compaction.
     #[must_use]
     pub fn compact_revision(&self) -> Option<Revision> {
-        self.compactions.at_or_below(&self.revision).copied()
+        value_at(&self.compactions, self.revision).copied()
     }
 
     /// See [`State::compact_revision`].
@@ -212,7 +214,7 @@ impl State {
     /// What a read sees on a member that has applied the writes up to a revision. Compactions make
     /// no revision, so the member may not have applied those at this very revision yet.
     fn as_of(&self, member: Revision) -> View<'_> {
-        let compact_revision = self.compactions.at_or_below(&Revision(member.0 - 1)).copied();
+        let compact_revision = value_at(&self.compactions, Revision(member.0 - 1)).copied();
         View { state: self, at: member, compact_revision }
     }
 
@@ -279,30 +281,21 @@ impl State {
             |compact_revision: Revision| digest::of(&[1, self.revision.0, compact_revision.0]);
         let replaced = self.compactions.get(&self.revision).copied().map_or(0, told);
         after.unordered_digest ^= replaced ^ told(compact_revision);
-        after.compactions.insert(self.revision, compact_revision);
+        after.compactions.insert_mut(self.revision, compact_revision);
         Ok((after, CompactResponse { revision: self.revision }))
     }
 
     /// The pairs of a range at a revision, in key order.
     pub(super) fn pairs(&self, range: KeyRange<'_>, at: Revision) -> Vec<&KeyValue> {
-        let place = |key: &ByteString| {
-            if &**key < range.first() {
-                Ordering::Less
-            } else if range.ends_before(key) {
-                Ordering::Greater
-            } else {
-                Ordering::Equal
-            }
-        };
-        let mut found = Vec::new();
-        self.keys.visit(&place, &mut |_, versions| {
-            found.extend(versions.at_or_below(&at).and_then(Option::as_deref));
-        });
-        found
+        self.keys
+            .range::<[u8], _>((Bound::Included(range.first()), Bound::Unbounded))
+            .take_while(|(key, _)| !range.ends_before(key))
+            .filter_map(|(_, versions)| value_at(versions, at)?.as_deref())
+            .collect()
     }
 
     fn pair(&self, key: &ByteString, at: Revision) -> Option<&KeyValue> {
-        self.keys.get(key)?.at_or_below(&at)?.as_deref()
+        value_at(self.keys.get(key)?, at)?.as_deref()
     }
 
     /// Adds a version of a key.
@@ -316,11 +309,11 @@ impl State {
         self.ordered_digest = digest::change(self.ordered_digest, revision, key, version.as_ref());
         let version = version.map(Arc::new);
         if let Some(versions) = self.keys.get_mut(key) {
-            versions.insert(revision, version);
+            versions.insert_mut(revision, version);
         } else {
             let mut versions = Map::default();
-            versions.insert(revision, version);
-            self.keys.insert(key.clone(), versions);
+            versions.insert_mut(revision, version);
+            self.keys.insert_mut(key.clone(), versions);
         }
         if revision > self.revision {
             (self.revision, self.changed) = (revision, Arc::default());
@@ -412,4 +405,9 @@ fn shown(pair: &KeyValue, keys_only: bool) -> KeyValue {
 
 pub(super) fn int(size: usize) -> i64 {
     i64::try_from(size).unwrap_or(i64::MAX)
+}
+
+/// The latest value at or before a revision.
+fn value_at<V>(versions: &Map<Revision, V>, revision: Revision) -> Option<&V> {
+    versions.range(..=revision).next_back().map(|(_, value)| value)
 }

@@ -29,11 +29,7 @@ impl State {
     /// The leases that are alive, by id.
     #[must_use]
     pub fn leases(&self) -> Vec<Lease> {
-        let mut alive = Vec::new();
-        self.leases.visit(&|_| std::cmp::Ordering::Equal, &mut |lease, ttl| {
-            alive.extend(ttl.map(|_| *lease));
-        });
-        alive
+        self.leases.iter().filter_map(|(lease, ttl)| ttl.map(|_| *lease)).collect()
     }
 
     fn ttl(&self, lease: Lease) -> Option<i64> {
@@ -76,7 +72,7 @@ impl State {
         let token = |ttl: i64| digest::of(&[2, lease.id(), ttl]);
         let mut after = self.clone();
         after.unordered_digest ^= self.ttl(lease).map_or(0, token) ^ ttl.map_or(0, token);
-        after.leases.insert(lease, ttl);
+        after.leases.insert_mut(lease, ttl);
         after
     }
 

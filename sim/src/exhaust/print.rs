@@ -6,9 +6,9 @@
 //! and without it.
 
 use std::fmt::{self, Write as _};
-use std::hash::{Hash, Hasher};
+use std::hash::{BuildHasher, Hash, Hasher};
 
-use crate::fast_map::Fold;
+use foldhash::quality::{FixedState, FoldHasher};
 
 /// A field, and the type that it is in; none if it has no other type's name.
 pub type Field = (Option<&'static str>, &'static str);
@@ -34,22 +34,20 @@ const LEASE_ROUND: Field = (Some("Rounds"), "round");
 
 /// The hash of a value.
 pub fn hash_of(value: &impl Hash) -> u64 {
-    let mut fold = Fold::default();
-    value.hash(&mut fold);
-    fold.finish()
+    FixedState::default().hash_one(value)
 }
 
 /// The hash of what a value prints, but for the numbers in some fields.
 pub fn print_of(value: &impl fmt::Debug, without: &[Field]) -> u128 {
-    let halves = [Fold(0), Fold(1)];
+    let halves = [0, 0x9e37_79b9_7f4a_7c15].map(|seed| FixedState::with_seed(seed).build_hasher());
     let mut print = Print { halves, without, last: None, types: Vec::new(), is_left_out: false };
     write!(print, "{value:?}").expect("a hash takes everything");
     let [one, other] = print.halves;
-    u128::from(one.0) << 64 | u128::from(other.0)
+    u128::from(one.finish()) << 64 | u128::from(other.finish())
 }
 
 struct Print<'a> {
-    halves: [Fold; 2],
+    halves: [FoldHasher<'static>; 2],
     without: &'a [Field],
     /// The last word, and the types whose fields are being printed, if they are named in `without`.
     last: Option<&'static str>,
