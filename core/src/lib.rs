@@ -33,6 +33,7 @@ extern crate alloc;
 
 pub mod actors;
 pub mod api;
+mod compat;
 #[doc(hidden)] // Public for the fuzz tests, which forge checksums.
 pub mod digest;
 pub mod discovery;

@@ -4,13 +4,7 @@
 //! copy of the source. The `planted` fields, the `Option<Bug>` parameters and the `with_planted`
 //! constructors remain for compatibility, and have no effect.
 
-use alloc::vec::Vec;
 use core::fmt;
-
-use crate::actors::Comparison;
-use crate::snap::SnapshotFiles;
-use crate::store::{Loader, Refill, RefillStep, Store};
-use crate::types::{ClusterId, NodeId};
 
 macro_rules! bugs {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
@@ -507,44 +501,4 @@ macro_rules! planted {
     ($planted:expr, $bug:expr) => {
         cfg!(planted) && $planted == Some($bug)
     };
-}
-
-impl Store {
-    /// Equivalent to [`Store::new`].
-    #[must_use]
-    pub fn with_planted(_: Option<Bug>, _member: NodeId) -> Self {
-        Self::new()
-    }
-}
-
-impl Loader {
-    /// Equivalent to [`Loader::new`].
-    #[must_use]
-    pub fn with_planted(_: Option<Bug>, _member: NodeId) -> Self {
-        Self::new()
-    }
-}
-
-impl Refill {
-    /// Equivalent to [`Refill::begin`].
-    #[must_use]
-    pub fn with_planted(cluster: ClusterId, _: Option<Bug>) -> (Self, Vec<RefillStep>) {
-        Self::begin(cluster)
-    }
-}
-
-impl SnapshotFiles {
-    /// Returns `self` unchanged.
-    #[must_use]
-    pub fn with_planted(self, _: Option<Bug>) -> Self {
-        self
-    }
-}
-
-impl Comparison {
-    /// Returns `self` unchanged.
-    #[must_use]
-    pub fn with_planted(self, _: Option<Bug>) -> Self {
-        self
-    }
 }
