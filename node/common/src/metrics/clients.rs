@@ -2,7 +2,7 @@
 //!
 //! Not here: the calls of clients (`node/server/src/metrics/calls.rs`).
 
-use super::exposition::Page;
+use super::exposition::{MetricType, Page, label};
 use super::values::{Counter, Gauge};
 use crate::metric_group;
 
@@ -14,9 +14,9 @@ impl Scrapes {
     /// Shows them by status, as etcd does.
     pub fn show(&self, page: &mut Page) {
         let name = "promhttp_metric_handler_requests_total";
-        page.head(name, "counter", "Answers with this page, by status.");
+        page.head(name, MetricType::COUNTER, "Answers with this page, by status.");
         for (status, count) in [(200, self.0.get()), (500, 0), (503, 0)] {
-            page.sample(name, &format!("code=\"{status}\""), count);
+            page.sample(vec![label("code", status)], count);
         }
     }
 }

@@ -1,100 +1,145 @@
-//! The page that Prometheus reads, in its text format.
-//!
-//! ```text
-//!   # HELP etcd_network_peer_sent_bytes_total Bytes sent to the peer.
-//!   # TYPE etcd_network_peer_sent_bytes_total counter
-//!   etcd_network_peer_sent_bytes_total{To="8e9e05c52164694d"} 4711
-//! ```
-//! Labels are handed around as text, without the braces.
-//!
-//! Not here: which metrics are on it.
+//! Collects the samples of one scrape. The `prometheus` crate encodes them in the text format.
 
-use std::fmt::{Display, Write};
+use prometheus::TextEncoder;
+pub use prometheus::proto::MetricType;
+use prometheus::proto::{self, LabelPair, MetricFamily};
 
 use super::values::Metric;
 
-/// The page, as far as it is written.
+/// The labels of a sample, in output order.
+pub type Labels = Vec<LabelPair>;
+
+/// Makes a label.
+pub fn label(name: &str, value: impl std::fmt::Display) -> LabelPair {
+    let mut label = LabelPair::default();
+    label.set_name(name.to_owned());
+    label.set_value(value.to_string());
+    label
+}
+
+/// A sample value. Prometheus stores all of them as floats.
+pub trait Number {
+    /// The nearest float.
+    fn to_f64(self) -> f64;
+}
+
+macro_rules! numbers {
+    ($($number:ty),*) => {$(
+        impl Number for $number {
+            fn to_f64(self) -> f64 {
+                self as f64
+            }
+        }
+    )*};
+}
+
+numbers!(u8, i32, i64, u64, usize, f64);
+
+/// The response to a scrape. Metrics without samples are omitted.
 #[derive(Default)]
-pub struct Page(String);
+pub struct Page {
+    text: String,
+    /// The metric that samples are being added to.
+    family: MetricFamily,
+}
 
 impl Page {
-    /// An empty page with room for so many bytes.
+    /// An empty response with this capacity.
     pub fn with_capacity(bytes: usize) -> Self {
-        Self(String::with_capacity(bytes))
+        Self { text: String::with_capacity(bytes), ..Self::default() }
     }
 
-    /// The text.
-    pub fn into_text(self) -> String {
-        self.0
+    /// The encoded response.
+    pub fn into_text(mut self) -> String {
+        self.flush();
+        self.text
     }
 
-    /// A metric without labels, whose value is looked up now.
-    pub fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
-        self.head(name, "gauge", help);
-        self.sample(name, "", value);
+    /// Adds a gauge without labels.
+    pub fn gauge(&mut self, name: &str, help: &str, value: impl Number) {
+        self.gauges(name, help, [(Labels::new(), value)]);
     }
 
-    /// The same for a number that only grows.
-    pub fn counter(&mut self, name: &str, help: &str, value: impl Display) {
-        self.head(name, "counter", help);
-        self.sample(name, "", value);
+    /// Adds a counter without labels.
+    pub fn counter(&mut self, name: &str, help: &str, value: impl Number) {
+        self.head(name, MetricType::COUNTER, help);
+        self.sample(Labels::new(), value);
     }
 
-    /// A metric with labels, whose values are looked up now. Without values there is no trace of
-    /// it.
-    pub fn gauges<V: Display>(
+    /// Adds a gauge with one sample per label set.
+    pub fn gauges(
         &mut self,
         name: &str,
         help: &str,
-        values: impl IntoIterator<Item = (String, V)>,
+        values: impl IntoIterator<Item = (Labels, impl Number)>,
     ) {
-        let mut values = values.into_iter().peekable();
-        if values.peek().is_some() {
-            self.head(name, "gauge", help);
-        }
-        for (labels, value) in values {
-            self.sample(name, &labels, value);
-        }
+        self.head(name, MetricType::GAUGE, help);
+        values.into_iter().for_each(|(labels, value)| self.sample(labels, value));
     }
 
-    /// A metric that was counted, for each of these labels.
+    /// Adds a recorded metric for each label set.
     pub fn counted<'a, M: Metric + 'a>(
         &mut self,
         name: &str,
         help: &str,
-        each: impl Iterator<Item = (&'a str, &'a M)> + Clone,
+        each: impl Iterator<Item = (Labels, &'a M)>,
     ) {
-        if each.clone().any(|(_, metric)| metric.is_shown()) {
-            self.head(name, M::KIND, help);
-        }
-        for (labels, metric) in each {
-            metric.show(name, labels, self);
-        }
+        self.head(name, M::KIND, help);
+        each.for_each(|(labels, metric)| metric.show(labels, self));
     }
 
-    /// One value.
-    pub fn sample(&mut self, name: &str, labels: &str, value: impl Display) {
-        if labels.is_empty() {
-            self.line(format_args!("{name} {value}"));
+    /// Starts the next metric.
+    pub fn head(&mut self, name: &str, kind: MetricType, help: &str) {
+        self.flush();
+        self.family.set_name(name.to_owned());
+        self.family.set_field_type(kind);
+        self.family.set_help(help.to_owned());
+    }
+
+    /// Adds a sample to the current counter or gauge.
+    pub fn sample(&mut self, labels: Labels, value: impl Number) {
+        let mut sample = proto::Metric::from_label(labels);
+        if self.family.get_field_type() == MetricType::COUNTER {
+            let mut counter = proto::Counter::default();
+            counter.set_value(value.to_f64());
+            sample.set_counter(counter);
         } else {
-            self.line(format_args!("{name}{{{labels}}} {value}"));
+            let mut gauge = proto::Gauge::default();
+            gauge.set_value(value.to_f64());
+            sample.set_gauge(gauge);
         }
+        self.family.mut_metric().push(sample);
     }
 
-    /// Any line.
-    pub fn line(&mut self, line: impl Display) {
-        // Writing to a string cannot fail.
-        let _ = writeln!(self.0, "{line}");
+    /// Adds a sample to the current histogram. `counts` has an entry per bound and one for `+Inf`.
+    pub fn histogram(&mut self, labels: Labels, bounds: &[f64], counts: &[u64], sum: f64) {
+        let buckets = bounds.iter().enumerate().map(|(index, bound)| {
+            let mut bucket = proto::Bucket::default();
+            bucket.set_upper_bound(*bound);
+            bucket.set_cumulative_count(counts[..=index].iter().sum());
+            bucket
+        });
+        let mut histogram = proto::Histogram::default();
+        histogram.set_bucket(buckets.collect());
+        histogram.set_sample_count(counts.iter().sum());
+        histogram.set_sample_sum(sum);
+        let mut sample = proto::Metric::from_label(labels);
+        sample.set_histogram(histogram);
+        self.family.mut_metric().push(sample);
     }
 
-    /// What stands above all values of a metric.
-    pub fn head(&mut self, name: &str, kind: &str, help: &str) {
-        self.line(format_args!("# HELP {name} {help}"));
-        self.line(format_args!("# TYPE {name} {kind}"));
+    fn flush(&mut self) {
+        let family = [std::mem::take(&mut self.family)];
+        let Some(first) = family[0].get_metric().first() else { return };
+        let mut text = TextEncoder.encode_to_string(&family).expect("it has a name and samples");
+        // Queries match `le` as a string, and Go writes large bounds with an exponent.
+        let bounds = first.get_histogram().get_bucket().iter().map(proto::Bucket::upper_bound);
+        for bound in bounds.filter(|bound| *bound >= 1e6) {
+            if let Some((digits, power)) = format!("{bound:e}").split_once('e') {
+                text = text
+                    .replace(&format!("le=\"{bound}\""), &format!("le=\"{digits}e+{power:0>2}\""));
+            }
+        }
+        self.text.push_str(&text);
     }
-}
-
-/// The value of a label as it stands between quotation marks.
-pub fn escaped(value: &str) -> String {
-    value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
 }

@@ -18,23 +18,18 @@
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::exposition::Page;
+use super::exposition::{Labels, MetricType, Page, label};
 
 /// Something that is counted, and shown under one name.
 pub trait Metric {
     /// Its type, in the words of Prometheus.
-    const KIND: &'static str;
+    const KIND: MetricType;
 
     /// Whether nothing was counted.
     fn is_untouched(&self) -> bool;
 
-    /// Whether it has anything to show.
-    fn is_shown(&self) -> bool {
-        true
-    }
-
     /// Adds its lines to the page.
-    fn show(&self, name: &str, labels: &str, page: &mut Page);
+    fn show(&self, labels: Labels, page: &mut Page);
 }
 
 /// A number that only grows.
@@ -51,11 +46,13 @@ pub struct Gauge(AtomicU64);
 
 impl Counter {
     /// Counts `n`.
+    #[inline]
     pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
 
     /// How much was counted.
+    #[inline]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -63,6 +60,7 @@ impl Counter {
 
 impl Total {
     /// Counts `n`.
+    #[inline]
     pub fn add(&self, n: u64) {
         self.0.add(n);
     }
@@ -70,59 +68,63 @@ impl Total {
 
 impl Gauge {
     /// Adds `n`.
+    #[inline]
     pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
 
     /// Takes `n` away, which was added before.
+    #[inline]
     pub fn sub(&self, n: u64) {
         self.0.fetch_sub(n, Ordering::Relaxed);
     }
 
     /// Replaces it.
+    #[inline]
     pub fn set(&self, n: u64) {
         self.0.store(n, Ordering::Relaxed);
     }
 
     /// The present number.
+    #[inline]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
 impl Metric for Counter {
-    const KIND: &'static str = "counter";
+    const KIND: MetricType = MetricType::COUNTER;
 
     fn is_untouched(&self) -> bool {
         self.get() == 0
     }
 
-    fn show(&self, name: &str, labels: &str, page: &mut Page) {
-        page.sample(name, labels, self.get());
+    fn show(&self, labels: Labels, page: &mut Page) {
+        page.sample(labels, self.get());
     }
 }
 
 impl Metric for Total {
-    const KIND: &'static str = "gauge";
+    const KIND: MetricType = MetricType::GAUGE;
 
     fn is_untouched(&self) -> bool {
         self.0.is_untouched()
     }
 
-    fn show(&self, name: &str, labels: &str, page: &mut Page) {
-        self.0.show(name, labels, page);
+    fn show(&self, labels: Labels, page: &mut Page) {
+        self.0.show(labels, page);
     }
 }
 
 impl Metric for Gauge {
-    const KIND: &'static str = "gauge";
+    const KIND: MetricType = MetricType::GAUGE;
 
     fn is_untouched(&self) -> bool {
         self.get() == 0
     }
 
-    fn show(&self, name: &str, labels: &str, page: &mut Page) {
-        page.sample(name, labels, self.get());
+    fn show(&self, labels: Labels, page: &mut Page) {
+        page.sample(labels, self.get());
     }
 }
 
@@ -135,7 +137,7 @@ pub trait Label: Copy {
     fn place(self) -> usize;
 
     /// The labels at a place, such as `success="true"`.
-    fn text(place: usize) -> String;
+    fn labels(place: usize) -> Labels;
 }
 
 /// A metric for each value of a label. As in etcd, each is shown from its first event on.
@@ -156,20 +158,15 @@ impl<L: Label, M> By<L, M> {
 }
 
 impl<L: Label, M: Metric> Metric for By<L, M> {
-    const KIND: &'static str = M::KIND;
+    const KIND: MetricType = M::KIND;
 
     fn is_untouched(&self) -> bool {
         self.0.iter().all(M::is_untouched)
     }
 
-    fn is_shown(&self) -> bool {
-        !self.is_untouched()
-    }
-
-    fn show(&self, name: &str, labels: &str, page: &mut Page) {
-        let comma = if labels.is_empty() { "" } else { "," };
+    fn show(&self, labels: Labels, page: &mut Page) {
         for (place, metric) in self.0.iter().enumerate().filter(|(_, it)| !it.is_untouched()) {
-            metric.show(name, &format!("{labels}{comma}{}", L::text(place)), page);
+            metric.show([labels.clone(), L::labels(place)].concat(), page);
         }
     }
 }
@@ -182,8 +179,8 @@ impl Label for bool {
         usize::from(self)
     }
 
-    fn text(place: usize) -> String {
-        format!("success=\"{}\"", place == 1)
+    fn labels(place: usize) -> Labels {
+        vec![label("success", place == 1)]
     }
 }
 
@@ -201,9 +198,9 @@ macro_rules! metric_group {
 
         impl $group {
             /// Shows these metrics, for each of several groups with its labels.
-            pub fn show_each(groups: &[(String, &Self)], page: &mut $crate::metrics::exposition::Page) {
+            pub fn show_each(groups: &[($crate::metrics::exposition::Labels, &Self)], page: &mut $crate::metrics::exposition::Page) {
                 $(
-                    let each = groups.iter().map(|(labels, group)| (labels.as_str(), &group.$field));
+                    let each = groups.iter().map(|(labels, group)| (labels.clone(), &group.$field));
                     page.counted($name, concat!($($help),+).trim_start(), each);
                 )*
             }
@@ -211,7 +208,7 @@ macro_rules! metric_group {
             /// Shows these metrics, of the only group.
             #[allow(dead_code, reason = "some groups come with labels")]
             pub fn show(&self, page: &mut $crate::metrics::exposition::Page) {
-                Self::show_each(&[(String::new(), self)], page);
+                Self::show_each(&[(Vec::new(), self)], page);
             }
         }
     };

@@ -12,7 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_common::clock::TICK;
-use quorate_common::metrics::exposition::{Page, escaped};
+use quorate_common::metrics::exposition::{Page, label};
 use quorate_core::actors::Download;
 use quorate_core::types::Ticks;
 
@@ -90,7 +90,7 @@ impl CatchingUp {
         let incoming = self.lock();
         let of = |value: &dyn Fn(&Download) -> Option<u64>| {
             let incoming = incoming.as_ref()?;
-            Some((format!("From=\"{}\"", escaped(&incoming.from)), value(&incoming.download)?))
+            Some((vec![label("From", &incoming.from)], value(&incoming.download)?))
         };
         let help = "Bytes of the state that another member is sending, as far as they are here.";
         let bytes = of(&|download| Some(download.bytes()));

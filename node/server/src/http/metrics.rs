@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use quorate_common::metrics::exposition::Page;
+use quorate_common::metrics::exposition::{Labels, Page, label};
 use quorate_common::metrics::process::Process;
 use quorate_common::version;
 use quorate_core::raft::RoleKind;
@@ -73,13 +73,13 @@ fn show_server(member: &Member, page: &mut Page) {
     let slow = member.slow.applies.get();
     page.counter("etcd_server_slow_apply_total", "Entries and reads that took too long.", slow);
     member.metrics.server.show(page);
-    let mut labelled = |name: &str, labels: String| {
+    let mut labelled = |name: &str, labels: Labels| {
         page.gauges(name, "Always 1; the label carries the value.", [(labels, 1)]);
     };
-    labelled("etcd_server_version", format!("server_version=\"{}\"", version::ETCD));
+    labelled("etcd_server_version", vec![label("server_version", version::ETCD)]);
     let cluster = member.store().version().release;
-    labelled("etcd_cluster_version", format!("cluster_version=\"{cluster}\""));
-    labelled("etcd_server_id", format!("server_id=\"{}\"", member.identity.member));
+    labelled("etcd_cluster_version", vec![label("cluster_version", cluster)]);
+    labelled("etcd_server_id", vec![label("server_id", member.identity.member)]);
     let switched = [
         (Feature::CompactHashCheck, member.compared.while_leading.compactions.is_some()),
         (Feature::InitialCorruptCheck, member.compared.at_start),
@@ -87,7 +87,7 @@ fn show_server(member: &Member, page: &mut Page) {
     ];
     let switched = switched.map(|(feature, is_on)| (feature.name(), "ALPHA", is_on));
     let features = FEATURES.into_iter().chain(switched).map(|(name, stage, is_on)| {
-        (format!("name=\"{name}\",stage=\"{stage}\""), u8::from(is_on))
+        (vec![label("name", name), label("stage", stage)], u8::from(is_on))
     });
     let help = "1 if a feature of etcd is on.";
     page.gauges("etcd_server_feature_enabled", help, features);
@@ -98,9 +98,9 @@ pub fn show_start(identity: Option<Identity>, page: &mut Page) {
     page.gauge("etcd_server_has_leader", "1 if this member knows a leader.", 0);
     page.gauge("etcd_server_is_leader", "1 if this member is the leader.", 0);
     let help = "Always 1; the label carries the value.";
-    let version = format!("server_version=\"{}\"", version::ETCD);
+    let version = vec![label("server_version", version::ETCD)];
     page.gauges("etcd_server_version", help, [(version, 1)]);
-    let id = identity.map(|own| (format!("server_id=\"{}\"", own.member), 1));
+    let id = identity.map(|own| (vec![label("server_id", own.member)], 1));
     page.gauges("etcd_server_id", help, id);
 }
 
@@ -159,25 +159,25 @@ fn watchers(member: &Member, page: &mut Page) {
 fn show_peers(own: NodeId, peers: &Peers, page: &mut Page) {
     let links = peers.links();
     let links: Vec<&Link> = links.values().map(|link| &**link).collect();
-    let both = |link: &Link| format!("Local=\"{own}\",Remote=\"{}\"", link.peer);
-    let itself = format!("Local=\"{own}\",Remote=\"{own}\"");
+    let both = |link: &Link| vec![label("Local", own), label("Remote", link.peer)];
+    let itself = vec![label("Local", own), label("Remote", own)];
     let known = links.iter().map(|link| both(link)).chain([itself]).map(|labels| (labels, 1));
     page.gauges("etcd_network_known_peers", "1 for each member.", known);
     let active = links.iter().map(|link| (both(link), u8::from(link.is_active())));
     let help = "1 while there is a connection to the peer.";
     page.gauges("etcd_network_active_peers", help, active);
     Connections::show_each(&each(&links, both, |metrics| &metrics.connections), page);
-    let to = |link: &Link| format!("To=\"{}\"", link.peer);
+    let to = |link: &Link| vec![label("To", link.peer)];
     Sent::show_each(&each(&links, to, |metrics| &metrics.sent), page);
-    let from = |link: &Link| format!("From=\"{}\"", link.peer);
+    let from = |link: &Link| vec![label("From", link.peer)];
     Received::show_each(&each(&links, from, |metrics| &metrics.received), page);
 }
 
 /// One group of each link, with its labels.
 fn each<'a, G>(
     links: &[&'a Link],
-    labels: impl Fn(&Link) -> String,
+    labels: impl Fn(&Link) -> Labels,
     group: impl Fn(&'a PeerMetrics) -> &'a G,
-) -> Vec<(String, &'a G)> {
+) -> Vec<(Labels, &'a G)> {
     links.iter().map(|link| (labels(link), group(&link.metrics))).collect()
 }

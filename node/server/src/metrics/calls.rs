@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use http::{HeaderMap, HeaderName};
 use quorate_common::grpc::methods::{METHODS, Method};
-use quorate_common::metrics::exposition::{Page, escaped};
+use quorate_common::metrics::exposition::{Labels, MetricType, Page, label};
 use quorate_common::metrics::values::{By, Counter, Label};
 use quorate_common::net::remote::VersionPlace;
 use tonic::{Code, Status};
@@ -270,22 +270,21 @@ impl Calls {
         self.show_number(page, "started", "Calls that began.", |_, counts| counts.begun.get());
         self.show_number(page, "msg_received", "Messages of calls that were received.", received);
         self.show_number(page, "msg_sent", "Messages of calls that were sent.", sent);
-        page.head("grpc_server_handled_total", "counter", "Calls that ended, by code.");
+        page.head("grpc_server_handled_total", MetricType::COUNTER, "Calls that ended, by code.");
         for (method, counts) in METHODS.iter().zip(&self.methods) {
             for (code, ended) in CODES.iter().zip(&counts.ended) {
-                let labels = format!("grpc_code=\"{code}\",{}", method.labels());
-                page.sample("grpc_server_handled_total", &labels, ended.get());
+                let labels = [vec![label("grpc_code", code)], method.labels()].concat();
+                page.sample(labels, ended.get());
             }
         }
         if let Some(times) = &self.times {
-            let labels: Vec<String> = METHODS.iter().map(Method::labels).collect();
-            let each = labels.iter().map(String::as_str).zip(times);
+            let each = METHODS.iter().map(Method::labels).zip(times);
             page.counted("grpc_server_handling_seconds", "Time of calls.", each);
         }
         self.show_versions(page);
         let name = "etcd_network_server_stream_failures_total";
         let help = "Streams of clients that ended because something could not be read.";
-        page.counted(name, help, std::iter::once(("", &self.bad_streams)));
+        page.counted(name, help, std::iter::once((Labels::new(), &self.bad_streams)));
     }
 
     /// A number for each method, from the start on.
@@ -297,25 +296,23 @@ impl Calls {
         number: impl Fn(&Method, &Counts) -> u64,
     ) {
         let name = format!("grpc_server_{name}_total");
-        page.head(&name, "counter", help);
+        page.head(&name, MetricType::COUNTER, help);
         for (method, counts) in METHODS.iter().zip(&self.methods) {
-            page.sample(&name, &method.labels(), number(method, counts));
+            page.sample(method.labels(), number(method, counts));
         }
     }
 
     fn show_versions(&self, page: &mut Page) {
         let name = "etcd_server_client_requests_total";
         let known = |version: &Version| {
-            Some((escaped(version.name.get()?), version.calls.each_ref().map(Counter::get)))
+            Some((version.name.get()?.clone(), version.calls.each_ref().map(Counter::get)))
         };
         let known: Vec<_> = self.versions.iter().filter_map(known).collect();
-        if !known.is_empty() {
-            page.head(name, "counter", "Calls by the version that clients tell.");
-        }
+        page.head(name, MetricType::COUNTER, "Calls by the version that clients tell.");
         for (version, calls) in known {
             for (kind, count) in ["unary", "stream"].iter().zip(calls).filter(|(_, n)| *n > 0) {
-                let labels = format!("client_api_version=\"{version}\",type=\"{kind}\"");
-                page.sample(name, &labels, count);
+                let labels = vec![label("client_api_version", &version), label("type", kind)];
+                page.sample(labels, count);
             }
         }
     }
@@ -328,9 +325,9 @@ impl Label for StreamKind {
         self as usize
     }
 
-    fn text(place: usize) -> String {
+    fn labels(place: usize) -> Labels {
         let api = ["lease-keepalive", "watch"][place];
-        format!("API=\"{api}\",Type=\"receive\"")
+        vec![label("API", api), label("Type", "receive")]
     }
 }
 

@@ -13,7 +13,7 @@ use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_common::metrics::exposition::Page;
+use quorate_common::metrics::exposition::{Labels, MetricType, Page};
 use quorate_common::metrics::values::Metric;
 
 /// Times are counted in nanoseconds.
@@ -139,38 +139,19 @@ impl Histogram<Network> {
 }
 
 impl<S: Scale> Metric for Histogram<S> {
-    const KIND: &'static str = "histogram";
+    const KIND: MetricType = MetricType::HISTOGRAM;
 
     fn is_untouched(&self) -> bool {
         self.buckets.iter().all(|bucket| bucket.load(Ordering::Relaxed) == 0)
     }
 
-    fn show(&self, name: &str, labels: &str, page: &mut Page) {
-        let comma = if labels.is_empty() { "" } else { "," };
-        let mut count = 0;
-        for (place, bucket) in self.buckets[..=S::BOUNDS.len()].iter().enumerate() {
-            count += bucket.load(Ordering::Relaxed);
-            let bound = S::BOUNDS.get(place).map(|bound| printed::<S>(*bound));
-            let bound = bound.map_or_else(|| "+Inf".to_owned(), plain_or_scientific);
-            page.line(format_args!("{name}_bucket{{{labels}{comma}le=\"{bound}\"}} {count}"));
-        }
-        let sum = printed::<S>(self.sum.load(Ordering::Relaxed));
-        page.sample(&format!("{name}_sum"), labels, sum);
-        page.sample(&format!("{name}_count"), labels, count);
+    fn show(&self, labels: Labels, page: &mut Page) {
+        let bounds: Vec<_> = S::BOUNDS.iter().copied().map(printed::<S>).collect();
+        let counts = self.buckets.each_ref().map(|bucket| bucket.load(Ordering::Relaxed));
+        page.histogram(labels, &bounds, &counts, printed::<S>(self.sum.load(Ordering::Relaxed)));
     }
 }
 
 fn printed<S: Scale>(value: u64) -> f64 {
     value as f64 / S::UNIT as f64
-}
-
-/// A bound as etcd writes it. It is a label, which queries compare as text.
-fn plain_or_scientific(bound: f64) -> String {
-    if bound < 1e6 {
-        return bound.to_string();
-    }
-    let scientific = format!("{bound:e}");
-    scientific
-        .split_once('e')
-        .map_or_else(String::new, |(digits, exponent)| format!("{digits}e+{exponent:0>2}"))
 }

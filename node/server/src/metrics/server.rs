@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use quorate_common::metric_group;
-use quorate_common::metrics::exposition::Page;
+use quorate_common::metrics::exposition::{Labels, MetricType, Page, label};
 use quorate_common::metrics::values::{By, Counter, Gauge, Label, Metric};
 use quorate_core::api::Refusal;
 use quorate_core::request::Answer;
@@ -153,8 +153,8 @@ impl Label for Op {
         self.0 as usize
     }
 
-    fn text(place: usize) -> String {
-        format!("op=\"{:?}\"", Operation::ALL[place])
+    fn labels(place: usize) -> Labels {
+        vec![label("op", format_args!("{:?}", Operation::ALL[place]))]
     }
 }
 
@@ -165,8 +165,8 @@ impl Label for Outcome {
         self.0.place()
     }
 
-    fn text(place: usize) -> String {
-        format!("{},version=\"v3\"", bool::text(place))
+    fn labels(place: usize) -> Labels {
+        [bool::labels(place), vec![label("version", "v3")]].concat()
     }
 }
 
@@ -178,8 +178,8 @@ impl Label for NotPromoted {
         place.unwrap_or_else(|| unreachable!("{:?} is no reason not to promote", self.0))
     }
 
-    fn text(place: usize) -> String {
-        format!("Reason=\"{}\"", NOT_PROMOTED[place].status().1)
+    fn labels(place: usize) -> Labels {
+        vec![label("Reason", NOT_PROMOTED[place].status().1)]
     }
 }
 
@@ -190,9 +190,9 @@ impl Label for HealthCheck {
         2 * self.check as usize + usize::from(self.of_ready)
     }
 
-    fn text(place: usize) -> String {
+    fn labels(place: usize) -> Labels {
         let page = if place % 2 == 1 { "readyz" } else { "livez" };
-        format!("name=\"{}\",type=\"{page}\"", READY[place / 2].name())
+        vec![label("name", READY[place / 2].name()), label("type", page)]
     }
 }
 
@@ -203,20 +203,20 @@ impl Label for CheckStatus {
         usize::from(self.0)
     }
 
-    fn text(place: usize) -> String {
-        format!("status=\"{}\"", if place == 1 { "success" } else { "error" })
+    fn labels(place: usize) -> Labels {
+        vec![label("status", if place == 1 { "success" } else { "error" })]
     }
 }
 
 impl Metric for LastResult {
-    const KIND: &'static str = "gauge";
+    const KIND: MetricType = MetricType::GAUGE;
 
     fn is_untouched(&self) -> bool {
         self.0.load(Ordering::Relaxed) == 0
     }
 
-    fn show(&self, name: &str, labels: &str, page: &mut Page) {
-        page.sample(name, labels, self.0.load(Ordering::Relaxed).saturating_sub(1));
+    fn show(&self, labels: Labels, page: &mut Page) {
+        page.sample(labels, self.0.load(Ordering::Relaxed).saturating_sub(1));
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use quorate_common::metric_group;
-use quorate_common::metrics::exposition::Page;
+use quorate_common::metrics::exposition::{Page, label};
 use quorate_common::metrics::values::{Counter, Gauge, Total};
 use quorate_core::api::Response;
 use quorate_core::api::etcdserverpb::response_op::Response as Operation;
@@ -201,7 +201,7 @@ impl RaisedAlarms {
         let now: BTreeSet<_> = now.iter().map(place).collect();
         let value = |alarm: &(u64, i32)| {
             let (member, kind) = (NodeId(alarm.0), alarm_name(alarm.1));
-            let labels = format!("alarm_type=\"{kind}\",server_id=\"{member}\"");
+            let labels = vec![label("alarm_type", kind), label("server_id", member)];
             (labels, u8::from(now.contains(alarm)))
         };
         let help = "1 for each alarm that is raised, 0 for one that was.";
