@@ -12,7 +12,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::Args;
 use quorate_client::dns::{Domain, Record, Whom, server_of};
+use quorate_common::go::parse_bool;
 use quorate_common::runtime::runtime;
 use quorate_common::tls::Options;
 use quorate_common::tls::client::Client;
@@ -20,7 +22,23 @@ use quorate_core::proxy::Endpoint;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::flags::DiscoveryFlags;
+/// Where endpoints are looked up instead.
+#[derive(Args, Debug)]
+pub struct DiscoveryFlags {
+    /// Domain whose DNS SRV records list the endpoints
+    #[arg(long, value_name = "DOMAIN", default_value = "", hide_default_value = true)]
+    pub discovery_srv: String,
+    /// Suffix of the SRV service name for --discovery-srv
+    #[arg(long, value_name = "SUFFIX", default_value = "", hide_default_value = true)]
+    pub discovery_srv_name: String,
+    /// DNS server for --discovery-srv, instead of the system resolver
+    #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
+    pub discovery_dns: String,
+    /// Accept discovered endpoints without TLS or certificate verification
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
+    pub insecure_discovery: bool,
+}
 
 /// How long a member may take to show its certificate.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgAction, Args, Parser, Subcommand};
-use quorate_common::go::{parse_bool, parse_duration};
+use quorate_common::go::parse_duration;
 
+use crate::discovery::DiscoveryFlags;
 use crate::grpc::GrpcProxyFlags;
 
 /// TCP proxy that forwards client connections to available members
@@ -54,22 +55,4 @@ pub struct GatewayFlags {
     /// CA bundle for verifying discovered endpoints
     #[arg(long, value_name = "FILE")]
     pub trusted_ca_file: Option<PathBuf>,
-}
-
-/// Where endpoints are looked up instead.
-#[derive(Args, Debug)]
-pub struct DiscoveryFlags {
-    /// Domain whose DNS SRV records list the endpoints
-    #[arg(long, value_name = "DOMAIN", default_value = "", hide_default_value = true)]
-    pub discovery_srv: String,
-    /// Suffix of the SRV service name for --discovery-srv
-    #[arg(long, value_name = "SUFFIX", default_value = "", hide_default_value = true)]
-    pub discovery_srv_name: String,
-    /// DNS server for --discovery-srv, instead of the system resolver
-    #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
-    pub discovery_dns: String,
-    /// Accept discovered endpoints without TLS or certificate verification
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
-    pub insecure_discovery: bool,
 }

@@ -21,8 +21,7 @@ use tracing_subscriber::filter::LevelFilter;
 
 use super::cluster::Registered;
 use super::upstream::MessageLimits;
-use crate::discovery;
-use crate::flags::DiscoveryFlags;
+use crate::discovery::{self, DiscoveryFlags};
 
 /// Bytes that a message of a client may have with etcd's library.
 const RECEIVED: usize = 4 << 20;
