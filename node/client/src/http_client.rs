@@ -7,21 +7,21 @@
 //! ```
 //! Not here: what is requested (`v2_discovery.rs`).
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST, PROXY_AUTHORIZATION};
 use http::request::Builder;
 use http::{Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
-use percent_encoding::percent_decode_str;
 use quorate_common::net::tcp::{describe, open};
 use quorate_common::stream::Stream;
 use quorate_common::tls::Options;
 use quorate_common::tls::client::Client;
 use quorate_common::url::Url;
+use tower::{Service, service_fn};
 
 /// The largest reply.
 const MOST_BYTES: usize = 1 << 20;
@@ -38,8 +38,7 @@ pub struct Location {
 #[derive(Clone)]
 struct Proxy {
     server: Url,
-    /// What the proxy is told about who asks.
-    login: Option<String>,
+    route: Intercept,
 }
 
 /// A reply.
@@ -121,12 +120,14 @@ impl Location {
             return Ok((stream, Request::builder().uri(path)));
         };
         let through = |why: String| format!("through the proxy {}: {why}", proxy.server);
-        let stream = open(&proxy.server, None).await.map_err(through)?;
         let Some(tls) = tls else {
-            let request = Request::builder().uri(format!("{}{path}", self.server));
-            return Ok((stream, proxy.introduce(request)));
+            let mut request = Request::builder().uri(format!("{}{path}", self.server));
+            if let Some(credentials) = proxy.route.basic_auth() {
+                request = request.header(PROXY_AUTHORIZATION, credentials);
+            }
+            return Ok((open(&proxy.server, None).await.map_err(through)?, request));
         };
-        let stream = proxy.connect(stream, &self.server).await.map_err(through)?;
+        let stream = proxy.connect(&self.server).await.map_err(through)?;
         let Stream::Tcp(stream) = stream else {
             return Err(through("unexpected connection type".to_owned()));
         };
@@ -146,37 +147,28 @@ impl Proxy {
         if server.is_secure() {
             return Err(wrong("does not support TLS"));
         }
-        let authority = uri.authority().map_or("", |authority| authority.as_str());
-        let login = authority.rsplit_once('@').map(|(login, _)| percent_decode_str(login));
-        let login = login.map(|login| BASE64_STANDARD.encode(login.collect::<Vec<u8>>()));
-        Ok(Self { server, login })
-    }
-
-    fn introduce(&self, request: Builder) -> Builder {
-        match &self.login {
-            Some(login) => request.header(PROXY_AUTHORIZATION, format!("Basic {login}")),
-            None => request,
-        }
+        // The matcher would take the first `@` for the end of the credentials.
+        let text = text.replacen('@', "%40", text.matches('@').count().saturating_sub(1));
+        let route = Matcher::builder().all(text).build().intercept(&uri);
+        Ok(Self { server, route: route.ok_or_else(|| wrong("is not a valid URL"))? })
     }
 
     /// Has the proxy connect to a server.
-    async fn connect(&self, stream: Stream, server: &Url) -> Result<Stream, String> {
-        let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
-        tokio::spawn(connection.with_upgrades());
-        let (host, port) = server.address();
-        let target = format!("{}:{port}", bracketed(host));
-        let request = Request::builder().method(Method::CONNECT).uri(&target).header(HOST, &target);
-        let request = self.introduce(request).body(Full::<Bytes>::default());
-        let request = request.map_err(|error| error.to_string())?;
-        let response = sender.send_request(request).await.map_err(|error| describe(&error))?;
-        if !response.status().is_success() {
-            return Err(format!("CONNECT to {target} failed: {}", response.status()));
+    async fn connect(&self, server: &Url) -> Result<Stream, String> {
+        let proxy = self.server.clone();
+        let connector = service_fn(move |_: Uri| {
+            let proxy = proxy.clone();
+            async move { open(&proxy, None).await.map(TokioIo::new) }
+        });
+        let mut tunnel = Tunnel::new(self.route.uri().clone(), connector);
+        if let Some(credentials) = self.route.basic_auth() {
+            tunnel = tunnel.with_auth(credentials.clone());
         }
-        let upgraded = hyper::upgrade::on(response).await.map_err(|error| describe(&error))?;
-        let parts = upgraded.downcast::<TokioIo<Stream>>();
-        let parts = parts.map_err(|_| "unexpected connection type".to_owned())?;
-        Ok(parts.io.into_inner())
+        let target = Uri::try_from(server.to_string()).map_err(|error| error.to_string())?;
+        let stream = tunnel.call(target).await;
+        stream
+            .map(TokioIo::into_inner)
+            .map_err(|error| format!("CONNECT to {server} failed: {}", describe(&error)))
     }
 }
 
@@ -218,6 +210,8 @@ mod tests {
     #[test]
     fn a_password_for_the_proxy_is_written_as_in_a_url() {
         let proxy = Proxy::new("http://ann:a%2Fb@proxy:3128").unwrap();
-        assert_eq!(proxy.login, Some(BASE64_STANDARD.encode("ann:a/b")));
+        assert_eq!(proxy.route.basic_auth().unwrap(), "Basic YW5uOmEvYg==", "ann:a/b");
+        let proxy = Proxy::new("ann:a@b@proxy:3128").unwrap();
+        assert_eq!(proxy.route.basic_auth().unwrap(), "Basic YW5uOmFAYg==", "ann:a@b");
     }
 }

@@ -97,7 +97,7 @@ pub enum Discovery {
     /// In the key space of another cluster.
     Registry(Box<Registry>),
     /// At a URL of the v2 API.
-    Service(Service),
+    Service(Box<Service>),
 }
 
 /// A registry in the key space of another cluster.
@@ -144,7 +144,7 @@ impl DiscoveryFlags {
         }
         if let Some(url) = self.discovery {
             let service = Service::new(&url, self.discovery_proxy.as_deref())?;
-            return Ok(Some(Discovery::Service(service)));
+            return Ok(Some(Discovery::Service(Box::new(service))));
         }
         if let Some(domain) = self.discovery_srv {
             let suffix = self.discovery_srv_name.unwrap_or_default();
