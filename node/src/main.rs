@@ -21,6 +21,7 @@ use quorate_cli::{bench, ctl, utl};
 
 #[cfg(debug_assertions)]
 mod allocations;
+mod allocator;
 mod serve;
 
 /// Requests are many small allocations on one thread that are freed on another. Builds without
@@ -39,7 +40,7 @@ fn main() -> ExitCode {
     };
     match tool(program, rest) {
         Some((run, rest)) => {
-            quorate_server::internal::allow_huge_pages(true);
+            allocator::allow_huge_pages(true);
             run(rest)
         }
         None => serve::run(rest),

@@ -1,10 +1,17 @@
 //! Runs a member as a process: flags, logger, signals and exit codes.
 
 use std::ffi::OsString;
-use std::process::ExitCode;
+use std::pin::pin;
+use std::process::{ExitCode, exit};
 
-use quorate_common::{logging, to_stderr};
-use quorate_server::internal::{Task, read, serve};
+use quorate_common::runtime::wait_for_signal;
+use quorate_common::{descriptors, logging, to_stderr};
+use quorate_server::internal::{
+    MemberConfig, ProcessHooks, Task, is_loading, read, start_dedicated,
+};
+use quorate_server::{Error, ErrorKind, Server};
+
+use crate::allocator;
 
 /// Runs the server with this command line.
 pub fn run(line: &[OsString]) -> ExitCode {
@@ -13,7 +20,7 @@ pub fn run(line: &[OsString]) -> ExitCode {
             print!("{text}");
             ExitCode::SUCCESS
         }
-        Ok(Task::Serve(config)) => finish(serve(&config)),
+        Ok(Task::Serve(config)) => finish(serve(*config)),
         Ok(Task::Proxy(config)) => finish(quorate_proxy::legacy::run(&config)),
         Err(misuse) => {
             to_stderr!("quorate: {}", misuse.text);
@@ -26,4 +33,64 @@ fn finish(served: Result<(), String>) -> ExitCode {
     let Err(error) = served else { return ExitCode::SUCCESS };
     logging::say_why(error);
     ExitCode::FAILURE
+}
+
+fn serve(config: MemberConfig) -> Result<(), String> {
+    logging::start(&config.log)?;
+    abort_on_panic();
+    descriptors::raise()?;
+    allocator::return_freed_memory()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("cannot wait for signals: {error}"))?;
+    match runtime.block_on(run_until_signal(config))?.shutdown() {
+        Err(error) if error.kind() != ErrorKind::Removed => Err(error.to_string()),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Starts the member, and returns it after a signal or once it has stopped.
+async fn run_until_signal(config: MemberConfig) -> Result<Server, String> {
+    let hooks =
+        ProcessHooks { on_failure: exit_on_failure, on_store_size: allocator::choose_pages };
+    let start = async { tokio::task::spawn_blocking(move || start_dedicated(config, hooks)).await };
+    let mut signal = pin!(wait_for_signal());
+    let started = tokio::select! {
+        // Install the handlers first: PID 1 of a container ignores signals that have none.
+        biased;
+        signal = &mut signal => exit_during_startup(signal?),
+        started = start => started.expect("a panic aborts the process"),
+    };
+    let server = started.map_err(|error| error.to_string())?;
+    tokio::select! {
+        signal = signal => match signal? {
+            signal if is_loading(&server) => exit_during_startup(signal),
+            signal => tracing::info!("stopping after {signal}"),
+        },
+        _ = server.stopped() => {}
+    }
+    Ok(server)
+}
+
+/// Loading can take long, and it is safe to interrupt at any point.
+fn exit_during_startup(signal: &str) -> ! {
+    tracing::info!("stopping after {signal}, before the start is over");
+    exit(0)
+}
+
+fn exit_on_failure(error: &Error) {
+    if error.kind() == ErrorKind::Removed {
+        tracing::info!("{error}");
+        exit(0);
+    }
+    logging::say_why(error);
+    exit(1);
+}
+
+/// Has a panic in any thread end the process: the other threads must not go on with a wrong state.
+fn abort_on_panic() {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        print(panic);
+        std::process::abort();
+    }));
 }

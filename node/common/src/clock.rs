@@ -8,6 +8,7 @@ use quorate_core::types::Ticks;
 pub const TICK: Duration = Duration::from_millis(10);
 
 /// The whole ticks that have passed since `clock`, which moves on by as many.
+#[inline]
 pub fn passed(clock: &mut Instant) -> Ticks {
     let ticks = clock.elapsed().as_nanos() / TICK.as_nanos();
     let ticks = u32::try_from(ticks).unwrap_or(u32::MAX);

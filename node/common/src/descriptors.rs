@@ -8,14 +8,22 @@
 use quorate_core::actors::Shares;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::platform;
+
 /// Raises the limit as far as it goes. It is an error if even that is too low for a member.
 pub fn raise() -> Result<(), String> {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    if current != maximum
-        && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
+    let limit = getrlimit(Resource::Nofile);
+    let current = platform::max_open_files(limit);
+    if limit.current != current
+        && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current, ..limit })
     {
         tracing::warn!("cannot raise the limit of open files: {error}");
     }
+    check()
+}
+
+/// Checks that the limit is high enough for a member.
+pub fn check() -> Result<(), String> {
     let limit = limit();
     Shares::of(limit).map(drop).map_err(|few| {
         format!(

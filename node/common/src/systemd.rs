@@ -6,11 +6,12 @@
 //! Without that variable nobody asks, and nothing is sent.
 
 use std::ffi::OsString;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 use std::{env, io};
+
+use crate::platform;
 
 /// The member serves clients.
 pub const READY: &str = "READY=1";
@@ -31,7 +32,7 @@ pub fn notify(message: &str) {
 
 fn send(socket: &OsString, message: &str) -> io::Result<()> {
     let address = match socket.as_bytes() {
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        [b'@', name @ ..] => platform::abstract_socket(name)?,
         _ => SocketAddr::from_pathname(socket)?,
     };
     UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address).map(drop)

@@ -111,6 +111,19 @@ impl Url {
         self.scheme == Scheme::Unix
     }
 
+    /// Whether this is a TCP URL with port 0.
+    pub fn wants_free_port(&self) -> bool {
+        self.port == 0 && !self.is_file()
+    }
+
+    /// Replaces port 0 with the port that was bound.
+    pub fn assign_port(&mut self, port: u16) {
+        if self.wants_free_port() {
+            self.text = format!("{}{port}", self.text.trim_end_matches('0'));
+            self.port = port;
+        }
+    }
+
     /// Where to listen. A name other than localhost could resolve to somebody else.
     pub fn listen_place(&self) -> Result<Place, String> {
         if self.scheme == Scheme::Unix {

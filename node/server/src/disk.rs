@@ -2,7 +2,7 @@
 //! file.
 //!
 //! Nothing is tried again: after a failed sync the page cache may hold what will never reach the
-//! disk. The caller ends the process.
+//! disk. The caller stops the member.
 //!
 //! Not here: which operations, and in which order (core's planners).
 
@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use quorate_common::fs::{remove_if_there, sync_directory};
+use quorate_common::platform;
 use quorate_core::wal::{FileOp, ReadDisk};
-use rustix::fs::{FallocateFlags, fallocate};
 
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 
@@ -156,7 +156,7 @@ fn zeros(path: &Path, size: u64, filled: bool) -> io::Result<File> {
     let mut options = OpenOptions::new();
     let mut file = options.read(true).write(true).create_new(true).mode(0o600).open(path)?;
     // Not every file system can reserve room, and a signal may interrupt it. Zeros find out what is wrong.
-    if !filled && fallocate(&file, FallocateFlags::empty(), 0, size).is_ok() {
+    if !filled && platform::allocate(&file, size).is_ok() {
         return Ok(file);
     }
     let mut left = size;

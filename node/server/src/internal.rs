@@ -1,11 +1,11 @@
 //! What the `quorate` binary, its offline tools and `--proxy` need. Not a stable API.
 
-pub use crate::allocator::allow_huge_pages;
 pub use crate::config::initial_cluster::Founders;
-pub use crate::config::{ProxyConfig, Task, command, founders_of, read};
-pub use crate::datadir::DataDir;
+pub use crate::config::{Config as MemberConfig, ProxyConfig, Task, command, founders_of, read};
 pub use crate::datadir::foreign::is_of_etcd;
+pub use crate::datadir::{DRAFT, DataDir};
+pub use crate::handle::{is_loading, start_dedicated};
 pub use crate::peer::members_request::send as fetch_members;
-pub use crate::server::serve;
 pub use crate::startup::offline::{defragment_stopped, read_stopped, read_without_log};
-pub use crate::startup::restored::{DRAFT, Target};
+pub use crate::startup::restored::Target;
+pub use crate::supervisor::ProcessHooks;

@@ -1,9 +1,9 @@
 //! `quorate bench`: puts a load on any etcd-compatible store and reports what it cost.
 //!
-//! Reading order: [`request`] (the requests), [`wire`] (a connection), [`access`] (TLS and users),
-//! [`load`] (clients that make calls), [`watch`] (watchers), [`keepalive`] (leases), [`process`]
-//! (CPU and memory), [`report`] (the output), [`echo`] (a server without a store, for comparison),
-//! [`compare`] (tables of several runs), [`growth`] and [`chart`] (how costs grow).
+//! Reading order: `request` (the requests), `wire` (a connection), `access` (TLS and users),
+//! `load` (clients that make calls), `watch` (watchers), `keepalive` (leases), `process`
+//! (CPU and memory), `report` (the output), `echo` (a server without a store, for comparison),
+//! `compare` (tables of several runs), `growth` and `chart` (how costs grow).
 //!
 //! Not here: members to start and stop (`scripts/bench.sh`, `scripts/growth.sh`).
 

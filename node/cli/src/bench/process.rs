@@ -1,9 +1,8 @@
 //! What a process has used, as the kernel counts it in `/proc`.
 
-use std::fs;
 use std::time::Duration;
 
-use quorate_common::platform::procfs::{cpu, number_behind};
+use quorate_common::platform::procfs::{self, cpu, number_behind};
 
 /// CPU time and memory of some processes together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -22,8 +21,8 @@ impl Usage {
         let mut sum = Self::default();
         for pid in pids {
             let gone = |why| format!("--pid {pid}: cannot read /proc/{pid}: {why}");
-            let stat = fs::read_to_string(format!("/proc/{pid}/stat")).map_err(gone)?;
-            let status = fs::read_to_string(format!("/proc/{pid}/status")).map_err(gone)?;
+            let stat = procfs::read(&format!("{pid}/stat")).map_err(gone)?;
+            let status = procfs::read(&format!("{pid}/status")).map_err(gone)?;
             let cpu =
                 cpu(&stat).ok_or_else(|| format!("--pid {pid}: cannot parse the stat file"))?;
             sum.cpu += cpu;
@@ -40,6 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
     fn this_process_is_resident() {
         let usage = Usage::of(&[std::process::id()]).unwrap();
         assert!(usage.rss > 0 && usage.peak >= usage.rss, "{usage:?}");

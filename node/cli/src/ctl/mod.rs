@@ -1,15 +1,9 @@
 //! `quorate ctl`: the command-line client, with the flags, outputs and exit codes of etcdctl 3.6,
 //! so that it can replace it, also under that name.
 //!
-//! Reading order: [`flags`] (how arguments are read), [`settings`] (the global flags), [`command`]
-//! (the table of commands), [`mod@find`] (how one is found in it), [`client`] (calls and
-//! endpoints) with [`status`], [`connector`], [`login`] with [`password`]; the commands [`kv`], [`compaction`],
-//! [`txn`] with [`mod@line`] (how typed lines are read), [`watch`] with [`watchers`] (how they
-//! survive a broken connection), [`lease`] with [`keep_alive`], [`endpoint`], [`member`], [`user`],
-//! [`role`], [`auth`], [`alarm`], [`downgrade`], [`snapshot`]; [`lock`] and [`elect`] with [`contender`] (who is
-//! first); [`mirror`], [`check`], [`completion`]; [`program`] (programs that commands run),
-//! [`progress`], [`mod@print`] (the output formats), [`go`] (numbers and texts as Go writes them),
-//! [`usage`] (the help).
+//! Start with `flags` (argument parsing), `settings` (the global flags), `command` (the command
+//! table) and `print` (the output formats). Most other modules implement one command each.
+//! Connections, retries and authentication are in [`quorate_client`].
 
 mod alarm;
 mod auth;

@@ -141,7 +141,8 @@ fn write(store: &Store, draft: &mut Draft) -> Result<(), Failure> {
 /// `defrag --data-dir`
 pub fn defragment(data: &Path) -> Result<(), Failure> {
     write_as_owner_of(&data.join("member/store"));
-    let locked = require_member(data).and_then(|()| DataDir::open(data, None));
+    let locked = require_member(data)
+        .and_then(|()| DataDir::open(data, None).map_err(|error| error.to_string()));
     let merged = locked.and_then(|data| defragment_stopped(&data));
     merged.map_err(|why| {
         failed(format!("Failed to defragment etcd data[{}] ({why})", data.display()))
@@ -150,7 +151,8 @@ pub fn defragment(data: &Path) -> Result<(), Failure> {
 
 /// Opens the directory of a member for reading.
 fn open(data: &Path, wal: Option<&Path>) -> Result<DataDir, String> {
-    require_member(data).and_then(|()| DataDir::open_read_only(data, wal))
+    require_member(data)
+        .and_then(|()| DataDir::open_read_only(data, wal).map_err(|error| error.to_string()))
 }
 
 fn require_member(data: &Path) -> Result<(), String> {

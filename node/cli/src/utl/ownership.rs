@@ -6,9 +6,8 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use quorate_common::to_stderr;
-use rustix::process::{Gid, Uid, geteuid};
-use rustix::thread::{capabilities, set_capabilities, set_thread_res_gid, set_thread_res_uid};
+use quorate_common::{platform, to_stderr};
+use rustix::process::geteuid;
 
 /// Makes the owner of `directory` own the files that this thread, and any thread it starts, creates
 /// from now on. Does nothing unless the caller is root and the directory belongs to another user.
@@ -17,7 +16,7 @@ pub fn write_as_owner_of(directory: &Path) {
     let (user, group) = (metadata.uid(), metadata.gid());
     if geteuid().is_root()
         && user != 0
-        && let Err(error) = switch_to(Uid::from_raw(user), Gid::from_raw(group))
+        && let Err(error) = platform::create_files_as(user, group)
     {
         to_stderr!(
             "Warning: cannot create files as the owner of {}: {error}; run `chown -R {user}:{group}` \
@@ -25,13 +24,4 @@ pub fn write_as_owner_of(directory: &Path) {
             directory.display()
         );
     }
-}
-
-/// Retains root's capabilities: outside its container or systemd unit, the owner often cannot
-/// traverse the parent directories.
-fn switch_to(user: Uid, group: Gid) -> rustix::io::Result<()> {
-    let retained = capabilities(None)?;
-    set_thread_res_gid(None, group, None)?;
-    set_thread_res_uid(None, user, None)?;
-    set_capabilities(None, retained)
 }

@@ -19,6 +19,7 @@ pub struct Messages {
 
 impl Messages {
     /// More bytes have come. Returns the length of the last message that begins in them.
+    #[inline]
     pub fn add(&mut self, mut bytes: &[u8]) -> Option<usize> {
         let mut begun = None;
         while !bytes.is_empty() {
@@ -41,11 +42,13 @@ impl Messages {
     }
 
     /// Whether nothing of the last message is missing.
+    #[inline]
     pub fn is_whole(&self) -> bool {
         self.size >= PREFIX && self.size == PREFIX + self.length()
     }
 
     /// Bytes of the present message, without the prefix.
+    #[inline]
     pub fn length(&self) -> usize {
         let [_, length @ ..] = self.prefix;
         u32::from_be_bytes(length) as usize

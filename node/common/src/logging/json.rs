@@ -1,7 +1,7 @@
 //! A line of the log for machines, in the form of etcd's.
 //!
 //! ```text
-//!   {"level":"info","ts":"2026-01-02T03:04:05.678Z","caller":"observe/status.rs:69",
+//!   {"level":"info","ts":"2026-01-02T03:04:05.678Z","caller":"diagnostics/status.rs:69",
 //!    "msg":"found a leader","leader":"8e9e05c52164694d","term":"2"}       (in one line)
 //! ```
 //! Not here: where the lines go (`mod.rs`).

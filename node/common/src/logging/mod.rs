@@ -130,25 +130,3 @@ pub fn say_why(what: impl fmt::Display) {
     }
     to_stderr!("quorate: {what}");
 }
-
-/// Ends the process, because going on could break a promise. There is nothing to clean up: the
-/// files are in order at every moment, and nobody was promised what is not in them.
-pub fn die(what: impl fmt::Display) -> ! {
-    die_after(|| (), what)
-}
-
-/// Ends the process, because there is nothing left for it to do.
-pub fn end(why: impl fmt::Display) -> ! {
-    tracing::info!("{why}");
-    std::process::exit(0)
-}
-
-/// The same after `work`. If that makes another thread fail, too, that one waits here for the end
-/// of the process: only the first reason is printed.
-pub fn die_after(work: impl FnOnce(), what: impl fmt::Display) -> ! {
-    static FIRST: Mutex<()> = Mutex::new(());
-    let _first = FIRST.lock();
-    work();
-    say_why(what);
-    std::process::exit(1)
-}

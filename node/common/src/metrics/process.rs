@@ -1,11 +1,10 @@
-//! Figures of this process from `/proc`. On systems without it, all of them are 0.
+//! Figures of this process from `/proc`. On systems without it, they are omitted.
 
-use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::exposition::Page;
-use crate::platform::procfs::{HERTZ, cpu, field, number_behind};
+use crate::platform::procfs::{self, HERTZ, cpu, field, number_behind};
 
 /// The number of allocations, if the binary's allocator counts them.
 pub static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
@@ -34,14 +33,14 @@ pub struct Process {
 impl Process {
     /// Reads them.
     pub fn read() -> Self {
-        let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
+        let stat = procfs::read("self/stat").unwrap_or_default();
+        let status = procfs::read("self/status").unwrap_or_default();
+        let limits = procfs::read("self/limits").unwrap_or_default();
         Self {
             cpu: cpu(&stat).unwrap_or_default(),
             resident: labelled(&status, "VmRSS:") * 1024,
             virtual_memory: labelled(&status, "VmSize:") * 1024,
-            open_files: fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as u64),
+            open_files: procfs::open_files().unwrap_or(0),
             max_files: labelled(&limits, "Max open files"),
             max_virtual_memory: number_behind(&limits, "Max address space"),
             network: network(),
@@ -51,6 +50,9 @@ impl Process {
 
     /// Adds them to the page.
     pub fn show(&self, page: &mut Page) {
+        if !procfs::EXISTS {
+            return;
+        }
         let cpu = self.cpu.as_secs_f64();
         page.counter("process_cpu_seconds_total", "CPU time of the process.", cpu);
         page.gauge("process_resident_memory_bytes", "Resident memory.", self.resident);
@@ -77,7 +79,7 @@ impl Process {
 
 /// How often the kernel has given the process a page of memory; none without `/proc`.
 pub fn page_faults() -> Option<u64> {
-    field(&fs::read_to_string("/proc/self/stat").ok()?, 10)
+    field(&procfs::read("self/stat").ok()?, 10)
 }
 
 fn labelled(text: &str, label: &str) -> u64 {
@@ -86,7 +88,7 @@ fn labelled(text: &str, label: &str) -> u64 {
 
 /// The columns `InOctets` and `OutOctets` of a table whose rows are heads and values in turn.
 fn network() -> [u64; 2] {
-    let table = fs::read_to_string("/proc/self/net/netstat").unwrap_or_default();
+    let table = procfs::read("self/net/netstat").unwrap_or_default();
     let mut rows = table.lines().filter_map(|line| line.strip_prefix("IpExt:"));
     let (heads, values) = (rows.next().unwrap_or_default(), rows.next().unwrap_or_default());
     ["InOctets", "OutOctets"].map(|name| {
@@ -96,5 +98,5 @@ fn network() -> [u64; 2] {
 }
 
 fn boot_time() -> u64 {
-    labelled(&fs::read_to_string("/proc/stat").unwrap_or_default(), "btime")
+    labelled(&procfs::read("stat").unwrap_or_default(), "btime")
 }

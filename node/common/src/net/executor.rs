@@ -140,6 +140,7 @@ pub async fn after_other_requests() {
 
 /// Whether the bytes that the present connection has gathered may wait for more. If so, it is polled again in
 /// this turn, and then they may not.
+#[inline]
 pub fn defer_write() -> bool {
     let may = matches!(POLLED.get(), Polled::Connection(Writes::MayWait | Writes::Waiting));
     if may {

@@ -153,6 +153,26 @@ impl Port {
         Ok(Self { listeners })
     }
 
+    /// Listens on a socket that is already bound.
+    pub fn adopt(socket: std::net::TcpListener, is_secure: bool) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        let place = Place::Address(socket.local_addr()?);
+        let socket = Arc::new(Socket::Tcp(TcpListener::from_std(socket)?));
+        let accepts = if is_secure { Accepts::Tls } else { Accepts::Plain };
+        Ok(Self { listeners: vec![Listener { place, socket, accepts }] })
+    }
+
+    /// The bound TCP addresses, in the order of their URLs.
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        self.listeners.iter().filter_map(Listener::address).collect()
+    }
+
+    /// The port that was bound for `url`.
+    pub fn port_of(&self, url: &Url) -> Option<u16> {
+        let place = url.listen_place().ok()?;
+        Some(self.listeners.iter().find(|listener| listener.place == place)?.address()?.port())
+    }
+
     /// Accepts connections until `stop` becomes true. Then they have `patience` to finish.
     pub async fn serve(
         self,
@@ -168,16 +188,23 @@ impl Port {
             tokio::spawn(accept(entrance, handler.clone(), settings.clone(), end))
         });
         for port in ports.collect::<Vec<_>>() {
-            // A task that panicked has ended the process.
+            // The panic hook has reported any error.
             let _ = port.await;
         }
     }
 }
 
 impl Listener {
+    fn address(&self) -> Option<SocketAddr> {
+        match &*self.socket {
+            Socket::Tcp(socket) => socket.local_addr().ok(),
+            Socket::Unix(_) => None,
+        }
+    }
+
     /// `0.0.0.0` stands for the addresses of IPv6 as well, as in etcd. This listens at those.
     fn twin(&self) -> io::Result<Option<Self>> {
-        let Place::Address(SocketAddr::V4(address)) = self.place else { return Ok(None) };
+        let Some(SocketAddr::V4(address)) = self.address() else { return Ok(None) };
         if !address.ip().is_unspecified() {
             return Ok(None);
         }
@@ -277,7 +304,7 @@ async fn accept(
         }
     }
     drop(listener);
-    // Connections that are still open then are closed when the process ends.
+    // Connections that are still open then are closed with the runtime.
     let _ = tokio::time::timeout(patience, open.shutdown()).await;
 }
 
@@ -347,7 +374,6 @@ fn builder(limits: Http2) -> auto::Builder<InConnection> {
 
 #[cfg(test)]
 mod tests {
-    use rustix::thread::{UnshareFlags, unshare_unsafe};
 
     use super::*;
 
@@ -363,7 +389,10 @@ mod tests {
 
     /// The thread gets a network of its own, so that nobody else can reach these ports.
     #[tokio::test]
+    #[cfg(target_os = "linux")]
     async fn all_addresses_of_ipv4_are_those_of_ipv6_too() {
+        use rustix::thread::{UnshareFlags, unshare_unsafe};
+
         // SAFETY: only the table of files is unsafe to unshare.
         let is_alone = unsafe { unshare_unsafe(UnshareFlags::NEWNET) }.is_ok();
         if !is_alone || TcpSocket::new_v6().is_err() {

@@ -8,6 +8,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use crate::causes::innermost;
+use crate::platform;
 use crate::stream::Stream;
 use crate::tls::client::Client;
 use crate::url::Url;
@@ -54,9 +55,7 @@ pub fn configure(stream: &TcpStream) -> io::Result<()> {
     let keepalive =
         TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE).with_retries(1);
     socket.set_tcp_keepalive(&keepalive)?;
-    #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(2 * KEEPALIVE))?;
-    Ok(())
+    platform::set_tcp_user_timeout(&socket, 2 * KEEPALIVE)
 }
 
 /// The innermost cause of an error: only that says what has happened to a connection.

@@ -3,6 +3,7 @@
 //! Not here: which process it is, and what is made of a figure that is missing.
 
 use std::time::Duration;
+use std::{fs, io};
 
 /// The unit of times: USER_HZ, which is 100 on every Linux that exists.
 pub const HERTZ: u64 = 100;
@@ -23,6 +24,19 @@ pub fn cpu(stat: &str) -> Option<Duration> {
 pub fn number_behind(text: &str, label: &str) -> Option<u64> {
     let rest = text.lines().find_map(|line| line.strip_prefix(label))?;
     rest.split_whitespace().next()?.parse().ok()
+}
+
+/// Whether this platform has `/proc`.
+pub const EXISTS: bool = cfg!(target_os = "linux");
+
+/// Reads a file, given its path relative to `/proc`.
+pub fn read(path: &str) -> io::Result<String> {
+    fs::read_to_string(format!("/proc/{path}"))
+}
+
+/// The number of files that this process has open.
+pub fn open_files() -> io::Result<u64> {
+    Ok(fs::read_dir("/proc/self/fd")?.count() as u64)
 }
 
 #[cfg(test)]

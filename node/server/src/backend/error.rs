@@ -6,8 +6,10 @@
 use std::path::Path;
 use std::{fmt, fs, io};
 
-use quorate_common::logging::die;
 use quorate_core::store::Damage;
+
+use crate::error::ErrorKind;
+use crate::supervisor::fail;
 
 /// Why the key space cannot be used.
 #[derive(Debug)]
@@ -67,18 +69,21 @@ impl fmt::Display for StorageError {
 /// A disk without room for so many bytes counts as full.
 const PROBE: usize = 1 << 20;
 
-/// Ends the process, because the durable copy cannot be written.
+/// Stops the member, because the durable copy cannot be written.
 pub fn give_up(path: &Path, error: &StorageError) -> ! {
     // If its worker has ended, fjall does not tell why: a full disk is found by writing to it.
     let error = error.to_string();
     let reason = probe(path).err().map(|error| error.to_string());
     let reason = reason.filter(|reason| !error.contains(reason.as_str()));
     let full = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
-    die(format_args!(
-        "cannot write the key space in {}: {error}{full}; this member stops before its copy goes \
+    fail(
+        ErrorKind::Storage,
+        format_args!(
+            "cannot write the key space in {}: {error}{full}; this member stops before its copy goes \
          wrong; what it has promised is in the log, and it can start again once the disk is well",
-        path.display()
-    ))
+            path.display()
+        ),
+    )
 }
 
 /// Writes a file and removes it, to see whether the disk is full.

@@ -1,7 +1,7 @@
 //! What the store reads again from its durable copy: pairs that were replaced some time ago.
 //!
 //! Reading happens while the store is locked, and mostly comes from the page cache. A pair that cannot
-//! be read ends the process, like a write that fails: the member must not answer with anything else.
+//! be read stops the member, like a write that fails: the member must not answer with anything else.
 //!
 //! Not here: which pairs leave the memory (core's `mvcc/archive.rs`).
 
@@ -12,8 +12,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
 use fjall::Keyspace;
-use quorate_common::logging::die;
 use quorate_core::store::{Archive, Recent, Revision, Store, pair_at, pair_key};
+
+use crate::error::ErrorKind;
+use crate::supervisor::fail;
 
 /// What stays in memory: enough for watchers that are a little behind.
 pub(super) const RECENT: Recent = Recent { changes: 10_000, bytes: 4 << 20 };
@@ -83,11 +85,14 @@ impl History {
     }
 
     fn give_up(&self, at: Revision, why: &dyn fmt::Display) -> ! {
-        die(format_args!(
-            "cannot read revision {at} from the key space in {}: {why}; this member stops before it \
+        fail(
+            ErrorKind::Storage,
+            format_args!(
+                "cannot read revision {at} from the key space in {}: {why}; this member stops before it \
              gives a wrong answer",
-            self.path.display()
-        ))
+                self.path.display()
+            ),
+        )
     }
 }
 

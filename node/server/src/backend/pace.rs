@@ -22,6 +22,7 @@ use quorate_core::types::Ticks;
 use rustix::fs::statvfs;
 
 use super::{MOST_MEMTABLES, Storage, StorageError};
+use crate::supervisor;
 
 /// New tables before they are merged with the older ones: four times fjall's default. Each merge takes part in
 /// what a value costs, and tables are seldom read after the start.
@@ -56,6 +57,7 @@ impl Storage {
     fn wait_until(&self, is_over: impl Fn(Ticks) -> bool) -> Result<(), StorageError> {
         let mut waited = Ticks(0);
         while !is_over(waited) {
+            supervisor::check();
             sleep(TICK);
             waited.0 += 1;
             if waited >= LONG && self.database.active_compactions() == 0 {

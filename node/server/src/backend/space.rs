@@ -23,8 +23,8 @@ use tokio::sync::watch;
 
 use self::disks::{Disks, Look};
 use super::{StorageError, Tables};
-use crate::allocator;
 use crate::metrics::Metrics;
+use crate::supervisor;
 
 pub use self::disks::{Directories, measure};
 
@@ -56,7 +56,7 @@ impl Space {
         store: &Store,
         directories: Directories,
     ) -> Self {
-        allocator::choose_pages(store.size_in_use());
+        supervisor::note_store_size(store.size_in_use());
         let disks = Disks::new(directories, &tables);
         let (room, files) = (Mutex::new(Room::ENDLESS), AtomicU64::new(tables.bytes()));
         let space = Self {
@@ -118,7 +118,7 @@ impl Space {
         self.disks.look(&self.tables, Duration::ZERO);
         let store = store();
         self.note(&store);
-        allocator::choose_pages(store.size_in_use());
+        supervisor::note_store_size(store.size_in_use());
     }
 
     /// Gives room back to the file system, for a store of so many bytes.

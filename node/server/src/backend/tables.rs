@@ -26,6 +26,7 @@ use quorate_common::clock::TICK;
 use super::StorageError;
 use super::check::TABLES;
 use super::error::give_up;
+use crate::supervisor;
 
 /// The tables of an open database.
 pub struct Tables {
@@ -70,6 +71,7 @@ impl Tables {
         // fjall's `rotate_memtable_and_wait` does not wait for a flush that somebody else has begun.
         self.rows.rotate_memtable()?;
         while self.rows.tree.sealed_memtable_count() > 0 {
+            supervisor::check();
             sleep(TICK);
         }
         let before = self.bytes();

@@ -168,7 +168,7 @@ fn check_request_bytes(bytes: usize) -> Result<Option<Remark>, String> {
 
 /// Otherwise the port would seem to be taken by another process.
 fn check_apart(flag: &str, urls: &[Url], taken: &[Url]) -> Result<(), String> {
-    match urls.iter().find(|url| taken.contains(url)) {
+    match urls.iter().find(|url| taken.contains(url) && !url.wants_free_port()) {
         Some(url) => Err(format!("{flag}: {url} is where clients are served: take another port")),
         None => Ok(()),
     }

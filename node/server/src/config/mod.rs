@@ -308,7 +308,13 @@ pub struct Config {
 
 /// Reads the command line and the environment.
 pub fn read(line: &[OsString]) -> Result<Task, Misuse> {
-    let environment = |name: &str| std::env::var_os(name);
+    read_with(line, &std::env::vars_os().collect::<Vec<_>>())
+}
+
+/// Like [`read`], with these environment variables.
+pub fn read_with(line: &[OsString], variables: &[(OsString, OsString)]) -> Result<Task, Misuse> {
+    let environment =
+        |name: &str| variables.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
     let words = flags::dashed(line);
     let only_asks =
         words.iter().any(|word| word == "--version" || word == "--help" || word == "-h");
@@ -326,7 +332,7 @@ pub fn read(line: &[OsString]) -> Result<Task, Misuse> {
         }
         None => {
             let names = flag_names();
-            let set = std::env::vars_os().map(|(name, value)| [name, value]);
+            let set = variables.iter().map(|(name, value)| [name, value]);
             let set = set.map(|texts| texts.map(|text| text.to_string_lossy().into_owned()));
             let odd = set.filter_map(|[name, value]| flags::odd_variable(&name, &value, &names));
             (flags::normalize(line, environment, &names)?, odd.collect())

@@ -8,7 +8,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::startup::restored;
+use super::DRAFT;
 
 /// Files by which the data of other servers is known, and what that data is.
 const MARKS: [(&str, &str); 8] = [
@@ -35,11 +35,11 @@ pub fn refuse_foreign(root: &Path) -> Result<(), String> {
              {shown}.quorate\n  quorate --data-dir {shown}.quorate   (and the other flags)"
         ));
     }
-    if root.join(restored::DRAFT).exists() && !root.join("member").exists() {
+    if root.join(DRAFT).exists() && !root.join("member").exists() {
         return Err(format!(
             "{shown} holds a restore that is not finished; nothing was changed there. Run it again, \
              or remove {shown}/{} to start without its keys",
-            restored::DRAFT
+            DRAFT
         ));
     }
     if root.join("wal").is_dir() && root.join("store").is_dir() {

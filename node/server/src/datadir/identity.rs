@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_common::logging::die;
 use quorate_core::startup::{Admission, AdmissionState, Introduction, Rejection, Started};
 use quorate_core::wal::Identity;
 use tokio::sync::Notify;
@@ -12,6 +11,8 @@ use tokio::task::block_in_place;
 use super::rejection::Advice;
 use super::{DataDir, Founding};
 use crate::disk::Disk;
+use crate::error::ErrorKind;
+use crate::supervisor::{self, PanicGuard, fail};
 
 /// The admission of this member, and the directory of its identity file.
 pub struct DirectoryIdentity {
@@ -52,12 +53,14 @@ impl DirectoryIdentity {
     /// Calls the admission. Any change is durable when this returns.
     pub fn with<T>(&self, call: impl FnOnce(&mut Admission) -> T) -> T {
         let (admission, disk) = &mut *self.lock();
+        supervisor::check();
+        let _guard = PanicGuard;
         let result = call(admission);
         let writes = admission.take_writes();
         if !writes.is_empty() {
             // This is rare, and the runtime moves the thread's other tasks to another one.
             let saved = block_in_place(|| writes.iter().try_for_each(|op| disk.execute(op)));
-            saved.unwrap_or_else(|failed| die(failed));
+            saved.unwrap_or_else(|failed| fail(ErrorKind::Storage, failed));
         }
         self.is_admitted.store(admission.state() == AdmissionState::Admitted, Ordering::Release);
         if let AdmissionState::Rejected(_) = admission.state() {
@@ -76,7 +79,7 @@ impl DirectoryIdentity {
         }
     }
 
-    /// Exits the process.
+    /// Stops the member.
     pub fn exit(&self, rejection: Rejection) -> ! {
         let (admission, _) = &*self.lock();
         self.advice.exit(rejection, admission.is_disposable().then_some(&self.founding))

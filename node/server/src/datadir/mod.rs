@@ -28,10 +28,13 @@ use quorate_common::fs::make_directory;
 use self::foreign::refuse_foreign;
 use crate::backend::space::measure;
 use crate::backend::{remove_tables, remove_unlisted};
+use crate::error::{Classify, Error, ErrorKind};
 
 const LOCK: &str = "lock";
 /// An empty disk with ext4 has this directory.
 pub const LOST_AND_FOUND: &str = "lost+found";
+/// What `member` is called until it is whole.
+pub const DRAFT: &str = "member.new";
 /// Free bytes that are enough for everything a startup writes before it opens the backend.
 const STARTUP_SPACE: u64 = 64 << 20;
 
@@ -49,15 +52,18 @@ pub struct DataDir {
 impl DataDir {
     /// Creates the directories that are missing, and takes the lock. The log is in `wal`, or in the
     /// data directory.
-    pub fn open(root: &Path, wal: Option<&Path>) -> Result<Self, String> {
-        refuse_foreign(root)?;
+    pub fn open(root: &Path, wal: Option<&Path>) -> Result<Self, Error> {
+        refuse_foreign(root).or_kind(ErrorKind::Startup)?;
         let member = root.join("member");
         let made_root = !root.exists();
         for directory in
             [root.to_owned(), member.clone()].iter().chain(wal.map(Path::to_owned).iter())
         {
             make_directory(directory).map_err(|error| {
-                format!("cannot make the data directory {}: {error}", directory.display())
+                ErrorKind::Storage.with(format!(
+                    "cannot make the data directory {}: {error}",
+                    directory.display()
+                ))
             })?;
         }
         check_mode(root);
@@ -69,8 +75,9 @@ impl DataDir {
         let was_empty = is_empty(&member) && (!wal.exists() || is_empty(&wal));
         let founding = Founding { root: root.to_owned(), wal: wal.clone(), made_root, was_empty };
         for directory in [&wal, &member.join("store"), &member.join("snap")] {
-            make_directory(directory)
-                .map_err(|error| format!("cannot make {}: {error}", directory.display()))?;
+            make_directory(directory).map_err(|error| {
+                ErrorKind::Storage.with(format!("cannot make {}: {error}", directory.display()))
+            })?;
         }
         let data = Self { root: root.to_owned(), member, wal, founding, locks };
         if measure(&data.store()).free < STARTUP_SPACE {
@@ -82,8 +89,8 @@ impl DataDir {
 
     /// Opens a stopped member's directory for reading, and creates nothing. Shared locks keep the
     /// member from starting meanwhile.
-    pub fn open_read_only(root: &Path, wal: Option<&Path>) -> Result<Self, String> {
-        refuse_foreign(root)?;
+    pub fn open_read_only(root: &Path, wal: Option<&Path>) -> Result<Self, Error> {
+        refuse_foreign(root).or_kind(ErrorKind::Startup)?;
         let member = root.join("member");
         let mut locks = Vec::from_iter(lock_shared(&member.join(LOCK), root, "--data-dir")?);
         if let Some(wal) = wal {
@@ -207,36 +214,41 @@ fn check_mode(root: &Path) {
     }
 }
 
-fn lock(path: &Path) -> Result<File, String> {
+fn lock(path: &Path) -> Result<File, Error> {
     let open = OpenOptions::new().create(true).truncate(false).write(true).open(path);
-    let file = open.map_err(|error| format!("cannot open {}: {error}", path.display()))?;
+    let file = open.map_err(|error| {
+        ErrorKind::Storage.with(format!("cannot open {}: {error}", path.display()))
+    })?;
     let root = path.parent().and_then(Path::parent).unwrap_or(path);
     file.try_lock().map(|()| file).map_err(|error| lock_error(error, root, "--data-dir"))
 }
 
 /// Locks a directory without a file in it: the log knows all files that are its own.
-fn lock_directory(path: &Path) -> Result<File, String> {
+fn lock_directory(path: &Path) -> Result<File, Error> {
     let file = File::open(path);
-    let file = file.map_err(|error| format!("cannot open {}: {error}", path.display()))?;
+    let file = file.map_err(|error| {
+        ErrorKind::Storage.with(format!("cannot open {}: {error}", path.display()))
+    })?;
     file.try_lock().map(|()| file).map_err(|error| lock_error(error, path, "--wal-dir"))
 }
 
 /// Returns `None` if the file does not exist, in which case no member holds it.
-fn lock_shared(path: &Path, directory: &Path, flag: &str) -> Result<Option<File>, String> {
+fn lock_shared(path: &Path, directory: &Path, flag: &str) -> Result<Option<File>, Error> {
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => file.map_err(|error| format!("cannot open {}: {error}", path.display()))?,
+        file => file.map_err(|error| {
+            ErrorKind::Storage.with(format!("cannot open {}: {error}", path.display()))
+        })?,
     };
     file.try_lock_shared().map(|()| Some(file)).map_err(|error| lock_error(error, directory, flag))
 }
 
-fn lock_error(error: TryLockError, directory: &Path, flag: &str) -> String {
+fn lock_error(error: TryLockError, directory: &Path, flag: &str) -> Error {
     let directory = directory.display();
     match error {
-        TryLockError::WouldBlock => format!(
+        TryLockError::WouldBlock => ErrorKind::DataDirLocked.with(format!(
             "data directory {directory} is in use by another process; stop it, or give this member a \
-             {flag} of its own"
-        ),
-        TryLockError::Error(error) => format!("cannot lock {directory}: {error}"),
+             {flag} of its own")),
+        TryLockError::Error(error) => ErrorKind::Storage.with(format!("cannot lock {directory}: {error}")),
     }
 }

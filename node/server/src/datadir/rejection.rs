@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 
-use quorate_common::logging::{die_after, end};
 use quorate_core::startup::{Refusal, Rejection};
 use quorate_core::types::NodeId;
 
 use super::Founding;
 use crate::config::{Config, texts};
+use crate::error::ErrorKind;
+use crate::supervisor::{fail, fail_after};
 
 /// What the exit message needs to know.
 pub struct Advice {
@@ -35,15 +36,18 @@ impl Advice {
         Self { root: config.data_dir.clone(), member, commands: replacement(config, Some(member)) }
     }
 
-    /// Exits the process. A `disposable` directory is deleted first, if this startup created it.
+    /// Stops the member. A `disposable` directory is deleted first, if this startup created it.
     pub fn exit(&self, rejection: Rejection, disposable: Option<&Founding>) -> ! {
         let Self { root, member, commands } = self;
         let (root, by) = (root.display(), rejection.by);
         let message = match rejection.reason {
-            Refusal::Removed if disposable.is_none() => end(format_args!(
-                "member {member} was removed from its cluster, and stops; {root} is not needed any more; if \
+            Refusal::Removed if disposable.is_none() => fail(
+                ErrorKind::Removed,
+                format_args!(
+                    "member {member} was removed from its cluster, and stops; {root} is not needed any more; if \
                  it was added again, start it with an empty --data-dir and --initial-cluster-state existing"
-            )),
+                ),
+            ),
             Refusal::Removed => format!(
                 "member {member}, for which this start took itself, was removed from its cluster; if it was \
                  added again, start it with --initial-cluster-state existing and an empty --data-dir: should \
@@ -62,6 +66,9 @@ impl Advice {
                  member: {commands}"
             ),
         };
-        die_after(|| disposable.into_iter().for_each(Founding::undo), message)
+        fail_after(
+            || disposable.into_iter().for_each(Founding::undo),
+            ErrorKind::Rejected.with(message),
+        )
     }
 }

@@ -1,4 +1,4 @@
-//! What can be observed of a member: log, metrics, profiles, present state.
+//! The member's published status, its startup progress and the slow request log.
 
 pub mod catching_up;
 pub mod slow;

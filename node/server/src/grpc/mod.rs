@@ -64,7 +64,7 @@ pub async fn admit_stream(caller: Caller, member: &Member) -> Result<Subject, St
     }
 }
 
-/// Ends the process: the router has answered a request with the response to another kind.
+/// Panics: the router has answered a request with the response to another kind.
 pub fn unexpected(request: &str, response: &RouterResponse) -> ! {
     panic!("a {request} got the answer of another call: {response:?}")
 }

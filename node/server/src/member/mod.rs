@@ -10,6 +10,7 @@
 
 pub mod queues;
 mod releases;
+mod store_mut;
 mod streams;
 pub mod threads;
 
@@ -17,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{RwLock, RwLockReadGuard};
 use quorate_common::clock::TICK;
 use quorate_common::net::executor;
 use quorate_core::actors::{self, INBOX_BYTES, LastCalls, Load, Urgency};
@@ -48,7 +49,9 @@ use crate::diagnostics::slow::{Part, SlowLog, Stopwatch, Summary};
 use crate::diagnostics::status::MemberStatus;
 use crate::metrics::v2::Counts;
 use crate::metrics::{Asked, Metrics};
+use crate::supervisor;
 
+pub use self::store_mut::StoreMut;
 pub use self::streams::Renewal;
 
 /// Requests of clients that may wait for consensus.
@@ -167,7 +170,9 @@ impl Member {
 
     /// The store, for a short look.
     pub fn store(&self) -> RwLockReadGuard<'_, Store> {
-        self.store.read()
+        let store = self.store.read();
+        supervisor::check();
+        store
     }
 
     /// Waits for the end of a long step of the store. The one thread that hears all other members must not block on it.
@@ -178,13 +183,13 @@ impl Member {
     }
 
     /// The store, for whoever applies entries.
-    pub fn store_mut(&self) -> RwLockWriteGuard<'_, Store> {
-        self.store.write()
+    pub fn store_mut(&self) -> StoreMut<'_> {
+        StoreMut::new(self.store.write())
     }
 
     /// The same, if nobody has it at this moment.
-    pub fn try_store_mut(&self) -> Option<RwLockWriteGuard<'_, Store>> {
-        self.store.try_write()
+    pub fn try_store_mut(&self) -> Option<StoreMut<'_>> {
+        self.store.try_write().map(StoreMut::new)
     }
 
     /// Drives consensus until the member stops.

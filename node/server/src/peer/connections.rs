@@ -31,6 +31,7 @@ use crate::link::Link;
 use crate::link::frames::{self, Probe};
 use crate::link::writer::{Sink, Writer};
 use crate::member::Member;
+use crate::supervisor::critical;
 
 /// All connections to one member.
 pub struct PeerConnections {
@@ -74,7 +75,7 @@ impl PeerConnections {
         };
         let (state, changed, clock) = (Mutex::new(state), Notify::new(), OnceLock::new());
         let connections = Arc::new(Self { link, member, state, changed, clock });
-        let clock = tokio::spawn(Arc::clone(&connections).run_clock());
+        let clock = tokio::spawn(critical(Arc::clone(&connections).run_clock()));
         connections.clock.get_or_init(|| clock.abort_handle());
         connections
     }
@@ -98,7 +99,8 @@ impl PeerConnections {
         let mut state = self.lock();
         state.accepted += 1;
         let number = state.accepted;
-        let task = tokio::spawn(Arc::clone(self).serve_accepted(number, upgrade, protocol));
+        let task =
+            tokio::spawn(critical(Arc::clone(self).serve_accepted(number, upgrade, protocol)));
         state.open.insert(ConnectionId::Accepted(number), Connection::new(task.abort_handle()));
     }
 
@@ -117,7 +119,7 @@ impl PeerConnections {
     fn execute(self: &Arc<Self>, state: &mut State, output: Output) {
         match output {
             Output::Dial { attempt, address } => {
-                let task = tokio::spawn(Arc::clone(self).dial(attempt, address));
+                let task = tokio::spawn(critical(Arc::clone(self).dial(attempt, address)));
                 let connection = Connection::new(task.abort_handle());
                 state.open.insert(ConnectionId::Dialled(attempt), connection);
             }

@@ -19,9 +19,9 @@
 //!
 //! Not here: the connection (`dial.rs`, `acceptor.rs`).
 
+use std::cell::Cell;
 use std::fmt;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use http::header::{CONNECTION, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
@@ -53,8 +53,11 @@ const VERSIONS: HeaderName = HeaderName::from_static("quorate-versions");
 /// The refusal of a member of another cluster.
 pub const OTHER_CLUSTER: &str = "cluster ID mismatch: founded with another token, or restored from another \
                              backup, or not restored";
-/// The last cluster that was refused with a line in the log.
-static TOLD: AtomicU64 = AtomicU64::new(0);
+
+thread_local! {
+    /// The last cluster whose rejection was logged. Each member serves its peers on its own thread.
+    static LOGGED: Cell<u64> = const { Cell::new(0) };
+}
 
 /// A greeting, as its receiver checks it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -167,7 +170,7 @@ impl Greeting {
         let Self { cluster, to, .. } = self;
         if cluster != identity.cluster {
             // Whoever it is asks again and again.
-            if TOLD.swap(cluster.0, Ordering::Relaxed) != cluster.0 {
+            if LOGGED.replace(cluster.0) != cluster.0 {
                 tracing::warn!(theirs = %cluster, ours = %identity.cluster, "{OTHER_CLUSTER}");
             }
             return Err(forbid(OTHER_CLUSTER));

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_common::clock::passed;
-use quorate_common::logging::die;
 use quorate_core::actors::{
     Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
 };
@@ -20,9 +19,11 @@ use quorate_core::types::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::{Interval, interval};
 
+use crate::error::ErrorKind;
 use crate::link::Peers;
 use crate::member::Member;
 use crate::peer::hash_request;
+use crate::supervisor::fail;
 
 /// How often the core is told the time.
 const STEP: Duration = Duration::from_millis(200);
@@ -46,10 +47,13 @@ pub async fn compare_at_start(member: &Arc<Member>, peers: &Arc<Peers>) {
     let mut comparison = Running::new(Arc::clone(member), Arc::clone(peers), comparison);
     let own = member.identity.member;
     if comparison.next().await.contains(&own) {
-        die(format_args!(
-            "the keys of this member, {own}, differ from those of the others up to revision {revision}: \
+        fail(
+            ErrorKind::Corrupt,
+            format_args!(
+                "the keys of this member, {own}, differ from those of the others up to revision {revision}: \
              it must not start with them; docs/operations.md tells what to do"
-        ));
+            ),
+        );
     }
 }
 

@@ -7,30 +7,32 @@
 //! ```
 //! A killed process loses nothing either. Only its next start takes longer.
 //!
-//! Not here: what the threads do (`member/threads/`), how a member is loaded and joins (`startup/`).
+//! Not here: the threads (`member/threads/`), loading and joining (`startup/`).
 
 mod compaction;
 mod corruption_check;
 mod start_timeout;
 
+use std::net::TcpListener;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use quorate_common::net::connections::Connections;
 use quorate_common::net::hosts::Hosts;
 use quorate_common::net::listener::Settings;
-use quorate_common::runtime::{runtime, wait_for_signal};
-use quorate_common::{descriptors, logging, systemd};
+use quorate_common::{descriptors, systemd};
 use quorate_core::actors::{self, Comparisons};
 use quorate_core::types::NodeId;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use self::compaction::compact_history;
 use self::corruption_check::{compare_at_start, compare_members};
-use crate::allocator;
+use self::start_timeout::StartTimeout;
+use crate::error::{Classify, Error, ErrorKind};
+use crate::supervisor::{Phase, Supervisor, critical};
+
 use crate::config::{Config, texts};
 use crate::datadir::DataDir;
 use crate::http::v2;
@@ -47,130 +49,151 @@ use crate::startup::publish::{publish, resign};
 use crate::startup::security::Security;
 use crate::startup::waiting::Doors;
 use crate::startup::{self, existing};
-use crate::transport::sockets::{Ports, Runtimes};
+use crate::transport::sockets::{Addresses, Ports, Runtimes};
 use crate::transport::{Apis, ClientPort, PagesPort, PeerPort};
 
 /// How long these may take to finish their requests when the member stops.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Runs a member until it stops.
-pub fn serve(config: &Config) -> Result<(), String> {
-    logging::start(&config.log)?;
-    abort_on_panic();
-    startup::announce::configuration(config);
-    descriptors::raise()?;
-    allocator::return_freed_memory()?;
-    for remark in &config.remarks {
-        match remark.is_warning {
-            true => tracing::warn!("{}", remark.text),
-            false => tracing::info!("{}", remark.text),
+/// Runs a member until it has stopped and released everything. Sends its addresses to `opened` once
+/// it owns its ports and its data directory.
+pub fn run(
+    supervisor: &Arc<Supervisor>,
+    mut config: Config,
+    peer_listener: Option<TcpListener>,
+    opened: &Sender<Addresses>,
+) {
+    startup::announce::configuration(&config);
+    // These outlive an error or a panic, so that they are released in the order below.
+    let (mut runtimes, mut data) = (None, None);
+    let start = || {
+        descriptors::check().or_kind(ErrorKind::System)?;
+        let runtimes = &*runtimes.insert(Runtimes {
+            clients: supervisor.runtime("clients", config.workers)?,
+            members: supervisor.runtime("members", 1)?,
+        });
+        let ports = Ports::bind(&config, runtimes, peer_listener).or_kind(ErrorKind::Listen)?;
+        if supervisor.hooks.is_none() {
+            ports.assign_free_ports(&mut config);
         }
+        let security = Security::read(&config).or_kind(ErrorKind::Tls)?;
+        let data = data.insert(DataDir::open(&config.data_dir, config.wal_dir.as_deref())?);
+        let _ = opened.send(ports.addresses(&config));
+        serve(supervisor, runtimes, &config, ports, security, data)
+    };
+    supervisor.run(|| start().unwrap_or_else(|error| supervisor.record(|| error)));
+    match runtimes {
+        // A process that is about to exit need not wait for a slow DNS lookup.
+        Some(runtimes) if supervisor.hooks.is_some() => runtimes.members.shutdown_background(),
+        runtimes => drop(runtimes),
     }
-    let runtimes =
-        Runtimes { clients: runtime("clients", config.workers)?, members: runtime("members", 1)? };
-    let served = serve_on(&runtimes, config);
-    // Without waiting for its tasks: looking up a name can take very long.
-    runtimes.members.shutdown_background();
-    served
+    supervisor.join();
+    drop(data);
 }
 
-/// Has a panic in any thread end the process: the other threads must not go on with a wrong state.
-fn abort_on_panic() {
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        print(panic);
-        std::process::abort();
-    }));
-}
-
-fn serve_on(runtimes: &Runtimes, config: &Config) -> Result<(), String> {
-    let runs = Arc::new(AtomicBool::new(false));
-    let signalled = runtimes.clients.spawn(end_start_at_signal(Arc::clone(&runs)));
-    let start_timeout = start_timeout::StartTimeout::extend_while_loading(&runtimes.clients);
-    let ports = Ports::bind(config, runtimes)?;
-    let security = Security::read(config)?;
-    let data = DataDir::open(&config.data_dir, config.wal_dir.as_deref())?;
-    let doors = Doors { ports: &ports, runtimes, config, security: &security, data: &data };
-    let state = load_or_found(config, &data, &NamedOthers { doors })?;
+fn serve(
+    supervisor: &Arc<Supervisor>,
+    runtimes: &Runtimes,
+    config: &Config,
+    ports: Ports,
+    security: Security,
+    data: &DataDir,
+) -> Result<(), Error> {
+    let start_timeout =
+        supervisor.hooks.map(|_| StartTimeout::extend_while_loading(&runtimes.clients));
+    let doors = Doors { ports: &ports, runtimes, config, security: &security, data };
+    let state = match load_or_found(config, data, &NamedOthers { doors, supervisor }) {
+        Err(_) if supervisor.phase() == Phase::Stopping => return Ok(()),
+        state => state.or_kind(ErrorKind::Startup)?,
+    };
     let version = state.started.store.version();
     startup::announce::identity(state.started.wal.identity, &state.started.members, version);
     let own = state.started.wal.identity.member;
     let others = state.started.members.iter().filter(|member| NodeId(member.id) != own);
     let others: Vec<_> =
         others.map(|member| (NodeId(member.id), member.peer_ur_ls.clone())).collect();
-    let security =
-        security.complete(config, data.root(), others.iter().flat_map(|(_, urls)| urls.iter()))?;
+    let security = security
+        .complete(config, data.root(), others.iter().flat_map(|(_, urls)| urls.iter()))
+        .or_kind(ErrorKind::Tls)?;
     let peers = Arc::new(Peers::new(others, security.to_members.clone()));
     let voters = state.started.voters.clone().map(|voters| {
         let (sender, voters) = watch::channel(voters);
         let cluster = state.started.wal.identity.cluster;
-        runtimes.members.spawn(existing::follow_voters(Arc::clone(&peers), cluster, sender));
+        runtimes.members.spawn(critical(existing::follow_voters(
+            Arc::clone(&peers),
+            cluster,
+            sender,
+        )));
         voters
     });
-    let (answers, wakeup) =
-        AnswerQueue::new().map_err(|error| format!("cannot make a pipe: {error}"))?;
-    runs.store(true, Ordering::SeqCst);
-    let (member, threads) = Threads::start(config, state, data.snap(), &peers, answers)?;
-    let publish =
-        publish(Arc::clone(&member), config.name.clone(), texts(&config.advertise_client));
-    runtimes.members.spawn(exit_when_rejected(Arc::clone(&member)));
+    let (answers, wakeup) = AnswerQueue::new()
+        .map_err(|error| format!("cannot make a pipe: {error}"))
+        .or_kind(ErrorKind::System)?;
+    supervisor.advance(Phase::Running);
+    let (member, threads) =
+        Threads::start(config, state, data.snap(), &peers, answers).or_kind(ErrorKind::Startup)?;
+    let publish = publish(
+        Arc::clone(&member),
+        Arc::clone(supervisor),
+        config.name.clone(),
+        texts(&config.advertise_client),
+    );
+    runtimes.members.spawn(critical(exit_when_rejected(Arc::clone(&member))));
     let acceptor = OnceJoined::default();
     let (joining, others) = (Arc::clone(&member), Arc::clone(&peers));
     let (once_joined, compared) = (Arc::clone(&acceptor), config.compared);
-    runtimes.members.spawn(async move {
+    runtimes.members.spawn(critical(async move {
         if compared.at_start {
             compare_at_start(&joining, &others).await;
         }
         join(joining, others, once_joined, voters).await;
-    });
+    }));
     let served = runtimes.clients.block_on(async {
-        tokio::spawn(deliver_answers(Arc::clone(&member), wakeup));
-        tokio::spawn(publish);
+        tokio::spawn(critical(deliver_answers(Arc::clone(&member), wakeup)));
+        tokio::spawn(critical(publish));
         if let Some(retention) = config.space.retention {
-            tokio::spawn(compact_history(Arc::clone(&member), retention));
+            tokio::spawn(critical(compact_history(Arc::clone(&member), retention)));
         }
         if config.compared.while_leading != Comparisons::default() {
             let (member, peers) = (Arc::clone(&member), Arc::clone(&peers));
-            tokio::spawn(compare_members(member, peers, config.compared.while_leading));
+            tokio::spawn(critical(compare_members(member, peers, config.compared.while_leading)));
         }
-        tokio::spawn(v2::end_keys(Arc::clone(&member)));
-        tokio::spawn(wake_hub_for_leader(Arc::clone(&member)));
-        tokio::spawn(systemd::watchdog());
-        tokio::spawn(start_timeout.extend_while_catching_up(Arc::clone(&member)));
-        serve_ports(
+        tokio::spawn(critical(v2::end_keys(Arc::clone(&member))));
+        tokio::spawn(critical(wake_hub_for_leader(Arc::clone(&member))));
+        if let Some(start_timeout) = start_timeout {
+            tokio::spawn(systemd::watchdog());
+            tokio::spawn(start_timeout.extend_while_catching_up(Arc::clone(&member)));
+        }
+        let served = serve_ports(
             ports,
             &runtimes.members,
             (&member, &peers),
             acceptor,
             (config, security),
-            signalled,
-        )
-        .await
+            supervisor,
+        );
+        tokio::select! {
+            served = served => served,
+            () = supervisor.reached(Phase::Failed) => Ok(()),
+        }
     });
-    threads.stop(&member);
+    supervisor.result()?;
+    member.space.close();
+    drop(threads);
+    supervisor.join();
     tracing::info!("stopped");
     served
 }
 
-/// Waits for the signal to end. Until the member `runs`, that ends the process at once, which is safe at any moment. The first
-/// process of a container would not hear of a signal for which nobody waits.
-async fn end_start_at_signal(runs: Arc<AtomicBool>) -> Result<&'static str, String> {
-    let signal = wait_for_signal().await?;
-    if !runs.load(Ordering::SeqCst) {
-        logging::end(format_args!("stopping after {signal}, before the start is over"));
-    }
-    Ok(signal)
-}
-
-/// Serves until a signal comes, and then until the last response is sent.
+/// Serves until the member is told to stop, and then until the last response is sent.
 async fn serve_ports(
     ports: Ports,
     runtime: &Runtime,
     (member, peers): (&Arc<Member>, &Arc<Peers>),
     acceptor: OnceJoined,
     (config, security): (&Config, Security),
-    signalled: JoinHandle<Result<&'static str, String>>,
-) -> Result<(), String> {
+    supervisor: &Supervisor,
+) -> Result<(), Error> {
     let (stop, stopped) = watch::channel(false);
     // Connections between members never end by themselves, so there is no time to wait for
     // them.
@@ -178,7 +201,7 @@ async fn serve_ports(
     let shares = descriptors::shares();
     let connections = actors::Connections::of_members(shares.members, None);
     let connections = Connections::new("members", connections);
-    runtime.spawn(Arc::clone(&connections).close_silent());
+    runtime.spawn(critical(Arc::clone(&connections).close_silent()));
     let port = PeerPort::new(member, Arc::clone(peers), acceptor, Arc::clone(&connections));
     let (http2, hosts) = (config.http2, Hosts::default());
     let settings = Settings { metrics: None, tls: security.members, http2, hosts };
@@ -193,22 +216,26 @@ async fn serve_ports(
     let hosts = Hosts::default();
     let settings = Settings { metrics: None, tls: security.clients, http2, hosts };
     let pages = (PagesPort::of(&port), Arc::clone(&connections), settings.clone());
-    tokio::spawn(ports.metrics.serve(pages.0, pages.1, pages.2, end));
+    tokio::spawn(critical(ports.metrics.serve(pages.0, pages.1, pages.2, end)));
     let (drain, draining) = watch::channel(false);
     let end = (draining, PATIENCE);
     let (metrics, hosts) = (Some(Arc::clone(&member.metrics.clients)), config.hosts.clone());
     let settings = Settings { metrics, hosts, ..settings };
     let clients = tokio::spawn(ports.clients.serve(port, connections, settings, end));
-    let mut ended = Ok(());
-    tokio::select! {
-        Ok(signal) = signalled => tracing::info!("stopping after {}", signal?),
-        () = member.releases.too_early() => ended = startup::load::check_release(&member.store()),
+    let ended = tokio::select! {
+        () = supervisor.reached(Phase::Stopping) => Ok(()),
+        () = member.releases.too_early() => {
+            startup::load::check_release(&member.store()).or_kind(ErrorKind::Version)
+        }
         () = member.removed() => {
             let id = member.identity.member;
-            tracing::info!("member {id} was removed from its cluster, and stops");
+            let message = format!("member {id} was removed from its cluster, and stops");
+            tracing::info!("{message}");
+            Err(ErrorKind::Removed.with(message))
         }
-    }
-    systemd::notify(systemd::STOPPING);
+    };
+    supervisor.result()?;
+    supervisor.notify(systemd::STOPPING);
     resign(member).await;
     // Close the listeners and send GOAWAY before any request is rejected. gRPC retries a
     // rejected request only once, and without GOAWAY it would do so on the same connection.
@@ -218,7 +245,7 @@ async fn serve_ports(
     member.watchers.stop();
     member.v2_changes.send_replace(true);
     let _ = stop.send(true);
-    // There are no errors to see: a panic has ended the process.
+    // The panic hook has reported any error.
     let _ = (clients.await, members.await);
     ended
 }

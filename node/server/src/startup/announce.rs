@@ -38,6 +38,12 @@ pub fn configuration(config: &Config) {
         "listen-metrics-urls" = urls(&config.listen_metrics),
         "its URLs"
     );
+    for remark in &config.remarks {
+        match remark.is_warning {
+            true => tracing::warn!("{}", remark.text),
+            false => tracing::info!("{}", remark.text),
+        }
+    }
 }
 
 /// Says who the member is, after its data was read.

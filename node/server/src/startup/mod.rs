@@ -7,7 +7,7 @@
 //!   existing.rs, peers.rs  ask the peers for the running cluster
 //!   waiting.rs             what clients get while a startup waits for peers
 //!   ignored_flags.rs       logs the flags that the data overrides
-//!   join.rs                drives the admission            
+//!   join.rs                drives the admission
 //!   publish.rs             publishes name and URLs; transfers leadership before an exit
 //!   restored.rs            makes a data directory from a backup
 //!   offline.rs             reads or defragments the directory of a stopped member

@@ -14,6 +14,7 @@ use crate::config::Config;
 use crate::config::discovery::Discovery;
 use crate::diagnostics::waiting::Waiting;
 use crate::discovery;
+use crate::supervisor::{Phase, Supervisor};
 
 /// The other members, as a start sees them.
 pub trait Others {
@@ -32,9 +33,22 @@ pub trait Others {
 pub struct NamedOthers<'a> {
     /// Has their URLs, and tells clients meanwhile what this member waits for.
     pub doors: Doors<'a>,
+    pub supervisor: &'a Supervisor,
 }
 
 impl NamedOthers<'_> {
+    fn until_shutdown<T>(
+        &self,
+        search: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, String> {
+        self.doors.runtimes.members.block_on(async {
+            tokio::select! {
+                found = search => found,
+                () = self.supervisor.reached(Phase::Stopping) => Err("shutting down".to_owned()),
+            }
+        })
+    }
+
     fn tls(&self, config: &Config) -> Result<Option<SharedClient>, String> {
         let Doors { security, data, .. } = &self.doors;
         if !config.founders.values().flatten().any(Url::is_secure) {
@@ -50,11 +64,11 @@ impl NamedOthers<'_> {
 
 impl Others for NamedOthers<'_> {
     fn discover(&self) -> Result<Option<Config>, String> {
-        let Doors { runtimes, config, .. } = &self.doors;
+        let config = self.doors.config;
         let Some(discovery) = &config.discovery else { return Ok(None) };
         let waiting = Waiting::new("it looks for the founding members", None);
         let _telling = self.doors.tell(&waiting)?;
-        let found = runtimes.members.block_on(discovery::find(config, discovery, &waiting));
+        let found = self.until_shutdown(discovery::find(config, discovery, &waiting));
         found.map(Some)
     }
 
@@ -62,11 +76,11 @@ impl Others for NamedOthers<'_> {
         // A registry is for those who found a cluster. It may be gone by now.
         let is_in_dns = matches!(self.doors.config.discovery, Some(Discovery::Domain(_)));
         let found = if own.is_none() || is_in_dns { self.discover()? } else { None };
-        let Doors { runtimes, config, .. } = &self.doors;
+        let config = self.doors.config;
         let config = found.as_ref().unwrap_or(config);
         let tls = self.tls(config)?;
         let waiting = Waiting::new(what, own);
         let _telling = self.doors.tell(&waiting)?;
-        runtimes.members.block_on(existing::find(config, tls.as_deref(), own, &waiting))
+        self.until_shutdown(existing::find(config, tls.as_deref(), own, &waiting))
     }
 }

@@ -19,11 +19,17 @@ use quorate_core::types::Ticks;
 use tokio::time::sleep;
 
 use crate::member::Member;
+use crate::supervisor::{Phase, Supervisor};
 
 /// Publishes this member's name and client URLs through the log, and again whenever the store does
 /// not list them. When they are applied for the first time and the member has caught up, it is
 /// ready.
-pub async fn publish(member: Arc<Member>, name: String, urls: Vec<String>) {
+pub async fn publish(
+    member: Arc<Member>,
+    supervisor: Arc<Supervisor>,
+    name: String,
+    urls: Vec<String>,
+) {
     let mut machine = Publish::new(None);
     let mut leader = member.status.leader();
     let mut input = PublishInput::Led(leader.borrow_and_update().is_some());
@@ -39,7 +45,8 @@ pub async fn publish(member: Arc<Member>, name: String, urls: Vec<String>) {
                 } else if !ready && member.waiters.ready().await.is_ok() {
                     ready = true;
                     tracing::info!(name, urls = urls.join(","), "ready to serve client requests");
-                    systemd::notify(systemd::READY);
+                    supervisor.notify(systemd::READY);
+                    supervisor.advance(Phase::Ready);
                 }
                 PublishInput::Answered(answer.is_ok())
             }

@@ -23,12 +23,9 @@ use super::load::LAYOUT;
 use crate::backend::Storage;
 use crate::config::ids::restored_cluster_id;
 use crate::config::initial_cluster::Founders;
-use crate::datadir::LOST_AND_FOUND;
+use crate::datadir::{DRAFT, LOST_AND_FOUND};
 use crate::disk::Disk;
 use crate::member::threads::fresh;
-
-/// What `member` is called until it is whole.
-pub const DRAFT: &str = "member.new";
 
 /// Where a restored member's data goes.
 #[derive(Clone, Debug)]

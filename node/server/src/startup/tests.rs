@@ -154,7 +154,7 @@ fn killed(installing: bool) -> (TempDir, u64, Given) {
 
 /// The state that a start comes to, once all of the log is applied again.
 fn start(root: &Path, others: &Given) -> Result<u64, String> {
-    let data = DataDir::open(root, None)?;
+    let data = DataDir::open(root, None).map_err(|error| error.to_string())?;
     let Started { wal: recovered, mut store, lacks_store, .. } =
         load_or_found(&config(root), &data, others)?.started;
     if let Some((_, given)) = others.as_ref().filter(|_| lacks_store) {
@@ -375,7 +375,7 @@ fn a_snapshot_that_cannot_be_read_is_not_given_up_like_one_that_is_cut_short() {
     let file = files(&root.join("member/snap")).into_keys().next().unwrap();
     let file = root.join("member/snap").join(file);
     let lacks_store = || {
-        let data = DataDir::open(&root, None)?;
+        let data = DataDir::open(&root, None).map_err(|error| error.to_string())?;
         load_or_found(&config(&root), &data, &given).map(|state| state.started.lacks_store)
     };
     fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
@@ -392,7 +392,7 @@ fn a_new_cluster_that_was_forced_earlier_keeps_no_key_space_from_being_replaced(
     fs::remove_dir_all(root.join("member/store")).unwrap();
     let config = Config { force_new_cluster: true, ..*config(&root) };
     let asks_others = || {
-        let data = DataDir::open(&root, None)?;
+        let data = DataDir::open(&root, None).map_err(|error| error.to_string())?;
         load_or_found(&config, &data, &given).map(|state| state.started.lacks_store)
     };
     assert!(asks_others().unwrap_err().contains("restore a backup"));

@@ -1,9 +1,12 @@
 //! A member's listening sockets and the runtimes that serve them.
 
+use std::net::{SocketAddr, TcpListener};
+
 use quorate_common::net::listener::Port;
+use quorate_common::url::Url;
 use tokio::runtime::Runtime;
 
-use crate::config::Config;
+use crate::config::{Config, texts};
 
 /// The runtimes that serve connections. Members have one of their own, with a single thread:
 /// several ones would wake each other for every message, and between members one message follows
@@ -22,7 +25,11 @@ pub struct Ports {
 
 impl Ports {
     /// Binds each port in the runtime that will serve it.
-    pub fn bind(config: &Config, runtimes: &Runtimes) -> Result<Self, String> {
+    pub fn bind(
+        config: &Config,
+        runtimes: &Runtimes,
+        peer_listener: Option<TcpListener>,
+    ) -> Result<Self, String> {
         let (clients, metrics) = {
             let _inside = runtimes.clients.enter();
             (
@@ -31,7 +38,41 @@ impl Ports {
             )
         };
         let _inside = runtimes.members.enter();
-        let members = Port::bind(&config.listen_peer, "--listen-peer-urls")?;
+        let members = match peer_listener {
+            Some(socket) => Port::adopt(socket, config.listen_peer.iter().any(Url::is_secure))
+                .map_err(|error| format!("cannot use the peer listener: {error}"))?,
+            None => Port::bind(&config.listen_peer, "--listen-peer-urls")?,
+        };
         Ok(Self { clients, metrics, members })
     }
+
+    /// Replaces port 0 in the URLs that the member advertises.
+    pub fn assign_free_ports(&self, config: &mut Config) {
+        let listed = config.founders.get_mut(&config.listed_as).into_iter().flatten();
+        let peers = config.advertise_peer.iter_mut().chain(listed).map(|url| (url, &self.members));
+        let clients = config.advertise_client.iter_mut().map(|url| (url, &self.clients));
+        for (url, bound) in peers.chain(clients) {
+            if let Some(first) = bound.addresses().first() {
+                url.assign_port(bound.port_of(url).unwrap_or(first.port()));
+            }
+        }
+    }
+
+    pub fn addresses(&self, config: &Config) -> Addresses {
+        Addresses {
+            client_urls: texts(&config.advertise_client),
+            clients: self.clients.addresses(),
+            peers: self.members.addresses(),
+            metrics: self.metrics.addresses(),
+        }
+    }
+}
+
+/// Where a member can be reached.
+#[derive(Debug)]
+pub struct Addresses {
+    pub client_urls: Vec<String>,
+    pub clients: Vec<SocketAddr>,
+    pub peers: Vec<SocketAddr>,
+    pub metrics: Vec<SocketAddr>,
 }

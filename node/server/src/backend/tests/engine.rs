@@ -179,6 +179,7 @@ fn small_and_large_batches_go_on_beside_a_long_merge_and_are_found_after_it() {
 
 /// T6.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn who_waits_for_a_merge_that_nobody_begins_does_it() {
     let directory = scratch();
     let storage = without_worker(directory.path(), KeyspaceCreateOptions::default());

@@ -19,11 +19,13 @@ use std::mem;
 use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_common::logging::die;
 use quorate_core::request::Answer;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::unix::pipe::Receiver;
 use tokio::sync::oneshot;
+
+use crate::error::ErrorKind;
+use crate::supervisor::fail;
 
 /// An answer, and who gets it.
 type Delivery = (oneshot::Sender<Answer>, Answer);
@@ -53,14 +55,17 @@ impl AnswerQueue {
         drop(deliveries);
         // The next byte comes only after the task has emptied the queue, so the pipe has room.
         if was_empty && let Err(error) = (&self.wakeup).write_all(&[0]) {
-            die(format_args!("cannot wake those who wait for answers: {error}"));
+            fail(
+                ErrorKind::System,
+                format_args!("cannot wake those who wait for answers: {error}"),
+            );
         }
     }
 
     /// Delivers the answers, for as long as the runtime runs.
     pub async fn deliver(&self, wakeup: Wakeup) {
         let mut wakeup = Receiver::from_owned_fd(wakeup.0.into()).unwrap_or_else(|error| {
-            die(format_args!("cannot wait for answers: {error}"));
+            fail(ErrorKind::System, format_args!("cannot wait for answers: {error}"));
         });
         loop {
             wait_for_byte(&mut wakeup).await;
@@ -84,7 +89,7 @@ async fn wait_for_byte(wakeup: &mut Receiver) {
     let read =
         std::future::poll_fn(|context| Pin::new(&mut *wakeup).poll_read(context, &mut bytes));
     if let Err(error) = read.await {
-        die(format_args!("cannot wait for answers: {error}"));
+        fail(ErrorKind::System, format_args!("cannot wait for answers: {error}"));
     }
 }
 

@@ -25,12 +25,11 @@ use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use parking_lot::RwLockWriteGuard;
 use quorate_core::actors::{self, Urgency, are_brief};
 use quorate_core::member::Input;
 use quorate_core::raft::{Entry, RoleKind};
 use quorate_core::request::Answer;
-use quorate_core::store::{Image, Left, Store};
+use quorate_core::store::{Image, Left};
 use quorate_core::types::{LogId, RequestId};
 use quorate_core::watch::WatchInput;
 
@@ -39,10 +38,11 @@ use super::snapshots::Snapshots;
 use super::storage::Task;
 use crate::backend::History;
 use crate::backend::space::log_alarms;
-use crate::member::Member;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::member::queues::waiters::By;
+use crate::member::{Member, StoreMut};
 use crate::metrics::{Op, Outcome};
+use crate::supervisor::PanicGuard;
 
 /// Entries that are applied while the store is locked once.
 const CHUNK: usize = 64;
@@ -58,8 +58,6 @@ const PINNED_PAUSE: Duration = Duration::from_millis(100);
 
 /// Changes that one step of archiving looks at.
 const ARCHIVE: usize = 1000;
-
-type Locked<'a> = RwLockWriteGuard<'a, Store>;
 
 /// What the thread works with. One thread at a time does.
 pub struct ApplyThread {
@@ -164,7 +162,8 @@ impl ApplyThread {
     }
 
     /// Does the work that waits. The store may be `locked` for the first chunk already.
-    fn work_off(&mut self, mut locked: Option<Locked<'_>>, by: By) -> InboxState {
+    fn work_off(&mut self, mut locked: Option<StoreMut<'_>>, by: By) -> InboxState {
+        let _guard = PanicGuard;
         let mut work = Vec::new();
         let state = self.work.take_present(&mut work, true);
         for item in work {
@@ -214,14 +213,14 @@ impl ApplyThread {
         self.member.catching_up.installed();
         self.image.clear();
         self.member.inbox.push(told);
-        // An error: the process is about to end, for the storage thread outlives this one.
+        // An error: the storage thread has failed, and the member is stopping.
         let history = Arc::clone(&self.history);
         let _ = self.tasks.send(Task::Refill { snapshot, revision, history });
         // Last of all, and without the lock: it may take long.
         drop(former);
     }
 
-    fn apply(&mut self, chunk: &[Entry], locked: Option<Locked<'_>>, by: By) {
+    fn apply(&mut self, chunk: &[Entry], locked: Option<StoreMut<'_>>, by: By) {
         let mut clock = self.member.slow.apply_clock();
         let mut store = locked.unwrap_or_else(|| self.member.store_mut());
         clock.locked();
@@ -366,7 +365,7 @@ impl ApplyThread {
     fn send(&mut self) {
         let batches = self.image.take(&self.member.store());
         for batch in batches {
-            // An error: the process is about to end, for the storage thread outlives this one.
+            // An error: the storage thread has failed, and the member is stopping.
             let _ = self.tasks.send(Task::Write(batch));
         }
     }

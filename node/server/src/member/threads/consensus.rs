@@ -32,6 +32,7 @@ use crate::link::Peers;
 use crate::member::Member;
 use crate::member::queues::inbox::{Inbox, InboxState, Refused, Sleeper, WakeOn};
 use crate::member::queues::waiters::By;
+use crate::supervisor::{self, PanicGuard};
 
 /// With so many waiting requests, proposals are gathered into larger batches,
 const GATHER_FROM: usize = 32;
@@ -66,11 +67,12 @@ pub struct Driver {
 
 /// Runs until the inbox is closed and empty, then closes the inboxes of the next threads.
 pub fn run(member: &Member, driver: &Mutex<Driver>) {
+    let _close = CloseOnDrop(driver);
     loop {
         let (until, wake_on) = lock(driver).sleep();
         member.inbox.wait(Some(until), wake_on);
         if lock(driver).round(member, By::Thread) == InboxState::Closed {
-            return lock(driver).close();
+            return;
         }
     }
 }
@@ -128,6 +130,22 @@ fn lock(driver: &Mutex<Driver>) -> MutexGuard<'_, Driver> {
     driver.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Stops the downstream threads when the consensus thread returns or unwinds.
+struct CloseOnDrop<'a>(&'a Mutex<Driver>);
+
+impl Drop for CloseOnDrop<'_> {
+    fn drop(&mut self) {
+        lock(self.0).close();
+    }
+}
+
+/// Stops the downstream threads if the consensus thread could not be started.
+impl Drop for Driver {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
 impl Driver {
     /// Drives a member that was just started.
     pub fn new(consensus: Consensus, next: Next, peers: Arc<Peers>, heartbeat: Ticks) -> Self {
@@ -144,6 +162,8 @@ impl Driver {
 
     /// Consumes the inputs that wait, and the ticks that have passed.
     fn round(&mut self, member: &Member, by: By) -> InboxState {
+        supervisor::check();
+        let _guard = PanicGuard;
         let elapsed = self.clock.elapsed();
         let batched = elapsed.is_some() || self.gathering.wait(self.clock.now).is_none();
         let mut inputs = std::mem::take(&mut self.inputs);

@@ -25,7 +25,6 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::PathBuf;
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
 use std::time::Instant;
 
 use quorate_common::version;
@@ -69,14 +68,15 @@ const BATCHES: usize = 1;
 /// How often the leader puts the remaining time of long leases into the log (LE-14).
 const LEASE_CHECKPOINT: Ticks = Ticks::from_millis(300_000);
 
-/// The running threads.
-pub struct Threads {
-    consensus: JoinHandle<()>,
-    wal: JoinHandle<()>,
-    apply: JoinHandle<()>,
-    storage: JoinHandle<()>,
-    hub: JoinHandle<()>,
-    snapshotter: JoinHandle<()>,
+/// Stops the threads when dropped: each finishes the work that the previous one has left. The
+/// supervisor joins them.
+pub struct Threads(Arc<Member>);
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        self.0.inbox.close();
+        self.0.watchers.inbox.close();
+    }
 }
 
 impl Threads {
@@ -137,19 +137,6 @@ impl Threads {
         };
         let threads = parts.spawn(&member, peers)?;
         Ok((member, threads))
-    }
-
-    /// Ends the threads in the order of the picture: each finishes what the one before has left.
-    pub fn stop(self, member: &Member) {
-        member.space.close();
-        member.inbox.close();
-        for thread in [self.consensus, self.wal, self.apply, self.storage, self.snapshotter] {
-            // A thread that panicked has ended the process.
-            let _ = thread.join();
-        }
-        // The last to end: nothing is applied any more, and the ports are closed.
-        member.watchers.inbox.close();
-        let _ = self.hub.join();
     }
 }
 
@@ -228,14 +215,14 @@ impl Parts {
         let next = Next { writes, apply: Applier::of(&apply), orders };
         let driver = Driver::new(consensus, next, Arc::clone(peers), heartbeat);
         let member = share();
-        Ok(Threads {
-            storage: spawn("storage", move || storage.run())?,
-            apply: spawn("apply", move || apply::run(&apply))?,
-            wal: spawn("wal", move || wal.run())?,
-            hub: spawn("hub", move || hub.run())?,
-            snapshotter: spawn("snapshots", move || snapshotter.run())?,
-            consensus: spawn("consensus", move || member.run_consensus(driver))?,
-        })
+        let threads = Threads(share());
+        spawn("storage", move || storage.run())?;
+        spawn("apply", move || apply::run(&apply))?;
+        spawn("wal", move || wal.run())?;
+        spawn("hub", move || hub.run())?;
+        spawn("snapshots", move || snapshotter.run())?;
+        spawn("consensus", move || member.run_consensus(driver))?;
+        Ok(threads)
     }
 }
 

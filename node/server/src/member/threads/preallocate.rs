@@ -8,11 +8,11 @@
 use std::path::Path;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use quorate_common::logging::die;
 use quorate_core::wal::{FileOp, Preallocated, Preallocation};
 
 use crate::disk::Disk;
-use crate::supervisor::spawn;
+use crate::error::ErrorKind;
+use crate::supervisor::{self, fail, spawn};
 
 /// The log's side of the thread.
 #[derive(Debug)]
@@ -40,7 +40,9 @@ impl Preallocator {
 
     /// Hands an order over.
     pub fn order(&self, order: Preallocation) {
-        assert!(self.orders.send(order).is_ok(), "the preallocate thread lives as long as the log");
+        let sent = self.orders.send(order);
+        supervisor::check();
+        assert!(sent.is_ok(), "the preallocate thread lives as long as the log");
     }
 
     /// The result of an order, if there is one by now.
@@ -50,7 +52,9 @@ impl Preallocator {
 
     /// Waits for the result of an order.
     pub fn wait_for_result(&self) -> Option<Preallocated> {
-        self.results.recv().ok()
+        let result = self.results.recv().ok();
+        supervisor::check();
+        result
     }
 }
 
@@ -62,7 +66,7 @@ fn execute(disk: &mut Disk, order: Preallocation) -> Preallocated {
                 tracing::warn!("{failed}; the log goes on in the file that it has");
                 return order.failed();
             }
-            Err(failed) => die(format_args!("{failed}; this member stops")),
+            Err(failed) => fail(ErrorKind::Storage, format_args!("{failed}; this member stops")),
         }
     }
     disk.close_all();

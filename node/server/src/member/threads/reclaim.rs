@@ -7,7 +7,6 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread::JoinHandle;
 
 use crate::member::Member;
 use crate::supervisor::spawn;
@@ -17,7 +16,6 @@ pub struct Reclaimer {
     /// The compact revision of the last removal that the thread was told of.
     removed: Option<i64>,
     wakeups: SyncSender<()>,
-    thread: JoinHandle<()>,
 }
 
 impl Reclaimer {
@@ -25,8 +23,8 @@ impl Reclaimer {
     pub fn start(member: &Arc<Member>) -> Result<Self, String> {
         let (wakeups, woken) = sync_channel(1);
         let member = Arc::clone(member);
-        let thread = spawn("reclaim", move || run(&member, &woken))?;
-        Ok(Self { removed: None, wakeups, thread })
+        spawn("reclaim", move || run(&member, &woken))?;
+        Ok(Self { removed: None, wakeups })
     }
 
     /// The removal up to this compact revision is durable.
@@ -35,13 +33,6 @@ impl Reclaimer {
             // An error: a wakeup is waiting already.
             let _ = self.wakeups.try_send(());
         }
-    }
-
-    /// Ends the thread.
-    pub fn end(self) {
-        drop(self.wakeups);
-        // A thread that panicked has ended the process.
-        let _ = self.thread.join();
     }
 }
 

@@ -16,7 +16,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_common::logging::die;
 use quorate_core::snap::{Order, OutgoingId, Piece};
 use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter};
 use quorate_core::store::Store;
@@ -24,10 +23,12 @@ use quorate_core::types::{LogId, NodeId};
 use quorate_core::wal::FileOp;
 
 use crate::disk::Disk;
+use crate::error::ErrorKind;
 use crate::link::Peers;
 use crate::member::Member;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::metrics::peers::{Received, Sent};
+use crate::supervisor::fail;
 
 /// Bytes of rows in a part of a snapshot.
 pub const PART_BYTES: usize = 256 << 10;
@@ -181,7 +182,10 @@ impl SnapshotThread {
         for op in ops {
             let begin = Instant::now();
             self.disk.execute(op).unwrap_or_else(|failed| {
-                die(format_args!("{failed}; a snapshot that cannot be kept cannot be relied on"))
+                fail(
+                    ErrorKind::Storage,
+                    format_args!("{failed}; a snapshot that cannot be kept cannot be relied on"),
+                )
             });
             if matches!(op, FileOp::Sync { .. }) {
                 self.member.metrics.disk.snapshot_syncs.observe(begin.elapsed());

@@ -2,7 +2,7 @@
 //!
 //! A write to fjall waits while fjall's own worker thread is behind. If that has ended, for example
 //! because the disk is full, the write waits for ever and reports nothing. The monitor finds that
-//! out and ends the process. It also frees what that worker has replaced (`backend/tables.rs`).
+//! out and stops the member. It also frees what that worker has replaced (`backend/tables.rs`).
 //!
 //! Not here: the database (`mod.rs`), when rows are handed over (`apply.rs`), the room of
 //! removed history (`reclaim.rs`).
@@ -10,11 +10,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use fjall::{Database, PersistMode};
-use quorate_common::logging::die;
 use quorate_core::member::Input;
 use quorate_core::snap::file_name;
 use quorate_core::store::Batch;
@@ -24,9 +22,10 @@ use super::apply::Work;
 use super::reclaim::Reclaimer;
 use crate::backend::error::give_up;
 use crate::backend::{History, Storage, Tables};
+use crate::error::ErrorKind;
 use crate::member::Member;
 use crate::member::queues::inbox::Inbox;
-use crate::supervisor::spawn;
+use crate::supervisor::{fail, spawn};
 
 /// The rows that fjall replays from its journal are a second copy of the store's. From so many bytes on, they
 /// are worth a table.
@@ -67,8 +66,9 @@ pub enum Task {
 impl StorageThread {
     /// Runs until the apply thread has ended.
     pub fn run(mut self) {
-        let monitor = self.monitor();
-        let mut reclaimer = Reclaimer::start(&self.member).unwrap_or_else(|error| die(error));
+        let _monitor = self.monitor();
+        let mut reclaimer =
+            Reclaimer::start(&self.member).unwrap_or_else(|error| fail(ErrorKind::System, error));
         self.renew();
         if self.storage.replayed_bytes() >= REPLAYED_BYTES
             && self.member.space.free_on_disk() >= ROOM
@@ -90,8 +90,6 @@ impl StorageThread {
                 }
             }
         }
-        reclaimer.end();
-        monitor.end();
     }
 
     /// Makes durable what an earlier process has written, before the log may be shortened for it.
@@ -155,7 +153,8 @@ impl StorageThread {
         self.member.space.note_tables(|| self.member.store());
     }
 
-    fn monitor(&self) -> Monitor {
+    /// The thread runs until the returned sender is dropped.
+    fn monitor(&self) -> Sender<()> {
         let (end, ended) = channel();
         let (path, database) = (self.storage.path.clone(), self.storage.database.clone());
         let (tables, member) = (self.storage.tables(), Arc::clone(&self.member));
@@ -166,22 +165,8 @@ impl StorageThread {
                 member.space.note_tables(|| member.store());
             }
         });
-        let thread = thread.unwrap_or_else(|error| die(error));
-        Monitor { end, thread }
-    }
-}
-
-/// The thread that checks whether fjall still works, and how much room there is.
-struct Monitor {
-    end: Sender<()>,
-    thread: JoinHandle<()>,
-}
-
-impl Monitor {
-    fn end(self) {
-        drop(self.end);
-        // A thread that panicked has ended the process.
-        let _ = self.thread.join();
+        thread.unwrap_or_else(|error| fail(ErrorKind::System, error));
+        end
     }
 }
 

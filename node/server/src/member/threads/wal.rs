@@ -9,7 +9,6 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use quorate_common::logging::die;
 use quorate_core::member::Input;
 use quorate_core::wal::{FileOp, Wal, Write};
 
@@ -17,8 +16,10 @@ use super::closer::Closer;
 use super::preallocate::Preallocator;
 use crate::diagnostics::slow::note_sync;
 use crate::disk::Disk;
+use crate::error::ErrorKind;
 use crate::member::Member;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
+use crate::supervisor::{self, fail};
 
 /// What the thread owns.
 pub struct WalThread {
@@ -81,11 +82,15 @@ impl WalThread {
     }
 
     fn execute(&mut self, op: &FileOp) {
+        supervisor::check();
         let begin = Instant::now();
         if let Err(failed) = self.disk.execute(op) {
-            die(format_args!(
-                "{failed}; a promise that is not on the disk cannot be kept, so this member stops"
-            ));
+            fail(
+                ErrorKind::Storage,
+                format_args!(
+                    "{failed}; a promise that is not on the disk cannot be kept, so this member stops"
+                ),
+            );
         }
         let metrics = &self.member.metrics.disk;
         match op {

@@ -32,9 +32,7 @@ use libmimalloc_sys::{
     mi_thread_init,
 };
 use quorate_common::metrics::process::page_faults;
-use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
-
-use crate::supervisor::spawn;
+use quorate_common::platform;
 
 /// A store of so many bytes is large.
 const LARGE: u64 = 512 << 20;
@@ -58,11 +56,11 @@ static INHERITS_BAN: AtomicBool = AtomicBool::new(false);
 /// Forbids them before `main`: what the runtime allocates until then would take two for good.
 // SAFETY: the loader calls what is in this section, with arguments that may be ignored. This needs nothing but
 // system calls.
-#[unsafe(link_section = ".init_array")]
+#[cfg_attr(target_os = "linux", unsafe(link_section = ".init_array"))]
 #[used]
 static BEFORE_MAIN: extern "C" fn() = {
     extern "C" fn forbid() {
-        INHERITS_BAN.store(transparent_huge_pages_are_disabled() == Ok(true), Ordering::Relaxed);
+        INHERITS_BAN.store(platform::huge_pages_are_disabled(), Ordering::Relaxed);
         allow_huge_pages(false);
     }
     forbid
@@ -74,7 +72,7 @@ pub fn allow_huge_pages(allowed: bool) {
     let allowed = allowed && !is_banned;
     if HUGE_PAGES.swap(allowed, Ordering::Relaxed) != allowed && !is_banned {
         // An error: this kernel has none.
-        let _ = disable_transparent_huge_pages(!allowed);
+        let _ = platform::disable_huge_pages(!allowed);
     }
 }
 
@@ -86,7 +84,8 @@ pub fn choose_pages(store: u64) {
 /// Starts the thread that has freed memory returned. It ends with the process.
 pub fn return_freed_memory() -> Result<(), String> {
     set_option(mi_option_page_max_reclaim, OWN_PAGES);
-    spawn("allocator", run).map(drop)
+    let thread = thread::Builder::new().name("allocator".to_owned()).spawn(run);
+    thread.map(drop).map_err(|error| format!("cannot start the allocator thread: {error}"))
 }
 
 fn run() {
