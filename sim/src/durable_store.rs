@@ -8,7 +8,7 @@
 //! This stands for the storage engine of the server (fjall). The log is what members rely on, so
 //! the store is written later and not synced with each batch. After a crash it may be older than it
 //! was, but never half of a batch, and never older than at its last sync. The server's tests check
-//! that the real engine behaves like this, too (`node/src/serve/storage/tests/`).
+//! that the real engine behaves like this, too (`node/server/src/backend/tests/`).
 //!
 //! There is one exception. The engine removes all rows at once by dropping its table files, while
 //! rows that are only in its journal are forgotten with the journal. So if a crash loses such a

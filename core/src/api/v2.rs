@@ -1,6 +1,6 @@
 //! What a call about the keys of API version 2 gets (`store/v2/`).
 //!
-//! Not here: its JSON, and the codes of HTTP (`node/src/v2/`).
+//! Not here: its JSON, and the codes of HTTP (`node/server/src/http/v2/`).
 
 use alloc::string::String;
 use alloc::vec::Vec;

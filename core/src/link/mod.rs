@@ -28,7 +28,7 @@
 //! - C4. While no connection that this member has dialled works, it dials, at the latest
 //!   [`PAUSES`]`.1` after the last attempt.
 //!
-//! Not here: sockets, names and the bytes of a greeting (`node/src/peer/`); whether a peer's
+//! Not here: sockets, names and the bytes of a greeting (`node/server/src/peer/`); whether a peer's
 //! messages may be accepted at all.
 
 mod connection;

@@ -6,7 +6,7 @@
 //!
 //! A merge writes all that is in use. It waits for waste in proportion to that, which bounds its cost for each put.
 //!
-//! Not here: the merge (`node/src/serve/storage/tables.rs`), the quota (`router/room.rs`).
+//! Not here: the merge (`node/server/src/backend/tables.rs`), the quota (`router/room.rs`).
 
 /// Less waste is not worth a merge, unless the quota is near.
 const LITTLE: u64 = 64 << 20;

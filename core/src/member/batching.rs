@@ -14,7 +14,7 @@
 //! Invariants:
 //! - G1. No proposal waits beyond the next tick: with it, consensus consumes everything.
 //!
-//! Not here: the queue in which they wait (`node/src/serve/queues/inbox.rs`; in the simulator a
+//! Not here: the queue in which they wait (`node/server/src/member/queues/inbox.rs`; in the simulator a
 //! list).
 
 use core::time::Duration;

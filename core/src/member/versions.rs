@@ -10,7 +10,7 @@
 //! one. The first releases of Quorate do not tell it, and end at such an entry: so there is none while
 //! one of them takes part.
 //!
-//! Not here: how members tell each other (`node/src/peer/`), downgrades that clients ask for
+//! Not here: how members tell each other (`node/server/src/peer/`), downgrades that clients ask for
 //! (`router/reading.rs`).
 
 use alloc::collections::BTreeSet;

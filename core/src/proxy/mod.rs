@@ -13,7 +13,7 @@
 //! [`Namespace`] moves the keys of all requests below a prefix, and [`Registration`] makes the proxy
 //! known to the others.
 //!
-//! Not here: sockets, TLS, gRPC (`node/src/proxy/`).
+//! Not here: sockets, TLS, gRPC (`node/proxy/`).
 
 mod cache;
 mod endpoints;

@@ -4,7 +4,7 @@
 //! twice the time each: nobody waits for news without an end, and no log is filled.
 //!
 //! Not here: from whom it comes, and what is done with it (`raft/install.rs`; the server's
-//! `serve/start/load.rs`).
+//! `node/server/src/startup/load.rs`).
 
 use alloc::format;
 use alloc::string::String;

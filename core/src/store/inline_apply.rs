@@ -3,7 +3,7 @@
 //! Whoever commits such entries may apply them at once. Consensus stands still meanwhile, so their work must be
 //! bounded by their size: no range of keys, no history, no lease that ends.
 //!
-//! Not here: who stands in for whom (`node/src/serve/queues/inbox.rs`).
+//! Not here: who stands in for whom (`node/server/src/member/queues/inbox.rs`).
 
 use prost::Message;
 

@@ -1,6 +1,6 @@
 //! What the log says about requests that take too long. With a limit of 0, all of them do.
 //!
-//! Not here: how it counts the lines that it leaves out (`serve/observe/slow/mod.rs`).
+//! Not here: how it counts the lines that it leaves out (`node/server/src/diagnostics/slow/mod.rs`).
 
 use std::time::Instant;
 

@@ -6,7 +6,7 @@
 //!                                        +-- ready +          +------- answer ---------+
 //! ```
 //! A read may look at the store in several steps, and the applier can run between them. The server
-//! drives the same router (`node/src/serve/member.rs`), so nothing is decided here.
+//! drives the same router (`node/server/src/member/`), so nothing is decided here.
 //!
 //! Not here: what becomes of an answer (`replies.rs`).
 

@@ -7,7 +7,7 @@
 //!        |            +----------------------------------------------------------+
 //!        +-- Tell
 //! ```
-//! The server has a task for each call (`node/src/service/contention.rs`). Here it is an entry in a
+//! The server has a task for each call (`node/server/src/grpc/contention.rs`). Here it is an entry in a
 //! table, which disappears with the process of its member. Its calls are recorded as operations of a
 //! client of their own: so the judge of the order knows every write.
 //!

@@ -12,7 +12,7 @@
 //! ```
 //! A refused change has no index.
 //!
-//! Not here: what the parameters of a call are (`node/src/v2/`).
+//! Not here: what the parameters of a call are (`node/server/src/http/v2/`).
 
 use alloc::format;
 use alloc::string::String;

@@ -3,7 +3,7 @@
 //! A call waits for one event, and the next call goes on behind it (`waitIndex`). What comes between the
 //! two is found here, as long as it is kept: 1,000 events, and 16 MiB of them.
 //!
-//! Not here: who waits, and when to look again (`node/src/v2/`).
+//! Not here: who waits, and when to look again (`node/server/src/http/v2/`).
 
 use alloc::collections::VecDeque;
 use alloc::format;

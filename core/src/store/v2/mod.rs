@@ -21,7 +21,7 @@
 //! **Departure**: whoever waits for changes below a directory never hears of hidden keys in it, whose names
 //! begin with `_`. In etcd that depends on whether the change came before the call.
 //!
-//! Not here: HTTP and JSON (`node/src/v2/`).
+//! Not here: HTTP and JSON (`node/server/src/http/v2/`).
 
 mod change;
 mod history;
