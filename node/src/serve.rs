@@ -41,7 +41,7 @@ fn serve(config: MemberConfig) -> Result<(), String> {
     descriptors::raise()?;
     allocator::return_freed_memory()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("cannot wait for signals: {error}"))?;
+    let runtime = runtime.map_err(|error| format!("cannot install signal handlers: {error}"))?;
     match runtime.block_on(run_until_signal(config))?.shutdown() {
         Err(error) if error.kind() != ErrorKind::Removed => Err(error.to_string()),
         Ok(()) | Err(_) => Ok(()),
@@ -73,7 +73,7 @@ async fn run_until_signal(config: MemberConfig) -> Result<Server, String> {
 
 /// Loading can take long, and it is safe to interrupt at any point.
 fn exit_during_startup(signal: &str) -> ! {
-    tracing::info!("stopping after {signal}, before the start is over");
+    tracing::info!("stopping after {signal} during startup");
     exit(0)
 }
 

@@ -17,7 +17,7 @@ pub fn raise() -> Result<(), String> {
     if limit.current != current
         && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current, ..limit })
     {
-        tracing::warn!("cannot raise the limit of open files: {error}");
+        tracing::warn!("cannot raise the open file limit: {error}");
     }
     check()
 }
@@ -27,8 +27,8 @@ pub fn check() -> Result<(), String> {
     let limit = limit();
     Shares::of(limit).map(drop).map_err(|few| {
         format!(
-            "this process may open {limit} files, and a member needs at least {}: raise the limit \
-             (ulimit -n, or LimitNOFILE= of systemd)",
+            "the open file limit is {limit}, but a member needs at least {}: raise the limit \
+             (ulimit -n, or LimitNOFILE= in systemd)",
             few.enough
         )
     })

@@ -12,7 +12,8 @@ pub fn runtime(name: &str, workers: usize) -> Result<Runtime, String> {
 
 /// Waits for the signal to end, and returns its name.
 pub async fn wait_for_signal() -> Result<&'static str, String> {
-    let listen = |kind| signal(kind).map_err(|error| format!("cannot wait for signals: {error}"));
+    let listen =
+        |kind| signal(kind).map_err(|error| format!("cannot install signal handlers: {error}"));
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
     Ok(tokio::select! {

@@ -26,7 +26,7 @@ pub fn notify(message: &str) {
         return;
     };
     if let Err(error) = send(&socket, message) {
-        tracing::warn!("cannot tell systemd {message}: {error}");
+        tracing::warn!("cannot send {message} to systemd: {error}");
     }
 }
 

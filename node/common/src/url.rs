@@ -51,7 +51,7 @@ impl Url {
             return Err(format!("\"{text}\": a comment needs a line of its own"));
         }
         let Some((scheme, rest)) = text.split_once("://") else {
-            return Err(format!("\"{text}\" is no URL: write http://host:port"));
+            return Err(format!("\"{text}\" is not a valid URL: expected http://host:port"));
         };
         let (name, scheme) = match scheme.to_ascii_lowercase().as_str() {
             "http" => ("http", Scheme::Http),
@@ -59,8 +59,7 @@ impl Url {
             "unix" => return Self::of_file(text, rest),
             "unixs" => {
                 return Err(format!(
-                    "\"{text}\": TLS on a unix socket is not supported; nobody can read along \
-                     there: use unix://"
+                    "\"{text}\": TLS on a unix socket is not supported; use unix://"
                 ));
             }
             other => {
@@ -71,24 +70,28 @@ impl Url {
         // The log could not tell where they end, nor could any other reader.
         if credentials.contains(['/', '"', ' ']) {
             return Err(format!(
-                "\"{text}\": before the @, write / as %2F, \" as %22 and a space as %20"
+                "\"{text}\": before the @, encode / as %2F, \" as %22 and a space as %20"
             ));
         }
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         let Some((host, port)) = rest.rsplit_once(':') else {
-            return Err(format!("\"{text}\" has no port: write {name}://{rest}:2379, for example"));
+            return Err(format!("\"{text}\" has no port: use {name}://{rest}:2379, for example"));
         };
         if host.parse::<Ipv6Addr>().is_ok() || rest.parse::<Ipv6Addr>().is_ok() {
             return Err(format!(
-                "\"{text}\": an IPv6 address needs brackets: write {name}://[{host}]:{port}"
+                "\"{text}\": an IPv6 address needs brackets: use {name}://[{host}]:{port}"
             ));
         }
-        let port = port
-            .parse()
-            .map_err(|_| format!("\"{text}\": \"{port}\" is no port; nothing may follow it"))?;
+        let port = port.parse().map_err(|_| {
+            format!(
+                "\"{text}\": \"{port}\" is not a valid port; the URL must end with the port number"
+            )
+        })?;
         let plain = host.trim_start_matches('[').trim_end_matches(']');
         if plain.is_empty() {
-            return Err(format!("\"{text}\" has no host: write {name}://0.0.0.0:{port} for all"));
+            return Err(format!(
+                "\"{text}\" has no host: use {name}://0.0.0.0:{port} for all interfaces"
+            ));
         }
         let text = format!("{name}://{credentials}{host}:{port}");
         Ok(Self { text, scheme, host: plain.to_owned(), port })
@@ -96,7 +99,9 @@ impl Url {
 
     fn of_file(text: &str, path: &str) -> Result<Self, String> {
         if path.is_empty() {
-            return Err(format!("\"{text}\" has no path: write unix:///run/quorate.sock"));
+            return Err(format!(
+                "\"{text}\" has no path: use unix:///run/quorate.sock, for example"
+            ));
         }
         Ok(Self { text: text.to_owned(), scheme: Scheme::Unix, host: path.to_owned(), port: 0 })
     }
@@ -130,7 +135,9 @@ impl Url {
             return Ok(Place::File(PathBuf::from(&self.host)));
         }
         if self.host != "localhost" && self.host.parse::<IpAddr>().is_err() {
-            return Err(format!("\"{self}\": listen on an IP address or localhost, not on a name"));
+            return Err(format!(
+                "\"{self}\": listen on an IP address or localhost, not on a host name"
+            ));
         }
         let found = self.resolve();
         // As etcd does: where localhost is both, the older protocol is what clients try.
@@ -219,11 +226,11 @@ mod tests {
             ("unix://", "has no path"),
             ("ftp://h:1", "unknown scheme"),
             ("http://localhost", "no port"),
-            ("https://localhost", "write https://localhost:2379"),
-            ("http://localhost:2379/v3", "nothing may follow"),
+            ("https://localhost", "use https://localhost:2379"),
+            ("http://localhost:2379/v3", "must end with the port"),
             ("http://:2379", "no host"),
             ("http://h:1 # all", "a line of its own"),
-            ("http://::1:2379", "write http://[::1]:2379"),
+            ("http://::1:2379", "use http://[::1]:2379"),
         ] {
             let refusal = text.parse::<Url>().unwrap_err();
             assert!(refusal.contains(part), "{text}: {refusal}");
@@ -270,7 +277,7 @@ mod tests {
         let at = |text: &str| Ok(Place::Address(text.parse().unwrap()));
         assert_eq!(place("http://[::1]:23"), at("[::1]:23"));
         assert_eq!(place("http://localhost:24"), at("127.0.0.1:24"));
-        assert!(place("http://example.com:24").unwrap_err().contains("not on a name"));
+        assert!(place("http://example.com:24").unwrap_err().contains("not on a host name"));
         assert_eq!(place("unix:///run/q.sock"), Ok(Place::File("/run/q.sock".into())));
     }
 }

@@ -57,7 +57,7 @@ impl Disk {
         done.map_err(|error| {
             let what = describe(op);
             let full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-            let advice = if full { "; make room there" } else { "" };
+            let advice = if full { "; free disk space" } else { "" };
             Failed(format!("cannot {what} in {}: {error}{advice}", self.directory.display()))
         })
     }

@@ -53,8 +53,8 @@ fn with_other_keys(flags: &[&str]) -> Option<Vec<Server>> {
     let log = || members[2].log();
     wait("the member to start, or not", || {
         let is_ready = is_ready(&members[2]);
-        let is_refused =
-            log().contains("the two are not of one member") || log().contains("must not start");
+        let is_refused = log().contains("the two are not of one member")
+            || log().contains("corruption check failed");
         (is_ready || is_refused).then_some(())
     });
     (!log().contains("the two are not of one member")).then_some(members)
@@ -84,7 +84,7 @@ fn healthy_members_agree_also_after_a_compaction() {
     let members = started(&flags);
     let compared = || {
         let logs = members.iter().map(Server::log).collect::<String>();
-        assert!(!logs.contains("keys differ"), "{logs}");
+        assert!(!logs.contains("keyspace hash differs"), "{logs}");
         logs.matches("members=3 wrong=0").count()
     };
     for n in 2..5 {
@@ -98,6 +98,6 @@ fn healthy_members_agree_also_after_a_compaction() {
 #[test]
 fn a_member_with_other_keys_does_not_start_if_it_is_to_look() {
     let members = find_other_keys(&["--feature-gates=InitialCorruptCheck=true"]);
-    wait("the refusal", || members[2].log().contains("must not start with them").then_some(()));
-    assert!(!members[0].log().contains("must not start"), "a healthy one is refused");
+    wait("the refusal", || members[2].log().contains("corruption check failed").then_some(()));
+    assert!(!members[0].log().contains("corruption check failed"), "a healthy one is refused");
 }

@@ -39,7 +39,8 @@ async fn an_emptied_member_is_refused_until_its_directory_is_back() {
     for _ in 0..2 {
         let (code, text) = members[2].refused();
         assert_eq!(code, Some(1), "{text}");
-        let sentence = "bring that data directory back, with its file member/identity, and start this member with it";
+        let sentence =
+            "start the member with its original data directory, including member/identity";
         assert!(text.contains(sentence) && text.contains(data.to_str().unwrap()), "{text}");
         assert!(!text.contains("panicked"), "{text}");
         assert!(!data.exists(), "a refused start leaves a new directory behind");

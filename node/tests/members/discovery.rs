@@ -120,7 +120,7 @@ async fn a_lost_key_space_comes_from_members_that_dns_names() {
     let at = format!("--discovery-dns={}", dns.address);
     let mut lost = lost.with("--discovery-srv=example.test").with(&at);
     lost.run();
-    assert!(lost.log().contains("got the whole key space"), "{}", lost.log());
+    assert!(lost.log().contains("recovered the keyspace"), "{}", lost.log());
     members.push(lost);
     assert_equal(&members).await;
 }
@@ -176,7 +176,7 @@ async fn members_find_each_other_in_another_cluster() {
     members[0].start();
     wait("the first member to register", || members[0].log().contains("1 of 3").then_some(()));
     let (status, page) = wait("its health", || members[0].try_get("/health").ok());
-    assert!(status == 503 && page.contains("looks for the founding members"), "{page}");
+    assert!(status == 503 && page.contains("discovering the initial members"), "{page}");
     // It may be killed meanwhile: the entry is there, and is its own.
     members[0].kill();
     start_all(&mut members);
@@ -322,7 +322,7 @@ async fn a_member_of_etcd_is_found_in_the_same_registry() {
     let found = |member: &Server, text: &str| member.log().contains(text);
     let urls = [&members[0].peer_url, &other.peer_url];
     wait("both to find each other", || {
-        let ours = found(&members[0], "the founding members are") && found(&members[0], urls[1]);
+        let ours = found(&members[0], "the initial members are") && found(&members[0], urls[1]);
         (ours && found(&other, "discovery joined cluster successfully")).then_some(())
     });
     let (_, told) = other.log().split_once("discovery joined cluster successfully").map_or_else(

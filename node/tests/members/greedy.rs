@@ -202,7 +202,7 @@ async fn a_second_message_ends_a_call_that_takes_one() {
     stream.send(&PutRequest { key: "k".into(), value, ..Default::default() });
     stream.send(&PutRequest::default());
     let end = stream.next::<PutResponse>().await.unwrap_err().message();
-    assert!(end.contains("takes one message"), "{end}");
+    assert!(end.contains("accepts one message"), "{end}");
     assert_eq!(member.client().await.get("k").await.unwrap(), None);
 }
 
@@ -233,7 +233,7 @@ async fn idle_connections_take_no_files_from_the_member() {
     for n in 0..30 {
         client.put(&format!("k{n}"), &value).await.expect("its next log file can be made");
     }
-    let refused = "refusing further connections of clients";
+    let refused = "rejecting new connections for clients";
     assert_eq!(member.log().matches(refused).count(), 1, "it is said once");
     drop(idle);
     let metrics = || try_http_get(&member.client_url, "/metrics").ok();

@@ -125,5 +125,5 @@ fn requests_for_which_there_is_no_room_between_members_are_refused_at_the_start(
     let mut command = quorate();
     command.arg(format!("--max-request-bytes={}", LARGEST_REQUEST_BYTES + 1));
     let (code, text) = ended(command);
-    assert!(code == Some(1) && text.contains("33554432 (32 MiB) is the most"), "{text}");
+    assert!(code == Some(1) && text.contains("the maximum is 33554432 (32 MiB)"), "{text}");
 }

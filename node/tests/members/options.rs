@@ -80,7 +80,7 @@ fn a_configuration_file_of_etcd_starts_a_member() {
     assert_eq!(server.get("/health").0, 200);
     assert_eq!(crate::common::http_get(&other.client_url, "/health").0, 200);
     let log = server.log();
-    assert!(log.contains("all settings are from"), "{log}");
+    assert!(log.contains("loaded the configuration from"), "{log}");
     assert_eq!(server.get("/v2/keys/").0, 200, "it has enable-v2");
     assert!(!log.contains("is not known"), "{log}");
 }
@@ -127,8 +127,8 @@ fn what_would_mislead_is_refused() {
         ("--discovery-srv=http://example.test", "expected a domain"),
         ("--discovery-token=t", "both --discovery-token and --discovery-endpoints must be set"),
         ("--client-cert-auth=perhaps", "true or false"),
-        ("--listen-peer-urls=http://localhost:2379", "take another port"),
-        ("--enable-log-rotation", "one file among --log-outputs"),
+        ("--listen-peer-urls=http://localhost:2379", "use another port"),
+        ("--enable-log-rotation", "one file in --log-outputs"),
         ("--config-file=/nowhere/etcd.yml", "cannot read /nowhere/etcd.yml"),
     ] {
         let mut command = quorate();

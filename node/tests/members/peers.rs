@@ -95,7 +95,7 @@ async fn strangers_are_told_in_words_why_they_are_not_heard() {
     refused(said(cluster ^ 1, from, to, protocol), "412", "cluster ID mismatch");
     refused(said(cluster, from, from, protocol), "412", "this is member ");
     refused(said(cluster, to, to, protocol), "412", &NodeId(to).to_string());
-    let older = "this member speaks protocol 2 to 4 of Quorate, not 1";
+    let older = "this member supports Quorate peer protocol 2 to 4, not 1";
     refused(said(cluster, from, to, 1), "412", older);
     assert!(members[0].log().contains("cluster ID mismatch"));
 
@@ -148,12 +148,12 @@ async fn a_stream_ends_where_it_makes_no_sense_and_says_so() {
         [u32::try_from(bytes.len()).unwrap().to_be_bytes().to_vec(), bytes].concat()
     };
     let too_large = ended(&[0xff; 9]);
-    assert!(too_large.contains("an envelope of 4294967295 bytes"), "{too_large}");
+    assert!(too_large.contains("a peer message of 4294967295 bytes"), "{too_large}");
     let garbage = ended(&[0, 0, 0, 3, 0xff, 0xff, 0xff]);
-    assert!(garbage.contains("not an envelope of this protocol"), "{garbage}");
+    assert!(garbage.contains("invalid peer message"), "{garbage}");
     let other = ended(&framed(greeting.from ^ 1));
-    assert!(other.contains("not on this stream"), "{other}");
-    assert!(members[0].log().contains("ended a member's stream: not on this stream"));
+    assert!(other.contains("wrong sender or recipient"), "{other}");
+    assert!(members[0].log().contains("closed a peer stream: wrong sender or recipient"));
 
     // And one that does make sense is kept, through a pause in the middle of a length.
     let (mut stream, _) = greeting.say(&members[0].peer_url);
@@ -207,10 +207,10 @@ async fn a_member_that_nobody_can_dial_serves_and_the_logs_say_so() {
         wait(text, || member.log().contains(text).then_some(()));
     };
     for member in &members[..2] {
-        logged(member, "no connection: Connection refused");
-        logged(member, "messages go over the connection that this member has made");
+        logged(member, "cannot connect to peer: Connection refused");
+        logged(member, "routing messages over the connection that the peer opened");
     }
-    logged(&members[2], "it is reached, but has not connected to this member");
+    logged(&members[2], "peer is reachable, but has not connected to this member");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -245,8 +245,8 @@ async fn connections_that_are_cut_come_again_and_nothing_acknowledged_is_lost() 
     let acknowledged = writers.stop().await;
     whole();
     let logs: String = members.iter().map(Server::log).collect();
-    assert!(logs.contains(": it was closed"), "no connection was cut");
-    assert!(!logs.contains("ended a member's stream"), "what came was not what was sent");
+    assert!(logs.contains(": connection closed"), "no connection was cut");
+    assert!(!logs.contains("closed a peer stream"), "what came was not what was sent");
     put_somehow(&clients[0], "the", "end").await;
     for key in acknowledged {
         assert!(clients[0].get(&key).await.unwrap().is_some(), "{key} is lost");
@@ -274,7 +274,7 @@ fn a_member_that_is_not_heard_logs_why() {
     for (answer, logged) in [
         (says("412 No\r\nContent-Length: 9\r\n\r\ntoo young"), "Failed: too young"),
         (says("200 OK\r\nContent-Length: 5\r\n\r\nhello"), "200 OK: hello"),
-        (switches("quorate-peer\r\n\r\nsay it again"), "no connection: say it again"),
+        (switches("quorate-peer\r\n\r\nsay it again"), "cannot connect to peer: say it again"),
         (switches("other\r\n\r\n"), "101 Switching Protocols"),
         ("what?\r\n\r\n".to_owned(), "invalid HTTP version parsed"),
     ] {

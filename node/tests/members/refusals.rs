@@ -83,7 +83,7 @@ fn an_initial_cluster_without_oneself() {
     assert_says(&ended(command), 1, &["http://127.0.0.1:1", "must be the same"]);
     let mut command = server.command();
     command.arg("--initial-cluster-state=existing");
-    assert_says(&ended(command), 1, &["existing", "names no other member"]);
+    assert_says(&ended(command), 1, &["existing", "lists no other member"]);
     assert!(!server.data.exists(), "a refused start left something behind");
 }
 

@@ -20,9 +20,7 @@ pub async fn with_short_logs() -> Vec<Server> {
         put_somehow(&client, &format!("k{key:03}"), "value").await;
     }
     for member in &members {
-        wait("a shorter log", || {
-            member.log().contains("discarded the head of the log").then_some(())
-        });
+        wait("a shorter log", || member.log().contains("compacted the Raft log").then_some(()));
     }
     members
 }
@@ -64,7 +62,7 @@ async fn a_lost_key_space_comes_from_another_member() {
     let store = members[2].data.join("member/store");
     fs::remove_dir_all(&store).unwrap();
     members[2].run();
-    assert!(members[2].log().contains("got the whole key space"), "{}", members[2].log());
+    assert!(members[2].log().contains("recovered the keyspace"), "{}", members[2].log());
     assert_equal(&members).await;
     // It has what it has promised, and is needed for a quorum again.
     members[0].kill();
@@ -170,7 +168,7 @@ async fn a_member_without_its_data_does_not_go_on_alone() {
     fs::remove_dir_all(&emptied.data).unwrap();
     let (code, said) = emptied.refused();
     assert!(code == Some(1) && said.contains("has no data to go on with"), "{said}");
-    assert!(said.contains("is not the data directory with which"), "{said}");
+    assert!(said.contains("is not the data directory that member"), "{said}");
     assert_eq!(ctl(&members, "member list").lines().count(), 3);
 }
 
@@ -230,8 +228,7 @@ async fn a_member_without_its_key_space_says_what_it_waits_for() {
     members.iter_mut().for_each(Server::kill);
     fs::remove_dir_all(members[2].data.join("member/store")).unwrap();
     members[2].start();
-    let reason =
-        "this member cannot serve yet: its key space is damaged, and it needs that of another";
+    let reason = "this member cannot serve yet: its backend is corrupted, and it needs a snapshot";
     let asked = |path: &str| {
         wait(path, || try_http_get(&members[2].client_url, path).ok().filter(|it| !it.1.is_empty()))
     };
@@ -291,8 +288,7 @@ async fn a_member_without_its_key_space_waits_for_one_that_is_far_enough() {
         let log = members[2].log();
         log.contains("this member keeps voting, and fetches the keyspace from a peer").then_some(())
     });
-    let reason =
-        "this member cannot serve yet: its key space is damaged, and it needs that of another";
+    let reason = "this member cannot serve yet: its backend is corrupted, and it needs a snapshot";
     for (path, status, text) in [
         ("/health", 503, reason),
         ("/readyz", 503, reason),
@@ -323,8 +319,7 @@ async fn a_member_that_looks_for_its_cluster_says_so() {
     });
     members[0].kill();
     added.start();
-    let reason =
-        "this member cannot serve yet: it looks for the cluster that it is to join: http://";
+    let reason = "this member cannot serve yet: it is contacting the cluster to join: http://";
     wait("the reason", || {
         let page = try_http_get(&added.client_url, "/health").ok()?;
         (page.0 == 503 && page.1.contains(reason)).then_some(())

@@ -199,7 +199,7 @@ fn no_empty_cluster_is_founded_where_a_restore_was_interrupted() {
     let member = Server::single();
     fs::create_dir_all(member.data.join("member.new/store")).unwrap();
     let (code, said) = member.refused();
-    assert!(code == Some(1) && said.contains("a restore that is not finished"), "{said}");
+    assert!(code == Some(1) && said.contains("an unfinished restore"), "{said}");
     assert!(!member.data.join("member").exists());
 }
 

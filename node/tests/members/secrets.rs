@@ -149,7 +149,7 @@ fn pem_files_work_as_people_save_them() {
         assert_eq!(get(save), (Some(0), String::new()), "variant {index}");
     }
     let (_, commented_out) = get(|pem| pem.replace("-----BEGIN", "# -----BEGIN").into());
-    assert!(commented_out.contains("holds no certificate"), "{commented_out}");
+    assert!(commented_out.contains("contains no certificate"), "{commented_out}");
 }
 
 #[test]

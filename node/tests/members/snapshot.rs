@@ -39,7 +39,7 @@ async fn leave_behind(members: &[Server]) {
 /// The newest index that is not in the log any more, by what the member says; 0 if it is silent.
 pub fn discarded(member: &Server) -> u64 {
     let log = member.log();
-    let through = log.rsplit_once("discarded the head of the log through=");
+    let through = log.rsplit_once("compacted the Raft log through=");
     through.map_or(0, |(_, rest)| rest.split('@').next().unwrap().parse().unwrap())
 }
 
@@ -55,7 +55,9 @@ async fn progress(client: Client) -> String {
     let begin = Instant::now();
     loop {
         let errors = client.status().await.map_or(Vec::new(), |status| status.errors);
-        if let Some(told) = errors.into_iter().find(|error| error.contains("the state of member")) {
+        if let Some(told) =
+            errors.into_iter().find(|error| error.contains("a snapshot from member"))
+        {
             return told;
         }
         assert!(begin.elapsed() < SOON, "it says nothing");
@@ -128,7 +130,7 @@ async fn a_leader_that_stops_hands_over_first() {
     let leader = leader(&members).await;
     let former = members[leader].client().await.status().await.unwrap().leader;
     assert!(members[leader].stop("TERM").success());
-    assert!(members[leader].log().contains("handed leadership over"));
+    assert!(members[leader].log().contains("transferred leadership"));
     // No election timeout passes: the other two have a leader at once.
     let survivor = members[(leader + 1) % 3].client().await;
     let begin = Instant::now();

@@ -68,7 +68,7 @@ async fn an_emptied_first_member_is_rejected() {
     let id = grow_and_kill_first(&mut members).await;
     fs::remove_dir_all(&members[0].data).unwrap();
     assert_rejected(&mut members, &id, "is not the data directory").await;
-    let learned = |peer: &Server| peer.log().contains("is known here with another data directory");
+    let learned = |peer: &Server| peer.log().contains("is registered with another data directory");
     assert!(members[1..].iter().any(learned), "{}", members[1].log());
 }
 

@@ -16,9 +16,7 @@ async fn a_repair_extends_the_start_timeout_until_the_member_is_ready() {
     for _ in 0..50 {
         put_somehow(&client, "key", "value").await;
     }
-    wait("log compaction", || {
-        members[2].log().contains("discarded the head of the log").then_some(())
-    });
+    wait("log compaction", || members[2].log().contains("compacted the Raft log").then_some(()));
     members[1..].iter_mut().for_each(Server::kill);
     let mut repaired = members.remove(2);
     fs::remove_dir_all(repaired.data.join("member/store")).unwrap();

@@ -53,9 +53,9 @@ fn members_and_clients_check_each_other() {
         .status();
     assert!(!plain.unwrap().success());
     for (server, why) in [
-        (2, "it has shown no certificate"),
-        (0, "its certificate is not from a trusted authority"),
-        (1, "it speaks plain HTTP, but the URL here is https://"),
+        (2, "presented no certificate"),
+        (0, "the remote certificate is not from a trusted certificate authority"),
+        (1, "the client uses plain HTTP, but the listen URL is https://"),
     ] {
         wait(why, || servers[server].log().contains(why).then_some(()));
     }
@@ -96,18 +96,18 @@ fn certificates_that_are_marked_as_an_authoritys_are_accepted_and_revoked_ones_a
     let mut servers = members(3, &flags);
     start_all(&mut servers);
     let log = servers[0].log();
-    assert!(log.contains("does not have TLS_RSA_WITH_AES_128_CBC_SHA"), "{log}");
+    assert!(log.contains("ignoring unsupported TLS_RSA_WITH_AES_128_CBC_SHA"), "{log}");
     assert!(log.contains("CN=stranger") && !log.contains("CN=authority"), "{log}");
     let url = secure(&servers[0].client_url);
     for (good, bad) in [("client", "bad"), ("below-good", "below-bad")] {
         assert_eq!(authority.ctl(&QUORATE, &url, Some(good), "put a b").0, Some(0));
         let (code, text) = authority.ctl(&QUORATE, &url, Some(bad), "get a");
         assert!(
-            code != Some(0) && text.contains("says that our certificate was revoked"),
+            code != Some(0) && text.contains("reports that our certificate was revoked"),
             "{text}"
         );
     }
-    assert!(servers[0].log().contains("its certificate was revoked"), "{}", servers[0].log());
+    assert!(servers[0].log().contains("remote certificate was revoked"), "{}", servers[0].log());
 }
 
 /// Who resumes a session shows no certificate, so that could have expired.
@@ -204,8 +204,8 @@ fn a_start_names_what_is_wrong_with_its_certificates() {
     for (certificate, key, words) in [
         ("one.crt", "missing", "missing: No such file"),
         ("one.crt", "two.key", "does not belong to the certificate"),
-        ("one.crt", "one.crt", "holds a certificate, but no private key"),
-        ("empty", "one.key", "holds no certificate"),
+        ("one.crt", "one.crt", "contains a certificate, but no private key"),
+        ("empty", "one.key", "contains no certificate"),
     ] {
         let certificate = format!("--cert-file={}", authority.path(certificate));
         let key = format!("--key-file={}", authority.path(key));

@@ -75,7 +75,7 @@ impl<T: Message> Encoder for Encode<T> {
 /// Decodes a request.
 pub fn decode<U: Message + Default>(bytes: impl Buf) -> Result<U, Status> {
     U::decode(bytes)
-        .map_err(|error| Status::internal(format!("not a message of this method: {error}")))
+        .map_err(|error| Status::internal(format!("invalid message for this method: {error}")))
 }
 
 impl<U: Message + Default> Decoder for Decode<U> {

@@ -247,9 +247,7 @@ impl Received {
         }
         // It would take the room of the first one, which is still in memory.
         if self.messages.count > 1 && !self.takes_stream {
-            return Err(Status::internal(
-                "this method takes one message, and a second one has come",
-            ));
+            return Err(Status::internal("this method accepts one message, but received a second"));
         }
         Ok(begun.filter(|_| self.needs_room()))
     }

@@ -98,8 +98,8 @@ impl Display for Kind {
     fn fmt(&self, text: &mut Formatter<'_>) -> fmt::Result {
         text.write_str(match self {
             Self::Bool => "true or false",
-            Self::Int32 | Self::Int64 => "a whole number",
-            Self::Uint32 | Self::Uint64 => "a whole number from 0 on",
+            Self::Int32 | Self::Int64 => "an integer",
+            Self::Uint32 | Self::Uint64 => "a non-negative integer",
             Self::String => "text",
             Self::Bytes => "bytes in base64",
             Self::Enum(_) => "a name or a number",

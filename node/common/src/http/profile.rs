@@ -82,7 +82,7 @@ pub async fn profile(query: &str) -> Response<Body> {
     let seconds = values(query, "seconds").next().and_then(|text| text.parse().ok());
     let seconds = seconds.filter(|seconds| *seconds > 0).unwrap_or(30);
     if seconds > LONGEST_PROFILE {
-        return text(StatusCode::BAD_REQUEST, "a profile takes 300 seconds at most\n");
+        return text(StatusCode::BAD_REQUEST, "the maximum profile duration is 300 seconds\n");
     }
     match take(Duration::from_secs(seconds)).await {
         Ok(bytes) => with_type(StatusCode::OK, BYTES, bytes),

@@ -44,7 +44,7 @@ impl fmt::Display for Others {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             0 => Ok(()),
-            more => write!(f, " ({more} more were refused before)"),
+            more => write!(f, " ({more} earlier rejections not logged)"),
         }
     }
 }

@@ -14,7 +14,11 @@ impl Scrapes {
     /// Shows them by status, as etcd does.
     pub fn show(&self, page: &mut Page) {
         let name = "promhttp_metric_handler_requests_total";
-        page.head(name, MetricType::COUNTER, "Answers with this page, by status.");
+        page.head(
+            name,
+            MetricType::COUNTER,
+            "Total number of metrics scrapes, by HTTP status code.",
+        );
         for (status, count) in [(200, self.0.get()), (500, 0), (503, 0)] {
             page.sample(vec![label("code", status)], count);
         }
@@ -24,13 +28,13 @@ impl Scrapes {
 metric_group! {
     /// What went over the connections of clients.
     pub struct Clients {
-        /// Bytes from clients.
+        /// Bytes received from clients.
         received: Counter = "etcd_network_client_grpc_received_bytes_total",
-        /// Bytes to clients.
+        /// Bytes sent to clients.
         sent: Counter = "etcd_network_client_grpc_sent_bytes_total",
-        /// Connections of clients for which there were no files left.
+        /// Client connections rejected because of the file descriptor limit.
         refused: Counter = "quorate_network_client_connections_refused_total",
-        /// Answers with this page that are being made.
+        /// Metrics scrapes in progress.
         scraping: Gauge = "promhttp_metric_handler_requests_in_flight",
     }
 }

@@ -54,20 +54,28 @@ impl Process {
             return;
         }
         let cpu = self.cpu.as_secs_f64();
-        page.counter("process_cpu_seconds_total", "CPU time of the process.", cpu);
-        page.gauge("process_resident_memory_bytes", "Resident memory.", self.resident);
-        page.gauge("process_virtual_memory_bytes", "Virtual memory.", self.virtual_memory);
+        page.counter("process_cpu_seconds_total", "Process CPU time in seconds.", cpu);
+        page.gauge(
+            "process_resident_memory_bytes",
+            "Resident memory size in bytes.",
+            self.resident,
+        );
+        page.gauge(
+            "process_virtual_memory_bytes",
+            "Virtual memory size in bytes.",
+            self.virtual_memory,
+        );
         let most = self.max_virtual_memory.map_or(-1, |most| i64::try_from(most).unwrap_or(-1));
-        let help = "Limit of virtual memory; -1: there is none.";
+        let help = "Virtual memory limit in bytes; -1 means unlimited.";
         page.gauge("process_virtual_memory_max_bytes", help, most);
-        page.gauge("process_open_fds", "Open files.", self.open_files);
-        page.gauge("process_max_fds", "Limit of open files.", self.max_files);
-        page.gauge("os_fd_used", "Open files.", self.open_files);
-        page.gauge("os_fd_limit", "Limit of open files.", self.max_files);
+        page.gauge("process_open_fds", "Number of open file descriptors.", self.open_files);
+        page.gauge("process_max_fds", "Maximum number of file descriptors.", self.max_files);
+        page.gauge("os_fd_used", "Number of open file descriptors.", self.open_files);
+        page.gauge("os_fd_limit", "Maximum number of file descriptors.", self.max_files);
         if let count @ 1.. = ALLOCATIONS.load(Ordering::Relaxed) {
-            page.counter("quorate_process_allocations_total", "Allocations.", count);
+            page.counter("quorate_process_allocations_total", "Heap allocations.", count);
         }
-        let help = "Start, in Unix time.";
+        let help = "Process start time in seconds since the Unix epoch.";
         page.gauge("process_start_time_seconds", help, self.start_seconds);
         let [received, sent] = self.network;
         let help = "Bytes received by the network namespace of the process.";

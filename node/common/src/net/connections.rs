@@ -91,9 +91,9 @@ impl Connections {
     fn warn(&self, count: usize) {
         let of = self.of;
         tracing::warn!(
-            "refusing further connections of {of}: {count} are open, and the other files that this \
-             process may open are for the member itself; close some, or raise the limit (ulimit -n, \
-             or LimitNOFILE= of systemd)"
+            "rejecting new connections for {of}: {count} are open, and the remaining file \
+             descriptors are reserved for internal use; close connections, or raise the limit \
+             (ulimit -n, or LimitNOFILE= in systemd)"
         );
     }
 
@@ -112,7 +112,7 @@ impl State {
 /// lock.
 fn close(silent: Vec<AbortHandle>) {
     for task in silent {
-        tracing::debug!("closing a connection on which no member has greeted");
+        tracing::debug!("closing a peer connection that sent no handshake");
         task.abort();
     }
 }

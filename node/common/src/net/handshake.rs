@@ -85,7 +85,9 @@ impl Handshake {
             }
         }
         let Some(tls) = self.tls.as_ref().filter(|_| self.accepts != Accepts::Plain) else {
-            return Err(Refused::Wrong("it speaks TLS, but the URL here is http://".to_owned()));
+            return Err(Refused::Wrong(
+                "the client uses TLS, but the listen URL is http://".to_owned(),
+            ));
         };
         let work = async {
             let first = first_byte(&stream).await?;
@@ -93,18 +95,20 @@ impl Handshake {
                 return tls.accept(stream).await.map_err(Refused::Wrong);
             }
             if !first.is_ascii_alphabetic() {
-                return Err(Refused::Wrong("it speaks neither TLS nor HTTP".to_owned()));
+                return Err(Refused::Wrong("the client uses neither TLS nor HTTP".to_owned()));
             }
             answer(&stream).await;
-            Err(Refused::Wrong("it speaks plain HTTP, but the URL here is https://".to_owned()))
+            Err(Refused::Wrong(
+                "the client uses plain HTTP, but the listen URL is https://".to_owned(),
+            ))
         };
-        let late = |_| Refused::Wrong(format!("no TLS connection within {TIME:?}"));
+        let late = |_| Refused::Wrong(format!("TLS handshake timed out after {TIME:?}"));
         timeout(TIME, work).await.map_err(late)?
     }
 
     fn log(&self, from: &str, why: &str) {
         if let Some(others) = self.log.line() {
-            tracing::warn!(remote_addr = from, "refused a connection: {why}{others}");
+            tracing::warn!(remote_addr = from, "rejected a connection: {why}{others}");
         }
     }
 }

@@ -53,7 +53,7 @@ impl Hosts {
         if let Some(others) = self.1.line() {
             tracing::warn!(
                 host,
-                "refused an HTTP request for a host that is not in --host-whitelist{others}"
+                "rejected an HTTP request for a host that is not in --host-whitelist{others}"
             );
         }
         let text = format!(

@@ -246,11 +246,13 @@ fn is_deserted(path: &Path) -> io::Result<bool> {
 
 fn explain(url: &Url, place: &Place, flag: &str, error: &io::Error) -> String {
     let remedy = match error.kind() {
-        io::ErrorKind::AddrInUse => "another process listens there; stop it or take another port",
+        io::ErrorKind::AddrInUse => {
+            "another process is listening on this address; stop it or use another port"
+        }
         io::ErrorKind::AddrNotAvailable => "this machine has no such address",
-        io::ErrorKind::PermissionDenied => "ports below 1024 need a privilege",
-        io::ErrorKind::NotFound => "the directory of that file does not exist",
-        _ => "the system says no more",
+        io::ErrorKind::PermissionDenied => "ports below 1024 require privileges",
+        io::ErrorKind::NotFound => "the socket's directory does not exist",
+        _ => "check the address and the network configuration",
     };
     format!("{flag}: cannot listen on {url} ({place}): {error}; {remedy}")
 }
@@ -347,7 +349,7 @@ async fn connection(
     });
     let connection = builder(http2).serve_connection_with_upgrades(io, service).into_owned();
     if let Err(error) = executor::run(watcher.watch(connection)).await {
-        tracing::debug!("a connection ended: {error}");
+        tracing::debug!("connection closed: {error}");
     }
 }
 

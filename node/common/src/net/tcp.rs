@@ -25,24 +25,24 @@ const KEEPALIVE: Duration = Duration::from_secs(2);
 /// Connects to a URL, and begins TLS if it asks for that.
 pub async fn open(url: &Url, tls: Option<&Client>) -> Result<Stream, String> {
     let stream = connect_tcp(url).await?;
-    configure(&stream).map_err(|error| format!("cannot set the socket up: {error}"))?;
+    configure(&stream).map_err(|error| format!("cannot configure the socket: {error}"))?;
     if !url.is_secure() {
         return Ok(Stream::Tcp(stream));
     }
-    let Some(tls) = tls else { return Err("this member has no TLS for other members".to_owned()) };
+    let Some(tls) = tls else { return Err("peer TLS is not configured on this member".to_owned()) };
     let secured = timeout(HANDSHAKE, tls.connect(stream, url.address().0)).await;
-    secured.map_err(|_| format!("no TLS connection within {HANDSHAKE:?}"))?
+    secured.map_err(|_| format!("TLS handshake timed out after {HANDSHAKE:?}"))?
 }
 
 /// Tries the addresses of a URL one after the other. Looking them up may take as long as it does.
 async fn connect_tcp(url: &Url) -> Result<TcpStream, String> {
     let addresses = lookup_host(url.address()).await.map_err(|error| error.to_string())?;
-    let mut trouble = "the name has no address".to_owned();
+    let mut trouble = "the host name does not resolve".to_owned();
     for address in addresses {
         match timeout(CONNECT, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => trouble = error.to_string(),
-            Err(_) => trouble = format!("{address} was not reached within {CONNECT:?}"),
+            Err(_) => trouble = format!("connection to {address} timed out after {CONNECT:?}"),
         }
     }
     Err(trouble)
@@ -64,7 +64,7 @@ pub fn describe(error: &(dyn std::error::Error + 'static)) -> String {
     let cause = innermost.downcast_ref::<io::Error>().map(io::Error::kind);
     match cause {
         // TLS says at length that no farewell has come.
-        Some(io::ErrorKind::UnexpectedEof) => "it was closed".to_owned(),
+        Some(io::ErrorKind::UnexpectedEof) => "connection closed".to_owned(),
         Some(_) | None => innermost.to_string(),
     }
 }

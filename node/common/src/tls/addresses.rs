@@ -34,8 +34,8 @@ impl Addresses {
             return Ok(());
         }
         Err(format!(
-            "its certificate is for {names}, and it comes from {address} (to accept it anyway: \
-             --peer-skip-client-san-verification)"
+            "the peer certificate is for {names}, but the peer connects from {address} (to skip \
+             this check, set --peer-skip-client-san-verification)"
         ))
     }
 

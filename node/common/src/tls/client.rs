@@ -29,11 +29,11 @@ impl Client {
     /// Begins TLS with `host`.
     pub async fn connect(&self, stream: TcpStream, host: &str) -> Result<Stream, String> {
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| format!("\"{host}\" cannot be the name of a certificate"))?;
+            .map_err(|_| format!("\"{host}\" is not a valid TLS server name"))?;
         let connector = TlsConnector::from(self.config.get());
         match connector.connect(name, stream).await {
             Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()))),
-            Err(error) => Err(format!("no TLS connection: {}", explain(&error))),
+            Err(error) => Err(format!("TLS handshake failed: {}", explain(&error))),
         }
     }
 }

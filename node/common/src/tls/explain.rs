@@ -16,7 +16,7 @@ pub fn explain(error: &io::Error) -> String {
     match inner {
         Some(error) => of_tls(error),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
-            "the other side has closed the connection".to_owned()
+            "the remote host closed the connection".to_owned()
         }
         None => error.to_string(),
     }
@@ -31,10 +31,10 @@ fn of_tls(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(why) => of_certificate(why),
         Error::AlertReceived(alert) => of_alert(*alert),
-        Error::NoCertificatesPresented => "it has shown no certificate".to_owned(),
-        Error::InvalidMessage(_) => "it does not speak TLS".to_owned(),
+        Error::NoCertificatesPresented => "the remote host presented no certificate".to_owned(),
+        Error::InvalidMessage(_) => "the remote host does not use TLS".to_owned(),
         Error::PeerIncompatible(why) => {
-            format!("no version of TLS or cipher suite that both sides allow ({why:?})")
+            format!("no TLS version or cipher suite in common ({why:?})")
         }
         other => other.to_string(),
     }
@@ -44,49 +44,53 @@ fn of_tls(error: &Error) -> String {
 fn of_certificate(why: &CertificateError) -> String {
     match why {
         CertificateError::UnknownIssuer => {
-            "its certificate is not from a trusted authority".to_owned()
+            "the remote certificate is not from a trusted certificate authority".to_owned()
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "its certificate has expired, or a CA in its chain has".to_owned()
+            "the remote certificate has expired, or a CA in its chain has".to_owned()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "its certificate or a CA in its chain is not valid yet: are both clocks right?".to_owned()
+            "the remote certificate or a CA in its chain is not valid yet: check the clocks of \
+             both hosts"
+                .to_owned()
         }
-        CertificateError::Revoked => "its certificate was revoked".to_owned(),
+        CertificateError::Revoked => "the remote certificate was revoked".to_owned(),
         CertificateError::NotValidForNameContext { expected, presented } => format!(
-            "its certificate is for {}, not for {}",
+            "the remote certificate is for {}, not for {}",
             presented.join(", "),
             expected.to_str()
         ),
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "its certificate is not meant for this: extendedKeyUsage must have clientAuth for whoever \
-             connects, and serverAuth for who is connected to"
+            "the remote certificate has the wrong key usage: extendedKeyUsage must have \
+             clientAuth for a client and serverAuth for a server"
                 .to_owned()
         }
-        CertificateError::BadEncoding => "its certificate chain is malformed".to_owned(),
-        CertificateError::Other(other) => format!("its certificate is refused: {}", other.0),
-        other => format!("its certificate is refused: {other}"),
+        CertificateError::BadEncoding => "the remote certificate chain is malformed".to_owned(),
+        CertificateError::Other(other) => {
+            format!("the remote certificate was rejected: {}", other.0)
+        }
+        other => format!("the remote certificate was rejected: {other}"),
     }
 }
 
 /// What the other side says about us.
 fn of_alert(alert: AlertDescription) -> String {
     let why = match alert {
-        AlertDescription::UnknownCA => "does not trust the authority of our certificate",
+        AlertDescription::UnknownCA => "does not trust the CA of our certificate",
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
             "does not accept our certificate"
         }
         AlertDescription::CertificateExpired => {
-            "says that our certificate has expired, or a CA in its chain has"
+            "reports that our certificate has expired, or a CA in its chain has"
         }
-        AlertDescription::CertificateRevoked => "says that our certificate was revoked",
+        AlertDescription::CertificateRevoked => "reports that our certificate was revoked",
         AlertDescription::CertificateRequired | AlertDescription::NoCertificate => {
-            "asks for a certificate, and none was shown"
+            "requires a client certificate, but none was presented"
         }
         AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => {
-            "allows no version of TLS or cipher suite that is allowed here"
+            "supports none of our TLS versions or cipher suites"
         }
-        other => return format!("the other side has refused: {other:?}"),
+        other => return format!("the remote host sent a TLS alert: {other:?}"),
     };
-    format!("the other side {why}")
+    format!("the remote host {why}")
 }

@@ -32,15 +32,17 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
             None => Ok(list),
         },
         Ok(_) if X509Certificate::from_der(&bytes).is_ok() => Err(format!(
-            "{} is in DER, not in PEM: openssl x509 -inform der -in {0} -out NEW.pem",
+            "{} is in DER format, not PEM; convert it: openssl x509 -inform der -in {0} -out \
+             NEW.pem",
             path.display()
         )),
         Ok(_) if bytes.first() == Some(&DER) => Err(format!(
-            "{} is not in PEM; if it is a PKCS#12 file: openssl pkcs12 -nodes -in {0} -out NEW.pem",
+            "{} is not in PEM format; to convert a PKCS#12 file: openssl pkcs12 -nodes -in {0} \
+             -out NEW.pem",
             path.display()
         )),
         Ok(_) => Err(format!(
-            "{} holds no certificate: it needs a block that begins with -----BEGIN CERTIFICATE-----",
+            "{} contains no certificate: expected a -----BEGIN CERTIFICATE----- block",
             path.display()
         )),
         Err(error) => Err(broken(path, &bytes, &error)),
@@ -59,7 +61,7 @@ pub fn public_key(path: &Path) -> Result<Vec<u8>, String> {
     };
     found.ok_or_else(|| {
         format!(
-            "{} holds no public key: it needs a block that begins with -----BEGIN PUBLIC KEY-----",
+            "{} contains no public key: expected a -----BEGIN PUBLIC KEY----- block",
             path.display()
         )
     })
@@ -72,8 +74,8 @@ pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let text = String::from_utf8_lossy(&bytes);
     if text.contains("BEGIN ENCRYPTED") || text.contains("4,ENCRYPTED") {
         return Err(format!(
-            "the key in {shown} is encrypted with a password; store it without one: \
-             openssl pkey -in {shown} -out NEW.key"
+            "the key in {shown} is encrypted with a password; decrypt it: openssl pkey -in \
+             {shown} -out NEW.key"
         ));
     }
     match PrivateKeyDer::from_pem_slice(&bytes) {
@@ -81,14 +83,14 @@ pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
         Ok(key) => PrivateKeyDer::try_from(key.secret_der().to_vec())
             .map_err(|_| format!("the key in {shown} is not in PKCS#8, PKCS#1 or SEC1 format")),
         Err(_) if PrivateKeyDer::try_from(&bytes[..]).is_ok() => Err(format!(
-            "{shown} is in DER, not in PEM: openssl pkey -inform der -in {shown} -out NEW.key"
+            "{shown} is in DER format, not PEM; convert it: openssl pkey -inform der -in {shown} \
+             -out NEW.key"
         )),
         Err(pem::Error::NoItemsFound) if text.contains("BEGIN CERTIFICATE") => {
-            Err(format!("{shown} holds a certificate, but no private key"))
+            Err(format!("{shown} contains a certificate, but no private key"))
         }
         Err(pem::Error::NoItemsFound) => Err(format!(
-            "{shown} holds no private key: it needs a block that begins with \
-             -----BEGIN PRIVATE KEY-----"
+            "{shown} contains no private key: expected a -----BEGIN PRIVATE KEY----- block"
         )),
         Err(error) => Err(broken(path, &bytes, &error)),
     }
@@ -128,7 +130,7 @@ fn parsed_list<'a>(path: &Path, list: &'a [u8]) -> Result<CertificateRevocationL
     let parsed = CertificateRevocationList::from_der(list);
     parsed
         .map(|(_, list)| list)
-        .map_err(|_| format!("a revocation list in {} cannot be read", path.display()))
+        .map_err(|_| format!("cannot parse a revocation list in {}", path.display()))
 }
 
 /// The lists in a file, which may be in PEM or DER.
@@ -143,7 +145,7 @@ fn revocation_lists(path: &Path) -> Result<Vec<Vec<u8>>, String> {
     };
     if lists.is_empty() {
         return Err(format!(
-            "{} holds no revocation list: it needs a block that begins with -----BEGIN X509 CRL-----",
+            "{} contains no revocation list: expected a -----BEGIN X509 CRL----- block",
             path.display()
         ));
     }

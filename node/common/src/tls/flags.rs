@@ -45,8 +45,8 @@ pub fn suites(
     let (known, unknown): (Vec<_>, Vec<_>) = named.into_iter().partition(|name| is_suite(name));
     if known.is_empty() && !unknown.is_empty() {
         return Err(format!(
-            "--cipher-suites: this server has none of {}; it has those with ECDHE and AES-GCM or \
-             ChaCha20, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+            "--cipher-suites: none of {} is supported; use ECDHE with AES-GCM or ChaCha20, such \
+             as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
             unknown.join(", ")
         ));
     }

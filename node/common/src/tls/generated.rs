@@ -25,7 +25,7 @@ pub fn load_or_make(directory: &Path, hosts: &[String], years: u32) -> Result<Pa
         && files::key(&pair.key).is_ok();
     if !usable {
         let (certificate, key) = make(hosts, years).map_err(|error| {
-            format!("cannot make a certificate for {}: {error}", hosts.join(", "))
+            format!("cannot generate a certificate for {}: {error}", hosts.join(", "))
         })?;
         let cannot = |error| format!("cannot write to {}: {error}", directory.display());
         make_directory(directory).map_err(cannot)?;

@@ -121,7 +121,10 @@ pub fn problems_of<'a>(options: &Options, hosts: impl Iterator<Item = &'a str>) 
     let missing = hosts.filter(|host| !names::is_for_host(&certificate, host));
     let missing = missing.map(|host| {
         let names = names::names_in(&certificate).to_string();
-        format!("the certificate in {file} is for {names}, not for {host}, which is told to others")
+        format!(
+            "the certificate in {file} is for {names}, not for {host}, which this member \
+             advertises"
+        )
     });
     missing.collect()
 }
@@ -136,7 +139,8 @@ pub fn doubts_about_revoked(options: &Options) -> Vec<String> {
     let doubt = |issuer| {
         let (path, trusted) = (path.display(), trusted.display());
         format!(
-            "{path} revokes certificates of \"{issuer}\", which is not in {trusted}: is it the right list?"
+            "{path} revokes certificates of \"{issuer}\", which is not in {trusted}: check that \
+             this is the correct CRL"
         )
     };
     strange.into_iter().map(doubt).collect()

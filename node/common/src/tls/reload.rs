@@ -64,10 +64,12 @@ impl<T> Reloaded<T> {
         match made {
             Ok(value) => {
                 state.value = Arc::new(value);
-                tracing::info!("read the changed certificate files");
+                tracing::info!("reloaded the TLS certificates");
             }
             Err(why) if has_changed => {
-                tracing::warn!("keeping the former certificates, for the new ones are bad: {why}");
+                tracing::warn!(
+                    "cannot reload the TLS certificates, keeping the previous ones: {why}"
+                );
             }
             Err(_) => {}
         }

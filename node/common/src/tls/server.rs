@@ -46,7 +46,7 @@ impl Server {
 }
 
 fn configure(options: &Options) -> Result<ServerConfig, String> {
-    let Some(pair) = &options.own else { return Err("there is no certificate".to_owned()) };
+    let Some(pair) = &options.own else { return Err("no certificate is configured".to_owned()) };
     let builder = ServerConfig::builder_with_provider(options.provider())
         .with_protocol_versions(&options.versions.list())
         .map_err(|error| error.to_string())?;
@@ -57,7 +57,10 @@ fn configure(options: &Options) -> Result<ServerConfig, String> {
     };
     let identity = files::identity(pair)?;
     if let Some(when) = names::not_valid(&identity.cert[0]) {
-        tracing::warn!("the certificate in {} {when}: it is refused", pair.certificate.display());
+        tracing::warn!(
+            "the certificate in {} {when}: remote hosts will reject it",
+            pair.certificate.display()
+        );
     }
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     if options.asks_clients {

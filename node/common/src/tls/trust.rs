@@ -43,7 +43,7 @@ impl Trust {
         let trusted = files::authorities(options.trusted.as_deref())?;
         if trusted.is_empty() {
             let why =
-                "no certificate authority is trusted: the system has none, and no file names one";
+                "no trusted CA: the system trust store is empty, and no CA file is configured";
             return Err(why.to_owned());
         }
         let trusted: Vec<_> = trusted.into_iter().filter_map(Anchor::new).collect();

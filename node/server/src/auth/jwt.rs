@@ -119,8 +119,8 @@ impl JwtOptions {
         let JwtOptions { method: name, public, private, .. } = self;
         let method = Method::of(name).ok_or_else(|| {
             format!(
-                "--auth-token: \"{name}\" is no sign-method: use HS, RS, PS or ES with 256, 384 or \
-                 512, such as ES256, or EdDSA"
+                "--auth-token: \"{name}\" is not a valid sign-method: use HS, RS, PS or ES with \
+                 256, 384 or 512, such as ES256, or EdDSA"
             )
         })?;
         Ok(match method {
@@ -128,12 +128,12 @@ impl JwtOptions {
                 let path = private.as_ref().ok_or("--auth-token: priv-key is missing")?;
                 // The path is not quoted: it may be the secret itself.
                 let secret = text_file::read_limited(path).map_err(|error| {
-                    format!("--auth-token: cannot read the file that priv-key names: {error}")
+                    format!("--auth-token: cannot read the priv-key file: {error}")
                 })?;
                 if secret.trim_ascii().is_empty() {
                     return Err(format!(
-                        "--auth-token: {} is empty, so anybody could sign tokens: fill it with 32 \
-                         random bytes or more",
+                        "--auth-token: {} is empty, so any client could forge tokens: fill it \
+                         with at least 32 random bytes",
                         path.display()
                     ));
                 }
@@ -205,7 +205,9 @@ impl Key {
         };
         let own = signer.as_ref().map(Signer::public);
         let Some((bytes, path)) = public_key.or(own).zip(public.or(private)) else {
-            return Err("--auth-token: pub-key and priv-key are missing; one must be there".into());
+            return Err(
+                "--auth-token: pub-key and priv-key are missing; at least one is required".into()
+            );
         };
         // Parsing checks the key's type and curve, but not the size of an RSA key.
         let verifier = ParsedPublicKey::new(algorithm, &bytes)
@@ -407,7 +409,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (private, public) = keys("ES256", directory.path());
         let wrong = |options: &JwtOptions| signer(options).err().unwrap();
-        assert!(wrong(&options("ES257", None, None)).contains("no sign-method"));
+        assert!(wrong(&options("ES257", None, None)).contains("not a valid sign-method"));
         assert!(wrong(&options("ES256", None, None)).contains("missing"));
         assert!(wrong(&options("ES384", None, Some(private.clone()))).contains("not usable"));
         assert!(wrong(&options("ES256", Some(private.clone()), None)).contains("no public key"));

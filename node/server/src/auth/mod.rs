@@ -78,7 +78,8 @@ impl Authenticator {
         let was_enabled = self.enabled.swap(is_enabled, Ordering::Relaxed);
         if is_enabled && !was_enabled && self.jwt.is_none() {
             tracing::warn!(
-                "simple token is not cryptographically signed: see --auth-token for signed ones"
+                "simple token is not cryptographically signed: use --auth-token=jwt for signed \
+                 tokens"
             );
         }
     }
@@ -119,7 +120,8 @@ impl Authenticator {
         let mut letters = String::with_capacity(LETTERS);
         while letters.len() < LETTERS {
             let mut bytes = [0; LETTERS];
-            rand::fill(&mut bytes).map_err(|_| "the system gives no random numbers".to_owned())?;
+            rand::fill(&mut bytes)
+                .map_err(|_| "the system random number generator failed".to_owned())?;
             // Each letter is as likely as any other: 208 is four times 52.
             let fair = bytes.into_iter().filter(|byte| *byte < 208).map(|byte| byte % 52);
             let letter = |at| char::from(if at < 26 { b'a' + at } else { b'A' + at - 26 });

@@ -78,7 +78,7 @@ impl Passwords {
         let cost = self.0.cost;
         let hash = tokio::task::spawn_blocking(move || bcrypt::hash(password, cost)).await;
         let hash = hash.map_err(|error| Status::unavailable(error.to_string()))?;
-        hash.map_err(|error| Status::invalid_argument(format!("not a password: {error}")))
+        hash.map_err(|error| Status::invalid_argument(format!("cannot hash the password: {error}")))
     }
 
     /// Whether a password has this hash. Without one it takes as long, and the answer is no.

@@ -122,7 +122,7 @@ pub fn remove_leftovers(store: &Path) {
 }
 
 fn check_format(version: &Path) -> Result<(), StorageError> {
-    let (named, what) = (read(version)?, "it does not name the format that this release reads");
+    let (named, what) = (read(version)?, "unrecognized format version");
     if named.starts_with(&FORMAT[..3]) && named.get(3) > FORMAT.last() {
         // Not damage: a later release may have written all of it.
         return Err(StorageError::Failed(format!("{}: {what}", version.display())));
@@ -146,15 +146,15 @@ fn current_list(keyspace: &Path) -> Result<PathBuf, StorageError> {
     let parts = named.split_first_chunk::<8>();
     let parts = parts.and_then(|(number, rest)| Some((number, rest.split_first_chunk::<16>()?)));
     let Some((number, (sum, [XXH3]))) = parts else {
-        return Err(damaged(current, "it does not name a list of tables"));
+        return Err(damaged(current, "invalid reference to the table manifest"));
     };
     let list_file = keyspace.join(format!("v{}", u64::from_le_bytes(*number)));
     if !exists(&list_file)? {
-        let what = format!("it is missing, and {} names it", current.display());
+        let what = format!("the file is missing, but {} refers to it", current.display());
         return Err(damaged(&list_file, &what));
     }
     if xxh3_128(&read(&list_file)?) != u128::from_le_bytes(*sum) {
-        let what = format!("it does not match its checksum in {}", current.display());
+        let what = format!("the file does not match its checksum in {}", current.display());
         return Err(damaged(&list_file, &what));
     }
     Ok(list_file)
@@ -171,7 +171,7 @@ fn check_keyspace(keyspaces: &Path, id: u64) -> Result<Checked, StorageError> {
     for table in runs.iter().flatten() {
         let file = table.path(&directory);
         if checksum(&file).map_err(|error| failed(&file, &error))? != table.checksum {
-            let what = format!("it does not match its checksum in {}", list_file.display());
+            let what = format!("the file does not match its checksum in {}", list_file.display());
             return Err(damaged(&file, &what));
         }
     }
@@ -189,7 +189,7 @@ fn table_files(keyspace: &Path) -> Result<Vec<PathBuf>, StorageError> {
 
 /// Reads a manifest.
 fn listed(list: &Path) -> Result<Vec<Run>, StorageError> {
-    let malformed = || damaged(list, "it holds no list of tables that this release reads");
+    let malformed = || damaged(list, "invalid or unsupported table manifest");
     let archive = sfa::Reader::new(list).map_err(|_| malformed())?;
     let section = archive.toc().section(TABLES.as_bytes()).ok_or_else(malformed)?;
     let mut bytes = Vec::new();
@@ -253,7 +253,7 @@ pub fn parse_number(digits: &str) -> Option<u64> {
 
 fn failed(path: &Path, error: &io::Error) -> StorageError {
     match error.kind() {
-        io::ErrorKind::NotFound => damaged(path, "it is missing"),
+        io::ErrorKind::NotFound => damaged(path, "the file is missing"),
         io::ErrorKind::PermissionDenied => StorageError::Failed(format!(
             "{}: {error}; the whole data directory must belong to the member's user (chown -R)",
             path.display()

@@ -46,7 +46,7 @@ impl From<fjall::Error> for StorageError {
                 error.into()
             }
             fjall::Error::Poisoned => Self::Failed("the storage engine stopped".to_owned()),
-            fjall::Error::Locked => Self::Failed("another process uses it".to_owned()),
+            fjall::Error::Locked => Self::Failed("in use by another process".to_owned()),
             other => Self::Damage(other.to_string()),
         }
     }
@@ -79,8 +79,8 @@ pub fn give_up(path: &Path, error: &StorageError) -> ! {
     fail(
         ErrorKind::Storage,
         format_args!(
-            "cannot write the key space in {}: {error}{full}; this member stops before its copy goes \
-         wrong; what it has promised is in the log, and it can start again once the disk is well",
+            "cannot write to the backend in {}: {error}{full}; exiting to avoid corruption; \
+             acknowledged writes are in the WAL, so restart the member once the disk is fixed",
             path.display()
         ),
     )

@@ -57,7 +57,7 @@ impl Archive for History {
         let found = if most == 1 { self.one(from) } else { self.some(from, most) };
         match found {
             Ok(found) if found.first().is_some_and(|(at, _)| *at == from) => found,
-            Ok(_) => self.give_up(from, &"it is not there"),
+            Ok(_) => self.give_up(from, &"revision not found"),
             Err(error) => self.give_up(from, &error),
         }
     }
@@ -88,8 +88,8 @@ impl History {
         fail(
             ErrorKind::Storage,
             format_args!(
-                "cannot read revision {at} from the key space in {}: {why}; this member stops before it \
-             gives a wrong answer",
+                "cannot read revision {at} from the backend in {}: {why}; exiting to avoid \
+                 returning incorrect data",
                 self.path.display()
             ),
         )

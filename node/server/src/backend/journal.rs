@@ -140,7 +140,9 @@ impl Journal {
     pub fn cut(&self) -> io::Result<()> {
         let Some(flaw) = self.flaw else { return Ok(()) };
         let (path, whole) = (self.path.display(), self.whole);
-        tracing::warn!("cutting {path} off at byte {whole}: {flaw}; the log holds what was there");
+        tracing::warn!(
+            "truncating {path} at byte {whole}: {flaw}; the data will be replayed from the WAL"
+        );
         let file = OpenOptions::new().write(true).open(&self.path)?;
         file.set_len(self.whole)?;
         file.sync_all()
@@ -148,7 +150,7 @@ impl Journal {
 
     /// What is wrong behind the last whole batch, in words that name the file.
     pub fn flaw(&self) -> Option<String> {
-        let lost = "zeros, and more behind them";
+        let lost = "data follows a zeroed region";
         let flaw = self.flaw.or_else(|| self.goes_on().ok()?.then_some(lost))?;
         Some(format!("{} at byte {}: {flaw}", self.path.display(), self.whole))
     }
@@ -202,16 +204,16 @@ impl Reader {
         match self.array()? {
             [START] => {}
             [0] => return Err(Stop::End),
-            [_] => return Err(Stop::Torn("no batch begins so")),
+            [_] => return Err(Stop::Torn("invalid batch header")),
         }
         let count = u32::from_le_bytes(self.array()?);
         let number = u64::from_le_bytes(self.array()?);
         if last.is_some_and(|last| number <= last) {
-            return Err(Stop::Torn("a batch is older than the one before it"));
+            return Err(Stop::Torn("a batch is out of order"));
         }
         // No checksum covers the number, and fjall would run out of them.
         if number >= 1 << 62 {
-            return Err(Stop::Torn("no batch has so high a number"));
+            return Err(Stop::Torn("a batch number is out of range"));
         }
         self.sum.reset();
         let mut changes = Vec::new();
@@ -219,18 +221,18 @@ impl Reader {
             changes.push(self.change()?);
         }
         let expected = self.sum.digest();
-        let [END] = self.array()? else { return Err(Stop::Torn("a batch has no end")) };
+        let [END] = self.array()? else { return Err(Stop::Torn("a batch has no end marker")) };
         if u64::from_le_bytes(self.array()?) != expected {
             return Err(Stop::Torn("a batch does not match its checksum"));
         }
         if self.array()? != TRAILER {
-            return Err(Stop::Torn("a batch has no end"));
+            return Err(Stop::Torn("a batch has no end marker"));
         }
         Ok(Batch { number, changes })
     }
 
     fn change(&mut self) -> Result<Change, Stop> {
-        let unknown = Err(Stop::Torn("a batch holds what is no change"));
+        let unknown = Err(Stop::Torn("a batch contains an invalid record"));
         match self.array()? {
             [ITEM] => {}
             [CLEAR] => {

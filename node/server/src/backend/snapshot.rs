@@ -44,7 +44,7 @@ pub fn read(cluster: ClusterId, file: &Path, announced: LogId) -> Result<Store, 
     let mut reader = Reader::new(cluster, Loader::new());
     let mut parts = Parts::open(file)?;
     let unread = |error: io::Error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => StorageError::damage("it is cut short".to_owned()),
+        io::ErrorKind::UnexpectedEof => StorageError::damage("the file is truncated".to_owned()),
         _ => error.into(),
     };
     while let Some(part) = parts.next(reader.blocks()).map_err(unread)? {

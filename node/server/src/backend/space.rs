@@ -135,7 +135,7 @@ impl Space {
         let (before, after) = merged?;
         metrics.disk.defragmentations.observe(begin.elapsed());
         let seconds = begin.elapsed().as_secs_f32();
-        tracing::info!(before, after, seconds, "defragmented: bytes of the tables");
+        tracing::info!(before, after, seconds, "defragmented the backend");
         Ok(())
     }
 
@@ -147,7 +147,7 @@ impl Space {
             let begin = Instant::now();
             let (before, after) = self.tables.merge()?;
             let seconds = begin.elapsed().as_secs_f32();
-            tracing::info!(before, after, seconds, "gave back the room of compacted history");
+            tracing::info!(before, after, seconds, "reclaimed disk space after compaction");
         }
         Ok(())
     }
@@ -174,8 +174,8 @@ pub fn check_room_for_merge(records: u64, free: u64) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "defragmentation needs {} MiB of free disk, and there are {}: delete keys and compact, or \
-         make room on the disk",
+        "defragmentation needs {} MiB of free disk space, but only {} MiB is available: delete \
+         keys and compact, or free disk space",
         needed.div_ceil(1 << 20),
         free >> 20
     ))
@@ -184,7 +184,7 @@ pub fn check_room_for_merge(records: u64, free: u64) -> Result<(), String> {
 /// Says in the log which alarms are raised now.
 pub fn log_alarms(alarms: &[AlarmMember]) {
     if alarms.is_empty() {
-        tracing::info!("no alarm is raised any more");
+        tracing::info!("all alarms are cleared");
     }
     for alarm in alarms {
         let member = NodeId(alarm.member_id);

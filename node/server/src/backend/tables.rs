@@ -62,7 +62,9 @@ impl Tables {
         self.merge_all().inspect_err(|error| match error {
             StorageError::Failed(_) => give_up(&self.path, error),
             StorageError::Damage(what) => {
-                *closed = Some(format!("a merge has found damage, which a start names: {what}"));
+                *closed = Some(format!(
+                    "a table merge detected corruption; restart the member for details: {what}"
+                ));
             }
         })
     }
@@ -90,7 +92,7 @@ impl Tables {
     /// directory.
     pub fn close(&self) {
         *self.closed.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some("the member stops".to_owned());
+            Some("the member is shutting down".to_owned());
     }
 
     /// Frees the files and the memory that only former lists of tables refer to. A read that is under way

@@ -22,16 +22,16 @@ const SIMPLE_TTL: u64 = 300;
 
 /// The flags about users.
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Users")]
+#[command(next_help_heading = "Authentication")]
 pub struct AuthFlags {
-    /// What users get when they log in: simple, or
+    /// Authentication token type: simple, or JWT in the form
     /// jwt,sign-method=ES256,priv-key=FILE,pub-key=FILE,ttl=5m
     #[arg(long, value_name = "KIND", default_value = "simple")]
     auth_token: String,
-    /// Seconds that a simple token counts after its last use
+    /// Seconds of inactivity after which a simple token expires
     #[arg(long, value_name = "SECONDS", default_value_t = SIMPLE_TTL)]
     auth_token_ttl: u64,
-    /// Work factor for hashes of passwords, 4 to 31: one more takes twice as long
+    /// Cost factor for bcrypt password hashes, 4 to 31; each increment doubles the time
     #[arg(long, value_name = "COST", default_value_t = COST)]
     bcrypt_cost: u32,
 }
@@ -45,10 +45,8 @@ impl AuthFlags {
     ) -> Result<Options, String> {
         let cost = if COSTS.contains(&self.bcrypt_cost) { self.bcrypt_cost } else { COST };
         if cost != self.bcrypt_cost {
-            let text = format!(
-                "--bcrypt-cost {} is not between 4 and 31: {COST} is used",
-                self.bcrypt_cost
-            );
+            let text =
+                format!("--bcrypt-cost {} is not between 4 and 31: using {COST}", self.bcrypt_cost);
             remarks.push(Remark { is_warning: true, text });
         }
         let jwt = match self.auth_token.split_once(',').unwrap_or((&self.auth_token, "")) {
@@ -75,13 +73,14 @@ fn jwt(text: &str) -> Result<JwtOptions, String> {
             "ttl" => ttl = parse_duration(value).map_err(|why| format!("--auth-token: {why}"))?,
             _ => {
                 return Err(format!(
-                    "--auth-token: there is no option \"{name}\": use sign-method, pub-key, \
-                     priv-key and ttl"
+                    "--auth-token: unknown option \"{name}\": use sign-method, pub-key, priv-key \
+                     and ttl"
                 ));
             }
         }
     }
-    let method = method.ok_or("--auth-token: sign-method is missing, such as sign-method=ES256")?;
+    let method =
+        method.ok_or("--auth-token: sign-method is missing; add sign-method=ES256, for example")?;
     Ok(JwtOptions { method, public, private, ttl: if ttl.is_zero() { SIGNED_TTL } else { ttl } })
 }
 

@@ -45,7 +45,7 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
     if let Some(url) =
         flags.listen_peer_urls.iter().chain(&advertise_peer).find(|url| url.is_file())
     {
-        return Err(format!("{url}: members speak over the network: use http:// or https://"));
+        return Err(format!("{url}: peer URLs must use http:// or https://"));
     }
     let discovery = flags.discovery.check(founders_given, &mut remarks)?;
     let features = Features::read(&flags.feature_gates, &mut remarks)?;
@@ -156,12 +156,13 @@ fn check_times(heartbeat: u64, election: u64) -> Result<(), String> {
 fn check_request_bytes(bytes: usize) -> Result<Option<Remark>, String> {
     if bytes > LARGEST_REQUEST_BYTES {
         return Err(format!(
-            "--max-request-bytes={bytes} is too large: {LARGEST_REQUEST_BYTES} (32 MiB) is the most"
+            "--max-request-bytes={bytes} is too large: the maximum is {LARGEST_REQUEST_BYTES} \
+             (32 MiB)"
         ));
     }
     let text = format!(
-        "--max-request-bytes={bytes} is more than the recommended {RECOMMENDED_REQUEST_BYTES}: large \
-         requests delay all others, and each takes several times its size of memory"
+        "--max-request-bytes={bytes} is more than the recommended {RECOMMENDED_REQUEST_BYTES}: a \
+         large request delays all others and uses several times its size in memory"
     );
     Ok((bytes > RECOMMENDED_REQUEST_BYTES).then_some(Remark { is_warning: true, text }))
 }
@@ -169,7 +170,7 @@ fn check_request_bytes(bytes: usize) -> Result<Option<Remark>, String> {
 /// Otherwise the port would seem to be taken by another process.
 fn check_apart(flag: &str, urls: &[Url], taken: &[Url]) -> Result<(), String> {
     match urls.iter().find(|url| taken.contains(url) && !url.wants_free_port()) {
-        Some(url) => Err(format!("{flag}: {url} is where clients are served: take another port")),
+        Some(url) => Err(format!("{flag}: {url} is already a client listen URL: use another port")),
         None => Ok(()),
     }
 }

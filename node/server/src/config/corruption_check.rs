@@ -14,25 +14,27 @@ use super::features::{Feature, Features};
 
 /// The flags about comparing members.
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Comparing members")]
+#[command(next_help_heading = "Corruption checks")]
 pub struct ComparisonFlags {
-    /// Time between two comparisons of all members' keys, by the leader; 0: none
+    /// Interval at which the leader compares the keyspace hashes of all members; 0 disables the
+    /// check
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "0s")]
     corrupt_check_time: Duration,
-    /// Time between two looks at whether history was compacted, with CompactHashCheck
+    /// Interval at which the leader checks for a new compaction to verify, with the
+    /// CompactHashCheck feature gate
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "1m")]
     compact_hash_check_time: Duration,
-    /// The old name of --corrupt-check-time
+    /// Deprecated alias of --corrupt-check-time
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
     experimental_corrupt_check_time: Option<Duration>,
-    /// The old name of --compact-hash-check-time
+    /// Deprecated alias of --compact-hash-check-time
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
     experimental_compact_hash_check_time: Option<Duration>,
-    /// The old form of CompactHashCheck
+    /// Deprecated alias of the CompactHashCheck feature gate
     #[arg(long, value_name = "BOOL", value_parser = bool_of, num_args = 0..=1,
         require_equals = true, default_missing_value = "true", hide = true)]
     experimental_compact_hash_check_enabled: Option<bool>,
-    /// The old form of InitialCorruptCheck
+    /// Deprecated alias of the InitialCorruptCheck feature gate
     #[arg(long, value_name = "BOOL", value_parser = bool_of, num_args = 0..=1,
         require_equals = true, default_missing_value = "true", hide = true)]
     experimental_initial_corrupt_check: Option<bool>,

@@ -25,65 +25,65 @@ use super::{Remark, bool_of};
 
 /// The flags about discovery.
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Finding the founding members")]
+#[command(next_help_heading = "Discovery")]
 pub struct DiscoveryFlags {
-    /// Domain whose SRV records name all founding members
+    /// Domain whose DNS SRV records list the initial members for bootstrap
     #[arg(long, value_name = "DOMAIN")]
     discovery_srv: Option<String>,
-    /// Suffix of the service in these records: NAME for _etcd-server-NAME._tcp
+    /// Suffix of the SRV service name for --discovery-srv: NAME in _etcd-server-NAME._tcp
     #[arg(long, value_name = "NAME")]
     discovery_srv_name: Option<String>,
-    /// The DNS server that is asked for them [default: that of the system]
+    /// DNS server for --discovery-srv [default: the system resolver]
     #[arg(long, value_name = "IP:PORT", value_parser = server_of)]
     discovery_dns: Option<SocketAddr>,
-    /// Token under which the founding members register in another cluster
+    /// Token under which the initial members register with the v3 discovery service
     #[arg(long, value_name = "TOKEN")]
     discovery_token: Option<String>,
-    /// Client URLs of that cluster
+    /// Client URLs of the cluster that acts as the v3 discovery service
     #[arg(long, value_name = "URLS")]
     discovery_endpoints: Option<String>,
-    /// Time for one attempt to connect to it
+    /// Timeout for each attempt to connect to the discovery service
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = parse_duration)]
     discovery_dial_timeout: Duration,
-    /// Time for one request to it
+    /// Timeout for each request to the discovery service
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_duration)]
     discovery_request_timeout: Duration,
-    /// Idle time until it is pinged
+    /// Idle time before sending a keepalive ping to the discovery service
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = parse_duration)]
     discovery_keepalive_time: Duration,
-    /// Time that it has to answer a ping
+    /// Time to wait for the discovery service to acknowledge a keepalive ping
     #[arg(long, value_name = "DURATION", default_value = "6s", value_parser = parse_duration)]
     discovery_keepalive_timeout: Duration,
-    /// Whether endpoints without a scheme are reached without TLS
+    /// Connect without TLS to discovery endpoints that have no URL scheme
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "true", default_missing_value = "true", value_parser = bool_of)]
     discovery_insecure_transport: bool,
-    /// Accept any certificate of that cluster
+    /// Skip verification of the discovery service's certificate
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
     discovery_insecure_skip_tls_verify: bool,
-    /// Certificate that is shown to it
+    /// TLS client certificate for the discovery service
     #[arg(long, value_name = "FILE")]
     discovery_cert: Option<PathBuf>,
-    /// The key of that certificate
+    /// Private key for --discovery-cert
     #[arg(long, value_name = "FILE")]
     discovery_key: Option<PathBuf>,
-    /// Authorities to check its certificate with
+    /// CA bundle for verifying the discovery service's certificate
     #[arg(long, value_name = "FILE")]
     discovery_cacert: Option<PathBuf>,
-    /// The user to log in as there
+    /// User name for authentication with the discovery service
     #[arg(long, value_name = "NAME[:PASSWORD]")]
     discovery_user: Option<String>,
-    /// The password of that user
+    /// Password for --discovery-user
     #[arg(long, value_name = "PASSWORD")]
     discovery_password: Option<String>,
-    /// The URL of a cluster's token, in etcd's v2 API
+    /// URL of a v2 discovery service for bootstrap, ending with the cluster's token
     #[arg(long, value_name = "URL")]
     discovery: Option<String>,
-    /// The HTTP proxy on the way to that URL
+    /// HTTP proxy for requests to the --discovery URL
     #[arg(long, value_name = "URL")]
     discovery_proxy: Option<String>,
-    /// What to do if the cluster is full; whatever it says, the member ends
+    /// Ignored: the member always exits if discovery finds that the cluster is full
     #[arg(long, value_name = "WHAT", default_value = "exit",
         value_parser = PossibleValuesParser::new(["exit", "proxy"]))]
     discovery_fallback: String,
@@ -158,8 +158,8 @@ impl DiscoveryFlags {
     fn registry(self, token: String) -> Result<Registry, String> {
         if token.split('/').any(|part| matches!(part, "" | "." | "..")) {
             return Err(format!(
-                "--discovery-token: \"{token}\" is part of a key, and must have no empty part between \
-                 slashes, nor . or .."
+                "--discovery-token: \"{token}\" is used in a key path, so no segment may be \
+                 empty, . or .."
             ));
         }
         let endpoints = self.discovery_endpoints.unwrap_or_default();

@@ -69,7 +69,7 @@ impl Features {
         }
         if !others.is_empty() {
             let text = format!(
-                "--feature-gates: {} has no effect: such features are on or off here for good",
+                "--feature-gates: {} has no effect: not configurable in Quorate",
                 others.join(", ")
             );
             remarks.push(Remark { is_warning: false, text });

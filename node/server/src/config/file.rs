@@ -180,7 +180,7 @@ fn parse(text: &str) -> Result<Vec<Entry>, String> {
         Some((Node::Map(keys), _)) => add_keys(keys, None, &mut entries)?,
         // The text is not quoted: this may be a key file or an environment file with a password.
         Some((Node::Text(_) | Node::List(_), line)) => {
-            return Err(format!("line {line}: a key is expected here: write key: value"));
+            return Err(format!("line {line}: expected a mapping entry of the form key: value"));
         }
     }
     Ok(entries)
@@ -198,7 +198,7 @@ fn add_keys(
             Node::Text(text) => entry.value = Some(text),
             Node::List(_) if is_section(&path) => {
                 return Err(format!(
-                    "line {line}: {path} must have keys, without a dash before them"
+                    "line {line}: {path} must be a mapping, with no dashes before its keys"
                 ));
             }
             Node::List(items) => entry.value = joined(&entry, items)?,
@@ -210,7 +210,7 @@ fn add_keys(
         }
         if let Some(other) = entries.iter().find(|other| other.path() == path) {
             let (first, path) = (other.line, without_value(&path));
-            return Err(format!("line {line}: {path} stands in line {first} already: remove one"));
+            return Err(format!("line {line}: {path} is already set in line {first}: remove one"));
         }
         entries.push(entry);
     }
@@ -223,8 +223,8 @@ fn joined(Entry { key, line, .. }: &Entry, items: Vec<Node>) -> Result<Option<St
     let values: Option<Vec<String>> = items.into_iter().map(text).collect();
     if key.ends_with("allowed-cn") && values.iter().flatten().any(|name| name.contains(',')) {
         return Err(format!(
-            "line {line}: a name in {key} has a comma, and would count as two: use certificates \
-             whose names have none, or allowed-hostname"
+            "line {line}: a name in {key} has a comma and would be split in two: use certificate \
+             names without commas, or allowed-hostname"
         ));
     }
     Ok(values.map(|values| values.join(",")))
@@ -344,16 +344,16 @@ mod tests {
     #[test]
     fn an_error_names_its_line() {
         for (text, part) in [
-            ("name: a\nname: b\n", "line 2: name stands in line 1 already"),
+            ("name: a\nname: b\n", "line 2: name is already set in line 1"),
             ("name: 'a'  // n1\n", "line 1"),
-            ("just words\n", "line 1: a key is expected"),
+            ("just words\n", "line 1: expected a mapping entry"),
             (
                 "peer-transport-security:\n- auto-tls: true\n",
                 "line 1: peer-transport-security must",
             ),
             ("a: b\n<<: c\n", "line 2: << must"),
-            ("a: &a [*a]\n", "line 1: an alias is inside"),
-            (&"- ".repeat(99), "line 1: this is nested too deeply"),
+            ("a: &a [*a]\n", "line 1: an alias refers to a node that contains it"),
+            (&"- ".repeat(99), "line 1: the document is nested too deeply"),
         ] {
             let refusal = parse(text).unwrap_err();
             assert!(refusal.contains(part), "{text}: {refusal}");

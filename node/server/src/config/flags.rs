@@ -171,7 +171,7 @@ pub fn misuse(error: &clap::Error, names: &[String]) -> Misuse {
     };
     let near = nearest(flag, names.iter().map(String::as_str)).map(|name| format!("--{name}"));
     let text = format!(
-        "flag provided but not defined: -{flag}{}\nquorate --help lists the flags there are",
+        "flag provided but not defined: -{flag}{}\nquorate --help lists the available flags",
         did_you_mean(near)
     );
     Misuse { text, code: 2 }

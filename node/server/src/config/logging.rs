@@ -19,41 +19,41 @@ use crate::diagnostics::slow::Thresholds;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Logging")]
 pub struct LogFlags {
-    /// What is logged. The last three: nothing
+    /// Minimum log level; dpanic, panic and fatal disable logging
     #[arg(long, default_value = "info", value_name = "LEVEL", ignore_case = true,
         value_parser = PossibleValuesParser::new(
             ["debug", "info", "warn", "error", "dpanic", "panic", "fatal"]))]
     log_level: String,
-    /// text (also called console) or json; if not given, text on a terminal and json elsewhere
+    /// Log format: text (or console) or json; defaults to text on a terminal and json otherwise
     #[arg(long, value_name = "FORMAT", hide_possible_values = true,
         value_parser = PossibleValuesParser::new(["text", "console", "json"]))]
     log_format: Option<String>,
-    /// text or json, if --log-format is not given; zap and capnslog, which are etcd's, say neither
+    /// Log format if --log-format is not set: text or json; etcd's zap and capnslog are ignored
     #[arg(long, default_value = "zap", value_name = "FORMAT", hide_possible_values = true,
         value_parser = PossibleValuesParser::new(["zap", "capnslog", "text", "json"]))]
     logger: String,
-    /// Where the log goes: stderr, stdout, or files
+    /// Comma-separated log destinations: stderr, stdout or file paths
     #[arg(long, value_name = "OUTPUTS", value_delimiter = ',', action = ArgAction::Set,
         default_value = "stderr", value_parser = output)]
     log_outputs: Vec<Output>,
-    /// Begin a new file when the one in --log-outputs is full
+    /// Rotate the log file in --log-outputs when it reaches its maximum size
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
     enable_log_rotation: bool,
-    /// When it is full (maxsize, in MiB), which full ones are kept (maxage, in days, and maxbackups;
-    /// 0: all), and whether they are compressed (compress)
+    /// Log rotation settings as JSON: maxsize (MiB), maxage (days), maxbackups and compress; a
+    /// maxage or maxbackups of 0 means unlimited
     #[arg(long, value_name = "JSON", default_value = r#"{"maxsize":100}"#)]
     log_rotation_config_json: String,
-    /// Log the entries and reads that take longer
+    /// Log a warning when applying an entry or serving a read takes longer than this
     #[arg(long, value_name = "DURATION", default_value = "100ms", value_parser = parse_duration)]
     warning_apply_duration: Duration,
-    /// The old name of --warning-apply-duration
+    /// Deprecated alias of --warning-apply-duration
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
     experimental_warning_apply_duration: Option<Duration>,
-    /// Log the requests that take longer
+    /// Log a warning when a unary request takes longer than this
     #[arg(long, value_name = "DURATION", default_value = USUAL_REQUEST, value_parser = parse_duration)]
     warning_unary_request_duration: Duration,
-    /// The old name of --warning-unary-request-duration
+    /// Deprecated alias of --warning-unary-request-duration
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
     experimental_warning_unary_request_duration: Option<Duration>,
 }
@@ -100,7 +100,7 @@ impl LogFlags {
         let files = outputs.iter().filter(|output| matches!(output, Output::File(_))).count();
         if self.enable_log_rotation && files != 1 {
             return Err(format!(
-                "--enable-log-rotation needs one file among --log-outputs, and there are {files}"
+                "--enable-log-rotation needs one file in --log-outputs, but found {files}"
             ));
         }
         let rotation = self.enable_log_rotation.then(|| rotation(&self.log_rotation_config_json));
@@ -115,7 +115,7 @@ impl LogFlags {
 
 fn output(text: &str) -> Result<Output, String> {
     Ok(match text.trim() {
-        "" => return Err("a file without a name".to_owned()),
+        "" => return Err("the file name is empty".to_owned()),
         "default" | "stderr" | "systemd/journal" => Output::Stderr,
         "stdout" => Output::Stdout,
         path => Output::File(PathBuf::from(path.strip_prefix("file://").unwrap_or(path))),

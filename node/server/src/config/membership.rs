@@ -10,18 +10,19 @@ use super::bool_of;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Clustering")]
 pub struct MembershipFlags {
-    /// Refuse changes of the members that could leave the cluster without a quorum
+    /// Reject membership changes that could cause quorum loss
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "true", default_missing_value = "true", value_parser = bool_of)]
     strict_reconfig_check: bool,
-    /// How many learners there may be
+    /// Maximum number of learners in the cluster
     #[arg(long, value_name = "MEMBERS", default_value_t = 1)]
     max_learners: u32,
-    /// Go on alone with the data of this member, which had others: they are lost for good
+    /// Start a new single-member cluster from this member's data, permanently removing all other
+    /// members
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
     pub force_new_cluster: bool,
-    /// The old name of --max-learners
+    /// Deprecated alias of --max-learners
     #[arg(long, value_name = "MEMBERS", hide = true)]
     experimental_max_learners: Option<u32>,
 }

@@ -71,131 +71,131 @@ const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 const NO_HEADING: Option<&str> = None;
 const CLUSTERING: &str = "Clustering";
 const SECURITY: &str = "Security";
-const USAGE: &str = "quorate [FLAGS]        be a member
-       quorate ctl ..         the client, as etcdctl
-       quorate utl ..         backups and stopped members, as etcdutl
-       quorate bench ..       the load generator
-       quorate gateway ..     forwards connections to members, as etcd gateway
-       quorate grpc-proxy ..  joins the calls of many clients, as etcd grpc-proxy";
-const VARIABLES: &str = "\
-Each flag has a variable: that of --data-dir is ETCD_DATA_DIR. Both at once are refused.
-Flags of etcd that are not listed are accepted as well, and the log says why they have no effect.";
+const USAGE: &str = "quorate [FLAGS]        run a cluster member
+       quorate ctl ..         command-line client, like etcdctl
+       quorate utl ..         offline backup and data directory tools, like etcdutl
+       quorate bench ..       load generator
+       quorate gateway ..     TCP proxy, like etcd gateway
+       quorate grpc-proxy ..  caching gRPC proxy, like etcd grpc-proxy";
+const VARIABLES: &str =
+    "Each flag has an environment variable, such as ETCD_DATA_DIR for --data-dir.
+Setting both is an error. Unlisted etcd flags are accepted and logged as having no effect.";
 
-/// One member of a Quorate cluster, with the flags of etcd.
+/// Runs a member of a Quorate cluster. Accepts etcd's flags.
 #[derive(Parser, Debug)]
 #[command(name = "quorate", args_override_self = true, disable_version_flag = true)]
 #[command(override_usage = USAGE, after_help = VARIABLES, next_line_help = true)]
 #[command(next_help_heading = "Member")]
 struct Flags {
-    /// A YAML file with the settings; all other flags and variables are then ignored
+    /// YAML configuration file; if set, all other flags and environment variables are ignored
     #[arg(long, value_name = "FILE", help_heading = NO_HEADING)]
     config_file: Option<PathBuf>,
-    /// Print the version and leave
+    /// Print the version and exit
     #[arg(long, help_heading = NO_HEADING)]
     version: bool,
-    /// Human name of the member; its own key in --initial-cluster
+    /// Human-readable name of this member, as listed in --initial-cluster
     #[arg(long, default_value = "default")]
     name: String,
-    /// Directory with the data [default: $QUORATE_DEFAULT_DATA_DIR, or NAME.etcd from --name]
+    /// Data directory [default: $QUORATE_DEFAULT_DATA_DIR, or NAME.etcd from --name]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Directory for the write-ahead log, perhaps on a disk of its own [default: in --data-dir]
+    /// Directory for the write-ahead log (WAL), such as a dedicated disk [default: in --data-dir]
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
-    /// Where to listen for clients (gRPC and HTTP)
+    /// URLs to listen on for client traffic (gRPC and HTTP)
     #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS", default_value = DEFAULT_CLIENT_URL)]
     listen_client_urls: Vec<Url>,
-    /// Where clients find this member; needed as soon as --listen-client-urls is given
+    /// Client URLs that this member advertises; required if --listen-client-urls is set
     #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS", default_value = DEFAULT_CLIENT_URL, help_heading = CLUSTERING)]
     advertise_client_urls: Vec<Url>,
-    /// Where to listen for clients as well
+    /// Additional URLs to listen on for client traffic
     #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS")]
     listen_client_http_urls: Vec<Url>,
-    /// Where to serve only /metrics and the pages about health
+    /// Additional URLs that serve only the /metrics and health endpoints
     #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS")]
     listen_metrics_urls: Vec<Url>,
-    /// Which metrics there are: extensive has the times of gRPC calls, too
+    /// Level of detail for metrics; extensive adds gRPC latency histograms
     #[arg(long, default_value = "basic", value_name = "SET",
         value_parser = PossibleValuesParser::new(["basic", "extensive"]))]
     metrics: String,
-    /// Serve profiles of the processor's time at /debug/pprof/profile, to whoever reaches the
-    /// client port
+    /// Serve CPU profiles at /debug/pprof/profile to any client that can reach the client URLs
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
     enable_pprof: bool,
-    /// Serve the JSON gateway under /v3/ on the ports of clients
+    /// Serve the JSON gateway under /v3/ on the client URLs
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "true", default_missing_value = "true", value_parser = bool_of)]
     enable_grpc_gateway: bool,
-    /// Serve version 2 of the API under /v2/ on the ports of clients
+    /// Serve the v2 API under /v2/ on the client URLs
     #[arg(long, alias = "experimental-enable-v2", value_name = "BOOL", num_args = 0..=1,
         require_equals = true, default_value = "false", default_missing_value = "true",
         value_parser = bool_of)]
     enable_v2: bool,
-    /// Where to listen for other members
+    /// URLs to listen on for peer traffic
     #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS", default_value = DEFAULT_PEER_URL)]
     listen_peer_urls: Vec<Url>,
-    /// Where other members find this one
+    /// Peer URLs that this member advertises to the cluster
     #[arg(long, value_delimiter = ',', action = ArgAction::Set, value_name = "URLS", default_value = DEFAULT_PEER_URL, help_heading = CLUSTERING)]
     initial_advertise_peer_urls: Vec<Url>,
-    /// All founding members, separated by commas; a name may repeat [default: this one alone]
+    /// Initial members for bootstrap, comma-separated; repeat a name to give it several peer URLs
+    /// [default: only this member]
     #[arg(long, value_name = "NAME=URL,..", help_heading = CLUSTERING)]
     initial_cluster: Option<String>,
-    /// new: found the cluster; existing: join it, as a member that was added
+    /// Whether to bootstrap a cluster (new) or join one after `member add` (existing)
     #[arg(long, default_value = "new", value_name = "STATE", help_heading = CLUSTERING,
         value_parser = PossibleValuesParser::new(["new", "existing"]))]
     initial_cluster_state: String,
-    /// Keeps clusters apart that are founded with the same URLs
+    /// Token that distinguishes clusters bootstrapped with the same peer URLs
     #[arg(long, default_value = "etcd-cluster", value_name = "TOKEN", help_heading = CLUSTERING)]
     initial_cluster_token: String,
-    /// Milliseconds between two heartbeats of a leader
+    /// Interval between leader heartbeats, in milliseconds
     #[arg(long, default_value_t = 100, value_name = "MS", value_parser = millis)]
     heartbeat_interval: u64,
-    /// Milliseconds without a leader before an election; at least 5 heartbeats
+    /// Election timeout in milliseconds; at least 5 times --heartbeat-interval
     #[arg(long, default_value_t = 1000, value_name = "MS", value_parser = millis)]
     election_timeout: u64,
-    /// Applied entries between two times that the log is shortened
+    /// Number of applied entries between Raft log compactions
     #[arg(long, default_value_t = 10_000, value_name = "ENTRIES")]
     snapshot_count: u64,
-    /// Time between two messages that tell a watcher that nothing has changed, if it asked for them
+    /// Interval between progress notifications to idle watchers that requested them
     #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = parse_duration)]
     watch_progress_notify_interval: Duration,
-    /// The old name of --watch-progress-notify-interval
+    /// Deprecated alias of --watch-progress-notify-interval
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, hide = true)]
     experimental_watch_progress_notify_interval: Option<Duration>,
-    /// Log entries that are kept for members that are behind
+    /// Number of Raft log entries to retain after compaction for lagging followers
     #[arg(long, value_name = "ENTRIES", default_value_t = 5000)]
     snapshot_catchup_entries: u64,
-    /// The old name of --snapshot-catchup-entries
+    /// Deprecated alias of --snapshot-catchup-entries
     #[arg(long, value_name = "ENTRIES", hide = true)]
     experimental_snapshot_catchup_entries: Option<u64>,
-    /// Bytes of a request; 32 MiB at most
+    /// Maximum client request size in bytes, up to 32 MiB
     #[arg(long, value_name = "BYTES", default_value_t = MAX_REQUEST_BYTES)]
     max_request_bytes: usize,
-    /// Compares of a transaction, and operations in each of its lists
+    /// Maximum number of comparisons, and of operations per branch, in a transaction
     #[arg(long, value_name = "OPERATIONS", default_value_t = MAX_TXN_OPS)]
     max_txn_ops: usize,
-    /// Requests and streams that a client may have open on one connection
+    /// Maximum number of concurrent requests and streams per client connection
     #[arg(long, value_name = "STREAMS", default_value_t = u32::MAX)]
     max_concurrent_streams: u32,
-    /// Threads that serve clients' connections [default: one for each processor, and 2 at least]
+    /// Number of threads that serve client connections [default: one per CPU, at least 2]
     #[arg(long, value_name = "THREADS", value_parser = clap::value_parser!(u16).range(1..=1024))]
     workers: Option<u16>,
-    /// Time until a silent client is pinged; 0: never
+    /// Idle time before sending a keepalive ping to a client; 0 disables pings
     #[arg(long, default_value = "2h", value_name = "DURATION", value_parser = parse_duration)]
     grpc_keepalive_interval: Duration,
-    /// Time that it has to answer
+    /// Time to wait for a client to acknowledge a keepalive ping
     #[arg(long, default_value = "20s", value_name = "DURATION", value_parser = parse_duration)]
     grpc_keepalive_timeout: Duration,
-    /// Web sites whose scripts may read the pages about the member and use the JSON gateway; *: all
+    /// Origins allowed to use the HTTP endpoints and the JSON gateway (CORS); * allows all
     #[arg(long, value_name = "ORIGINS", value_delimiter = ',', action = ArgAction::Set,
         default_value = "*", help_heading = SECURITY)]
     cors: Vec<String>,
-    /// Names of this server that a request over plain HTTP may have in its Host header; *: all
+    /// Host header values allowed in plain HTTP requests; * allows all
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', action = ArgAction::Set,
         default_value = "*", help_heading = SECURITY)]
     host_whitelist: Vec<String>,
-    /// Features of etcd: InitialCorruptCheck, CompactHashCheck, StopGRPCServiceOnDefrag
+    /// Feature gates to set: InitialCorruptCheck, CompactHashCheck, StopGRPCServiceOnDefrag
     #[arg(long, value_name = "NAME=BOOL,..", value_delimiter = ',', action = ArgAction::Set)]
     feature_gates: Vec<String>,
     #[command(flatten)]
@@ -323,8 +323,11 @@ pub fn read_with(line: &[OsString], variables: &[(OsString, OsString)]) -> Resul
     let path = path.filter(|path| !path.is_empty() && !only_asks);
     let (arguments, mut remarks) = match &path {
         Some(path) => {
-            let text =
-                format!("all settings are from {}, and no flag or variable counts", path.display());
+            let text = format!(
+                "loaded the configuration from {}; other flags and environment variables are \
+                 ignored",
+                path.display()
+            );
             let read = file::read(Path::new(path), &command());
             let (arguments, mut remarks) = read.map_err(Misuse::new)?;
             remarks.push(Remark { is_warning: false, text });
@@ -379,7 +382,7 @@ pub fn bool_of(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err("it must be true or false".to_owned()),
+        _ => Err("expected true or false".to_owned()),
     }
 }
 
@@ -400,7 +403,7 @@ impl Config {
 
 /// A number of milliseconds.
 fn millis(text: &str) -> Result<u64, String> {
-    text.parse().map_err(|_| "it is a number of milliseconds, such as 1000".to_owned())
+    text.parse().map_err(|_| "expected a number of milliseconds, such as 1000".to_owned())
 }
 
 /// URLs as they were written.

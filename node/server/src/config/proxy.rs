@@ -70,12 +70,12 @@ pub fn check(
             return Ok(Duration::from_millis(usual));
         };
         let millis = text.parse().map_err(|_| {
-            format!("--{name}={text}: it is a number of milliseconds, such as {usual}")
+            format!("--{name}={text}: expected a number of milliseconds, such as {usual}")
         })?;
         Ok(Duration::from_millis(millis))
     };
     let Some(cluster) = &flags.initial_cluster else {
-        return Err("--proxy needs --initial-cluster, which says where the members are".to_owned());
+        return Err("--proxy needs --initial-cluster to locate the members".to_owned());
     };
     let peers: Vec<Url> = founders_of(cluster)?.into_values().flatten().collect();
     let mut listen = flags.listen_client_urls;

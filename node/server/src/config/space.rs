@@ -20,20 +20,21 @@ const HOUR: u64 = 3600;
 
 /// The flags about room and history.
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Room and history")]
+#[command(next_help_heading = "Storage quota and compaction")]
 pub struct SpaceFlags {
-    /// Bytes that may be stored before an alarm keeps clients from writing; 0: 2 GiB; below 0: any
-    /// number
+    /// Backend size in bytes at which the NOSPACE alarm blocks writes; 0 means 2 GiB, and a
+    /// negative value disables the quota
     #[arg(long, value_name = "BYTES", allow_negative_numbers = true)]
     quota_backend_bytes: Option<i64>,
-    /// What --auto-compaction-retention is: a time (periodic), or a number of revisions
+    /// Whether --auto-compaction-retention is a duration (periodic) or a revision count (revision)
     #[arg(long, default_value = "periodic", value_name = "MODE",
         value_parser = PossibleValuesParser::new(["periodic", "revision"]))]
     auto_compaction_mode: String,
-    /// The history that the leader keeps: 90m, or 8 for hours; or so many revisions; 0: all of it
+    /// History that auto-compaction retains: a duration such as 90m, a number of hours, or in
+    /// revision mode a number of revisions; 0 disables auto-compaction
     #[arg(long, default_value = "0", value_name = "RETENTION")]
     auto_compaction_retention: String,
-    /// Whether gRPC's health service says NOT_SERVING during a defragmentation
+    /// Report `NOT_SERVING` from the gRPC health service during defragmentation
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = bool_of)]
     experimental_stop_grpc_service_on_defrag: Option<bool>,
@@ -56,8 +57,8 @@ impl SpaceFlags {
         let quota = self.quota_backend_bytes;
         if let Some(quota) = quota.filter(|quota| *quota > RECOMMENDED_QUOTA) {
             let text = format!(
-                "--quota-backend-bytes={quota} is more than the recommended {RECOMMENDED_QUOTA}: a \
-                 member holds all of it in memory"
+                "--quota-backend-bytes={quota} is more than the recommended {RECOMMENDED_QUOTA}: \
+                 each member holds the keyspace in memory"
             );
             remarks.push(Remark { is_warning: true, text });
         }
@@ -68,9 +69,9 @@ impl SpaceFlags {
         };
         let retention = retention.ok_or_else(|| {
             format!(
-                "--auto-compaction-retention: \"{text}\" does not go with --auto-compaction-mode \
-                 {mode}: periodic needs a time such as 90m, or a number of hours; revision needs a \
-                 number of revisions"
+                "--auto-compaction-retention: \"{text}\" is not valid for --auto-compaction-mode \
+                 {mode}: periodic needs a duration such as 90m, or a number of hours; revision \
+                 needs a number of revisions"
             )
         })?;
         let stops_for_defragmentation = features.is_on(
@@ -126,7 +127,7 @@ mod tests {
             [("revision", "5m"), ("revision", "-1"), ("periodic", "-1"), ("periodic", "x")]
         {
             let refusal = read(mode, text).unwrap_err();
-            assert!(refusal.contains(&format!("\"{text}\" does not go with")), "{refusal}");
+            assert!(refusal.contains(&format!("\"{text}\" is not valid for")), "{refusal}");
         }
     }
 }

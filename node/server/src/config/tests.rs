@@ -22,7 +22,7 @@ fn allowed_names_count_or_are_refused() {
                 client-transport-security:\n  cert-file: a\n  key-file: b\n  allowed-cn: [ann]\n";
     let config = of_file(&format!("{file}  trusted-ca-file: c\n")).unwrap();
     assert_eq!(config.client_tls.options.allowed.common_names, ["ann"]);
-    assert!(of_file(file).is_err_and(|why| why.contains("nobody would be asked")));
+    assert!(of_file(file).is_err_and(|why| why.contains("certificates are not required")));
     let two_in_one = file.replace("[ann]", "['ann, admin']");
     assert!(of_file(&two_in_one).is_err_and(|why| why.contains("line 6: a name in allowed-cn")));
 }
@@ -41,7 +41,7 @@ fn a_proxy_that_checks_no_certificate_takes_no_allowed_names() {
     let words = ["quorate", "--peer-auto-tls", "--peer-cert-allowed-cn=m"];
     let flags = Flags::from_arg_matches(&command().get_matches_from(words)).unwrap();
     let checked = flags.tls.check(&flags.listen_client_urls, &[]);
-    assert!(checked.is_err_and(|why| why.contains("no certificate is checked")));
+    assert!(checked.is_err_and(|why| why.contains("disables certificate verification")));
 }
 
 #[test]

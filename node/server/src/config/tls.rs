@@ -20,94 +20,94 @@ use super::{SECURITY, bool_of};
 #[derive(Args, Debug)]
 #[command(next_help_heading = SECURITY)]
 pub struct TlsFlags {
-    /// Certificate of this server for clients, in PEM
+    /// TLS server certificate for client connections, in PEM format
     #[arg(long, value_name = "FILE")]
     cert_file: Option<PathBuf>,
-    /// Its private key
+    /// Private key for --cert-file
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Serve only clients with a certificate of a trusted authority
+    /// Require clients to present a certificate signed by a trusted CA (mTLS)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
     pub client_cert_auth: bool,
-    /// Authorities of clients' certificates; asks clients for one as well
+    /// CA bundle for verifying client certificates; if set, clients must present one
     #[arg(long, value_name = "FILE")]
     trusted_ca_file: Option<PathBuf>,
-    /// Certificates of clients that are revoked
+    /// Certificate revocation list (CRL) for client certificates
     #[arg(long, value_name = "FILE")]
     client_crl_file: Option<PathBuf>,
-    /// Hosts, one of which a client's certificate must be for
+    /// Accept only client certificates that are valid for one of these host names
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', action = ArgAction::Set)]
     client_cert_allowed_hostname: Vec<String>,
-    /// Common names, one of which a client's certificate must have
+    /// Accept only client certificates with one of these common names (CN)
     #[arg(long, value_name = "NAMES", value_delimiter = ',', action = ArgAction::Set)]
     client_cert_allowed_cn: Vec<String>,
-    /// Certificate that this server shows where it is a client itself; it never is
+    /// Certificate for outgoing client connections; unused, because a member opens none
     #[arg(long, value_name = "FILE", hide = true)]
     client_cert_file: Option<PathBuf>,
-    /// Its private key
+    /// Private key for --client-cert-file
     #[arg(long, value_name = "FILE", hide = true)]
     client_key_file: Option<PathBuf>,
-    /// Make a certificate for clients, which they cannot check
+    /// Generate a self-signed certificate for client connections
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
     auto_tls: bool,
-    /// Certificate for other members, in PEM
+    /// TLS certificate for peer connections, in PEM format
     #[arg(long, value_name = "FILE")]
     peer_cert_file: Option<PathBuf>,
-    /// Its private key
+    /// Private key for --peer-cert-file
     #[arg(long, value_name = "FILE")]
     peer_key_file: Option<PathBuf>,
-    /// Another certificate for the connections that this member makes
+    /// TLS certificate for outgoing peer connections, instead of --peer-cert-file
     #[arg(long, value_name = "FILE")]
     peer_client_cert_file: Option<PathBuf>,
-    /// Its private key
+    /// Private key for --peer-client-cert-file
     #[arg(long, value_name = "FILE")]
     peer_client_key_file: Option<PathBuf>,
-    /// Accept only members with a certificate of a trusted authority
+    /// Require peers to present a certificate signed by a trusted CA (mTLS)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
     peer_client_cert_auth: bool,
-    /// Authorities of members' certificates
+    /// CA bundle for verifying peer certificates
     #[arg(long, value_name = "FILE")]
     peer_trusted_ca_file: Option<PathBuf>,
-    /// Certificates of members that are revoked
+    /// Certificate revocation list (CRL) for peer certificates
     #[arg(long, value_name = "FILE")]
     peer_crl_file: Option<PathBuf>,
-    /// Common names, one of which a member's certificate must have
+    /// Accept only peer certificates with one of these common names (CN)
     #[arg(long, value_name = "NAMES", value_delimiter = ',', action = ArgAction::Set)]
     peer_cert_allowed_cn: Vec<String>,
-    /// Hosts, one of which a member's certificate must be for
+    /// Accept only peer certificates that are valid for one of these host names
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', action = ArgAction::Set)]
     peer_cert_allowed_hostname: Vec<String>,
-    /// Accept a member's certificate though it is not for the address that it connects from
+    /// Skip checking a peer's source address against the SANs of its certificate
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
     peer_skip_client_san_verification: bool,
-    /// The old name of --peer-skip-client-san-verification
+    /// Deprecated alias of --peer-skip-client-san-verification
     #[arg(long, value_name = "BOOL", value_parser = bool_of, num_args = 0..=1,
         require_equals = true, default_missing_value = "true", hide = true)]
     experimental_peer_skip_client_san_verification: Option<bool>,
-    /// Make a certificate for members, which they do not check
+    /// Generate a self-signed certificate for peer connections; peers are not verified
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
     peer_auto_tls: bool,
-    /// Years for which those that are made are valid
+    /// Validity in years of the certificates that --auto-tls and --peer-auto-tls generate
     #[arg(long, value_name = "YEARS", default_value_t = 1)]
     self_signed_cert_validity: u32,
-    /// Cipher suites for TLS 1.2, by the names that Go gives them [default: all safe ones]
+    /// Comma-separated TLS 1.2 cipher suites, by their Go names [default: all supported suites]
     #[arg(long, value_name = "NAMES", value_delimiter = ',', action = ArgAction::Set)]
     cipher_suites: Vec<String>,
-    /// Lowest version: TLS1.2 or TLS1.3
+    /// Minimum TLS version: TLS1.2 or TLS1.3
     #[arg(long, value_name = "VERSION", default_value = "TLS1.2")]
     tls_min_version: String,
-    /// Highest version: TLS1.2 or TLS1.3 [default: the newest]
+    /// Maximum TLS version: TLS1.2 or TLS1.3 [default: the newest]
     #[arg(long, value_name = "VERSION", default_value = "", hide_default_value = true)]
     tls_max_version: String,
-    /// The old form of --trusted-ca-file with --client-cert-auth
+    /// Deprecated alias of --trusted-ca-file with --client-cert-auth
     #[arg(long, value_name = "FILE", hide = true)]
     ca_file: Option<PathBuf>,
-    /// The old form of --peer-trusted-ca-file with --peer-client-cert-auth
+    /// Deprecated alias of --peer-trusted-ca-file with --peer-client-cert-auth
     #[arg(long, value_name = "FILE", hide = true)]
     peer_ca_file: Option<PathBuf>,
 }
@@ -167,7 +167,7 @@ impl TlsFlags {
         };
         if !allowed.common_names.is_empty() && !allowed.hosts.is_empty() {
             return Err(
-                "--peer-cert-allowed-cn and --peer-cert-allowed-hostname exclude each other"
+                "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive"
                     .to_owned(),
             );
         }
@@ -188,7 +188,7 @@ impl TlsFlags {
         let peer = port(peer, (self.peer_auto_tls, years), members, "peer-")?;
         if !unknown.is_empty() {
             let unknown = unknown.join(", ");
-            client.warnings.push(format!("--cipher-suites: this server does not have {unknown}"));
+            client.warnings.push(format!("--cipher-suites: ignoring unsupported {unknown}"));
         }
         Ok((client, peer))
     }
@@ -208,28 +208,28 @@ fn port(
         && options.own.is_none()
     {
         return Err(format!(
-            "{url} needs a certificate: give --{prefix}cert-file and --{prefix}key-file, or let one \
-             be made with --{prefix}auto-tls"
+            "{url} needs a certificate: set --{prefix}cert-file and --{prefix}key-file, or \
+             generate one with --{prefix}auto-tls"
         ));
     }
     let has_list = !(options.allowed.common_names.is_empty() && options.allowed.hosts.is_empty());
     if has_list && secure.is_some() && (makes || !options.asks_clients) {
         return Err(format!(
-            "only some names are allowed, but nobody would be asked for a certificate: give \
+            "allowed certificate names are set, but client certificates are not required: set \
              --{prefix}trusted-ca-file, --{prefix}cert-file and --{prefix}key-file"
         ));
     }
     // A proxy has no URLs for members: it only calls them.
     if has_list && makes && urls.is_empty() {
         return Err(format!(
-            "only some names are allowed, but with --{prefix}auto-tls no certificate is checked: \
-             give --{prefix}trusted-ca-file in its place"
+            "allowed certificate names are set, but --{prefix}auto-tls disables certificate \
+             verification: set --{prefix}trusted-ca-file instead"
         ));
     }
     let mut warnings = Vec::new();
     if options.revoked.is_some() && secure.is_some() && !options.asks_clients {
         warnings.push(format!(
-            "certificates are revoked, but nobody is asked for one: give --{prefix}trusted-ca-file"
+            "a CRL is set, but client certificates are not required: set --{prefix}trusted-ca-file"
         ));
     }
     if makes {
@@ -237,14 +237,14 @@ fn port(
         options.accepts_any_server = true;
         if std::mem::take(&mut options.asks_clients) {
             warnings.push(format!(
-                "nobody is asked for a certificate, for --{prefix}auto-tls makes those that nobody \
-                 can check"
+                "client certificates are not required, because --{prefix}auto-tls generates \
+                 certificates that cannot be verified"
             ));
         }
     }
     let plain = urls.iter().find(|url| !url.is_secure());
     if let Some(url) = plain.filter(|_| options.asks_clients || has_list) {
-        warnings.push(format!("nobody is asked for a certificate at {url}: it is not https://"));
+        warnings.push(format!("client certificates are not required at {url}: it is not https://"));
     }
     let hosts = urls.iter().map(|url| url.address().0.to_owned()).collect();
     let make = makes.then_some((hosts, years));

@@ -31,12 +31,12 @@ pub struct Remark {
     pub text: String,
 }
 
-const BBOLT: Effect = Nothing("it is about etcd's database");
-const NO_TRACES: Effect = Missing("no traces are sent");
-const NO_PROXY: Effect = Nothing("they are for --proxy=on");
-const NO_LIMIT: Effect = Nothing("each call has the time that its client gives it");
-const OBSOLETE: Effect = Nothing("etcd ignores it as well");
-const OLD_LOG: Effect = Nothing("--log-level says what is logged");
+const BBOLT: Effect = Nothing("Quorate does not use bbolt");
+const NO_TRACES: Effect = Missing("distributed tracing is not supported");
+const NO_PROXY: Effect = Nothing("only used with --proxy=on");
+const NO_LIMIT: Effect = Nothing("each request uses its client's deadline");
+const OBSOLETE: Effect = Nothing("also ignored by etcd");
+const OLD_LOG: Effect = Nothing("use --log-level instead");
 
 /// Each flag: its name, values that ask for nothing, and its effect.
 static FLAGS: &[(&str, &[&str], Effect)] = &[
@@ -47,49 +47,53 @@ static FLAGS: &[(&str, &[&str], Effect)] = &[
     ("cluster-active-size", &[], OBSOLETE),
     ("cluster-remove-delay", &[], OBSOLETE),
     ("cluster-sync-interval", &[], OBSOLETE),
-    ("compaction-batch-limit", &[], Nothing("the size of a step is fixed")),
-    ("compaction-sleep-interval", &[], Nothing("the pause between steps is fixed")),
+    ("compaction-batch-limit", &[], Nothing("the compaction batch size is fixed")),
+    ("compaction-sleep-interval", &[], Nothing("the pause between compaction batches is fixed")),
     ("config", &[], OBSOLETE),
     ("debug", &["false"], OLD_LOG),
     ("distributed-tracing-address", &[], NO_TRACES),
     ("distributed-tracing-instance-id", &[], NO_TRACES),
     ("distributed-tracing-sampling-rate", &["0"], NO_TRACES),
     ("distributed-tracing-service-name", &[], NO_TRACES),
-    ("downgrade-check-time", &[], Nothing("the leader looks each second whether one is over")),
+    ("downgrade-check-time", &[], Nothing("the leader checks the downgrade status every second")),
     ("enable-distributed-tracing", &["false"], NO_TRACES),
     ("enable-lease-checkpoint", &[], Nothing("lease checkpoints are always on")),
     ("enable-lease-checkpoint-persist", &[], Nothing("lease checkpoints are always on")),
-    ("enable-v2v3", &[], Missing("keys of API version 2 are apart from all others")),
+    ("enable-v2v3", &[], Missing("v2 keys are stored separately from v3 keys")),
     ("force", &[], OBSOLETE),
-    ("grpc-keepalive-min-time", &["5s"], Nothing("clients may ping as often as they like")),
-    ("initial-election-tick-advance", &["true"], Nothing("the first election is not hurried")),
-    ("log-output", &["default", "stderr"], Missing("the log goes to stderr")),
+    ("grpc-keepalive-min-time", &["5s"], Nothing("client keepalive pings are not rate-limited")),
+    (
+        "initial-election-tick-advance",
+        &["true"],
+        Nothing("the first election timeout is not shortened"),
+    ),
+    ("log-output", &["default", "stderr"], Missing("use --log-outputs instead")),
     ("log-package-levels", &[], OLD_LOG),
     ("max-result-buffer", &[], OBSOLETE),
     ("max-retry-attempts", &[], OBSOLETE),
-    ("max-snapshots", &["5"], Nothing("snapshots go when they are not needed any more")),
-    ("max-wals", &["5"], Nothing("files of the log go when they are not needed any more")),
+    ("max-snapshots", &["5"], Nothing("obsolete snapshots are deleted automatically")),
+    ("max-wals", &["5"], Nothing("obsolete WAL segments are deleted automatically")),
     ("memory-mlock", &["false"], Missing("memory is not locked")),
     ("peer-election-timeout", &[], OBSOLETE),
     ("peer-heartbeat-interval", &[], OBSOLETE),
-    ("pre-vote", &["true"], Nothing("elections always begin with a pre-vote")),
-    ("proxy", &["off", "on", "readonly"], Refused("it is off, on or readonly")),
+    ("pre-vote", &["true"], Nothing("pre-vote is always enabled")),
+    ("proxy", &["off", "on", "readonly"], Refused("expected off, on or readonly")),
     ("proxy-allow-cert-common-name", &["false"], NO_PROXY),
     ("proxy-dial-timeout", &["1000"], NO_PROXY),
     ("proxy-failure-wait", &["5000"], NO_PROXY),
     ("proxy-read-timeout", &["0"], NO_LIMIT),
     ("proxy-refresh-interval", &["30000"], NO_PROXY),
     ("proxy-write-timeout", &["5000"], NO_LIMIT),
-    ("raft-read-timeout", &[], Nothing("connections between members check themselves")),
-    ("raft-write-timeout", &[], Nothing("connections between members check themselves")),
+    ("raft-read-timeout", &[], Nothing("peer connections have their own liveness checks")),
+    ("raft-write-timeout", &[], Nothing("peer connections have their own liveness checks")),
     ("retry-interval", &[], OBSOLETE),
     ("snapshot", &[], OBSOLETE),
-    ("socket-reuse-address", &[], Nothing("addresses are always used again")),
-    ("socket-reuse-port", &["false"], Missing("a port belongs to one process")),
+    ("socket-reuse-address", &[], Nothing("SO_REUSEADDR is always set")),
+    ("socket-reuse-port", &["false"], Missing("SO_REUSEPORT is not supported")),
     ("txn-mode-write-with-shared-buffer", &[], BBOLT),
-    ("unsafe-no-fsync", &["false"], Nothing("everything is synced all the same")),
+    ("unsafe-no-fsync", &["false"], Nothing("fsync is always enabled")),
     ("v", &[], OBSOLETE),
-    ("v2-deprecation", &[], Nothing("--enable-v2 says whether there is version 2 of the API")),
+    ("v2-deprecation", &[], Nothing("--enable-v2 controls the v2 API")),
     ("v3demo", &[], OBSOLETE),
     ("vv", &[], OBSOLETE),
 ];
@@ -196,7 +200,7 @@ mod tests {
         let line = ["x", "--max-wals=5", "--proxy-dial-timeout=1", "--proxy-failure-wait=2"];
         let matches = add_to(Command::new("x")).get_matches_from(line);
         let text =
-            "--proxy-dial-timeout, --proxy-failure-wait have no effect: they are for --proxy=on";
+            "--proxy-dial-timeout, --proxy-failure-wait have no effect: only used with --proxy=on";
         let expected = Remark { is_warning: false, text: text.to_owned() };
         assert_eq!(check(&matches).unwrap(), [expected]);
     }

@@ -70,7 +70,7 @@ impl<'a> Reader<'a> {
         depth: usize,
     ) -> Result<Option<Node>, String> {
         if depth > DEPTH || self.size > SIZE {
-            return Err(format!("line {line}: this is nested too deeply, or too large"));
+            return Err(format!("line {line}: the document is nested too deeply, or too large"));
         }
         let before = self.size;
         self.size += size_of::<Node>();
@@ -86,8 +86,8 @@ impl<'a> Reader<'a> {
             Event::MappingStart(anchor, _) => (self.mapping(depth)?, anchor),
             Event::Alias(anchor) => {
                 let named = self.anchors.get(&anchor);
-                let (node, size) =
-                    named.ok_or(format!("line {line}: an alias is inside of what it names"))?;
+                let (node, size) = named
+                    .ok_or(format!("line {line}: an alias refers to a node that contains it"))?;
                 self.size += size;
                 return Ok(Some(node.clone()));
             }
@@ -104,7 +104,9 @@ impl<'a> Reader<'a> {
         let (mut own, mut merged) = (Vec::new(), Vec::new());
         while let Some((key, line)) = self.inner(depth)? {
             let (Node::Text(key), Some((value, _))) = (key, self.inner(depth)?) else {
-                return Err(format!("line {line}: a key is expected here: write key: value"));
+                return Err(format!(
+                    "line {line}: expected a mapping entry of the form key: value"
+                ));
             };
             match value {
                 Node::List(maps) if key == "<<" => {
@@ -116,9 +118,7 @@ impl<'a> Reader<'a> {
         }
         for (map, line) in merged {
             let Node::Map(mut keys) = map else {
-                return Err(format!(
-                    "line {line}: << must have keys with values, or a list of such"
-                ));
+                return Err(format!("line {line}: << must be a mapping or a list of mappings"));
             };
             keys.retain(|(key, ..)| own.iter().all(|(other, ..)| other != key));
             own.append(&mut keys);
@@ -134,8 +134,8 @@ fn value_of(value: &str, style: ScalarStyle) -> String {
 
 fn explain(error: &ScanError) -> String {
     format!(
-        "line {}: this is no YAML: {}. Are the keys of a section indented alike, and does each \
-         comment begin with #?",
+        "line {}: invalid YAML: {}. Check that the keys of each section have the same \
+         indentation and that comments begin with #",
         error.marker().line(),
         error.info()
     )

@@ -12,14 +12,14 @@ use super::DRAFT;
 
 /// Files by which the data of other servers is known, and what that data is.
 const MARKS: [(&str, &str); 8] = [
-    ("snap/db", "the inside of an etcd's data directory"),
+    ("snap/db", "a subdirectory of an etcd data directory"),
     ("PG_VERSION", "a PostgreSQL database"),
     ("ibdata1", "a MySQL or MariaDB database"),
     ("WiredTiger", "a MongoDB database"),
     ("appendonlydir", "a Redis database"),
     ("raft/raft.db", "the data of a Consul or Vault server"),
     ("version-2", "the data of a ZooKeeper server"),
-    ("keyspaces", "the inside of a data directory's member/store"),
+    ("keyspaces", "the member/store subdirectory of a data directory"),
 ];
 
 /// Refuses a directory that belongs to something else.
@@ -30,27 +30,27 @@ pub fn refuse_foreign(root: &Path) -> Result<(), String> {
     let shown = root.display();
     if is_of_etcd(&root.join("member")) {
         return Err(format!(
-            "{shown} holds the data of an etcd member; nothing was changed there. To go on with its keys, \
-             stop that etcd, and run\n  quorate utl migrate --data-dir {shown} --new-data-dir \
+            "{shown} contains the data of an etcd member; nothing was changed. To migrate it, \
+             stop etcd and run\n  quorate utl migrate --data-dir {shown} --new-data-dir \
              {shown}.quorate\n  quorate --data-dir {shown}.quorate   (and the other flags)"
         ));
     }
     if root.join(DRAFT).exists() && !root.join("member").exists() {
         return Err(format!(
-            "{shown} holds a restore that is not finished; nothing was changed there. Run it again, \
+            "{shown} contains an unfinished restore; nothing was changed. Run the restore again, \
              or remove {shown}/{} to start without its keys",
             DRAFT
         ));
     }
     if root.join("wal").is_dir() && root.join("store").is_dir() {
         return Err(format!(
-            "{shown} is the inside of a data directory; nothing was changed there. Use --data-dir {}",
+            "{shown} is a subdirectory of a data directory; nothing was changed. Use --data-dir {}",
             root.parent().unwrap_or(root).display()
         ));
     }
     let mark = MARKS.iter().find(|(mark, _)| root.join(mark).exists());
     mark.map_or(Ok(()), |(_, whose)| {
-        Err(format!("{shown} is {whose}; nothing was changed there. Use another --data-dir"))
+        Err(format!("{shown} is {whose}; nothing was changed. Use another --data-dir"))
     })
 }
 
@@ -94,8 +94,8 @@ mod tests {
         for (files, words) in [
             (&["member/snap/db", etcd][..], "of an etcd member"),
             (&[etcd], "of an etcd member"),
-            (&["snap/db"], "inside of an etcd's"),
-            (&["wal/0000000000000001.wal", "store/version"], "inside of a data directory"),
+            (&["snap/db"], "subdirectory of an etcd"),
+            (&["wal/0000000000000001.wal", "store/version"], "subdirectory of a data directory"),
             (&["PG_VERSION", "base/1"], "PostgreSQL"),
         ] {
             let root = with(files);

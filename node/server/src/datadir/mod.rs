@@ -61,7 +61,7 @@ impl DataDir {
         {
             make_directory(directory).map_err(|error| {
                 ErrorKind::Storage.with(format!(
-                    "cannot make the data directory {}: {error}",
+                    "cannot create the data directory {}: {error}",
                     directory.display()
                 ))
             })?;
@@ -76,7 +76,7 @@ impl DataDir {
         let founding = Founding { root: root.to_owned(), wal: wal.clone(), made_root, was_empty };
         for directory in [&wal, &member.join("store"), &member.join("snap")] {
             make_directory(directory).map_err(|error| {
-                ErrorKind::Storage.with(format!("cannot make {}: {error}", directory.display()))
+                ErrorKind::Storage.with(format!("cannot create {}: {error}", directory.display()))
             })?;
         }
         let data = Self { root: root.to_owned(), member, wal, founding, locks };
@@ -150,7 +150,7 @@ impl Founding {
     pub fn undo(&self) {
         if let Err(error) = self.remove() {
             let root = self.root.display();
-            tracing::warn!("{root} is new and of no use, but cannot be removed: {error}");
+            tracing::warn!("cannot remove the unused new data directory {root}: {error}");
         }
     }
 
@@ -210,7 +210,10 @@ fn check_mode(root: &Path) {
     let mode = root.metadata().map_or(0, |metadata| metadata.permissions().mode() & 0o777);
     if mode & 0o077 != 0 {
         let root = root.display();
-        tracing::warn!("others may look into data directory {root} (mode {mode:o}): chmod 700 it");
+        tracing::warn!(
+            "data directory {root} is accessible to other users (mode {mode:o}): restrict it \
+             with chmod 700"
+        );
     }
 }
 

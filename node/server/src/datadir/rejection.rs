@@ -44,25 +44,26 @@ impl Advice {
             Refusal::Removed if disposable.is_none() => fail(
                 ErrorKind::Removed,
                 format_args!(
-                    "member {member} was removed from its cluster, and stops; {root} is not needed any more; if \
-                 it was added again, start it with an empty --data-dir and --initial-cluster-state existing"
+                    "member {member} was removed from its cluster and is exiting; {root} is no \
+                     longer needed; if the member was added again, start it with an empty \
+                     --data-dir and --initial-cluster-state existing"
                 ),
             ),
             Refusal::Removed => format!(
-                "member {member}, for which this start took itself, was removed from its cluster; if it was \
-                 added again, start it with --initial-cluster-state existing and an empty --data-dir: should \
-                 it have had these, a member that is behind has told it the former id, so try again"
+                "this process started as member {member}, which was removed from its cluster; if \
+                 it was added again, start it with --initial-cluster-state existing and an empty \
+                 --data-dir; if you already did, a lagging peer reported the old ID, so try again"
             ),
             Refusal::Seen | Refusal::Replaced => format!(
-                "{root} is not the data directory with which member {member} took part in its \
-                 cluster ({by} remembers another one), and what it promised there would be \
-                 forgotten: bring that data directory back, with its file member/identity, and start this \
-                 member with it; or, if it is lost, replace the member: {commands}"
+                "{root} is not the data directory that member {member} last used ({by} recorded \
+                 a different one), so votes and acknowledged writes could be lost: start the \
+                 member with its original data directory, including member/identity; or, if that \
+                 is lost, replace the member: {commands}"
             ),
             Refusal::Copy => format!(
-                "{root} is an older copy of the data directory of member {member} ({by} remembers \
-                 a later state of it), and what it promised since would be forgotten: bring the \
-                 newest state back and start this member with it; or, if that is lost, replace the \
+                "{root} is an older copy of the data directory of member {member} ({by} recorded \
+                 a later state), so votes and acknowledged writes could be lost: start the \
+                 member with its current data directory; or, if that is lost, replace the \
                  member: {commands}"
             ),
         };

@@ -46,14 +46,14 @@ impl CatchingUp {
     /// The state of another member has taken the place of its own.
     pub fn installed(&self) {
         if self.lacks_store.swap(false, Ordering::Relaxed) {
-            tracing::info!("got the whole key space");
+            tracing::info!("recovered the keyspace from a peer");
         }
     }
 
     /// A state of about so many bytes begins to arrive; 0: nobody knows.
     pub fn begin(&self, from: impl Display, total: u64) {
         let from = from.to_string();
-        tracing::info!(from, "about-bytes" = total, "getting the state of another member");
+        tracing::info!(from, "about-bytes" = total, "receiving a snapshot from a peer");
         let download = Download::new(Ticks(0), total);
         *self.lock() = Some(Incoming { from, begin: Instant::now(), download, is_whole: false });
     }
@@ -92,10 +92,10 @@ impl CatchingUp {
             let incoming = incoming.as_ref()?;
             Some((vec![label("From", &incoming.from)], value(&incoming.download)?))
         };
-        let help = "Bytes of the state that another member is sending, as far as they are here.";
+        let help = "Bytes received so far of the incoming snapshot.";
         let bytes = of(&|download| Some(download.bytes()));
         page.gauges("quorate_network_snapshot_receive_bytes", help, bytes);
-        let help = "Bytes that it will have, about.";
+        let help = "Estimated total size in bytes of the incoming snapshot.";
         page.gauges("quorate_network_snapshot_receive_expected_bytes", help, of(&Download::total));
     }
 
@@ -113,8 +113,8 @@ impl Incoming {
     fn describe(&self) -> String {
         let (from, progress) = (&self.from, self.download.describe(self.age()));
         if self.is_whole {
-            return format!("installing the state of member {from}: {progress}");
+            return format!("installing a snapshot from member {from}: {progress}");
         }
-        format!("getting the state of member {from}: {progress}")
+        format!("receiving a snapshot from member {from}: {progress}")
     }
 }

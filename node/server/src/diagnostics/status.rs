@@ -41,7 +41,7 @@ impl MemberStatus {
         let before = std::mem::replace(&mut *self.lock(), view);
         if view.is_stalled && !before.is_stalled {
             let View { commit, durable, applied, .. } = view;
-            tracing::warn!(%commit, %durable, %applied, "the disk does not keep up: another member is to lead");
+            tracing::warn!(%commit, %durable, %applied, "slow disk: transferring leadership");
         }
         self.leader.send_if_modified(|known| {
             let changed = *known != leader;

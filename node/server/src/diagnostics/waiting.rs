@@ -6,7 +6,7 @@ use std::time::Instant;
 use quorate_core::wal::Identity;
 
 /// What a member waits for that has no key space, from its start on.
-pub const NEEDS_STORE: &str = "its key space is damaged, and it needs that of another member";
+pub const NEEDS_STORE: &str = "its backend is corrupted, and it needs a snapshot from a peer";
 
 /// What a start waits for.
 pub struct Waiting {

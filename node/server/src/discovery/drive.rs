@@ -63,7 +63,7 @@ pub async fn drive(
                     pending = Some((number, Box::pin(registrar.ask(question)) as Pin<Box<_>>));
                 }
                 Output::Waiting(there, size) => {
-                    let text = format!("{there} of {size} founding members have registered");
+                    let text = format!("{there} of {size} initial members have registered");
                     if waiting.note(&text) {
                         tracing::info!("{text}");
                     }
@@ -101,6 +101,6 @@ fn tell(why: &str, pause: Ticks, registrar: &Registrar<'_>, waiting: &Waiting) {
     let more = registrar.trouble().map_or(String::new(), |more| format!(" ({more})"));
     if waiting.note(&format!("{why}{more}")) {
         let pause = TICK * u32::try_from(pause.0).unwrap_or(u32::MAX);
-        tracing::warn!("the registry was asked: {why}{more}; again in {pause:?}");
+        tracing::warn!("discovery request failed: {why}{more}; retrying in {pause:?}");
     }
 }

@@ -22,25 +22,28 @@ pub fn source(discovery: &Discovery) -> String {
 pub fn refused(config: &Config, discovery: &Discovery, why: &Refusal) -> String {
     let advice = match why {
         Refusal::NoSize | Refusal::BadSize(_) => {
-            format!("if the token is right, set it first, here to 3: {}", set_size(discovery))
+            format!(
+                "if the token is correct, set the cluster size first, for example to 3: {}",
+                set_size(discovery)
+            )
         }
         Refusal::Full(_) => how_to_add(config),
         Refusal::SameName(..) => {
-            "give each member a --name of its own, and start all of them with a new token"
-                .to_owned()
+            "give each member a unique --name, and start all members with a new token".to_owned()
         }
         Refusal::OtherValue(_) => {
-            "start it with that name and those URLs, or all members with a new \
-                                   token"
+            "start it with that name and those URLs, or start all members with a new token"
                 .to_owned()
         }
         Refusal::SeveralMembers(_) => "start all members with a new token".to_owned(),
         Refusal::Refused(_) => match discovery {
             Discovery::Registry(registry) => format!(
-                "--discovery-user must be somebody who may read and write below {}",
+                "--discovery-user needs read and write permission on the prefix {}",
                 prefix(&registry.token)
             ),
-            Discovery::Domain(_) | Discovery::Service(_) => "no cluster was founded".to_owned(),
+            Discovery::Domain(_) | Discovery::Service(_) => {
+                "no cluster was bootstrapped".to_owned()
+            }
         },
     };
     format!("{}: {why}; {advice}", source(discovery))
@@ -49,16 +52,16 @@ pub fn refused(config: &Config, discovery: &Discovery, why: &Refusal) -> String 
 /// For a member that is told to join, and not whom.
 pub fn joins_by_registry(config: &Config) -> String {
     format!(
-        "--initial-cluster-state is existing, but discovery only finds members that found a cluster: {}",
+        "--initial-cluster-state is existing, but discovery can only bootstrap a new cluster: {}",
         how_to_add(config)
     )
 }
 
 fn how_to_add(config: &Config) -> String {
     format!(
-        "to add this member, run quorate ctl member add {} --peer-urls={} with --endpoints of the cluster, \
-         and start it with the --initial-cluster and --initial-cluster-state that this prints, instead of \
-         discovery",
+        "to add this member, run quorate ctl member add {} --peer-urls={} against the cluster's \
+         --endpoints, and start it with the printed --initial-cluster and \
+         --initial-cluster-state instead of the discovery flags",
         config.name,
         texts(&config.advertise_peer).join(",")
     )

@@ -55,14 +55,14 @@ pub async fn find(
     let mut value: Vec<String> =
         config.advertise_peer.iter().map(|url| format!("{}={url}", config.name)).collect();
     value.sort_unstable();
-    tracing::info!(id, "registering {}, to find the founding members", value.join(","));
+    tracing::info!(id, "registering {} with the discovery service", value.join(","));
     let patience = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX / 2);
     let machine = Registration::new(id, value.join(","), Ticks::from_millis(patience));
     let found = drive(machine, &registrar, waiting).await;
     let values = found.map_err(|refusal| errors::refused(config, discovery, &refusal))?;
-    let founders = named_founders(&values.join(","), "the registry")
+    let founders = named_founders(&values.join(","), "the discovery service")
         .map_err(|why| format!("{}: {why}; use a new token", errors::source(discovery)))?;
-    tracing::info!("the founding members are {}", values.join(", "));
+    tracing::info!("the initial members are {}", values.join(", "));
     Ok(with_founders(config, founders, (&config.name, token)))
 }
 

@@ -19,7 +19,7 @@ pub async fn find(config: &Config, domain: &Domain) -> Result<Config, String> {
     let urls = records.iter().map(Record::url).map(|url| url.parse::<Url>());
     let urls: Vec<Url> = urls
         .collect::<Result<_, _>>()
-        .map_err(|why| format!("--discovery-srv: a record of {services} is of no use: {why}"))?;
+        .map_err(|why| format!("--discovery-srv: invalid record in {services}: {why}"))?;
     // Names are looked up as everywhere else, which blocks.
     let advertised = config.advertise_peer.clone();
     let addresses = |urls: Vec<Url>| urls.iter().map(address).collect::<Vec<_>>();
@@ -38,7 +38,7 @@ pub async fn find(config: &Config, domain: &Domain) -> Result<Config, String> {
     for address in &all {
         named.insert(name(address), vec![address.to_string().parse()?]);
     }
-    tracing::info!("DNS names the members {listed}");
+    tracing::info!("discovered members in DNS: {listed}");
     Ok(with_founders(config, named, (&own, &config.token)))
 }
 
@@ -58,8 +58,8 @@ fn explain(config: &Config, why: &Mismatch, services: &str, listed: &str) -> Str
     let own = format!("--initial-advertise-peer-urls is {own}");
     match why {
         Mismatch::Missing => format!(
-            "cannot find local etcd member \"{}\" in SRV records: {services} name {listed}, and {own}; one \
-             of them must lead to the same address and port",
+            "cannot find local etcd member \"{}\" in SRV records: {services} list {listed}, and \
+             {own}; one record must resolve to the same address and port",
             config.name
         ),
         Mismatch::Scheme(record) => format!(
@@ -69,8 +69,8 @@ fn explain(config: &Config, why: &Mismatch, services: &str, listed: &str) -> Str
         Mismatch::Several(records) => {
             let records = records.iter().map(Address::to_string).collect::<Vec<_>>().join(" and ");
             format!(
-                "the SRV records {services} have {records} for this member, and others would take them for \
-                 several members: give it one record, and one URL ({own})"
+                "the SRV records {services} have {records} for this member, which peers would \
+                 treat as several members: use one record and one URL ({own})"
             )
         }
     }

@@ -76,7 +76,7 @@ impl Asked {
         answer.unwrap_or_else(|failure| {
             let why = failure.into_text();
             let lasts = LASTING.iter().any(|text| why.starts_with(text));
-            let why = format!("it answers: {why}");
+            let why = format!("the service returned: {why}");
             if lasts { Answer::Refused(why) } else { Answer::Failed(why) }
         })
     }
@@ -100,7 +100,7 @@ impl Asked {
         };
         let answer = self.range(request).await?;
         if answer.more {
-            return Ok(Answer::Refused(format!("it has more than {MOST_ENTRIES} entries")));
+            return Ok(Answer::Refused(format!("the token has more than {MOST_ENTRIES} entries")));
         }
         let revision = answer.header.map_or(0, |header| header.revision);
         let entry = |kv: &KeyValue| {

@@ -263,7 +263,7 @@ impl auth_server::Auth for Auth {
 /// Takes the new password out of a request. A client's own hash is not used, so with that alone the password would be empty.
 fn take_password(password: &mut String, hash: &mut String) -> Result<String, Status> {
     if !std::mem::take(hash).is_empty() && password.is_empty() {
-        return Err(Status::invalid_argument("hashedPassword is not taken: send the password"));
+        return Err(Status::invalid_argument("hashedPassword is not supported: send the password"));
     }
     Ok(std::mem::take(password))
 }

@@ -104,8 +104,7 @@ impl Stream for BackupStream {
                 }
                 BackupStep::Replaced => {
                     this.backup = None;
-                    let why =
-                        "this member was behind, and has just received a snapshot: save it again";
+                    let why = "this lagging member has just installed a snapshot: retry the backup";
                     return Poll::Ready(Some(Err(Status::unavailable(why))));
                 }
                 BackupStep::Done => {

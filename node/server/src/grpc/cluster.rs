@@ -42,7 +42,7 @@ impl Cluster {
             RouterResponse::Applied(Applied::Members { header, member, members }) => {
                 Ok((header, member, members))
             }
-            other => unexpected("change of the members", &other),
+            other => unexpected("membership change", &other),
         }
     }
 }

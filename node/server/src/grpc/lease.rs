@@ -64,7 +64,7 @@ impl lease_server::Lease for Lease {
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         match serve(&self.0, request, RouterRequest::TimeToLive).await? {
             RouterResponse::TimeToLive(left) => Ok(Response::new(left)),
-            other => unexpected("question about a lease", &other),
+            other => unexpected("lease TTL request", &other),
         }
     }
 

@@ -79,7 +79,7 @@ impl maintenance_server::Maintenance for Maintenance {
                 self.0.metrics.keys.revision_hashes.observe(begin.elapsed());
                 Ok(Response::new(hash))
             }
-            other => unexpected("hash of the key space", &other),
+            other => unexpected("keyspace hash", &other),
         }
     }
 
@@ -95,7 +95,7 @@ impl maintenance_server::Maintenance for Maintenance {
         }
         match serve(&self.0, request, RouterRequest::Alarm).await? {
             RouterResponse::Applied(Applied::Alarm(changed)) => Ok(Response::new(changed)),
-            other => unexpected("change of an alarm", &other),
+            other => unexpected("alarm change", &other),
         }
     }
 

@@ -91,7 +91,7 @@ pub fn respond(message: &impl Message) -> Result<Response<Body>, Status> {
 
 /// The length of a message, as gRPC puts it before the message.
 pub fn length(size: usize) -> Result<u32, Status> {
-    u32::try_from(size).map_err(|_| Status::resource_exhausted("the answer is larger than 4 GiB"))
+    u32::try_from(size).map_err(|_| Status::resource_exhausted("the response is larger than 4 GiB"))
 }
 
 /// A successful response of gRPC.

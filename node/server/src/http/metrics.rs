@@ -65,13 +65,25 @@ fn show_server(member: &Member, page: &mut Page) {
     let learner = u8::from(member.is_learner());
     page.gauge("etcd_server_is_learner", "1 if this member is a learner.", learner);
     let changes = member.status.leader_changes();
-    page.counter("etcd_server_leader_changes_seen_total", "Leader changes noticed.", changes);
-    page.gauge("etcd_server_proposals_committed_total", "Committed index.", view.commit.0);
-    page.gauge("etcd_server_proposals_applied_total", "Applied index.", applied.0);
+    page.counter("etcd_server_leader_changes_seen_total", "Leader changes observed.", changes);
+    page.gauge(
+        "etcd_server_proposals_committed_total",
+        "Index of the last committed Raft entry.",
+        view.commit.0,
+    );
+    page.gauge(
+        "etcd_server_proposals_applied_total",
+        "Index of the last applied Raft entry.",
+        applied.0,
+    );
     let waiting = view.pending;
     page.gauge("etcd_server_proposals_pending", "Requests waiting for consensus.", waiting);
     let slow = member.slow.applies.get();
-    page.counter("etcd_server_slow_apply_total", "Entries and reads that took too long.", slow);
+    page.counter(
+        "etcd_server_slow_apply_total",
+        "Applies and reads slower than the threshold.",
+        slow,
+    );
     member.metrics.server.show(page);
     let mut labelled = |name: &str, labels: Labels| {
         page.gauges(name, "Always 1; the label carries the value.", [(labels, 1)]);
@@ -89,7 +101,7 @@ fn show_server(member: &Member, page: &mut Page) {
     let features = FEATURES.into_iter().chain(switched).map(|(name, stage, is_on)| {
         (vec![label("name", name), label("stage", stage)], u8::from(is_on))
     });
-    let help = "1 if a feature of etcd is on.";
+    let help = "1 if the feature gate is enabled, otherwise 0.";
     page.gauges("etcd_server_feature_enabled", help, features);
 }
 
@@ -112,21 +124,21 @@ fn show_store(member: &Member, page: &mut Page) {
     let (auth_revision, readers) = (store.auth().revision(), store.readers());
     let alarms = store.alarms(0);
     drop(store);
-    page.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the key space.", size);
-    let help = "The old name of etcd_mvcc_db_total_size_in_bytes, for old dashboards.";
+    page.gauge("etcd_mvcc_db_total_size_in_bytes", "Backend size in bytes.", size);
+    let help = "Deprecated alias of etcd_mvcc_db_total_size_in_bytes.";
     page.gauge("etcd_debugging_mvcc_db_total_size_in_bytes", help, size);
-    let help = "Bytes of the key space that hold records.";
+    let help = "Backend bytes in use by records.";
     page.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", help, in_use);
-    let help = "Reads and backups that are under way and take several steps.";
+    let help = "Multi-step reads and backups in progress.";
     page.gauge("etcd_mvcc_db_open_read_transactions", help, readers);
     let running = *member.space.defragmenting.borrow();
-    page.gauge("etcd_disk_defrag_inflight", "Defragmentations that are under way.", running);
-    let help = "Quota in force; below 0: there is none.";
+    page.gauge("etcd_disk_defrag_inflight", "Defragmentations in progress.", running);
+    let help = "Backend quota in bytes; negative if disabled.";
     page.gauge("etcd_server_quota_backend_bytes", help, member.space.quota());
-    page.gauge("etcd_debugging_mvcc_current_revision", "Present revision.", revision);
-    page.gauge("etcd_debugging_mvcc_compact_revision", "Latest compaction.", compacted);
+    page.gauge("etcd_debugging_mvcc_current_revision", "Current keyspace revision.", revision);
+    page.gauge("etcd_debugging_mvcc_compact_revision", "Last compacted revision.", compacted);
     page.gauge("etcd_debugging_mvcc_keys_total", "Live keys.", keys);
-    let help = "Counts the changes of users and roles.";
+    let help = "Current auth revision, which increases with each user or role change.";
     page.gauge("etcd_debugging_auth_revision", help, auth_revision);
     member.metrics.keys.show(page);
     member.metrics.alarms.show(&alarms, page);
@@ -138,7 +150,7 @@ fn leases(member: &Member, page: &mut Page) {
     let led = member.status.view().leases;
     let help = "Leases renewed by this member as the leader.";
     page.counter("etcd_debugging_lease_renewed_total", help, led.renewed);
-    let help = "Leases that ended because their time was over, with this member as the leader.";
+    let help = "Leases that expired while this member was the leader.";
     page.counter("etcd_debugging_server_lease_expired_total", help, led.expired);
     member.metrics.leases.show(page);
 }
@@ -148,10 +160,10 @@ fn watchers(member: &Member, page: &mut Page) {
     let [streams, all, slow] = watchers.counts.each_ref().map(|count| count.load(Relaxed));
     page.gauge("etcd_debugging_mvcc_watch_stream_total", "Open watch streams.", streams);
     page.gauge("etcd_debugging_mvcc_watcher_total", "Open watchers.", all);
-    page.gauge("etcd_debugging_mvcc_slow_watcher_total", "Watchers that are behind.", slow);
+    page.gauge("etcd_debugging_mvcc_slow_watcher_total", "Lagging (unsynced) watchers.", slow);
     let events = watchers.events.load(Relaxed);
     page.counter("etcd_debugging_mvcc_events_total", "Watch events sent.", events);
-    let help = "Watch events that wait for their clients to read.";
+    let help = "Watch events waiting to be sent to clients.";
     page.gauge("etcd_debugging_mvcc_pending_events_total", help, watchers.pending.get());
 }
 
@@ -162,7 +174,7 @@ fn show_peers(own: NodeId, peers: &Peers, page: &mut Page) {
     let both = |link: &Link| vec![label("Local", own), label("Remote", link.peer)];
     let itself = vec![label("Local", own), label("Remote", own)];
     let known = links.iter().map(|link| both(link)).chain([itself]).map(|labels| (labels, 1));
-    page.gauges("etcd_network_known_peers", "1 for each member.", known);
+    page.gauges("etcd_network_known_peers", "1 for each known cluster member.", known);
     let active = links.iter().map(|link| (both(link), u8::from(link.is_active())));
     let help = "1 while there is a connection to the peer.";
     page.gauges("etcd_network_active_peers", help, active);

@@ -28,7 +28,7 @@ use crate::metrics::server::{Check, READY};
 
 /// What there is of that kind.
 const PROFILES: &str = "/debug/pprof/";
-const PROFILE_LIST: &str = "profile?seconds=30  where the CPU time goes, for go tool pprof\n";
+const PROFILE_LIST: &str = "profile?seconds=30  CPU profile for go tool pprof\n";
 
 /// The pages of one member.
 pub struct Pages {

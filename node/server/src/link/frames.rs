@@ -194,10 +194,10 @@ impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Envelope(bytes) => {
-                write!(f, "an envelope of {bytes} bytes, where {LARGEST} are the most")
+                write!(f, "a peer message of {bytes} bytes exceeds the maximum of {LARGEST}")
             }
-            Self::Beat(bytes) => write!(f, "not a beat of this protocol: {bytes} bytes"),
-            Self::Probe(bytes) => write!(f, "not a probe of this protocol: {bytes} bytes"),
+            Self::Beat(bytes) => write!(f, "invalid keepalive frame of {bytes} bytes"),
+            Self::Probe(bytes) => write!(f, "invalid probe frame of {bytes} bytes"),
         }
     }
 }

@@ -227,7 +227,7 @@ impl Member {
         if news {
             tracing::warn!(
                 %from,
-                "dropping messages of other members: more has come than this one can take in"
+                "dropping peer messages: the receive queue is full"
             );
         }
         let dropped = all - envelopes.len();

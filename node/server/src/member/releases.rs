@@ -69,7 +69,7 @@ impl KnownReleases {
     /// The version in the store has changed.
     pub fn follow(&self, store: &Store) {
         let version = store.version();
-        tracing::info!("the version of the cluster is {version}");
+        tracing::info!("the cluster version is {version}");
         if version.admit(version::RELEASE).is_err() {
             self.too_early.notify_one();
         }

@@ -267,10 +267,14 @@ impl Calls {
             UNARY => counts.ended[OK].get(),
             _ => counts.sent.get(),
         };
-        self.show_number(page, "started", "Calls that began.", |_, counts| counts.begun.get());
-        self.show_number(page, "msg_received", "Messages of calls that were received.", received);
-        self.show_number(page, "msg_sent", "Messages of calls that were sent.", sent);
-        page.head("grpc_server_handled_total", MetricType::COUNTER, "Calls that ended, by code.");
+        self.show_number(page, "started", "RPCs started.", |_, counts| counts.begun.get());
+        self.show_number(page, "msg_received", "gRPC messages received.", received);
+        self.show_number(page, "msg_sent", "gRPC messages sent.", sent);
+        page.head(
+            "grpc_server_handled_total",
+            MetricType::COUNTER,
+            "RPCs completed, by status code.",
+        );
         for (method, counts) in METHODS.iter().zip(&self.methods) {
             for (code, ended) in CODES.iter().zip(&counts.ended) {
                 let labels = [vec![label("grpc_code", code)], method.labels()].concat();
@@ -279,11 +283,11 @@ impl Calls {
         }
         if let Some(times) = &self.times {
             let each = METHODS.iter().map(Method::labels).zip(times);
-            page.counted("grpc_server_handling_seconds", "Time of calls.", each);
+            page.counted("grpc_server_handling_seconds", "RPC latency in seconds.", each);
         }
         self.show_versions(page);
         let name = "etcd_network_server_stream_failures_total";
-        let help = "Streams of clients that ended because something could not be read.";
+        let help = "Client streams that failed with a receive error.";
         page.counted(name, help, std::iter::once((Labels::new(), &self.bad_streams)));
     }
 
@@ -308,7 +312,7 @@ impl Calls {
             Some((version.name.get()?.clone(), version.calls.each_ref().map(Counter::get)))
         };
         let known: Vec<_> = self.versions.iter().filter_map(known).collect();
-        page.head(name, MetricType::COUNTER, "Calls by the version that clients tell.");
+        page.head(name, MetricType::COUNTER, "Client requests, by reported API version.");
         for (version, calls) in known {
             for (kind, count) in ["unary", "stream"].iter().zip(calls).filter(|(_, n)| *n > 0) {
                 let labels = vec![label("client_api_version", &version), label("type", kind)];

@@ -8,28 +8,28 @@ use super::histogram::{Backups, Defragmentations, Disk as DiskTimes, Histogram, 
 metric_group! {
     /// What was written, and how long it took.
     pub struct Disk {
-        /// Time of a write-ahead-log fsync.
+        /// Latency of a WAL fsync.
         log_syncs: Histogram<DiskTimes> = "etcd_disk_wal_fsync_duration_seconds",
-        /// Time of a write to the write-ahead log.
+        /// Latency of a WAL write.
         log_writes: Histogram<DiskTimes> = "etcd_disk_wal_write_duration_seconds",
-        /// Bytes written to the write-ahead log.
+        /// Bytes written to the WAL.
         log_bytes: Total = "etcd_disk_wal_write_bytes_total",
-        /// Time of a sync of the durable key space.
+        /// Latency of a backend commit (fsync).
         store_syncs: Histogram<DiskTimes> = "etcd_disk_backend_commit_duration_seconds",
-        /// Time of writing rows to the durable key space, before it is synced.
+        /// Latency of a backend write, excluding fsync.
         store_writes: Histogram<DiskTimes> =
             "etcd_debugging_disk_backend_commit_write_duration_seconds",
-        /// Time of a defragmentation.
+        /// Duration of a backend defragmentation.
         defragmentations: Histogram<Defragmentations> = "etcd_disk_backend_defrag_duration_seconds",
-        /// Time of sending a backup to a client.
+        /// Time taken to send a backup to a client.
         backups: Histogram<Backups> = "etcd_disk_backend_snapshot_duration_seconds",
-        /// Time of an fsync of a received snapshot.
+        /// Latency of an fsync of a received snapshot.
         snapshot_syncs: Histogram<DiskTimes> = "etcd_snap_db_fsync_duration_seconds",
-        /// Time of an fsync of a snapshot file: the same, since there are no other ones.
+        /// Latency of an fsync of a snapshot file. Only received snapshots have files.
         snapshot_file_syncs: Histogram<DiskTimes> = "etcd_snap_fsync_duration_seconds",
-        /// Time of saving all parts of a received snapshot.
+        /// Time taken to save all chunks of a received snapshot.
         snapshot_saves: Histogram<Snapshots> = "etcd_snap_db_save_total_duration_seconds",
-        /// Time of saving a snapshot file: the same, since there are no other ones.
+        /// Time taken to save a snapshot file. Only received snapshots have files.
         snapshot_file_saves: Histogram<DiskTimes> =
             "etcd_debugging_snap_save_total_duration_seconds",
     }

@@ -23,7 +23,7 @@ pub struct PeerMetrics {
 metric_group! {
     /// What became of the connections to a member.
     pub struct Connections {
-        /// How often no connection to the peer was left.
+        /// Number of times that all connections to the peer were lost.
         lost: Counter = "etcd_network_disconnected_peers_total",
     }
 }
@@ -35,15 +35,15 @@ metric_group! {
         bytes: Counter = "etcd_network_peer_sent_bytes_total",
         /// Messages to the peer that were dropped.
         dropped: Counter = "etcd_network_peer_sent_failures_total",
-        /// Time from a probe of the connection to the peer's answer.
+        /// Round-trip time to the peer.
         round_trips: Histogram<Network> = "etcd_network_peer_round_trip_time_seconds",
-        /// Snapshots that the peer has taken over.
+        /// Snapshots successfully sent to the peer.
         snapshots: Counter = "etcd_network_snapshot_send_success",
-        /// Snapshots for the peer that were given up.
+        /// Snapshot transfers to the peer that were aborted.
         lost_snapshots: Counter = "etcd_network_snapshot_send_failures",
-        /// Snapshots that the peer is being sent.
+        /// Snapshot transfers to the peer in progress.
         open_snapshots: Gauge = "etcd_network_snapshot_send_inflights_total",
-        /// Time from the first part of a snapshot until the peer has taken it over.
+        /// Time from sending the first snapshot chunk until the peer accepts the snapshot.
         snapshot_times: Histogram<Snapshots> = "etcd_network_snapshot_send_total_duration_seconds",
     }
 }
@@ -53,15 +53,15 @@ metric_group! {
     pub struct Received {
         /// Bytes received from the peer.
         bytes: Counter = "etcd_network_peer_received_bytes_total",
-        /// Messages of the peer that were dropped, or could not be read.
+        /// Messages from the peer that were dropped or invalid.
         dropped: Counter = "etcd_network_peer_received_failures_total",
-        /// Snapshots that the peer has sent whole.
+        /// Snapshots successfully received from the peer.
         snapshots: Counter = "etcd_network_snapshot_receive_success",
-        /// Snapshots of the peer that were damaged, or have not come whole.
+        /// Snapshots from the peer that were corrupted or incomplete.
         lost_snapshots: Counter = "etcd_network_snapshot_receive_failures",
-        /// Snapshots that the peer is sending.
+        /// Snapshot transfers from the peer in progress.
         open_snapshots: Gauge = "etcd_network_snapshot_receive_inflights_total",
-        /// Time from the first part of a snapshot until it is whole.
+        /// Time taken to receive a complete snapshot from the peer.
         snapshot_times: Histogram<Snapshots> =
             "etcd_network_snapshot_receive_total_duration_seconds",
     }

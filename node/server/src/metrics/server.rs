@@ -18,30 +18,30 @@ const SLOW_READ: Duration = Duration::from_millis(500);
 metric_group! {
     /// What a member did as part of its cluster.
     pub struct Server {
-        /// Proposals that ended without an answer of the store.
+        /// Proposals that failed without an apply result.
         failed_proposals: Counter = "etcd_server_proposals_failed_total",
-        /// Reads that could not be confirmed.
+        /// Failed read index requests.
         failed_reads: Counter = "etcd_server_read_indexes_failed_total",
-        /// Reads whose confirmation took more than 500 ms.
+        /// Read index requests that took more than 500 ms.
         slow_reads: Counter = "etcd_server_slow_read_indexes_total",
         /// Heartbeats that this member sent too late as the leader.
         late_heartbeats: Counter = "etcd_server_heartbeat_send_failures_total",
-        /// Time of applying an entry of the log.
+        /// Latency of applying a Raft entry.
         applies: By<Op, By<Outcome, Histogram<Memory>>> =
             "etcd_server_apply_duration_seconds",
-        /// Time of reading a range from the store.
+        /// Latency of reading a range from the keyspace.
         ranges: By<bool, Histogram<Memory>> = "etcd_server_range_duration_seconds",
-        /// 1 while a received snapshot takes the place of the store.
+        /// 1 while a received snapshot is being installed.
         installing: Gauge = "etcd_server_snapshot_apply_in_progress_total",
         /// Learners that this member promoted as the leader.
         promotions: Counter = "etcd_server_learner_promote_successes",
-        /// Promotions that it refused as the leader, by the reason.
+        /// Learner promotions that this member rejected as the leader, by reason.
         refused_promotions: By<NotPromoted, Counter> = "etcd_server_learner_promote_failures",
-        /// Good answers of /health.
+        /// Successful /health checks.
         healthy: Counter = "etcd_server_health_success",
-        /// Bad answers of /health.
+        /// Failed /health checks.
         unhealthy: Counter = "etcd_server_health_failures",
-        /// The latest result of each check of /livez and /readyz: 1 is good.
+        /// Latest result of each /livez and /readyz check: 1 for success, 0 for failure.
         checks: By<HealthCheck, LastResult> = "etcd_server_healthcheck",
         /// Checks of /livez and /readyz, by result.
         checked: By<HealthCheck, By<CheckStatus, Counter>> = "etcd_server_healthchecks_total",

@@ -29,22 +29,22 @@ metric_group! {
         txns: Counter = "etcd_mvcc_txn_total",
         /// Bytes of the keys and values that were put.
         put_bytes: Total = "etcd_debugging_mvcc_total_put_size_in_bytes",
-        /// Stored revisions that compaction gave up and that are removed.
+        /// Key revisions removed by compaction.
         removed: Counter = "etcd_debugging_mvcc_db_compaction_keys_total",
-        /// When the latest compaction had removed everything, in Unix time.
+        /// Unix time at which the last compaction finished.
         last_compaction: Gauge = "etcd_debugging_mvcc_db_compaction_last",
-        /// Time for which a step of a compaction keeps others from the store, in milliseconds.
+        /// Time for which a compaction batch locks the keyspace, in milliseconds.
         pauses: Histogram<Pauses> =
             "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
-        /// The same for the index of the keys, which is compacted in the same steps.
+        /// Time for which a compaction batch locks the key index, in milliseconds.
         index_pauses: Histogram<IndexPauses> =
             "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
-        /// Time from a compaction until everything is removed, in milliseconds.
+        /// Total duration of a compaction, in milliseconds.
         compactions: Histogram<Compactions> =
             "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
-        /// Time of a hash of everything that is stored.
+        /// Latency of hashing all stored data.
         hashes: Histogram<Hashes> = "etcd_mvcc_hash_duration_seconds",
-        /// Time of a hash of the keys up to a revision.
+        /// Latency of hashing the keyspace up to a revision.
         revision_hashes: Histogram<Hashes> = "etcd_mvcc_hash_rev_duration_seconds",
     }
 }
@@ -204,7 +204,7 @@ impl RaisedAlarms {
             let labels = vec![label("alarm_type", kind), label("server_id", member)];
             (labels, u8::from(now.contains(alarm)))
         };
-        let help = "1 for each alarm that is raised, 0 for one that was.";
+        let help = "1 for each active alarm, 0 for each cleared alarm.";
         page.gauges("etcd_debugging_server_alarms", help, known.iter().map(value));
     }
 }

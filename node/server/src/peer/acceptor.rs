@@ -68,7 +68,7 @@ impl Acceptor {
         let mut open = self.lock();
         for peer in removed {
             let Some(connections) = open.remove(&peer) else { continue };
-            tracing::info!(%peer, "it was removed from the cluster");
+            tracing::info!(%peer, "peer was removed from the cluster");
             // It is not dialled any more.
             self.peers.add(peer, Vec::new());
             connections.readdress();
@@ -85,7 +85,7 @@ impl Acceptor {
             if self.peers.urls(peer).as_ref() == Some(&urls) && open.contains_key(&peer) {
                 continue;
             }
-            tracing::info!(%peer, urls = urls.join(","), "connecting to a member");
+            tracing::info!(%peer, urls = urls.join(","), "connecting to a peer");
             let link = self.peers.add(peer, urls);
             match open.get(&peer) {
                 Some(connections) => connections.readdress(),
@@ -125,7 +125,7 @@ impl Acceptor {
         if peer == self.member.identity.member || unlisted >= UNLISTED {
             return None;
         }
-        tracing::info!(%peer, "it is not in the list of members yet, and is heard all the same");
+        tracing::info!(%peer, "accepting a peer that is not in the local member list yet");
         let link = self.peers.add(peer, Vec::new());
         let connections = PeerConnections::begin(link, Arc::clone(&self.member));
         open.insert(peer, Arc::clone(&connections));
@@ -145,7 +145,7 @@ pub fn answer(
 ) -> Result<Response<Body>, Refusal> {
     // HTTP/2 cannot upgrade a whole connection.
     if request.version() != Version::HTTP_11 {
-        let text = format!("members speak HTTP/1.1 first, not {:?}", request.version());
+        let text = format!("the peer handshake requires HTTP/1.1, not {:?}", request.version());
         return Err(handshake::refuse(StatusCode::HTTP_VERSION_NOT_SUPPORTED, text));
     }
     let greeting = Greeting::parse(request.headers())?;
@@ -165,10 +165,10 @@ pub fn answer(
 pub async fn upgraded(upgrade: OnUpgrade) -> Result<(Stream, Bytes), String> {
     let upgraded = upgrade.await.map_err(|error| error.to_string())?;
     let parts = auto::upgrade::downcast::<TokioIo<Wire>>(upgraded);
-    let parts = parts.map_err(|_| "the connection is not the one that came in".to_owned())?;
+    let parts = parts.map_err(|_| "unexpected connection type".to_owned())?;
     let (stream, rest) = parts.io.into_inner().into_stream();
     if let Some(socket) = stream.tcp() {
-        tcp::configure(socket).map_err(|error| format!("cannot set the socket up: {error}"))?;
+        tcp::configure(socket).map_err(|error| format!("cannot configure the socket: {error}"))?;
     }
     Ok((stream, [&parts.read_buf, &rest[..]].concat().into()))
 }

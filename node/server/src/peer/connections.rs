@@ -124,7 +124,7 @@ impl PeerConnections {
                 state.open.insert(ConnectionId::Dialled(attempt), connection);
             }
             Output::Route(id) => {
-                tracing::debug!(peer = %self.link.peer, "messages go over {id:?}");
+                tracing::debug!(peer = %self.link.peer, "routing messages over {id:?}");
                 self.link.set_route(id.and_then(|id| state.open.get(&id)?.writer.clone()));
                 if id.is_none() {
                     self.member.inbox.push(member::Input::CutOff(self.link.peer));
@@ -156,17 +156,17 @@ impl PeerConnections {
         match news {
             News::Unreached { address, why } => {
                 let url = self.link.urls().get(address).cloned();
-                tracing::warn!(%peer, url, "no connection: {why}");
+                tracing::warn!(%peer, url, "cannot connect to peer: {why}");
             }
             News::Detour => {
-                tracing::info!(%peer, "messages go over the connection that this member has made");
+                tracing::info!(%peer, "routing messages over the connection that the peer opened");
             }
             News::Reached => tracing::info!(%peer, "connected"),
             News::Lost(why) => tracing::info!(%peer, "connection lost: {why}"),
             News::OneWay => tracing::warn!(
                 %peer,
-                "it is reached, but has not connected to this member for 10 s: do the URLs of \
-                 --initial-advertise-peer-urls lead here?"
+                "peer is reachable, but has not connected to this member for 10 s: check that it \
+                 can reach this member's --initial-advertise-peer-urls"
             ),
         }
     }
@@ -222,7 +222,7 @@ impl PeerConnections {
                 self.serve(id, Input::Accepted(number, protocol), protocol, stream, said).await;
             }
             Err(why) => {
-                tracing::debug!(peer = %self.link.peer, "greeted and left: {why}");
+                tracing::debug!(peer = %self.link.peer, "closed after the handshake: {why}");
                 self.lock().open.remove(&id);
             }
         }
@@ -270,7 +270,7 @@ impl PeerConnections {
             why = ended => why,
             Err(broken) = writer.drain(&mut sink) => broken.to_string(),
         };
-        tracing::debug!(%peer, "{id} has ended: {why}");
+        tracing::debug!(%peer, "{id} closed: {why}");
         self.lock().open.remove(&id);
         self.step(Input::Broken(id, why));
     }

@@ -66,7 +66,7 @@ async fn greet(
     let protocol = handshake::common_protocol(response.headers()).map_err(|why| why.to_string())?;
     let upgraded = hyper::upgrade::on(response).await.map_err(|error| describe(&error))?;
     let parts = upgraded.downcast::<TokioIo<Stream>>();
-    let parts = parts.map_err(|_| "the connection is not the one that was made".to_owned())?;
+    let parts = parts.map_err(|_| "unexpected connection type".to_owned())?;
     Ok((parts.io.into_inner(), parts.read_buf, protocol))
 }
 

@@ -47,13 +47,13 @@ pub fn read(
     let refusal =
         |text| handshake::Refusal { status: StatusCode::BAD_REQUEST, text, directory: None };
     let Some(start) = value.to_str().ok().and_then(start) else {
-        return Err(refusal(format!("not a greeting: {DIRECTORY} is no directory")));
+        return Err(refusal(format!("invalid handshake: malformed {DIRECTORY} header")));
     };
     let earlier = headers
         .get(EARLIER)
         .map_or(Some(Earlier::default()), |value| earlier(value.to_str().ok()?));
     let Some(earlier) = earlier else {
-        return Err(refusal(format!("not a greeting: {EARLIER} has no tokens")));
+        return Err(refusal(format!("invalid handshake: malformed {EARLIER} header")));
     };
     Ok(Some(Introduction { member, start, earlier, joined: headers.contains_key(JOINED) }))
 }
@@ -82,10 +82,10 @@ fn earlier(text: &str) -> Option<Earlier> {
 pub fn refusal(member: NodeId, why: Refusal) -> handshake::Refusal {
     let text = match why {
         Refusal::Seen | Refusal::Replaced => {
-            format!("{member} is known here with another data directory")
+            format!("{member} is registered with another data directory")
         }
         Refusal::Copy => {
-            format!("the data directory of {member} is an older copy of the one known here")
+            format!("the data directory of {member} is an older copy of the registered one")
         }
         Refusal::Removed => format!("{member} was removed from this cluster"),
     };

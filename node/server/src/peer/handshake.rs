@@ -114,7 +114,7 @@ pub fn common_protocol(headers: &HeaderMap) -> Result<u64, Refusal> {
     let newest = *SPOKEN.end().min(theirs.end());
     if newest < *SPOKEN.start().max(theirs.start()) {
         return Err(forbid(format!(
-            "this member speaks protocol {} of Quorate, not {}",
+            "this member supports Quorate peer protocol {}, not {}",
             Versions(&SPOKEN),
             Versions(&theirs)
         )));
@@ -151,7 +151,10 @@ impl Greeting {
     /// Reads a greeting, whichever member it is addressed to.
     pub fn parse(headers: &HeaderMap) -> Result<Self, Refusal> {
         if !upgrades(headers) {
-            return Err(refuse(StatusCode::UPGRADE_REQUIRED, "members of Quorate speak here"));
+            return Err(refuse(
+                StatusCode::UPGRADE_REQUIRED,
+                "this endpoint requires the Quorate peer protocol",
+            ));
         }
         field(headers, &VERSION)?;
         let protocol = common_protocol(headers)?;
@@ -183,7 +186,7 @@ impl Greeting {
 
     /// The refusal of a greeting from somebody who is no other member.
     pub fn unknown_member(&self) -> Refusal {
-        forbid(format!("{} is no other member of this cluster", self.from))
+        forbid(format!("{} is not a peer in this cluster", self.from))
     }
 }
 
@@ -242,7 +245,7 @@ pub fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
 }
 
 pub(super) fn malformed(name: &HeaderName) -> Refusal {
-    refuse(StatusCode::BAD_REQUEST, format!("not a greeting: {name} is missing, or no number"))
+    refuse(StatusCode::BAD_REQUEST, format!("invalid handshake: {name} is missing or not a number"))
 }
 
 pub(super) fn forbid(text: impl Into<String>) -> Refusal {
@@ -286,7 +289,7 @@ mod tests {
             assert_eq!(hear(&headers).unwrap().protocol, spoken, "{theirs}");
         }
         headers.insert(VERSIONS, HeaderValue::from_static("a-b"));
-        assert!(hear(&headers).unwrap_err().text.ends_with("of Quorate, not 10 to 11"));
+        assert!(hear(&headers).unwrap_err().text.ends_with("protocol 2 to 4, not 10 to 11"));
         headers.remove(VERSIONS);
         assert_eq!(hear(&headers).unwrap().protocol, PROTOCOL);
 
@@ -315,7 +318,7 @@ mod tests {
         headers.remove(VERSIONS);
         headers.insert(VERSION, HeaderValue::from_static("1"));
         let older = hear(&headers).unwrap_err();
-        assert_eq!(older, forbid("this member speaks protocol 2 to 4 of Quorate, not 1"));
+        assert_eq!(older, forbid("this member supports Quorate peer protocol 2 to 4, not 1"));
         headers = said(Greeting::new(A, B.member));
         headers.insert(VERSIONS, HeaderValue::from_static("2"));
         assert_eq!(hear(&headers).unwrap_err().status, StatusCode::BAD_REQUEST);

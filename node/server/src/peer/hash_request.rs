@@ -41,7 +41,7 @@ pub async fn own(member: &Member, revision: i64) -> Result<KvHash, String> {
             compacted: told.compact_revision,
             current: revision,
         }),
-        Ok(other) => Err(format!("an answer to something else: {other:?}")),
+        Ok(other) => Err(format!("unexpected response: {other:?}")),
         Err(why) => Err(why.to_string()),
     }
 }
@@ -81,8 +81,9 @@ async fn receive(
     stay();
     let refuse = |status, text| Refusal { status, text, directory: None };
     let revision = number(headers, &REVISION).map(u64::cast_signed);
-    let revision = revision
-        .ok_or_else(|| refuse(StatusCode::BAD_REQUEST, "up to which revision?".to_owned()))?;
+    let revision = revision.ok_or_else(|| {
+        refuse(StatusCode::BAD_REQUEST, "missing or invalid revision header".to_owned())
+    })?;
     own(member, revision).await.map_err(|why| refuse(StatusCode::RANGE_NOT_SATISFIABLE, why))
 }
 
@@ -93,7 +94,7 @@ pub async fn send(
     peer: NodeId,
     revision: i64,
 ) -> Result<KvHash, String> {
-    let mut trouble = "it has no address".to_owned();
+    let mut trouble = "the member has no peer URL".to_owned();
     for url in peers.urls(peer).unwrap_or_default() {
         match send_to(&url.parse()?, member, peers, peer, revision).await {
             Ok(hash) => return Ok(hash),

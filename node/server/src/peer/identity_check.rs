@@ -32,10 +32,8 @@ pub fn check(
         HandshakeError::NotJoined => {
             not_joined(if member.directory.is_admitted() { peer } else { own })
         }
-        HandshakeError::WrongRecipient => {
-            forbid(format!("{peer} is no other member of this cluster"))
-        }
-        HandshakeError::Stale(_) => forbid(format!("member {own} was rejected, and exits")),
+        HandshakeError::WrongRecipient => forbid(format!("{peer} is not a peer in this cluster")),
+        HandshakeError::Stale(_) => forbid(format!("member {own} was rejected and is exiting")),
         HandshakeError::Disputed => forbid(format!(
             "the data directories of members {own} and {peer} are from different clusters with \
              the same ID: stop the member whose directory is left over from the earlier cluster"

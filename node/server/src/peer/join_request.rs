@@ -59,7 +59,7 @@ pub fn answer(headers: &HeaderMap, member: &Member) -> Response<Body> {
 fn receive(headers: &HeaderMap, member: &Member) -> Result<startup::JoinReply, Refusal> {
     let from = Greeting::read(headers, member.identity)?.from;
     let Some(said) = directory_headers::read(headers, from)? else {
-        let text = "which data directory?".to_owned();
+        let text = "missing data directory header".to_owned();
         return Err(Refusal { status: StatusCode::BAD_REQUEST, text, directory: None });
     };
     release_headers::meet(member, from, headers)?;
@@ -81,13 +81,13 @@ pub async fn send(
     peer: NodeId,
     directory: &DirectoryIdentity,
 ) -> Result<startup::JoinReply, String> {
-    let mut trouble = "it has no address".to_owned();
+    let mut trouble = "the member has no peer URL".to_owned();
     for url in urls {
         let url = url.parse()?;
         let answered = async {
             let stream = open(&url, tls).await?;
             let answered = timeout(TIMEOUT, send_to((stream, &url), peer, directory)).await;
-            answered.map_err(|_| format!("no answer within {TIMEOUT:?}"))?
+            answered.map_err(|_| format!("no response within {TIMEOUT:?}"))?
         };
         match answered.await {
             Ok((answer, said)) => {
@@ -95,7 +95,7 @@ pub async fn send(
                 if !matches!(met, Some(Err(_))) {
                     return Ok(answer);
                 }
-                trouble = "it has another data directory than before".to_owned();
+                trouble = "the peer's data directory has changed".to_owned();
             }
             Err(error) => trouble = error,
         }

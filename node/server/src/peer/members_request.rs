@@ -51,7 +51,7 @@ pub fn answer(member: &Member) -> Response<Body> {
         let Some(RunningCluster { members, .. }) =
             RunningCluster::of(member.identity.cluster, &store)
         else {
-            return unavailable("this member has not heard yet who the members are".to_owned());
+            return unavailable("this member does not have the member list yet".to_owned());
         };
         let voters = Some(Voters::from(store.configuration()));
         (Configuration { members, voters, ..Configuration::default() }, store.version().release)
@@ -75,7 +75,7 @@ pub async fn send(
 ) -> Result<(RunningCluster, ClusterVersion), String> {
     let stream = open(url, tls).await?;
     let answered = timeout(TIMEOUT, send_to(stream, url)).await;
-    answered.map_err(|_| format!("no answer within {TIMEOUT:?}"))?
+    answered.map_err(|_| format!("no response within {TIMEOUT:?}"))?
 }
 
 async fn send_to(stream: Stream, url: &Url) -> Result<(RunningCluster, ClusterVersion), String> {

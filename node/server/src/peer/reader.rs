@@ -57,12 +57,12 @@ impl<'a> Reader<'a> {
         id: ConnectionId,
     ) -> String {
         match self.receive(&mut stream, writer, heard, tell, id).await {
-            Ok(()) => "it was closed".to_owned(),
+            Ok(()) => "connection closed".to_owned(),
             Err(Ended::Farewell(why)) => why,
             Err(Ended::Broken(error)) => describe(&error),
             Err(Ended::Invalid(what)) => {
                 self.link.metrics.received.dropped.add(1);
-                tracing::warn!(peer = %self.link.peer, "ended a member's stream: {what}");
+                tracing::warn!(peer = %self.link.peer, "closed a peer stream: {what}");
                 // For the peer's log. If this is dropped, it still sees that the connection ends.
                 let _ = writer.send(frames::farewell(&what, self.two_way));
                 what
@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
         let result = stream.take(REASON as u64).read_to_end(&mut reason).await;
         // If a reason came before the connection broke, it is the better answer.
         match result {
-            Ok(_) if reason.is_empty() => "it was closed".to_owned(),
+            Ok(_) if reason.is_empty() => "connection closed".to_owned(),
             Err(error) if reason.is_empty() => describe(&error),
             Ok(_) | Err(_) => String::from_utf8_lossy(&reason).into_owned(),
         }
@@ -146,14 +146,16 @@ impl From<Refused> for Ended {
 
 impl From<CodecError> for Ended {
     fn from(error: CodecError) -> Self {
-        Self::Invalid(format!("not an envelope of this protocol: {error}"))
+        Self::Invalid(format!("invalid peer message: {error}"))
     }
 }
 
 fn decode(bytes: &[u8], from: NodeId, to: NodeId) -> Result<Envelope, Ended> {
     let envelope = Envelope::decode(bytes)?;
     if envelope.from != from || envelope.to != to {
-        return Err(Ended::Invalid(format!("not on this stream: {envelope}")));
+        return Err(Ended::Invalid(format!(
+            "wrong sender or recipient for this stream: {envelope}"
+        )));
     }
     Ok(envelope)
 }

@@ -34,7 +34,7 @@ fn read(headers: &HeaderMap) -> Result<Option<Release>, Refusal> {
         Some(release) => Ok(Some(release)),
         None => Err(Refusal {
             status: StatusCode::BAD_REQUEST,
-            text: format!("not a greeting: {RELEASE} is no version such as 3.6"),
+            text: format!("invalid handshake: {RELEASE} is not a version such as 3.6"),
             directory: None,
         }),
     }
@@ -49,8 +49,8 @@ pub fn meet(member: &Member, other: NodeId, headers: &HeaderMap) -> Result<(), R
         match release {
             Some(release) => store.version().admit(release).err().map(|why| why.to_string()),
             None => store.needs_versions().then(|| {
-                "a member of release 0.1.0 cannot read the log of this cluster, which has entries about \
-                 versions: start it with a later release of Quorate"
+                "release 0.1.0 cannot read this cluster's Raft log, which contains cluster \
+                 version entries: upgrade the member to a later release of Quorate"
                     .to_owned()
             }),
         }

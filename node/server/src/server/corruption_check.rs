@@ -50,8 +50,8 @@ pub async fn compare_at_start(member: &Arc<Member>, peers: &Arc<Peers>) {
         fail(
             ErrorKind::Corrupt,
             format_args!(
-                "the keys of this member, {own}, differ from those of the others up to revision {revision}: \
-             it must not start with them; docs/operations.md tells what to do"
+                "initial corruption check failed: the keyspace of member {own} differs from its \
+                 peers' at revision {revision}; see docs/operations.md"
             ),
         );
     }
@@ -99,11 +99,15 @@ impl Running {
                 match output {
                     ComparisonOutput::Ask(question) => self.ask(question),
                     ComparisonOutput::Differs(member) => {
-                        tracing::error!(%member, "its keys differ from those of other members");
+                        tracing::error!(%member, "keyspace hash differs from other members");
                         wrong.push(member);
                     }
                     ComparisonOutput::Compared(members) => {
-                        tracing::info!(members, wrong = wrong.len(), "compared the members' keys");
+                        tracing::info!(
+                            members,
+                            wrong = wrong.len(),
+                            "compared the members' keyspace hashes"
+                        );
                         self.asking = JoinSet::new();
                         return wrong;
                     }
@@ -122,7 +126,7 @@ impl Running {
                 hash_request::send(&member, &peers, who, revision).await
             };
             let hash = hash.inspect_err(|why| {
-                tracing::info!(peer = %who, revision, "no hash to compare: {why}");
+                tracing::info!(peer = %who, revision, "cannot get a keyspace hash: {why}");
             });
             (question, hash.ok())
         });
@@ -143,6 +147,6 @@ async fn raise(member: &Member, wrong: NodeId) {
     };
     let call = Call { caller: Caller::System, request: Request::Alarm(request) };
     if let Err(why) = member.call(call).await {
-        tracing::warn!(member = %wrong, "cannot raise an alarm about it: {why}");
+        tracing::warn!(member = %wrong, "cannot raise the CORRUPT alarm: {why}");
     }
 }

@@ -127,7 +127,7 @@ fn serve(
         voters
     });
     let (answers, wakeup) = AnswerQueue::new()
-        .map_err(|error| format!("cannot make a pipe: {error}"))
+        .map_err(|error| format!("cannot create a pipe: {error}"))
         .or_kind(ErrorKind::System)?;
     supervisor.advance(Phase::Running);
     let (member, threads) =
@@ -229,7 +229,7 @@ async fn serve_ports(
         }
         () = member.removed() => {
             let id = member.identity.member;
-            let message = format!("member {id} was removed from its cluster, and stops");
+            let message = format!("member {id} was removed from its cluster and is exiting");
             tracing::info!("{message}");
             Err(ErrorKind::Removed.with(message))
         }

@@ -36,7 +36,7 @@ pub fn configuration(config: &Config) {
         "advertise-client-urls" = urls(&config.advertise_client),
         "listen-peer-urls" = urls(&config.listen_peer),
         "listen-metrics-urls" = urls(&config.listen_metrics),
-        "its URLs"
+        "configured URLs"
     );
     for remark in &config.remarks {
         match remark.is_warning {

@@ -46,15 +46,15 @@ pub async fn find(
     let others = others(config);
     if others.is_empty() && own.is_some() {
         return Err(
-            "if this member has others, name them with --initial-cluster, and it gets the key space from \
-             them; if it has none, restore a backup"
+            "if this member has peers, list them in --initial-cluster so that it can fetch a \
+             snapshot; otherwise, restore a backup"
                 .to_owned(),
         );
     }
     if others.is_empty() {
         return Err(
-            "--initial-cluster-state is existing, but --initial-cluster names no other member to ask; \
-             quorate ctl member add prints what it should be"
+            "--initial-cluster-state is existing, but --initial-cluster lists no other member; \
+             use the value that quorate ctl member add prints"
                 .to_owned(),
         );
     }
@@ -89,7 +89,7 @@ pub async fn find(
 fn no_member(config: &Config, own: Option<Identity>) -> String {
     if let Some(Identity { member, cluster }) = own {
         return format!(
-            "member {member} is no member of cluster {cluster} any more, or the other members are of \
+            "member {member} is no longer in cluster {cluster}, or the listed peers belong to \
              another cluster"
         );
     }

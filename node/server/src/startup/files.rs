@@ -141,5 +141,5 @@ impl From<StorageError> for BackendError {
 
 /// The message for a backend that cannot be opened or written.
 pub fn write_error(data: &DataDir, error: &StorageError) -> String {
-    format!("cannot open the key space in {}: {error}", data.store().display())
+    format!("cannot open the backend in {}: {error}", data.store().display())
 }

@@ -18,11 +18,12 @@ pub fn name_ignored_flags(config: &Config, root: &Path, own: NodeId, members: &[
     }
     let verb = if names.len() == 1 { "has" } else { "have" };
     let (names, root, members) = (names.join(", "), root.display(), listed(members));
-    let text = format!("{names} {verb} no effect: {root} is of member {own} of {members}");
+    let text =
+        format!("{names} {verb} no effect: {root} already belongs to member {own} of {members}");
     if other.is_empty() {
         tracing::info!("{text}");
     } else {
-        tracing::warn!("{text}, and the data wins");
+        tracing::warn!("{text}; the stored configuration takes precedence");
     }
 }
 

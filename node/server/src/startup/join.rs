@@ -116,7 +116,7 @@ impl JoinLog {
             Ok(answer) => Input::Answered(peer, answer),
             Err(error) => {
                 if self.errors.get(&peer) != Some(&error) {
-                    tracing::info!(%peer, "not asked yet: {error}");
+                    tracing::info!(%peer, "not contacted yet: {error}");
                     self.errors.insert(peer, error);
                 }
                 Input::Unreached(peer)
@@ -130,20 +130,20 @@ impl JoinLog {
         }
         let others = newcomer.answers().map(|(peer, answer)| match answer {
             None => match self.errors.get(&peer) {
-                Some(why) => format!("{peer} was not asked ({why})"),
-                None => format!("{peer} was not reached"),
+                Some(why) => format!("{peer} could not be queried ({why})"),
+                None => format!("{peer} is unreachable"),
             },
             Some(startup::JoinReply::Remembered { joined: true, .. }) => {
                 format!("{peer} has joined")
             }
             Some(startup::JoinReply::Remembered { joined: false, .. }) => {
-                format!("{peer} is new as well")
+                format!("{peer} is also new")
             }
             Some(startup::JoinReply::Refused(_)) => {
-                format!("{peer} knows it with another data directory")
+                format!("{peer} recorded another data directory for this member")
             }
             Some(startup::JoinReply::CannotTell) => {
-                format!("{peer} runs a release that cannot tell")
+                format!("{peer} runs a release without join checks")
             }
         });
         let others = others.collect::<Vec<_>>().join(", ");
@@ -155,7 +155,7 @@ impl JoinLog {
         };
         if others != self.warned {
             tracing::warn!(
-                "this member is new and waits for a quorum before it joins: {others}{added}"
+                "this member is new and is waiting for a quorum before it joins: {others}{added}"
             );
             self.warned = others;
         }

@@ -25,7 +25,7 @@ use crate::member::threads::{DurableState, fresh};
 const SEGMENT_BYTES: u64 = 8 << 20;
 pub const LAYOUT: Layout = Layout { segment_size: SEGMENT_BYTES, planted: None };
 
-const JOINS: &str = "it looks for the cluster that it is to join";
+const JOINS: &str = "it is contacting the cluster to join";
 
 /// Reads the data directory, after bootstrapping or joining a cluster if it is empty. A startup that
 /// fails leaves no new directory behind.
@@ -62,7 +62,9 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
                 let (identity, found) = match corruption {
                     None => cluster.find(own, JOINS)?,
                     Some(cause) => {
-                        tracing::warn!("{cause}; asking the peers in --initial-cluster for theirs");
+                        tracing::warn!(
+                            "{cause}; requesting a snapshot from the peers in --initial-cluster"
+                        );
                         let found = cluster.find(own, NEEDS_STORE);
                         found.map_err(|why| format!("{cause}; nothing was changed; {why}"))?
                     }
@@ -103,5 +105,5 @@ fn explain(config: &Config, wal: &Disk, error: &StartError) -> String {
         return error.to_string();
     }
     let commands = replacement(config, wal::owner(wal).map(|identity| identity.member));
-    format!("{error}; if that cannot be put right, replace the member: {commands}")
+    format!("{error}; if that cannot be fixed, replace the member: {commands}")
 }

@@ -20,7 +20,7 @@ pub fn read_stopped(data: &DataDir) -> Result<(Store, Option<LogId>), String> {
     let path = files.path(Area::Wal);
     let wal = match wal::recover(&files.wal, LAYOUT) {
         Ok(Found::Log(wal)) => wal,
-        Ok(Found::Nothing) => return Err(format!("there is no log in {path}")),
+        Ok(Found::Nothing) => return Err(format!("no WAL in {path}")),
         Err(damage) => return Err(StartError::of_wal(damage, &path).to_string()),
     };
     let keyspace = Markers::read(&files)
@@ -35,7 +35,7 @@ pub fn read_without_log(data: &DataDir) -> Result<Store, String> {
     let found = Recovery::read(&data.store()).map_err(|error| read_error(data, error))?;
     let store = found.load().map_err(|error| read_error(data, error))?;
     if store.applied().index == Index(0) {
-        return Err(format!("the key space in {} holds nothing yet", data.store().display()));
+        return Err(format!("the backend in {} is empty", data.store().display()));
     }
     Ok(store)
 }

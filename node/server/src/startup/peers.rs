@@ -66,7 +66,7 @@ impl Others for NamedOthers<'_> {
     fn discover(&self) -> Result<Option<Config>, String> {
         let config = self.doors.config;
         let Some(discovery) = &config.discovery else { return Ok(None) };
-        let waiting = Waiting::new("it looks for the founding members", None);
+        let waiting = Waiting::new("it is discovering the initial members", None);
         let _telling = self.doors.tell(&waiting)?;
         let found = self.until_shutdown(discovery::find(config, discovery, &waiting));
         found.map(Some)

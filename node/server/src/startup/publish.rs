@@ -85,10 +85,10 @@ pub async fn resign(member: &Member) {
     match resigned {
         Resigned::Followed => {}
         Resigned::HandedOver if leads() => {} // There is no other member.
-        Resigned::HandedOver => tracing::info!("handed leadership over"),
+        Resigned::HandedOver => tracing::info!("transferred leadership"),
         Resigned::Refused(why) => tracing::warn!("stopping as leader: {why}"),
         Resigned::Late => {
-            tracing::warn!("stopping as leader: no other member took over in time");
+            tracing::warn!("stopping as leader: leadership transfer timed out");
         }
     }
 }

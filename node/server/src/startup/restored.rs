@@ -48,8 +48,7 @@ impl Target {
         };
         if !is_free {
             return Err(format!(
-                "data-dir \"{data}\" not empty or could not be read: a backup is restored into a new \
-                 directory"
+                "data-dir \"{data}\" not empty or could not be read: restore into a new directory"
             ));
         }
         match self.wal.as_ref().filter(|wal| wal.exists()) {

@@ -88,7 +88,7 @@ impl Security {
 fn warn(options: &Options, advertised: &[Url], whom: &str) {
     let hosts = advertised.iter().filter(|url| url.is_secure()).map(|url| url.address().0);
     for problem in problems_of(options, hosts) {
-        tracing::warn!("{whom} will refuse this member: {problem}");
+        tracing::warn!("{whom} will reject this member: {problem}");
     }
     for doubt in doubts_about_revoked(options) {
         tracing::warn!("{doubt}");

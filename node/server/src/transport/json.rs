@@ -29,7 +29,7 @@ pub async fn answer(
 ) -> Response<Body> {
     let (path, headers) = (request.uri().path(), request.headers());
     let Some(method) = paths::method(path) else {
-        let text = format!("Not Found: there is no call {path}");
+        let text = format!("Not Found: unknown method {path}");
         return responses::failure(&Status::not_found(text), false);
     };
     let mut metadata = metadata(headers);
@@ -39,7 +39,7 @@ pub async fn answer(
     if websocket::is_wanted(headers) {
         // A browser lets any script read from a websocket, whatever the headers of the response.
         if headers.get(ORIGIN).is_some_and(|origin| !port.allows(origin)) {
-            let text = "--cors does not allow this web site to use the gateway";
+            let text = "--cors does not allow this origin to use the gateway";
             return responses::failure(&Status::permission_denied(text), false);
         }
         websocket::read_token(headers, &mut metadata);

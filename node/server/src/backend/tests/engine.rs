@@ -87,7 +87,7 @@ fn a_batch_with_the_highest_number_counts_as_torn() {
     let journal = File::options().write(true).open(path).unwrap();
     journal.write_all_at(&[0x80], 12).unwrap();
     let flaw = Recovery::read(directory.path()).unwrap().flaw().unwrap();
-    assert!(flaw.ends_with("0.jnl at byte 0: no batch has so high a number"), "{flaw}");
+    assert!(flaw.ends_with("0.jnl at byte 0: a batch number is out of range"), "{flaw}");
     open().write(row(2)).unwrap();
 }
 
@@ -142,7 +142,9 @@ fn a_merge_that_finds_damage_is_not_tried_again() {
     table.write_all_at(b"rot", 50).unwrap();
     let tables = storage.tables();
     assert!(matches!(tables.merge(), Err(StorageError::Damage(_))));
-    assert!(tables.merge().unwrap_err().to_string().starts_with("a merge has found damage"));
+    assert!(
+        tables.merge().unwrap_err().to_string().starts_with("a table merge detected corruption")
+    );
 }
 
 #[test]

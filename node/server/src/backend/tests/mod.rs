@@ -235,7 +235,7 @@ fn tables_that_are_closed_are_not_merged() {
     let tables = storage.tables();
     tables.merge().unwrap();
     tables.close();
-    assert!(tables.merge().unwrap_err().to_string().contains("the member stops"));
+    assert!(tables.merge().unwrap_err().to_string().contains("the member is shutting down"));
 }
 
 /// If a process is killed while it creates the database, the next one starts with an empty one. Nor

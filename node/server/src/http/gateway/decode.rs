@@ -89,7 +89,9 @@ impl<'de> Visitor<'de> for Object<'_> {
             if let Some(choice) = field.choice.filter(|_| is_given) {
                 if chosen.contains(&choice) {
                     let name = field.name;
-                    let text = format_args!("field {name}: another one of {choice} is already set");
+                    let text = format_args!(
+                        "field {name}: another field of oneof {choice} is already set"
+                    );
                     return Err(Error::custom(text));
                 }
                 chosen.push(choice);

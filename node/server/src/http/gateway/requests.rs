@@ -185,7 +185,8 @@ impl Reader {
         decode(&self.text[..end], self.method.request, &mut out)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let length = u32::try_from(out.len() - PREFIX);
-        let length = length.map_err(|_| Status::resource_exhausted("a message of 4 GiB"))?;
+        let length =
+            length.map_err(|_| Status::resource_exhausted("the message is 4 GiB or larger"))?;
         out[1..PREFIX].copy_from_slice(&length.to_be_bytes());
         self.text.advance(end);
         (self.scan, self.due, self.has_read) = (Scan::default(), None, true);

@@ -96,9 +96,9 @@ fn requests_are_read_as_etcd_reads_them() {
             "invalid value for field key, which is bytes in base64: 5 at line 1 column 8",
         ),
         (r#"{"key":"!!"}"#, "which is bytes in base64: \"!!\""),
-        (r#"{"limit":1.5}"#, "invalid value for field limit, which is a whole number: 1.5"),
-        (r#"{"limit":"9223372036854775808"}"#, "a whole number: \"9223372036854775808\""),
-        (r#"{"limit":" 1"}"#, "a whole number: \" 1\""),
+        (r#"{"limit":1.5}"#, "invalid value for field limit, which is an integer: 1.5"),
+        (r#"{"limit":"9223372036854775808"}"#, "an integer: \"9223372036854775808\""),
+        (r#"{"limit":" 1"}"#, "an integer: \" 1\""),
         (r#"{"serializable":"true"}"#, "which is true or false: \"true\""),
         (r#"{"range_end":"","rangeEnd":""}"#, "duplicate field \"range_end\""),
         (r#"{"key":"YQ""#, "EOF while parsing an object at line 1 column 11"),
@@ -110,7 +110,7 @@ fn requests_are_read_as_etcd_reads_them() {
     let two = r#"{"success":[{"request_put":{},"request_range":{}}]}"#;
     let error = read::<TxnRequest>(TXN, two).unwrap_err();
     assert!(
-        error.contains("another one of etcdserverpb.RequestOp.request is already set"),
+        error.contains("another field of oneof etcdserverpb.RequestOp.request is already set"),
         "{error}"
     );
     let list = read::<TxnRequest>(TXN, r#"{"success":[null]}"#).unwrap_err();

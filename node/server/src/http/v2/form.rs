@@ -46,7 +46,7 @@ pub async fn read(
     let length = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
     let length = length.and_then(|length| length.parse().ok()).unwrap_or(limit);
     let too_large = || {
-        let why = format!("the body has more than {limit} bytes\n");
+        let why = format!("the request body exceeds {limit} bytes\n");
         (StatusCode::PAYLOAD_TOO_LARGE, why)
     };
     if length > limit {
@@ -60,13 +60,13 @@ pub async fn read(
     let collected = tokio::select! {
         collected = Limited::new(body, limit).collect() => collected,
         () = after(RECEIVING_TIME) => {
-            return Err((StatusCode::REQUEST_TIMEOUT, "the body has not come in time\n".to_owned()));
+            return Err((StatusCode::REQUEST_TIMEOUT, "the request body timed out\n".to_owned()));
         }
     };
     match collected {
         Ok(body) => Ok(body.to_bytes().to_vec()),
         Err(why) if why.is::<http_body_util::LengthLimitError>() => Err(too_large()),
-        Err(why) => Err((StatusCode::BAD_REQUEST, format!("the body ends early: {why}\n"))),
+        Err(why) => Err((StatusCode::BAD_REQUEST, format!("incomplete request body: {why}\n"))),
     }
 }
 

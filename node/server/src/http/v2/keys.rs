@@ -104,7 +104,7 @@ pub async fn answer(session: Session, asked: &Asked, key: &str) -> Response<Body
     let counts = matches!(call, RouterRequest::V2Get(_));
     let answer = match session.call(call).await {
         Ok(RouterResponse::V2(answer) | RouterResponse::Applied(Applied::V2(answer))) => answer,
-        Ok(other) => crate::grpc::unexpected("call of version 2", &other),
+        Ok(other) => crate::grpc::unexpected("v2 request", &other),
         Err(why) => return failure(&why, session.member.store().v2_index()),
     };
     if counts {

@@ -83,7 +83,7 @@ impl Session {
         let change = change_of(change, self.member.member_changes);
         match self.call(RouterRequest::ChangeMembers(change)).await {
             Ok(RouterResponse::Applied(Applied::Members { member, .. })) => Ok(member),
-            Ok(other) => crate::grpc::unexpected("change of the members", &other),
+            Ok(other) => crate::grpc::unexpected("membership change", &other),
             Err(why) => Err(refused(&why)),
         }
     }
@@ -125,7 +125,7 @@ fn urls(asked: &Asked) -> Result<Vec<String>, Refused> {
     }
     let bad = |why: String| (StatusCode::BAD_REQUEST, why);
     let Urls { peer_urls } = serde_json::from_slice(&asked.body)
-        .map_err(|why| bad(format!("write {{\"peerURLs\":[\"http://host:2380\"]}}: {why}")))?;
+        .map_err(|why| bad(format!("expected {{\"peerURLs\":[\"http://host:2380\"]}}: {why}")))?;
     check_urls(&peer_urls).map_err(|why| bad(why.message().to_owned()))?;
     Ok(peer_urls)
 }

@@ -77,7 +77,7 @@ impl Waiter {
                 self.wait.since = answer.go_on(self.wait.since);
                 Ok(*answer)
             }
-            other => crate::grpc::unexpected("call of version 2", &other),
+            other => crate::grpc::unexpected("v2 request", &other),
         }
     }
 

@@ -57,7 +57,7 @@ impl AnswerQueue {
         if was_empty && let Err(error) = (&self.wakeup).write_all(&[0]) {
             fail(
                 ErrorKind::System,
-                format_args!("cannot wake those who wait for answers: {error}"),
+                format_args!("cannot wake the tasks waiting for responses: {error}"),
             );
         }
     }
@@ -65,7 +65,7 @@ impl AnswerQueue {
     /// Delivers the answers, for as long as the runtime runs.
     pub async fn deliver(&self, wakeup: Wakeup) {
         let mut wakeup = Receiver::from_owned_fd(wakeup.0.into()).unwrap_or_else(|error| {
-            fail(ErrorKind::System, format_args!("cannot wait for answers: {error}"));
+            fail(ErrorKind::System, format_args!("cannot wait for responses: {error}"));
         });
         loop {
             wait_for_byte(&mut wakeup).await;
@@ -89,7 +89,7 @@ async fn wait_for_byte(wakeup: &mut Receiver) {
     let read =
         std::future::poll_fn(|context| Pin::new(&mut *wakeup).poll_read(context, &mut bytes));
     if let Err(error) = read.await {
-        fail(ErrorKind::System, format_args!("cannot wait for answers: {error}"));
+        fail(ErrorKind::System, format_args!("cannot wait for responses: {error}"));
     }
 }
 

@@ -245,7 +245,7 @@ impl HubThread {
             let bytes = queue.put(sent.take(too_long.unwrap_or(usize::MAX)));
             if too_long.is_some() {
                 queue.end(Status::resource_exhausted(
-                    "the events of one revision take more than 2 GiB: watch with `fragment`",
+                    "the events of one revision exceed 2 GiB: watch with `fragment`",
                 ));
                 self.accept(HubTask::Input(WatchInput::Close(stream)));
             } else if bytes > 0 {

@@ -63,10 +63,10 @@ fn execute(disk: &mut Disk, order: Preallocation) -> Preallocated {
         match disk.execute(op) {
             Ok(()) => {}
             Err(failed) if matches!(op, FileOp::Create { .. }) => {
-                tracing::warn!("{failed}; the log goes on in the file that it has");
+                tracing::warn!("{failed}; continuing with the current WAL segment");
                 return order.failed();
             }
-            Err(failed) => fail(ErrorKind::Storage, format_args!("{failed}; this member stops")),
+            Err(failed) => fail(ErrorKind::Storage, format_args!("{failed}; exiting")),
         }
     }
     disk.close_all();

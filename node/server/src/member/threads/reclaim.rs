@@ -40,7 +40,7 @@ fn run(member: &Member, woken: &Receiver<()>) {
     for () in woken {
         let in_use = member.store().size_in_use();
         if let Err(error) = member.space.reclaim(in_use) {
-            tracing::warn!("cannot give back the room of compacted history: {error}");
+            tracing::warn!("cannot reclaim disk space after compaction: {error}");
         }
         member.space.note_tables(|| member.store());
     }

@@ -106,7 +106,7 @@ impl SnapshotThread {
                 captured.into_iter().for_each(|captured| self.member.inbox.push(captured));
             }
             Order::Release { outgoing, to, arrived } => {
-                let end = if *arrived { "was taken over" } else { "was given up" };
+                let end = if *arrived { "was delivered" } else { "transfer was aborted" };
                 tracing::info!(%outgoing, %to, "the snapshot {end}");
                 if let Some(begin) = self.outgoing.remove(outgoing) {
                     self.count_sent(*to, |sent| sent.end_snapshot(begin, *arrived));
@@ -184,7 +184,7 @@ impl SnapshotThread {
             self.disk.execute(op).unwrap_or_else(|failed| {
                 fail(
                     ErrorKind::Storage,
-                    format_args!("{failed}; a snapshot that cannot be kept cannot be relied on"),
+                    format_args!("{failed}; exiting because the snapshot cannot be persisted"),
                 )
             });
             if matches!(op, FileOp::Sync { .. }) {
@@ -201,7 +201,7 @@ impl SnapshotThread {
 fn log(Piece { from, chunk, .. }: &Piece, refusal: Option<&SnapshotRefusal>) {
     let (snapshot, bytes) = (chunk.snapshot, chunk.end());
     match refusal {
-        Some(why) => tracing::error!(%from, "refused {chunk}: {why}"),
+        Some(why) => tracing::error!(%from, "rejected {chunk}: {why}"),
         None if chunk.last => tracing::info!(%from, %snapshot, bytes, "received a snapshot"),
         None => {}
     }

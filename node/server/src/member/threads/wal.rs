@@ -63,7 +63,7 @@ impl WalThread {
             }
             self.disk.close_old();
             if let Some(through) = discarded {
-                tracing::info!(%through, "discarded the head of the log");
+                tracing::info!(%through, "compacted the Raft log");
             }
         }
     }
@@ -87,9 +87,7 @@ impl WalThread {
         if let Err(failed) = self.disk.execute(op) {
             fail(
                 ErrorKind::Storage,
-                format_args!(
-                    "{failed}; a promise that is not on the disk cannot be kept, so this member stops"
-                ),
+                format_args!("{failed}; exiting because the WAL cannot be persisted"),
             );
         }
         let metrics = &self.member.metrics.disk;
