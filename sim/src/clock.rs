@@ -11,7 +11,7 @@
 //! only the time of its own clock, and drives the core by counting whole ticks of 10 ms on it.
 //! After a clock has jumped back, counting goes on from the new time: ticks are never taken back.
 //!
-//! Not here: when a clock drifts or jumps (`world/faults.rs`).
+//! Not here: when a clock drifts or jumps (`faults/mod.rs`).
 
 /// Microseconds, of the virtual time or of one clock.
 pub type Micros = u64;

@@ -23,7 +23,7 @@
 //! - K1. What was synced survives everything.
 //! - K2. A killed process loses nothing but the rest of the write that it was in.
 //!
-//! Not here: how long an operation takes (`world/log.rs`), when a disk fails (`world/disks.rs`).
+//! Not here: how long an operation takes (`cluster/wal_writer.rs`), when a disk fails (`cluster/process.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;

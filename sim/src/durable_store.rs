@@ -16,7 +16,7 @@
 //!
 //! Copies of a store share its synced rows until one of them changes.
 //!
-//! Not here: when batches are made and written (`world/applier.rs`).
+//! Not here: when batches are made and written (`cluster/applier.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

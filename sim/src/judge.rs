@@ -13,7 +13,7 @@
 //! best.
 //!
 //! Not here: what watches, leases and locks guarantee (`judge/guarantees.rs`), the judges
-//! (`jepsen-like-checks/`), the outcomes that the log knows (`world/call_outcomes.rs`).
+//! (`jepsen-like-checks/`), the outcomes that the log knows (`cluster/call_outcomes.rs`).
 
 mod guarantees;
 

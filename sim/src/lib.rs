@@ -12,13 +12,15 @@
 //! repeated exactly, and a failing plan can be shrunk.
 //!
 //! Reading order: [`fate`] and [`clock`]; [`plan`]; [`network`], [`disk`], [`durable_store`];
-//! [`world`]; [`log_model`], [`oracle`], [`judge`], [`verdict`]; [`engine`], [`mod@run`], [`sweep`],
+//! [`world`], which composes `cluster`, `faults`, `workloads`, `invariants` and `liveness`;
+//! [`log_model`], [`oracle`], [`judge`], [`verdict`]; [`engine`], [`mod@run`], [`sweep`],
 //! [`mod@in_order`], [`bugs`], [`explore`]; [`mod@shrink`], [`mod@replay`], [`page`]. [`exhaust`] and [`startup`] are independent.
 //!
 //! Not here: the core (`core/`), the checkers of histories (`jepsen-like-checks/`).
 
 pub mod bugs;
 pub mod clock;
+mod cluster;
 pub mod counters;
 mod data_directory;
 pub mod disk;
@@ -30,10 +32,13 @@ pub mod exhaust;
 pub mod explore;
 mod fast_map;
 pub mod fate;
+mod faults;
 pub mod history;
 mod ids;
 pub mod in_order;
+mod invariants;
 pub mod judge;
+mod liveness;
 pub mod log_model;
 pub mod network;
 pub mod oracle;
@@ -53,6 +58,7 @@ pub mod sweep;
 pub mod trace;
 pub mod verdict;
 mod watchdog;
+mod workloads;
 pub mod world;
 
 pub use plan::Plan;

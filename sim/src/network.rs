@@ -15,7 +15,7 @@
 //!   Only a `bandwidth` makes its time depend on other messages.
 //! - N2. What arrives is what was sent, after it was encoded and decoded.
 //!
-//! Not here: who is cut from whom, and when (`world/faults.rs`); single connections
+//! Not here: who is cut from whom, and when (`faults/mod.rs`); single connections
 //! (`connections.rs`).
 
 pub mod connections;

@@ -10,7 +10,7 @@
 //! costs a look-up or two, so that every event can be checked.
 //!
 //! Not here: the states of stores (`oracle/states.rs`), what clients saw (`judge.rs`), progress after the
-//! faults (`world/liveness.rs`).
+//! faults (`liveness/mod.rs`).
 
 mod commit;
 mod contact;

@@ -1,7 +1,7 @@
 //! The invariants that every run is checked for, and the result of a run.
 //!
 //! Not here: how they are checked (`oracle.rs` during the run, `judge.rs` on the history,
-//! `world/liveness.rs` after the faults).
+//! `liveness/mod.rs` after the faults).
 
 use std::any::Any;
 use std::fmt;

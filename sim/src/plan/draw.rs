@@ -22,7 +22,7 @@
 //!
 //! Not here: how many rare things a plan has (`draw/density.rs`), which faults (`draw/faults.rs`), what clients
 //! ask (`draw/ops.rs`), clients that take locks (`locks.rs`), how long a run goes on after its faults
-//! (`world/liveness.rs`).
+//! (`liveness/mod.rs`).
 
 mod availability;
 mod catch_up;

@@ -22,7 +22,7 @@
 //!
 //! Not here: what clients ask (`op.rs`), the text (`text.rs`), what a stored plan must reach
 //! (`expect.rs`), how a plan is drawn from a seed (`draw.rs`), what a fault does
-//! (`world/faults.rs`).
+//! (`faults/mod.rs`).
 
 mod draw;
 mod expect;

@@ -12,7 +12,7 @@
 //! ([`Operand::Seen`]), and the client puts in the actual number when it asks.
 //!
 //! Not here: the text (`text/op.rs`), which requests a seed draws (`draw/ops.rs`), the messages of
-//! the API that are sent (`world/clients/call.rs`).
+//! the API that are sent (`workloads/clients/requests.rs`).
 
 use super::{UserChange, words};
 use crate::clock::Micros;

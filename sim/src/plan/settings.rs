@@ -180,7 +180,7 @@ settings! {
     /// One in so many calls is accompanied by a read that uses every field; 0: none is.
     field_reads "field-reads" Number,
     /// How, after the faults, members are disturbed while the others must not notice: 1 to 5 as in
-    /// `world/disturbance.rs`, or 0.
+    /// `liveness/disturbance.rs`, or 0.
     disturbance "disturbance" Number,
     /// Until the faults end, one in so many parts of snapshots is spoiled by its sender; 0: none is.
     spoiled "spoiled-parts" Number,

@@ -6,7 +6,7 @@
 //! ```
 //! Client 3 is user `u3`, unless it is the administrator, who is `root`.
 //!
-//! Not here: which changes a seed draws (`draw/users.rs`), what they permit (`world/rights.rs`).
+//! Not here: which changes a seed draws (`draw/users.rs`), what they permit (`invariants/permissions/mod.rs`).
 
 use std::fmt;
 

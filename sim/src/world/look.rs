@@ -1,11 +1,9 @@
-//! What somebody sees who looks on while a world runs. The playground shows it.
+//! A member's state as the playground displays it.
 
 use quorate_core::types::Index;
 use serde::Serialize;
 
-use super::World;
-use crate::clock::Micros;
-use crate::counters::Counters;
+use crate::cluster::Cluster;
 use crate::plan::Actor;
 
 /// So many entries at the end of a log are shown.
@@ -42,46 +40,31 @@ impl Look {
     }
 }
 
-impl World {
-    /// The time of the last event.
-    #[must_use]
-    pub fn now(&self) -> Micros {
-        self.now
-    }
-
-    /// How often things have happened.
-    #[must_use]
-    pub fn counters(&self) -> &Counters {
-        &self.counters
-    }
-
-    /// A member as it is.
-    #[must_use]
-    pub fn look(&self, member: usize) -> Look {
-        let host = &self.hosts[member];
-        let log = self.oracle.log(member);
-        let last = log.last().0;
-        let shown = (last.saturating_sub(SHOWN) + 1..=last).map(Index);
-        let shown = shown.filter_map(|index| Some((index.0, log.term_at(index)?.0))).collect();
-        let state = match (host.in_reserve, host.retired, host.process.is_some()) {
-            (true, ..) => "reserve",
-            (_, true, _) => "gone",
-            (.., false) => "down",
-            (.., true) if host.is_stalled(Actor::Consensus) => "paused",
-            (.., true) if host.view().is_none() => "starting",
-            (.., true) => "running",
-        };
-        let known = Look { state, term: log.hard.term.0, log: shown, ..Look::default() };
-        let Some((view, store)) = host.view().zip(host.store()) else { return known };
-        Look {
-            role: view.role.to_string(),
-            term: view.term.0,
-            leader: view.leader.map(|leader| leader.0),
-            commit: view.commit.0,
-            applied: view.applied.0,
-            durable: view.durable.0,
-            voters: store.configuration().voters.iter().map(|voter| voter.0).collect(),
-            ..known
-        }
+/// A member as it is.
+pub fn look(cluster: &Cluster, member: usize) -> Look {
+    let host = &cluster.hosts[member];
+    let log = cluster.oracle.log(member);
+    let last = log.last().0;
+    let shown = (last.saturating_sub(SHOWN) + 1..=last).map(Index);
+    let shown = shown.filter_map(|index| Some((index.0, log.term_at(index)?.0))).collect();
+    let state = match (host.in_reserve, host.retired, host.process.is_some()) {
+        (true, ..) => "reserve",
+        (_, true, _) => "gone",
+        (.., false) => "down",
+        (.., true) if host.is_stalled(Actor::Consensus) => "paused",
+        (.., true) if host.view().is_none() => "starting",
+        (.., true) => "running",
+    };
+    let known = Look { state, term: log.hard.term.0, log: shown, ..Look::default() };
+    let Some((view, store)) = host.view().zip(host.store()) else { return known };
+    Look {
+        role: view.role.to_string(),
+        term: view.term.0,
+        leader: view.leader.map(|leader| leader.0),
+        commit: view.commit.0,
+        applied: view.applied.0,
+        durable: view.durable.0,
+        voters: store.configuration().voters.iter().map(|voter| voter.0).collect(),
+        ..known
     }
 }

@@ -8,7 +8,7 @@
 //! differs.
 //!
 //! Not here: calls in any order (`world.rs`); members that fail and clients that are paused, which the simulator
-//! has (`sim/src/world/lock*`).
+//! has (`sim/src/workloads/locks/`).
 
 mod world;
 

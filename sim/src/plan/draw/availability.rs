@@ -3,7 +3,7 @@
 //!
 //! Both are fates of their own (`fate.rs`), so that they do not change what else a seed draws.
 //!
-//! Not here: what must not be noticed (`world/peace.rs`).
+//! Not here: what must not be noticed (`invariants/availability.rs`).
 
 use super::Draw;
 use crate::fate::Fate;

@@ -1,4 +1,4 @@
-//! Logs that are discarded early, and followers that must catch up while others write (`world/catch_up.rs`).
+//! Logs that are discarded early, and followers that must catch up while others write (`liveness/catch_up.rs`).
 //!
 //! ```text
 //!   follower in step   a window of entries for each round trip  -->  sets the pace of commits, if the load fills it
@@ -9,7 +9,7 @@
 use super::{Draw, Profile};
 use crate::clock::{SECOND, TICK};
 use crate::plan::Settings;
-use crate::world::WRITE_PAUSE;
+use crate::workloads::clients::driver::WRITE_PAUSE;
 
 /// Bytes of a command that is written while a follower catches up, at most.
 const COMMAND: u64 = 50;

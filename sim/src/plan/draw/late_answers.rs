@@ -3,7 +3,7 @@
 //! Each process counts its questions from the beginning, so an answer to the one before it looks like one to its own
 //! question. Drawn as fates of its own (`fate.rs`), so that it does not change what else a seed draws.
 //!
-//! Not here: how such answers are kept and sent (`world/read_index.rs`).
+//! Not here: how such answers are kept and sent (`cluster/late_responses.rs`).
 
 use super::Draw;
 use crate::clock::{MILLI, SECOND};

@@ -1,6 +1,6 @@
 //! Clients that leave a member without a leader, instead of waiting there for events.
 //!
-//! Not here: what their members owe them (`world/led_streams.rs`).
+//! Not here: what their members owe them (`invariants/require_leader.rs`).
 
 use super::Draw;
 use crate::fate::Fate;

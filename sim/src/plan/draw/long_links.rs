@@ -5,7 +5,7 @@
 //! ```
 //! Like slow links (`slow_links.rs`), this is a lasting condition, and these plans have little else. Clients write
 //! the keys. A member is down meanwhile, and gets a snapshot while messages are lost, repeated and overtaken. After the
-//! faults a follower must catch up with another one, while the others write (`world/catch_up.rs`).
+//! faults a follower must catch up with another one, while the others write (`liveness/catch_up.rs`).
 
 use super::{Draw, Plan, Settings};
 use crate::clock::{MILLI, SECOND};

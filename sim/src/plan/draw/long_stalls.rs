@@ -3,7 +3,7 @@
 //!
 //! Drawn as fates of their own (`fate.rs`), so that they do not change what else a seed draws.
 //!
-//! Not here: what must happen meanwhile (`oracle/contact.rs`, `world/kept_parts.rs`).
+//! Not here: what must happen meanwhile (`oracle/contact.rs`, `invariants/snapshot_transfer.rs`).
 
 use super::Draw;
 use crate::clock::SECOND;

@@ -5,7 +5,7 @@
 //! ```
 //! Drawn as fates of its own (`fate.rs`), so that it does not change what else a seed draws.
 //!
-//! Not here: what becomes of the question (`world/lease_questions.rs`).
+//! Not here: what becomes of the question (`invariants/lease_requests.rs`).
 
 use super::{Draw, Profile};
 use crate::clock::{MILLI, SECOND};

@@ -3,7 +3,7 @@
 //! A log that fills its segments faster than new ones are made must wait. This is rare as long as
 //! the helper is fast, so it is stalled in some runs.
 //!
-//! Not here: what the helper does (`world/preallocator.rs`).
+//! Not here: what the helper does (`cluster/preallocator.rs`).
 
 use super::Draw;
 use crate::clock::{MILLI, SECOND};

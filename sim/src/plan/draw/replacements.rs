@@ -6,7 +6,7 @@
 //! ```
 //! This often comes right when somebody writes a change of who counts.
 //!
-//! Not here: which members may lose their data (`world/losses.rs`), the changes (`membership.rs`).
+//! Not here: which members may lose their data (`faults/quorum_guard.rs`), the changes (`membership.rs`).
 
 use super::Draw;
 use crate::clock::{MILLI, SECOND};

@@ -1,0 +1,380 @@
+//! Drives the core's admission protocol, which decides whether a data directory may join the
+//! cluster.
+//!
+//! Its messages are subject to partitions. The identity file is written atomically here;
+//! `disk/tests.rs` covers crashes during that write.
+
+use std::collections::BTreeMap;
+
+use quorate_core::startup::{
+    self, Admission, AdmissionState, HandshakeError, Incarnation, Input, Introduction, JoinReply,
+    LISTEN, Newcomer, Refusal, Roster, Start, Started, Status,
+};
+use quorate_core::store::Store;
+use quorate_core::types::{Term, Ticks};
+
+use super::checker::{Check, Checker};
+use super::event::Event;
+use super::hooks::Hooks;
+use super::host::Stage;
+use super::timeline::Phase;
+use super::{Cluster, Name, boot, membership, planner, process};
+use crate::clock::{Micros, SECOND, TICK};
+use crate::counters::Counter;
+use crate::data_directory::DataDirectory;
+use crate::ids::{id, index_of};
+use crate::verdict::{Invariant, Violation};
+
+/// How often a member that has not joined is told the time.
+const STEP: Ticks = Ticks(5);
+/// If a cluster is founded during the run, its members start within this time.
+const FIRST_STARTS: Micros = 2 * SECOND;
+
+/// A question of a member that has not joined yet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct JoinQuestion {
+    /// The member that asks.
+    pub(super) from: usize,
+    /// Which start of its process.
+    pub(super) boot: u64,
+    /// The member that is asked.
+    pub(super) to: usize,
+}
+
+/// The newest start of each member that each one has accepted: by the one that has, and by the other one.
+pub type Introduced = BTreeMap<(usize, usize), Start>;
+
+/// The answer, and the introduction of the member that gave it. None if it was not reached.
+pub type JoinAnswer = Option<Box<(JoinReply, Introduction)>>;
+
+/// Schedules the first start of every machine.
+pub fn start_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
+    for host in 0..cluster.hosts.len() {
+        cluster.schedule_at(first_start(cluster, host), Event::Start { host });
+    }
+    introduce_all(cluster, checker);
+}
+
+/// When a machine is started for the first time.
+fn first_start(cluster: &Cluster, member: usize) -> Micros {
+    if cluster.plan.settings.founding == 0 {
+        return 0;
+    }
+    cluster.fate("first start").of(member as u64).below(FIRST_STARTS)
+}
+
+/// If the cluster was founded before the run, every member knows all others from the beginning.
+fn introduce_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
+    if cluster.plan.settings.founding > 0 {
+        return;
+    }
+    let members = cluster.plan.settings.members as usize;
+    let rosters: Vec<Roster> =
+        (0..members).map(|member| Roster::new(incarnation(cluster, member))).collect();
+    let said = rosters.iter().zip(0..).map(|(roster, member)| roster.introduce(id(member)));
+    let said: Vec<Introduction> = said.map(|said| Introduction { joined: true, ..said }).collect();
+    for (member, mut roster) in rosters.into_iter().enumerate() {
+        for other in said.iter().filter(|said| said.member != id(member)) {
+            let met = roster.meet(other, Status::default());
+            assert!(met.is_ok(), "a new directory knows nobody, and refuses nobody");
+        }
+        save(cluster, checker, member, &roster);
+    }
+}
+
+/// The number that tells a data directory apart, if this start creates one.
+pub fn incarnation(cluster: &Cluster, member: usize) -> Incarnation {
+    Incarnation(
+        cluster.fate("directory").of(member as u64).of(cluster.hosts[member].boots).number(),
+    )
+}
+
+fn save(cluster: &mut Cluster, checker: &mut dyn Checker, member: usize, roster: &Roster) {
+    let disk = &mut cluster.hosts[member].data.identity;
+    roster.save().iter().for_each(|op| disk.execute(op));
+    cluster.report(checker.on_roster_saved(cluster, member, roster));
+}
+
+/// Continues a startup once the planner is done.
+pub fn begin_admission(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    mut started: Box<Started>,
+) -> Check {
+    let settings = &cluster.plan.settings;
+    let was_introduced = settings.founding == 0 && member < settings.members as usize;
+    if was_introduced && !cluster.hosts[member].data_lost && !started.roster.has_joined() {
+        started.roster.join();
+        save(cluster, hooks.checker, member, &started.roster);
+    }
+    let admission = Admission::new(&started, cluster.planted);
+    let state = admission.state();
+    let Some(process) = &mut cluster.hosts[member].process else { return Ok(()) };
+    let boot = process.boot;
+    process.admission = Some(admission);
+    if state == AdmissionState::Admitted {
+        return boot::open_store(cluster, hooks, member, *started);
+    }
+    process.stage = Stage::Waiting(started);
+    if cluster.hosts.len() == 1 {
+        // No other machine could dial it, so the idle time is skipped.
+        return tell_newcomer(cluster, hooks, member, Input::Tick(LISTEN));
+    }
+    cluster.log(format_args!("{} waits: {state:?}", Name(member)));
+    cluster.schedule_after(1, Event::JoinTick { host: member, boot });
+    Ok(())
+}
+
+pub fn schedule_join_tick(cluster: &mut Cluster, member: usize) {
+    let boot = cluster.hosts[member].boots;
+    cluster.schedule_after(STEP.0 * TICK, Event::JoinTick { host: member, boot });
+}
+
+/// Time passes for a member that does not take part yet.
+pub fn pass_time_to_newcomer(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    boot: u64,
+) -> Check {
+    if !cluster.is_alive(member, boot) {
+        return Ok(());
+    }
+    membership::end_if_removed(cluster, hooks, member);
+    let was_added = match cluster.hosts[member].process.as_ref().map(|process| &process.stage) {
+        Some(Stage::Starting(_)) => return planner::continue_startup(cluster, hooks, member),
+        Some(Stage::Waiting(started)) => started.voters.is_some(),
+        Some(Stage::Running(_)) | None => return Ok(()),
+    };
+    if has_nobody_to_ask(cluster, member) || waits_for_the_lost(cluster, member) {
+        // It would wait until somebody replaces it.
+        process::retire(cluster, hooks, member, Refusal::Replaced);
+        return Ok(());
+    }
+    schedule_join_tick(cluster, member);
+    if was_added && let Some(found) = planner::cluster_as_reported(cluster, member) {
+        tell_newcomer(cluster, hooks, member, Input::Voters(found.voters))?;
+    }
+    tell_newcomer(cluster, hooks, member, Input::Tick(STEP))
+}
+
+/// Whether all founders have gone that a founder with a new directory knows by its flags.
+fn has_nobody_to_ask(cluster: &Cluster, member: usize) -> bool {
+    let founders = cluster.plan.settings.members as usize;
+    let mut others = (0..founders).filter(|other| *other != member);
+    newcomer(cluster, member).is_some()
+        && member < founders
+        && others.all(|other| cluster.hosts[other].retired)
+}
+
+/// Whether only members that are gone for good could decide about a new directory, once the faults are over: all
+/// others have answered, and some of them remember another directory of its member.
+fn waits_for_the_lost(cluster: &Cluster, member: usize) -> bool {
+    let Some(newcomer) = newcomer(cluster, member) else { return false };
+    let (mut accept, mut refuse, mut lost) = (0, 0, 0);
+    for (other, answer) in newcomer.answers() {
+        match answer {
+            Some(JoinReply::Remembered { joined: true, .. }) => accept += 1,
+            Some(JoinReply::Refused(_)) => refuse += 1,
+            // One that has gone may have answered before it had joined itself.
+            Some(JoinReply::Remembered { joined: false, .. } | JoinReply::CannotTell) | None => {
+                match cluster.hosts[index_of(other)].retired {
+                    true => lost += 1,
+                    false => return false,
+                }
+            }
+        }
+    }
+    let quorum = newcomer.quorum();
+    let is_open = accept < quorum && accept + lost >= quorum;
+    cluster.timeline.phase != Phase::Safety && refuse > 0 && is_open
+}
+
+fn tell_newcomer(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input: Input) -> Check {
+    if cluster.hosts[member].as_running().is_some() {
+        return Ok(());
+    }
+    let stepped = with_admission(cluster, hooks, member, |it, _| (it.step(input), it.state()));
+    let Some((asked, state)) = stepped else { return Ok(()) };
+    for to in asked.into_iter().map(index_of) {
+        let question = JoinQuestion { from: member, boot: cluster.hosts[member].boots, to };
+        let delay = question_takes(cluster, question, "question");
+        cluster.schedule_after(delay, Event::JoinQuestion(question));
+    }
+    match state {
+        AdmissionState::Joining | AdmissionState::Listening(_) => {}
+        AdmissionState::Rejected(rejection) => {
+            process::retire(cluster, hooks, member, rejection.reason);
+        }
+        AdmissionState::Admitted => {
+            if newcomer(cluster, member).is_some() {
+                cluster.log(format_args!("{} joins", Name(member)));
+                cluster.out.count(Counter::Joins);
+                hooks.checker.on_join(cluster, member)?;
+            }
+            let placeholder = Stage::Starting(Box::new(planner::new_startup(cluster, member)));
+            if let Some(process) = &mut cluster.hosts[member].process
+                && let Stage::Waiting(started) = std::mem::replace(&mut process.stage, placeholder)
+            {
+                return boot::open_store(cluster, hooks, member, *started);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A question arrives at its member.
+pub fn on_join_question(cluster: &mut Cluster, hooks: &mut Hooks, question: JoinQuestion) {
+    let JoinQuestion { from, to, .. } = question;
+    let said = introduce(cluster, from).filter(|_| cluster.network.is_open(from, to));
+    let response = said.and_then(|said| {
+        let term = cluster.hosts[to].view().map_or(Term(1), |view| view.term);
+        let reply =
+            with_admission(cluster, hooks, to, |it, store| it.on_join_request(&said, store, term))?;
+        if matches!(reply, JoinReply::Remembered { .. }) {
+            cluster.report(hooks.checker.on_directory_accepted(cluster, to, said.start.directory));
+            cluster.introduced.insert((to, from), said.start);
+        }
+        Some(Box::new((reply, introduce(cluster, to)?)))
+    });
+    cluster.schedule_after(
+        question_takes(cluster, question, "answer"),
+        Event::JoinAnswer(question, response),
+    );
+}
+
+/// The answer to a question arrives.
+pub fn on_join_answer(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    question: JoinQuestion,
+    response: JoinAnswer,
+) -> Check {
+    let JoinQuestion { from, boot, to } = question;
+    if !cluster.is_alive(from, boot) {
+        return Ok(());
+    }
+    let met = response.filter(|_| cluster.network.is_open(from, to)).and_then(|response| {
+        let (answer, said) = *response;
+        if matches!(answer, JoinReply::Remembered { .. }) {
+            with_admission(cluster, hooks, from, |it, _| it.on_join_response(&said))?.ok()?;
+            cluster.introduced.insert((from, to), said.start);
+        }
+        Some(answer)
+    });
+    cluster.hosts[from].process.iter_mut().for_each(|process| _ = process.tried.insert(to));
+    let unreached = Input::Unreached(id(to));
+    tell_newcomer(
+        cluster,
+        hooks,
+        from,
+        met.map_or(unreached, |answer| Input::Answered(id(to), answer)),
+    )
+}
+
+/// Whether a member accepts messages of another one. On a real connection both introduce
+/// themselves first, so this is done once for each pair of processes.
+pub fn is_heard(cluster: &mut Cluster, hooks: &mut Hooks, from: usize, to: usize) -> bool {
+    let Some(running) = cluster.hosts[to].running() else { return false };
+    let removed = running.store.has_removed(id(from));
+    let met = cluster.hosts[to].process.as_ref().map_or(0, |process| process.met[from]);
+    let boot = cluster.hosts[from].boot();
+    if boot == Some(met) {
+        return true;
+    }
+    let (Some(boot), Some(_)) = (boot, cluster.hosts[from].as_running()) else {
+        // It was sent by a process that has ended since. If that one had not introduced itself,
+        // there was no connection that could have carried the message.
+        return met > 0;
+    };
+    let outcomes =
+        [(to, send_hello(cluster, hooks, from, to)), (from, send_hello(cluster, hooks, to, from))];
+    for (member, outcome) in outcomes {
+        match outcome {
+            Some(Err(HandshakeError::Stale(Refusal::Removed))) => {
+                membership::end_removed(cluster, hooks, member);
+            }
+            Some(Err(HandshakeError::Stale(why))) => process::retire(cluster, hooks, member, why),
+            Some(_) | None => {}
+        }
+    }
+    let heard = outcomes.iter().all(|(_, outcome)| *outcome == Some(Ok(())));
+    if heard && removed {
+        let what = format!("{} hears {}, though it knows it as removed", Name(to), Name(from));
+        cluster.fail(Violation { invariant: Invariant::Membership, what });
+    }
+    if let Some(process) = cluster.hosts[to].process.as_mut().filter(|_| heard) {
+        process.met[from] = boot;
+    }
+    heard
+}
+
+/// One half of a handshake. Returns the recipient's outcome.
+fn send_hello(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    from: usize,
+    to: usize,
+) -> Option<Result<(), HandshakeError>> {
+    let hello = with_admission(cluster, hooks, from, |it, store| it.hello(id(to), store))?;
+    let outcome = with_admission(cluster, hooks, to, |it, store| it.on_hello(&hello, store))?;
+    if outcome.is_ok() {
+        cluster.introduced.insert((to, from), hello.from.start);
+    }
+    Some(outcome)
+}
+
+/// A real member dials all others. Here two followers may never have had anything to say to each other.
+pub fn introduce_to_all(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    for other in (0..cluster.hosts.len()).filter(|other| *other != member) {
+        if cluster.hosts[member].running().is_some() && cluster.network.is_open(member, other) {
+            is_heard(cluster, hooks, member, other);
+        }
+    }
+}
+
+/// Whether one member knows of a later start of another one than a copy of its directory does.
+pub fn knows_better(cluster: &Cluster, by: usize, member: usize, copy: &DataDirectory) -> bool {
+    let Ok(Some(copied)) = startup::read(&copy.identity) else { return false };
+    let Start { directory, number, .. } = copied.introduce(id(member)).start;
+    let known = cluster.introduced.get(&(by, member));
+    known.is_some_and(|known| known.directory == directory && known.number > number)
+}
+
+pub fn introduce(cluster: &Cluster, member: usize) -> Option<Introduction> {
+    Some(cluster.hosts[member].process.as_ref()?.admission.as_ref()?.introduce())
+}
+
+pub fn newcomer(cluster: &Cluster, member: usize) -> Option<&Newcomer> {
+    cluster.hosts[member].process.as_ref()?.admission.as_ref()?.newcomer()
+}
+
+/// Whether a member has joined with its present directory.
+pub fn has_joined(cluster: &Cluster, member: usize) -> bool {
+    let remembered = startup::read(&cluster.hosts[member].data.identity);
+    remembered.is_ok_and(|roster| roster.is_some_and(|roster| roster.has_joined()))
+}
+
+/// Calls a member's admission, and persists what has changed.
+fn with_admission<T>(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    call: impl FnOnce(&mut Admission, &Store) -> T,
+) -> Option<T> {
+    let (admission, store) = cluster.hosts[member].process.as_mut()?.admission()?;
+    let result = call(admission, store);
+    if !admission.take_writes().is_empty() {
+        let roster = admission.roster().clone();
+        save(cluster, hooks.checker, member, &roster);
+    }
+    Some(result)
+}
+
+fn question_takes(cluster: &Cluster, question: JoinQuestion, kind: &str) -> Micros {
+    let JoinQuestion { from, boot, to } = question;
+    let fate = cluster.fate(kind).of(from as u64).of(boot).of(to as u64);
+    let settings = &cluster.plan.settings;
+    settings.latency + fate.below(settings.jitter + 1)
+}

@@ -1,0 +1,110 @@
+//! Records what each revision changed and when each lease expired, as entries are first applied.
+//!
+//! With these records, the history checkers need not guess at changes that no client saw.
+
+use std::collections::BTreeMap;
+
+use quorate_checks::history;
+use quorate_core::store::{Effects, Fact, Kind, Written};
+use quorate_core::types::LeaseId;
+
+use crate::clock::Micros;
+use crate::record;
+
+/// The records so far.
+#[derive(Debug, Default)]
+pub struct AppliedHistory {
+    /// By revision.
+    revealed: BTreeMap<i64, history::Revealed>,
+    lease_ends: Vec<history::LeaseEnd>,
+    /// The last entry that some store has applied.
+    index: u64,
+    /// The newest compact revision.
+    mark: i64,
+}
+
+/// What an entry did when it was applied for the first time.
+#[derive(Clone, Copy, Debug)]
+pub struct FirstApplied {
+    /// Whether it ended a lease whose time was over.
+    pub lease_ended: bool,
+}
+
+impl AppliedHistory {
+    /// A store has applied entry `index`. `ends` is the lease that the entry ends because it has
+    /// expired. Returns none if another store has applied the entry before.
+    pub fn applied(
+        &mut self,
+        now: Micros,
+        index: u64,
+        ends: Option<LeaseId>,
+        effects: &Effects,
+    ) -> Option<FirstApplied> {
+        if !self.is_first(index) {
+            return None;
+        }
+        self.index = index;
+        let revision = effects.events.first().map(|written| written.at.main);
+        if let Some(main) = revision {
+            let events = effects.events.iter().map(event).collect();
+            let revision = history::Revision(main);
+            self.revealed.insert(main, history::Revealed { revision, events });
+        }
+        // It does not matter which kind of entry it is: a leader may also revoke a lease by itself.
+        let ended = |lease: &LeaseId| {
+            let over = [Fact::LeaseExpired(*lease), Fact::LeaseRevoked(*lease)];
+            effects.facts.iter().any(|fact| over.contains(fact))
+        };
+        let ended = ends.filter(ended).and_then(|id| history::Lease::new(id.0));
+        let (at, revision) = (history::Micros(now), revision.map(history::Revision));
+        self.lease_ends.extend(ended.map(|lease| history::LeaseEnd { lease, at, revision }));
+        Some(FirstApplied { lease_ended: ended.is_some() })
+    }
+
+    /// Whether no store has applied this entry yet.
+    pub const fn is_first(&self, index: u64) -> bool {
+        index > self.index
+    }
+
+    /// The newest compact revision of any store.
+    pub const fn compact_revision(&self) -> i64 {
+        self.mark
+    }
+
+    /// Notes the compact revision of the store that applied last. Returns whether it is new.
+    pub fn compacted(&mut self, mark: i64) -> bool {
+        let new = mark > self.mark;
+        self.mark = mark.max(self.mark);
+        new
+    }
+
+    /// What each revision has changed, in their order.
+    pub fn revisions(&self) -> impl Iterator<Item = &history::Revealed> {
+        self.revealed.values()
+    }
+
+    /// Whether a revision removed a key.
+    pub fn removes(&self, revision: i64) -> bool {
+        let removal = |event: &history::WatchEvent| event.kind == history::EventKind::Delete;
+        self.revealed.get(&revision).is_some_and(|revealed| revealed.events.iter().any(removal))
+    }
+
+    /// Returns all records.
+    pub fn close(&mut self) -> impl Iterator<Item = history::Record> + use<> {
+        let ends = std::mem::take(&mut self.lease_ends).into_iter().map(history::Record::LeaseEnd);
+        let revealed = std::mem::take(&mut self.revealed).into_values();
+        ends.chain(revealed.map(history::Record::Revealed))
+    }
+}
+
+fn event(written: &Written) -> history::WatchEvent {
+    let pair = record::pair(&written.record.key_value());
+    match written.record.kind() {
+        Kind::Put => history::WatchEvent { kind: history::EventKind::Put, kv: pair, prev_kv: None },
+        Kind::Tombstone => {
+            let (key, mod_revision) = (pair.key, history::Revision(written.at.main));
+            let kv = history::KeyValue { key, mod_revision, ..history::KeyValue::default() };
+            history::WatchEvent { kind: history::EventKind::Delete, kv, prev_kv: None }
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! The applier and the storage actor: committed entries change the store, and later the backend.
+//!
+//! The backend lags behind the store, and a crash may roll it back to an earlier batch. The WAL
+//! keeps every entry that the backend has not synced. An incoming snapshot replaces the store
+//! before any later entry is applied.
+
+use prost::Message as _;
+use quorate_core::api::wire::Command;
+use quorate_core::api::wire::command::Action;
+use quorate_core::member::Input;
+use quorate_core::raft::Entry;
+use quorate_core::request::{Answer, requester_of};
+use quorate_core::store::Effects;
+use quorate_core::types::{LeaseId, LogId};
+use quorate_core::watch::WatchInput;
+
+use super::checker::{AppliedEntry, Check};
+use super::hooks::Hooks;
+use super::{Cluster, Name, membership, releases, router, snapshotter, sweeper, watch_hub};
+use crate::counters::Counter;
+use crate::oracle::State;
+use crate::plan::{Actor, Moment};
+use crate::verdict::Violation;
+
+/// Applies the entries up to the snapshot, installs the snapshot, and applies the rest.
+pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+    let Some(boot) = cluster.hosts[member].boot() else { return Ok(()) };
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    let entries = std::mem::take(&mut running.entries);
+    let before = running
+        .snapshots
+        .install
+        .map_or(0, |snapshot| entries.partition_point(|entry| entry.index <= snapshot.index));
+    let (before, behind) = entries.split_at(before);
+    apply_all(cluster, hooks, member, before)?;
+    if cluster.is_alive(member, boot) {
+        snapshotter::install(cluster, hooks, member)?;
+    }
+    if cluster.is_alive(member, boot) {
+        apply_all(cluster, hooks, member, behind)?;
+    }
+    Ok(())
+}
+
+fn apply_all(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, entries: &[Entry]) -> Check {
+    let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(()) };
+    let line = format_args!("{} apply {first}..{last}", Name(member));
+    let numbers = [member as u64, first.index.0, last.index.0, last.term.0];
+    cluster.out.trace.numbers(cluster.now, &numbers, line);
+    let mut effects = Effects::default();
+    for entry in entries {
+        cluster.oracle.on_apply(member, entry)?;
+        let more = apply_one(cluster, hooks, member, entry)?;
+        effects.answers.extend(more.answers);
+        effects.rows.extend(more.rows);
+        effects.events.extend(more.events);
+        effects.facts.extend(more.facts);
+        effects.held.append(more.held);
+        effects.log_ins.extend(more.log_ins);
+        effects.auth |= more.auth;
+        effects.alarms |= more.alarms;
+        effects.members |= more.members;
+        effects.version |= more.version;
+    }
+    pass_effects(cluster, hooks, member, last.id(), effects)?;
+    hooks.moment(cluster, member, Moment::Applies);
+    Ok(())
+}
+
+/// Applies one entry at a time, so that the state after each of them is checked.
+fn apply_one(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    entry: &Entry,
+) -> Result<Effects, Violation> {
+    hooks.checker.before_apply(cluster, member, entry)?;
+    let is_first = cluster.ledger.applied.is_first(entry.index.0);
+    let command = is_first.then(|| Command::decode(entry.command.clone()).unwrap_or_default());
+    if let Some(command) = &command {
+        hooks.checker.before_first_apply(cluster, member, command)?;
+    }
+    let Some(running) = cluster.hosts[member].running() else { return Ok(Effects::default()) };
+    let ended = running.store.v2_next_end();
+    // Checkers read the response of the member that applies an entry first.
+    let is_awaited = |id| is_first || running.waiters.is_own(id);
+    let effects = running.store.apply_each(std::slice::from_ref(entry), is_awaited, |_, _| {});
+    if running.store.v2_next_end() != ended {
+        running.v2_ends.look_again();
+    }
+    let state = State::from(&running.store);
+    cluster.oracle.on_state(member, entry.index, state)?;
+    hooks.checker.on_store_change(cluster, member)?;
+    let ends = command.as_ref().and_then(|command| lease_end(cluster, entry, command));
+    let first = cluster.ledger.applied.applied(cluster.now, entry.index.0, ends, &effects);
+    let (Some(news), Some(command)) = (first, &command) else { return Ok(effects) };
+    cluster.ledger.tokens.extend(effects.log_ins.iter().cloned());
+    if let [(_, Answer::Applied(Ok(quorate_core::api::Response::V2(v2))))] = &effects.answers[..] {
+        cluster.ledger.v2_index = v2.index;
+    }
+    hooks.checker.on_first_apply(
+        cluster,
+        member,
+        &AppliedEntry { entry, command, effects: &effects, state },
+    )?;
+    cluster.out.add(Counter::AlarmsChanged, u64::from(effects.alarms));
+    cluster.out.add(Counter::LeasesExpired, u64::from(news.lease_ended));
+    let overtaken = ends.is_some() && !news.lease_ended;
+    cluster.out.add(Counter::LeaseEndsOvertaken, u64::from(overtaken));
+    if cluster.ledger.applied.compacted(state.compact_revision) {
+        cluster.out.count(Counter::Compactions);
+        let tombstone = cluster.ledger.applied.removes(state.compact_revision);
+        cluster.out.add(Counter::TombstonesAtMark, u64::from(tombstone));
+    }
+    Ok(effects)
+}
+
+fn pass_effects(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    id: LogId,
+    effects: Effects,
+) -> Check {
+    let version = effects.version;
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    running.image.push(effects.rows);
+    // Calls that wait until compacted history is removed have already taken effect.
+    let mut held = effects.held.clone();
+    held.synced(Some(i64::MAX));
+    running.held.append(effects.held);
+    // As in the server: if nobody waits for this, consensus learns of it when it runs next.
+    let awaited = !effects.facts.is_empty() || running.consensus.awaits_store();
+    running.inbox.push(Input::Applied { id, facts: effects.facts });
+    running.tokens.learn(effects.log_ins);
+    if effects.auth {
+        let auth = WatchInput::auth(&running.store);
+        watch_hub::send(cluster, member, auth);
+    }
+    if effects.members {
+        membership::members_changed(cluster, hooks, member);
+    }
+    watch_hub::publish(cluster, hooks, member, effects.events)?;
+    cluster.ledger.outcomes.told(&held.release());
+    cluster.ledger.outcomes.told(&effects.answers);
+    router::answer(cluster, hooks, member, effects.answers);
+    if awaited {
+        hooks.checker.on_apply_wakeup(cluster, member)?;
+        cluster.wake(member, Actor::Consensus);
+    }
+    cluster.wake_after(member, Actor::Storage, cluster.plan.settings.store_every);
+    sweeper::wake_sweeper(cluster, member);
+    if version {
+        releases::end_if_too_early(cluster, hooks, member);
+    }
+    Ok(())
+}
+
+/// Writes one batch to the durable copy; if there is none, makes new ones or syncs.
+pub fn run_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let settings = &cluster.plan.settings;
+    let (every, sync_every, span) =
+        (settings.store_every, settings.store_sync, settings.disk_write);
+    let host = &mut cluster.hosts[member];
+    let Some(running) = host.running() else { return };
+    if running.snapshots.refills() {
+        return snapshotter::refill(cluster, hooks, member);
+    }
+    // The last step of a removal may change no rows, and yet a call may wait for it.
+    let (gone, told) = (running.store.removed(), running.removed);
+    let awaited = running.held.would_release(gone) && !running.held.would_release(told);
+    if running.batches.is_empty() && (running.image.bytes() > 0 || awaited) {
+        running.batches = running.image.take(&running.store).into();
+    }
+    if let Some(batch) = running.batches.pop_front() {
+        (running.written, running.removed) = (batch.applied.index, batch.removed);
+        let line = format_args!("{} stores {}", Name(member), batch.applied);
+        cluster.out.trace.numbers(cluster.now, &[member as u64, batch.applied.index.0], line);
+        running.history.write(&batch);
+        host.data.store.write(batch.rows);
+        sweeper::wake_sweeper(cluster, member);
+        cluster.report(hooks.checker.on_backend_step(cluster, member, "write"));
+        cluster.wake_after(member, Actor::Storage, span);
+        return hooks.moment(cluster, member, Moment::Stores);
+    }
+    let due = running.synced_at + sync_every;
+    // A call that waits for a removal waits until it is synced.
+    let hurry = running.held.would_release(running.removed);
+    if hurry || (running.written > running.stored && cluster.now >= due) {
+        sync_storage(cluster, hooks, member);
+    } else if running.written > running.stored {
+        cluster.wake_after(member, Actor::Storage, every.min(due - cluster.now).max(1));
+    }
+}
+
+fn sync_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let host = &mut cluster.hosts[member];
+    host.data.store.sync();
+    cluster.report(hooks.checker.on_backend_step(cluster, member, "sync"));
+    let Some(running) = cluster.hosts[member].running() else { return };
+    running.stored = running.written;
+    running.synced_at = cluster.now;
+    running.inbox.push(Input::Stored(running.stored));
+    running.held.synced(running.removed);
+    let answers = running.held.release();
+    cluster.wake(member, Actor::Consensus);
+    router::answer(cluster, hooks, member, answers);
+}
+
+/// The lease that an entry ends, if no client has asked for that.
+fn lease_end(cluster: &Cluster, entry: &Entry, command: &Command) -> Option<LeaseId> {
+    let asked = requester_of(&entry.command).is_some_and(|id| cluster.ledger.outcomes.knows(id));
+    match command.action.as_ref()? {
+        Action::LeaseEnd(end) => Some(LeaseId(end.id)),
+        Action::LeaseRevoke(revoke) if !asked => Some(LeaseId(revoke.id)),
+        Action::LeaseRevoke(_)
+        | Action::Put(_)
+        | Action::DeleteRange(_)
+        | Action::Txn(_)
+        | Action::Compact(_)
+        | Action::LeaseGrant(_)
+        | Action::LeaseCheckpoint(_)
+        | Action::Configuration(_)
+        | Action::Auth(_)
+        | Action::Alarm(_)
+        | Action::RaisedAlarm(_)
+        | Action::MemberChange(_)
+        | Action::Voters(_)
+        | Action::Downgrade(_)
+        | Action::Running(_)
+        | Action::V2Change(_)
+        | Action::Publish(_) => None,
+    }
+}

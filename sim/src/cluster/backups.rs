@@ -1,0 +1,77 @@
+//! Takes backups of a running member, one step per tick. A crash discards an unfinished backup.
+
+use quorate_core::store::{Backup, BackupStep, HashStep, KvHash, Store};
+use quorate_core::types::{LeaseId, Seconds};
+
+use super::Cluster;
+use super::hooks::Hooks;
+use super::timeline::Phase;
+use crate::clock::{MILLI, Micros};
+
+/// Backups begin in such a span of time, and none begins in the next one.
+const PAUSE: Micros = 200 * MILLI;
+/// Bytes of records in a step, while there are faults: then whoever takes a backup is slow as well.
+const STEP: usize = 300;
+
+/// A backup under way.
+#[derive(Debug)]
+pub struct BackupUnderWay {
+    backup: Backup,
+    file: Vec<u8>,
+    content: Content,
+}
+
+/// What must be the same afterwards.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Content {
+    pub hash: KvHash,
+    pub keys: usize,
+    pub leases: Vec<(LeaseId, Seconds)>,
+    pub alarms: usize,
+}
+
+impl Content {
+    pub fn of(store: &Store) -> Option<Self> {
+        let Ok(HashStep::Done(hash)) = store.hash_kv(0, None, usize::MAX) else { return None };
+        let leases = store.leases().map(|(id, span)| (id, span.ttl)).collect();
+        Some(Self { hash, keys: store.keys(), leases, alarms: store.alarms(0).len() })
+    }
+}
+
+/// Takes the next step of a member's backup, or begins one.
+pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    if cluster.plan.settings.backups == 0 {
+        return;
+    }
+    // While there is a backup, no history is removed. At the end all of it must be.
+    let may_begin =
+        cluster.timeline.phase == Phase::Safety && (cluster.now / PAUSE).is_multiple_of(2);
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let Some(under_way) = &mut running.backup else {
+        if !may_begin {
+            return;
+        }
+        let content = Content::of(&running.store);
+        running.backup = content.map(|content| BackupUnderWay {
+            backup: running.store.back_up(),
+            file: Vec::new(),
+            content,
+        });
+        return;
+    };
+    let step = if cluster.timeline.phase == Phase::Safety { STEP } else { usize::MAX };
+    match under_way.backup.step(&running.store, step) {
+        BackupStep::Counting => {}
+        BackupStep::Replaced => running.backup = None,
+        BackupStep::Part(part, _) => under_way.file.extend(part),
+        BackupStep::Done => {
+            let done = running.backup.take().expect("it was there a moment ago");
+            cluster.report(hooks.checker.on_backup(
+                cluster,
+                member,
+                &done.file.into(),
+                &done.content,
+            ));
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! Starts a process: first the startup planner, then admission, then the actors.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use quorate_core::actors::{self, Connections, Consensus, INBOX_BYTES, Inbox};
+use quorate_core::member::{Config, FORWARDS, Input};
+use quorate_core::raft::{Bounds, RETENTION_BYTES, WINDOW_BYTES};
+use quorate_core::request::RequestLimits;
+use quorate_core::router::{Limits, Waiters};
+use quorate_core::snap::SnapshotFiles;
+use quorate_core::startup::Started;
+use quorate_core::store::{Held, Image, Store};
+use quorate_core::tokens::Tokens;
+use quorate_core::types::{Index, LogId, NodeId, Ticks};
+use quorate_core::wal::Recovered;
+
+use super::checker::Check;
+use super::compactor;
+use super::corruption_check::comparison;
+use super::event::ProcessChange;
+use super::hooks::Hooks;
+use super::host::{KeepAliveStreams, Process, Running, Stage};
+use super::inbox::Inputs;
+use super::lifecycle::Lifecycle;
+use super::links::{self, SILENT_CONNECTIONS};
+use super::passwords::PendingLogIns;
+use super::preallocator::Preallocator;
+use super::snapshotter::Snapshots;
+use super::v2_expiry::{self, V2Ends};
+use super::watch_hub::{self, HubActor};
+use super::{
+    CLUSTER, Cluster, Name, consensus, lost_backend, membership, planner, releases, router, sweeper,
+};
+use crate::clock::{TICK, Ticker};
+use crate::counters::Counter;
+use crate::history::History;
+use crate::ids::id;
+use crate::log_model::LogModel;
+use crate::oracle::State;
+use crate::plan::{Actor, Moment};
+use crate::verdict::{Invariant, Violation};
+
+/// So short that some expire in a run.
+const TOKEN_TTL: Ticks = Ticks::from_millis(1500);
+
+/// Starts the process of a machine, unless it runs.
+pub fn start(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+    let members = cluster.hosts.len();
+    let host = &mut cluster.hosts[member];
+    if host.process.is_some() || host.retired {
+        return Ok(());
+    }
+    host.boots += 1;
+    host.turned_away = None;
+    let boot = host.boots;
+    releases::choose_release(cluster, member);
+    cluster.hosts[member].process = Some(Process {
+        boot,
+        ops: VecDeque::new(),
+        wrote: 0,
+        stage: Stage::Starting(Box::new(planner::new_startup(cluster, member))),
+        due: [None; Actor::ALL.len()],
+        tried: Default::default(),
+        stalls: [0; Actor::ALL.len()],
+        admission: None,
+        met: vec![0; members],
+    });
+    cluster.out.changes.push(ProcessChange::Started(member));
+    lost_backend::tell_those_without_store(cluster);
+    cluster.log(format_args!("{} start {boot}", Name(member)));
+    if boot > 1 {
+        cluster.out.count(Counter::Restarts);
+    }
+    planner::continue_startup(cluster, hooks, member)?;
+    hooks.moment(cluster, member, Moment::Starts);
+    Ok(())
+}
+
+/// Starts the actors of a member that was admitted.
+pub fn open_store(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    started: Started,
+) -> Check {
+    let others = started.keyspace_sources();
+    let Started { wal: recovered, mut store, .. } = started;
+    let log_model = LogModel::new(recovered.hard, recovered.base, &recovered.entries);
+    let promised = recovered.promised;
+    if others.is_none() {
+        lost_backend::store_is_replaced(cluster, member);
+    }
+    store.keep_v2_events(v2_expiry::v2_limits(cluster));
+    let history = History::of(&mut store, cluster.plan.settings.recent);
+    history.fill(&cluster.hosts[member].data.store, store.revision());
+    let applied = store.applied();
+    let line = format_args!(
+        "{} opens {} log {}..{} torn={} applied={applied}",
+        Name(member),
+        log_model.hard,
+        log_model.base,
+        log_model.last(),
+        recovered.torn
+    );
+    cluster.log(line);
+    check_log(cluster, member, log_model, promised)?;
+    cluster.oracle.on_load(member, applied.index, State::from(&store))?;
+    let lacks_store = others.is_some();
+    let running = match assemble(cluster, hooks, member, recovered, (store, history, others)) {
+        Ok(running) => running,
+        Err(why) => return must_start(member, &why),
+    };
+    if let Some(process) = &mut cluster.hosts[member].process {
+        process.stage = Stage::Running(Box::new(running));
+    }
+    if lacks_store && cluster.has_former(cluster) {
+        lost_backend::tell_who_may_be_asked(cluster, member);
+    }
+    hooks.checker.on_running(cluster, member)?;
+    hooks.checker.on_store_change(cluster, member)?;
+    membership::members_changed(cluster, hooks, member);
+    consensus::set_tick_timer(cluster, member);
+    cluster.wake(member, Actor::Consensus);
+    sweeper::wake_sweeper(cluster, member);
+    hooks.moment(cluster, member, Moment::Opens);
+    releases::end_if_too_early(cluster, hooks, member);
+    Ok(())
+}
+
+/// Tells the oracle what a member has read.
+fn check_log(
+    cluster: &mut Cluster,
+    member: usize,
+    read: LogModel,
+    promised: Option<LogId>,
+) -> Check {
+    let host = &mut cluster.hosts[member];
+    host.rotten &= !host.mended || promised.is_some();
+    host.rot_unread &= !host.mended;
+    let mended = std::mem::take(&mut host.mended);
+    if cluster.hosts[member].data_lost {
+        cluster.oracle.on_loss(member, read);
+        return Ok(());
+    }
+    if mended {
+        return cluster.oracle.on_mended(member, read, promised);
+    }
+    cluster.oracle.on_start(member, read, promised)
+}
+
+fn assemble(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    mut recovered: Recovered,
+    (store, history, others): (Store, Arc<History>, Option<Vec<NodeId>>),
+) -> Result<Running, String> {
+    let config = config(cluster, member);
+    let (boot, lease_floor) = (config.boot, config.lease_floor());
+    let LogId { index: applied, .. } = store.applied();
+    let (revision, mark) = (store.revision(), store.compact_revision());
+    let hub = (watch_hub::hub_settings(cluster, member), cluster.plan.settings.hub_messages);
+    let hub = HubActor::new(hub, watch_hub::backlog(cluster), revision, mark);
+    let removed = store.removed();
+    let mut held = Held::default();
+    held.synced(removed);
+    let consensus = actors::start(config, &mut recovered, &store, others)?;
+    let consensus = consensus.with_bounds(bounds(cluster));
+    let limits = Limits {
+        lease_floor,
+        requests: RequestLimits::USUAL,
+        page: cluster.plan.settings.page as usize,
+    };
+    let mut waiters = Waiters::new(id(member), boot, router::wait_limits(cluster, member));
+    let first = waiters.catch_up();
+    if let Some(Input::Request(id, _)) = &first {
+        cluster.report(hooks.checker.on_read_index_request(cluster, member, *id));
+    }
+    let inbox = Inputs::new(first, cluster.plan.settings.crowd);
+    let consensus = Consensus::new(consensus);
+    Ok(Running {
+        view: consensus.view(),
+        consensus,
+        inbox,
+        received: Inbox::new(setting_or(cluster.plan.settings.inbox, INBOX_BYTES), cluster.planted),
+        arrivals: Vec::new(),
+        ticker: Ticker::new(cluster.hosts[member].clock.local(cluster.now)),
+        peer_links: links::new_peer_links(cluster, member),
+        silent: Connections::of_members(SILENT_CONNECTIONS, cluster.planted),
+        lifecycle: Lifecycle::new(cluster.plan.settings.publishes > 0, cluster.planted),
+        compactor: compactor::new(cluster),
+        comparison: comparison(
+            cluster.plan.settings.comparison,
+            cluster.plan.settings.members as usize,
+            cluster.planted,
+        ),
+        backup: None,
+        v2_ends: V2Ends::default(),
+        wal: recovered.wal,
+        writes: Vec::new(),
+        unsynced: None,
+        removals: Vec::new(),
+        preallocator: Preallocator::default(),
+        store,
+        entries: Vec::new(),
+        image: Image::new(cluster.planted),
+        history,
+        held,
+        removed,
+        batches: VecDeque::new(),
+        written: applied,
+        stored: Index(0),
+        synced_at: cluster.now,
+        snapshots: Snapshots::new(
+            member,
+            cluster.plan.settings.part as usize,
+            SnapshotFiles::default().with_planted(cluster.planted),
+            cluster.planted,
+        ),
+        hub,
+        waiters,
+        keep_alives: KeepAliveStreams::default(),
+        tokens: Tokens::new(TOKEN_TTL),
+        log_ins: PendingLogIns::new(),
+        open_pages: BTreeMap::new(),
+        calls: VecDeque::new(),
+        member_changes: 0,
+        limits,
+    })
+}
+
+fn config(cluster: &Cluster, member: usize) -> Config {
+    let settings = &cluster.plan.settings;
+    let boot = cluster.hosts[member].boots;
+    Config {
+        id: id(member),
+        cluster: CLUSTER,
+        boot,
+        heartbeat: Ticks((settings.heartbeat / TICK).max(1)),
+        election: cluster.election_timeout(),
+        discard_batch: settings.discard,
+        lease_checkpoint: Ticks((settings.checkpoint / TICK).max(1)),
+        kept_tail: settings.tail,
+        window: setting_or(settings.window, WINDOW_BYTES),
+        retention: setting_or(settings.retention, RETENTION_BYTES),
+        forwards: setting_or(settings.forwards, FORWARDS),
+        seed: cluster.fate("member").of(member as u64).of(boot).number(),
+        planted: cluster.planted,
+    }
+}
+
+fn bounds(cluster: &Cluster) -> Bounds {
+    let settings = &cluster.plan.settings;
+    Bounds {
+        applying: setting_or(settings.applying, Bounds::REAL.applying as usize) as u64,
+        in_flight: setting_or(settings.in_flight, Bounds::REAL.in_flight),
+        unapplied: setting_or(settings.unapplied, Bounds::REAL.unapplied as usize) as u64,
+        chunks: setting_or(settings.parts_in_flight, Bounds::REAL.chunks),
+        repeats: setting_or(settings.repeats, Bounds::REAL.repeats as usize) as u64,
+        loaded: setting_or(settings.loaded, Bounds::REAL.loaded as usize) as u64,
+    }
+}
+
+/// A setting of the plan, or the value of a real member if it is 0.
+pub fn setting_or(setting: u64, real: usize) -> usize {
+    if setting == 0 { real } else { setting as usize }
+}
+
+pub fn must_start<T>(member: usize, why: &dyn std::fmt::Display) -> Result<T, Violation> {
+    Violation::of(Invariant::MemberMustStart, format!("{} does not start: {why}", Name(member)))
+}

@@ -1,0 +1,110 @@
+//! The true outcomes of calls whose clients received no response.
+//!
+//! The linearizability checker gives up if too many writes with unknown outcomes overlap. The
+//! history is then checked again with the outcomes from the Raft log, as if each response had
+//! arrived at the end of the run. This hides no violation: those responses must be consistent like
+//! any other.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_checks::history::{Operation, Outcome, Refusal, Request};
+use quorate_core::api::Response;
+use quorate_core::request::Answer;
+use quorate_core::types::RequestId;
+
+use super::reply::Reply;
+use crate::clock::Micros;
+use crate::record;
+
+/// The request ids of calls, and what the stores answered.
+#[derive(Debug, Default)]
+pub struct CallOutcomes {
+    asked: BTreeMap<u32, RequestId>,
+    told: BTreeMap<RequestId, Reply>,
+    /// All requests that come from clients.
+    known: BTreeSet<RequestId>,
+}
+
+impl CallOutcomes {
+    /// A call has got a request id.
+    pub fn asked(&mut self, number: u32, id: RequestId) {
+        self.asked.insert(number, id);
+        self.known.insert(id);
+    }
+
+    /// Whether a request comes from a client.
+    pub fn knows(&self, id: RequestId) -> bool {
+        self.known.contains(&id)
+    }
+
+    /// A store has answered requests. Only the first answer is kept: those of all members are
+    /// equal.
+    pub fn told(&mut self, answers: &[(RequestId, Answer)]) {
+        for (id, answer) in answers {
+            if !self.told.contains_key(id) {
+                self.told.extend(reply(answer).map(|reply| (*id, reply)));
+            }
+        }
+    }
+
+    /// The operations with the outcomes of all writes filled in, as of the end of the run.
+    pub fn reveal(&self, record: &[Operation], end: Micros) -> Vec<Operation> {
+        let mut record = record.to_vec();
+        for operation in &mut record {
+            let unknown = matches!(operation.outcome, Outcome::Unknown { .. });
+            if unknown && is_logged(&operation.request) {
+                operation.outcome = self.outcome(operation.number.0, end);
+            }
+        }
+        record.into_iter().map(record::without_sorted).collect()
+    }
+
+    fn outcome(&self, number: u64, end: Micros) -> Outcome {
+        let id = u32::try_from(number).ok().and_then(|number| self.asked.get(&number));
+        match id.and_then(|id| self.told.get(id)) {
+            Some(reply) => {
+                let outcome = record::outcome(reply, end);
+                outcome.expect("what the log knows is part of the history")
+            }
+            None => {
+                let (code, message) = ("Unknown".to_owned(), "never applied".to_owned());
+                let returned = quorate_checks::history::Micros(end);
+                Outcome::Refused { returned, refusal: Refusal { code, message } }
+            }
+        }
+    }
+}
+
+fn reply(answer: &Answer) -> Option<Reply> {
+    match answer {
+        // A member or an operator has asked for this, so it is no part of the history.
+        Answer::Applied(Ok(
+            Response::Done
+            | Response::Alarm(_)
+            | Response::Downgrade(_)
+            | Response::Members { .. }
+            | Response::V2(_),
+        )) => None,
+        Answer::Applied(Ok(response)) => Some(Reply::applied(response.clone())),
+        Answer::Applied(Err(refusal)) => Some(Reply::Failed((*refusal).into())),
+        Answer::Ready | Answer::Readable | Answer::Lease(_) | Answer::Moved | Answer::Failed(_) => {
+            None
+        }
+    }
+}
+
+/// Whether a request becomes an entry of the log.
+fn is_logged(request: &Request) -> bool {
+    match request {
+        Request::Put(_)
+        | Request::DeleteRange(_)
+        | Request::Compact(_)
+        | Request::LeaseGrant(_)
+        | Request::LeaseRevoke(_) => true,
+        Request::Txn(txn) => !txn.is_read_only(),
+        Request::Range(_)
+        | Request::LeaseKeepAlive(_)
+        | Request::LeaseTimeToLive(_)
+        | Request::LeaseLeases(_) => false,
+    }
+}

@@ -1,0 +1,176 @@
+//! The interface through which invariants observe the cluster. See [`crate::invariants`].
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use quorate_core::actors::{CompactionInput, CompactionStep, Dispatch, Round};
+use quorate_core::api::etcdserverpb::{Compare, RangeRequest, WatchResponse};
+use quorate_core::api::wire::Command;
+use quorate_core::api::{Credentials, Login, Refusal};
+use quorate_core::member::Input;
+use quorate_core::raft::{Entry, Envelope};
+use quorate_core::request::{Answer, Request as Question};
+use quorate_core::router::Request;
+use quorate_core::snap::Order;
+use quorate_core::startup::{Incarnation, Roster};
+use quorate_core::store::Effects;
+use quorate_core::types::RequestId;
+use quorate_core::wal::{FileOp, Recovered, Write};
+use quorate_core::watch::WatchInput;
+
+use super::Cluster;
+use super::backups::Content;
+use super::hooks::CallResult;
+use super::reply::Reply;
+use super::router::CallOrigin;
+use crate::oracle::{State, Turn};
+use crate::verdict::Violation;
+
+/// The result of a check.
+pub type Check = Result<(), Violation>;
+
+/// An entry that was just applied, and what it did.
+pub struct AppliedEntry<'a> {
+    pub entry: &'a Entry,
+    pub command: &'a Command,
+    pub effects: &'a Effects,
+    pub state: State,
+}
+
+/// A call of one of the plan's clients.
+#[derive(Clone, Copy)]
+pub struct ClientCall<'a> {
+    pub number: u32,
+    /// What the client sent, unless it has stopped waiting.
+    pub pending: Option<(&'a Request, &'a Credentials)>,
+}
+
+/// Declares [`Checker`], and implements it for pairs. Pairs dispatch statically, so an observation
+/// costs nothing in the checkers that ignore it.
+macro_rules! observations {
+    ($($(#[$doc:meta])* fn $name:ident($($arg:ident: $type:ty),*);)*) => {
+        /// Observes a run and reports violations. Each method does nothing by default.
+        #[allow(unused_variables, reason = "the default methods ignore their arguments")]
+        pub trait Checker {
+            $($(#[$doc])*
+            #[inline]
+            fn $name(&mut self, cluster: &Cluster, $($arg: $type),*) -> Check {
+                Ok(())
+            })*
+
+            /// Runs `next` after this checker. The first violation is reported.
+            fn and<C: Checker>(self, next: C) -> (Self, C)
+            where
+                Self: Sized,
+            {
+                (self, next)
+            }
+        }
+
+        impl<A: Checker, B: Checker> Checker for (A, B) {
+            $(#[inline]
+            fn $name(&mut self, cluster: &Cluster, $($arg: $type),*) -> Check {
+                match self.0.$name(cluster, $($arg),*) {
+                    Ok(()) => self.1.$name(cluster, $($arg),*),
+                    violation => violation,
+                }
+            })*
+        }
+    };
+}
+
+// Each method also takes `&mut self` and `cluster: &Cluster`, and returns a `Check`.
+observations! {
+    /// A peer message arrives at a member's machine.
+    fn on_deliver(member: usize, envelope: &Envelope);
+    /// The member accepts that message, and is about to queue it for consensus.
+    fn before_enqueue(member: usize);
+    /// Consensus is about to handle these inputs.
+    fn on_inputs(member: usize, inputs: &[Input]);
+    /// Consensus has handled its inputs. No output has been passed on yet.
+    fn on_round(member: usize, turn: &Turn, round: &Round, ticked: bool);
+    /// Consensus requests a WAL write, which the oracle has not seen yet.
+    fn before_write(member: usize, write: &Write);
+    /// The oracle has recorded that write.
+    fn on_write(member: usize, turn: &Turn, write: &Write);
+    /// The oracle has recorded a turn that changed something. Its messages are sent next.
+    fn on_outputs(member: usize, turn: &Turn, round: &Round);
+    /// A member sends a peer message, whose encoding hashes to `digest`.
+    fn on_send(member: usize, envelope: &Envelope, digest: u64);
+    /// Consensus passes orders to the snapshotter.
+    fn on_snapshot_orders(member: usize, turn: &Turn, orders: &[Order]);
+    /// All outputs of a turn have been passed on. A fault may have killed the process.
+    fn on_turn_end(member: usize, turn: &Turn, ticked: bool);
+    /// A member dials a peer to which it already has a connection.
+    fn on_redundant_dial(member: usize, peer: usize);
+    /// A member is about to apply an entry.
+    fn before_apply(member: usize, entry: &Entry);
+    /// A member is about to apply a command that no member has applied before.
+    fn before_first_apply(member: usize, command: &Command);
+    /// It has applied that command.
+    fn on_first_apply(member: usize, applied: &AppliedEntry);
+    /// A store has applied an entry, was loaded, or was replaced by a snapshot.
+    fn on_store_change(member: usize);
+    /// The applier wakes consensus.
+    fn on_apply_wakeup(member: usize);
+    /// A member accepts the snapshot chunk at this offset.
+    fn on_snapshot_chunk(member: usize, offset: u64);
+    /// A backup is complete. The store had this content when it began.
+    fn on_backup(member: usize, file: &Bytes, content: &Content);
+    /// An operation on a WAL or snapshot file has completed.
+    fn on_file_op(member: usize, op: &FileOp);
+    /// The backend has completed a step of this kind.
+    fn on_backend_step(member: usize, step: &str);
+    /// The WAL writer begins its next operation, becomes idle, or is killed.
+    fn on_wal_progress(member: usize);
+    /// Startup has read and repaired the WAL.
+    fn on_wal_recovered(member: usize, repaired: &Recovered);
+    /// A member records the data directory of a peer that wants to join.
+    fn on_directory_accepted(member: usize, directory: Incarnation);
+    /// A member with a new data directory is admitted.
+    fn on_join(member: usize);
+    /// A member has written its identity file.
+    fn on_roster_saved(member: usize, roster: &Roster);
+    /// The actors of a process have started.
+    fn on_running(member: usize);
+    /// The automatic compactor has taken a step.
+    fn on_compactor_step(member: usize, input: CompactionInput, step: &CompactionStep);
+    /// The applier is about to queue changes for the watch hub.
+    fn before_publish(member: usize);
+    /// The watch hub is about to handle these inputs.
+    fn on_hub_inputs(member: usize, inputs: &VecDeque<WatchInput>);
+    /// It has handled the first `taken` of them.
+    fn on_hub_turn(member: usize, taken: usize, dispatch: &Dispatch);
+    /// It sends a response on any stream.
+    fn on_hub_response(member: usize, response: &WatchResponse);
+    /// A client's call arrives.
+    fn on_client_request(member: usize, number: u32, request: &Request);
+    /// A read that exercises the options of a range arrives.
+    fn on_range_probe(member: usize, number: u32, range: &RangeRequest, compares: &[Compare]);
+    /// The router passes a request of `weight` bytes to consensus, or rejects it.
+    fn on_routed(member: usize, weight: usize, asked: &Result<Question, Refusal>);
+    /// The router proposes a client's command.
+    fn on_client_proposal(member: usize, call: ClientCall, command: &Bytes);
+    /// The router requests a read index.
+    fn on_read_index_request(member: usize, id: RequestId);
+    /// The router serves a linearizable read without a read index.
+    fn on_local_read(member: usize);
+    /// Consensus or the store answers requests of the router.
+    fn on_answers(member: usize, answers: &[(RequestId, Answer)]);
+    /// A member responds to a call of any origin.
+    fn on_response(member: usize, origin: CallOrigin, result: &CallResult);
+    /// A member returns data to a client: a successful response, or a page of one.
+    fn on_client_read(member: usize, call: ClientCall);
+    /// A reply leaves for a client.
+    fn on_client_reply(member: usize, call: ClientCall, reply: &Reply);
+    /// A member rejects a token that it knows.
+    fn on_token_rejected(member: usize, number: u32, login: &Login);
+    /// A watch response leaves for a client.
+    fn on_watch_response(member: usize, client: usize, response: &WatchResponse);
+    /// The calls in progress at a member may fail, because of a snapshot or a disturbance.
+    fn on_calls_excused(member: usize);
+    /// The cluster has recovered from all faults and is idle.
+    fn on_settled();
+    /// The run has ended, and the history checkers have found nothing.
+    fn on_close();
+}

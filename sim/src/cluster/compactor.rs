@@ -1,0 +1,92 @@
+//! Drives automatic compaction. Each compaction is an operation in the history, like that of a
+//! client.
+
+use quorate_checks::history::{self, ClientId, OpNumber, Operation, Outcome};
+use quorate_core::actors::{AutoCompaction, CompactionInput, CompactionStep, Retention};
+use quorate_core::api::etcdserverpb::CompactionRequest;
+use quorate_core::api::{Failure, Refusal};
+use quorate_core::raft::RoleKind;
+use quorate_core::router::{Call, Caller, Request};
+use quorate_core::types::Ticks;
+
+use super::Cluster;
+use super::hooks::{CallResult, Hooks};
+use super::reply::Reply;
+use super::router::CallOrigin;
+use crate::clock::TICK;
+use crate::counters::Counter;
+use crate::record;
+
+/// The number of the first compaction by a member: above those of all clients.
+const FIRST: u32 = 4_000_000_000;
+/// The same for the numbers of clients.
+const CLIENT: u64 = 1000;
+/// Revisions that are kept where they are counted.
+pub const KEPT: i64 = 20;
+
+/// The compactor of a new process, if the plan has a retention.
+pub fn new(cluster: &Cluster) -> Option<AutoCompaction> {
+    let ticks = Ticks(cluster.plan.settings.history_kept / TICK);
+    let kept = if keeps_revisions(cluster) {
+        Retention::Revisions(KEPT, ticks)
+    } else {
+        Retention::Time(ticks)
+    };
+    (ticks.0 > 0).then(|| AutoCompaction::new(kept, cluster.planted))
+}
+
+/// Whether members count the revisions that they keep, and not their time.
+pub fn keeps_revisions(cluster: &Cluster) -> bool {
+    cluster.plan.settings.oddities > 0 && cluster.fate("retention").below(3) == 0
+}
+
+/// Passes an input to a member's compactor, and does what it asks for.
+pub fn step(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, input: CompactionInput) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let Some(compactor) = &mut running.compactor else { return };
+    let next = compactor.step(input);
+    let (revision, leads) = (running.store.revision(), running.view.role == RoleKind::Leader);
+    cluster.report(hooks.checker.on_compactor_step(cluster, member, input, &next));
+    match next {
+        CompactionStep::Wait(_) => {}
+        CompactionStep::Look => {
+            step(cluster, hooks, member, CompactionInput::Seen { revision, leads });
+        }
+        CompactionStep::Compact(revision) => compact(cluster, member, revision),
+    }
+}
+
+fn compact(cluster: &mut Cluster, member: usize, revision: i64) {
+    let request = Request::Compact(CompactionRequest { revision, physical: false });
+    let number = FIRST + cluster.ledger.compactions.len() as u32;
+    cluster.ledger.compactions.push(Operation {
+        number: OpNumber(number.into()),
+        client: ClientId(CLIENT + member as u64),
+        endpoint: None,
+        invoked: history::Micros(cluster.now),
+        request: record::request(&request).expect("the history has compactions"),
+        outcome: Outcome::Unknown { why: "the member has ended".to_owned() },
+    });
+    cluster.out.count(Counter::OwnCompactions);
+    let call = Call { caller: Caller::System, request };
+    cluster.submit(member, CallOrigin::Compaction(number), call);
+}
+
+/// A member's own compaction was answered.
+pub fn on_response(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    number: u32,
+    told: CallResult,
+) {
+    let done = matches!(told, Ok(_) | Err(Failure::Refused(Refusal::Compacted)));
+    let reply = told.map_or_else(Reply::Failed, Reply::of);
+    let operation = &mut cluster.ledger.compactions[(number - FIRST) as usize];
+    operation.outcome = record::outcome(&reply, cluster.now).expect("the history has compactions");
+    if !done && cluster.timeline.healthy_since.is_some_and(|healthy| operation.invoked.0 < healthy)
+    {
+        cluster.timeline.compacts_again_since = Some(cluster.now);
+    }
+    step(cluster, hooks, member, CompactionInput::Answered(done));
+}

@@ -1,0 +1,356 @@
+//! The consensus actor: drains its inbox, and passes the outputs to the WAL writer, the network,
+//! the applier and the router.
+//!
+//! After a pause it handles the waiting messages first and the elapsed time last, as the server
+//! does.
+
+use quorate_core::actors::{Load, Round};
+use quorate_core::member::Input;
+use quorate_core::quorum::Configuration;
+use quorate_core::raft::{Envelope, Message, View};
+use quorate_core::request::Request;
+use quorate_core::types::{NodeId, Term, Ticks};
+use quorate_core::wal::Write;
+
+use super::checker::Check;
+use super::event::Event;
+use super::hooks::Hooks;
+use super::links::{self, Route};
+use super::{Cluster, Name, admission, late_responses, lifecycle, router, watch_hub};
+use crate::clock::Micros;
+use crate::counters::Counter;
+use crate::fate::fold;
+use crate::ids::index_of;
+use crate::network::{MessageId, Outgoing, encoded};
+use crate::oracle::Turn;
+use crate::plan::{Actor, Moment};
+
+/// A message of a leader: its sender, its term, and when it left.
+pub type Arrival = (usize, Term, Micros);
+
+/// A message arrives.
+pub fn deliver(cluster: &mut Cluster, hooks: &mut Hooks, message: MessageId) {
+    let Some((envelope, over, sent)) = cluster.network.arrive(message) else { return };
+    if over.is_some_and(|end| !links::on_heard(cluster, hooks, end)) {
+        return;
+    }
+    let member = index_of(envelope.to);
+    cluster.report(hooks.checker.on_deliver(cluster, member, &envelope));
+    if !admission::is_heard(cluster, hooks, index_of(envelope.from), member) {
+        return;
+    }
+    let Some(running) = cluster.hosts[member].running() else { return };
+    if running.received.admit(&envelope).is_err() {
+        return cluster.out.count(Counter::Unheard);
+    }
+    cluster.report(hooks.checker.before_enqueue(cluster, member));
+    let Some(running) = cluster.hosts[member].running() else { return };
+    running.arrivals.extend(arrival(&envelope, sent));
+    running.inbox.push(Input::Receive(envelope));
+    cluster.out.count(Counter::Delivered);
+    cluster.wake(member, Actor::Consensus);
+}
+
+/// A tick of a member's own clock is over.
+pub fn tick(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    boot: u64,
+    timer: u64,
+) -> Check {
+    let host = &cluster.hosts[member];
+    if !cluster.is_alive(member, boot) || host.timer != timer || host.is_stalled(Actor::Consensus) {
+        return Ok(());
+    }
+    run(cluster, hooks, member)?;
+    set_tick_timer(cluster, member);
+    Ok(())
+}
+
+/// Schedules the next tick of the member's own clock.
+pub fn set_tick_timer(cluster: &mut Cluster, member: usize) {
+    let host = &mut cluster.hosts[member];
+    host.timer += 1;
+    let (timer, clock, local) = (host.timer, host.clock, host.clock.local(cluster.now));
+    let (Some(boot), Some(running)) = (host.boot(), host.running()) else { return };
+    // A clock that stands still has no next tick. When it runs again, this is called again.
+    if let Some(time) = clock.time(running.ticker.next(local)) {
+        cluster.schedule_at(time.max(cluster.now + 1), Event::Tick { host: member, boot, timer });
+    }
+}
+
+pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+    let host = &mut cluster.hosts[member];
+    let local = host.clock.local(cluster.now);
+    let Some(running) = host.running() else { return Ok(()) };
+    let ticks = running.ticker.elapsed(local);
+    let mut inputs = running.inbox.take(local, ticks > 0);
+    if ticks > 0 {
+        inputs.push(Input::Tick(Ticks(ticks)));
+    }
+    let before = running.view;
+    for input in inputs.iter().filter(|input| is_traced(input)) {
+        let line = format_args!("{} {input}", Name(member));
+        match numbers_of(input) {
+            Some([kind, first, second]) => {
+                cluster.out.trace.numbers(cluster.now, &[member as u64, kind, first, second], line);
+            }
+            None => cluster.out.trace.event(cluster.now, line),
+        }
+    }
+    running.received.taken(Load::received(&inputs));
+    cluster.oracle.on_heard(member, inputs.iter().filter_map(sender));
+    hooks.checker.on_inputs(cluster, member, &inputs)?;
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    let round = running.consensus.drain(inputs.drain(..));
+    running.inbox.reuse(inputs);
+    running.view = running.consensus.view();
+    let turn = Turn { before, after: running.view };
+    let requests = running.waiters.len();
+    if running.inbox.go_on(&round.writes, requests, local) {
+        cluster.wake(member, Actor::Consensus);
+    }
+    hooks.checker.on_round(cluster, member, &turn, &round, ticks > 0)?;
+    if let Some(running) = cluster.hosts[member].running() {
+        running.arrivals.clear();
+    }
+    watch_hub::tick(cluster, member, ticks);
+    if ticks > 0 {
+        links::tick(cluster, hooks, member, ticks);
+        if cluster.plan.settings.oddities > 0 && cluster.is_learner(member) {
+            hooks.callers.on_learner_tick(cluster, member);
+        }
+    }
+    // Most ticks change nothing.
+    if !round.is_empty() || turn.before != turn.after {
+        pass_on(cluster, hooks, member, round, &turn)?;
+    }
+    cluster.oracle.on_contact(member, &turn, (ticks > 0, cluster.election_timeout()))?;
+    hooks.checker.on_turn_end(cluster, member, &turn, ticks > 0)?;
+    lifecycle::tick(cluster, hooks, member, ticks)
+}
+
+fn pass_on(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    round: Round,
+    turn: &Turn,
+) -> Check {
+    let Some(boot) = cluster.hosts[member].boot() else { return Ok(()) };
+    pass_writes(cluster, hooks, member, &round, turn)?;
+    cluster.oracle.on_turn(member, turn)?;
+    hooks.checker.on_outputs(cluster, member, turn, &round)?;
+    let asked = !round.writes.is_empty();
+    if let Some(running) = cluster.hosts[member].running().filter(|_| asked) {
+        running.writes.extend(round.writes);
+        cluster.wake(member, Actor::Log);
+    }
+    if turn.was_elected() {
+        cluster.out.count(Counter::Elections);
+        cluster.log(format_args!("{} leads term {}", Name(member), turn.after.term));
+        hooks.moment(cluster, member, Moment::Leads);
+    }
+    if turn.changed_role() {
+        let View { role, term, .. } = turn.after;
+        cluster.log(format_args!("{} turns {role} in term {term}", Name(member)));
+    }
+    if turn.committed() {
+        hooks.moment(cluster, member, Moment::Commits);
+    }
+    pass_sends(cluster, hooks, member, boot, round.sends)?;
+    if !cluster.is_alive(member, boot) {
+        return Ok(());
+    }
+    let applies = !round.apply.is_empty() || round.install.is_some();
+    for order in &round.orders {
+        cluster.out.trace.numbers(
+            cluster.now,
+            &[member as u64],
+            format_args!("{} {order}", Name(member)),
+        );
+    }
+    if !round.orders.is_empty() {
+        hooks.checker.on_snapshot_orders(cluster, member, turn, &round.orders)?;
+    }
+    let (orders, ordered) = (round.orders, cluster.hosts[member].running());
+    if let Some(running) = ordered {
+        let carries = !orders.is_empty();
+        running.snapshots.order(orders);
+        running.snapshots.install = running.snapshots.install.or(round.install);
+        running.entries.extend(round.apply);
+        if carries && running.snapshots.await_last_part() {
+            hooks.moment(cluster, member, Moment::Completes);
+        }
+        if applies {
+            cluster.wake(member, Actor::Applier);
+        }
+        if carries {
+            cluster.wake(member, Actor::Snapshotter);
+        }
+    }
+    router::answer(cluster, hooks, member, round.answers);
+    Ok(())
+}
+
+fn pass_writes(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    round: &Round,
+    turn: &Turn,
+) -> Check {
+    for write in &round.writes {
+        hooks.checker.before_write(cluster, member, write)?;
+        let line = format_args!("{} persist {write}", Name(member));
+        cluster.out.trace.numbers(cluster.now, &numbers_of_write(member, write), line);
+        let replaced = cluster.oracle.on_write(member, write, turn)?;
+        hooks.checker.on_write(cluster, member, turn, write)?;
+        cluster.out.add(Counter::Truncations, u64::from(replaced > 0));
+        if write.entries.iter().any(|entry| Configuration::in_command(&entry.command).is_some()) {
+            hooks.moment(cluster, member, Moment::Reconfigures);
+        }
+    }
+    Ok(())
+}
+
+pub fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, size: usize) {
+    let over = match links::route(cluster, member, index_of(envelope.to)) {
+        Route::Any => None,
+        Route::Over(end) => Some(end),
+        Route::None => return,
+    };
+    let scheduled = &mut cluster.out.scheduled;
+    let mut schedule = |time, message| scheduled.push((time, Event::Deliver(message)));
+    let message = Outgoing { envelope, size, over };
+    cluster.network.send(cluster.now, message, &mut cluster.out.counters, &mut schedule);
+}
+
+/// Sends one message after the other, so that a fault can come between any two.
+fn pass_sends(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    boot: u64,
+    sends: Vec<Envelope>,
+) -> Check {
+    for envelope in sends {
+        if !cluster.is_alive(member, boot) {
+            break;
+        }
+        let bytes = encoded(&envelope);
+        let (line, to) = (format_args!("{} send {envelope}", Name(member)), envelope.to.0);
+        let digest = fold(&bytes);
+        cluster.out.trace.numbers(cluster.now, &[member as u64, to, digest], line);
+        cluster.oracle.on_send(member, &envelope)?;
+        hooks.checker.on_send(cluster, member, &envelope, digest)?;
+        late_responses::on_send(cluster, member, &envelope, bytes.len());
+        if matches!(envelope.message, Message::TimeoutNow) {
+            hooks.callers.on_timeout_now(cluster, envelope.to);
+        }
+        let moment = moment_of(&envelope.message);
+        send(cluster, member, envelope, bytes.len());
+        if let Some(moment) = moment {
+            hooks.moment(cluster, member, moment);
+        }
+    }
+    Ok(())
+}
+
+/// The member whose message an input is.
+fn sender(input: &Input) -> Option<NodeId> {
+    match input {
+        Input::Receive(envelope) => Some(envelope.from),
+        Input::Tick(_)
+        | Input::Request(..)
+        | Input::Persisted(_)
+        | Input::Applied { .. }
+        | Input::Stored(_)
+        | Input::Captured { .. }
+        | Input::Kept { .. }
+        | Input::Installed(_)
+        | Input::Runs(..)
+        | Input::CutOff(_) => None,
+    }
+}
+
+/// The numbers that the line of an input consists of, if it is a frequent one.
+fn numbers_of(input: &Input) -> Option<[u64; 3]> {
+    match input {
+        // The rest is in its line when it was sent.
+        Input::Receive(envelope) => Some([0, envelope.from.0, 0]),
+        Input::Persisted(receipt) => Some([1, receipt.number(), 0]),
+        Input::Applied { id, .. } => Some([2, id.index.0, id.term.0]),
+        Input::Stored(index) => Some([3, index.0, 0]),
+        Input::Request(id, Request::Propose(_)) => Some([4, id.boot, id.n]),
+        Input::Request(id, Request::Read) => Some([5, id.boot, id.n]),
+        Input::Tick(_)
+        | Input::Request(..)
+        | Input::Captured { .. }
+        | Input::Kept { .. }
+        | Input::Installed(_)
+        | Input::Runs(..)
+        | Input::CutOff(_) => None,
+    }
+}
+
+/// The same for the line of a write.
+fn numbers_of_write(member: usize, write: &Write) -> [u64; 8] {
+    let Write { number, hard, entries, discard } = write;
+    let (vote, last) = (hard.vote.map_or(0, |vote| vote.0), write.last().unwrap_or_default());
+    let (count, discard) = (entries.len() as u64, discard.unwrap_or_default().index.0);
+    [member as u64, *number, hard.term.0, vote, count, last.index.0, last.term.0, discard]
+}
+
+/// Whether an input is worth a line of the trace. Single ticks are not: there are too many.
+fn is_traced(input: &Input) -> bool {
+    match input {
+        Input::Tick(ticks) => ticks.0 > 1,
+        Input::Receive(_)
+        | Input::Request(..)
+        | Input::Persisted(_)
+        | Input::Applied { .. }
+        | Input::Stored(_)
+        | Input::Captured { .. }
+        | Input::Kept { .. }
+        | Input::Installed(_)
+        | Input::Runs(..)
+        | Input::CutOff(_) => true,
+    }
+}
+
+fn moment_of(message: &Message) -> Option<Moment> {
+    match message {
+        Message::AppendAccepted { .. } => Some(Moment::Accepts),
+        Message::Vote { granted: true } => Some(Moment::Votes),
+        Message::Append { entries, .. } if !entries.is_empty() => Some(Moment::Appends),
+        Message::AskLeases { .. } => Some(Moment::AsksLeases),
+        Message::Append { .. }
+        | Message::Vote { granted: false }
+        | Message::RequestPreVote { .. }
+        | Message::PreVote { .. }
+        | Message::RequestVote { .. }
+        | Message::AppendRejected { .. }
+        | Message::Heartbeat { .. }
+        | Message::HeartbeatEcho { .. }
+        | Message::Forward { .. }
+        | Message::Returned { .. }
+        | Message::AskReadIndex { .. }
+        | Message::ReadIndex { .. }
+        | Message::TellLeases { .. }
+        | Message::Snapshot { .. }
+        | Message::SnapshotKept { .. }
+        | Message::SnapshotRefused { .. }
+        | Message::AskState { .. }
+        | Message::State { .. }
+        | Message::StateKept { .. }
+        | Message::TimeoutNow => None,
+    }
+}
+
+/// What a message that was sent then says of who hears whom, if it is one of a leader.
+pub fn arrival(envelope: &Envelope, sent: Micros) -> Option<Arrival> {
+    let leads = matches!(envelope.message, Message::Append { .. } | Message::Heartbeat { .. });
+    leads.then(|| (index_of(envelope.from), envelope.term, sent))
+}

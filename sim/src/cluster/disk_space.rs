@@ -1,0 +1,75 @@
+//! The quota and the free disk space of members (MA-2).
+//!
+//! In some plans with a quota, other programs nearly fill the data disk or the WAL disk of a member
+//! for half a second at a time. Either disk or the quota can then be the tightest limit. All limits
+//! are lifted when the faults end.
+
+use quorate_core::router::{DiskRoom, Room};
+
+use super::Cluster;
+use super::timeline::Phase;
+use crate::clock::{MILLI, Micros};
+use crate::ids::id;
+
+const MIB: u64 = 1 << 20;
+/// Disk sizes, each with its documented reserve: the minimum, an eighth, and the maximum.
+const DISKS: [(u64, u64); 3] =
+    [(200 * MIB, 64 * MIB), (1024 * MIB, 128 * MIB), (100_000 * MIB, 256 * MIB)];
+/// How many of a million runs with a quota have disks that fill up.
+const RUNS: u32 = 600_000;
+/// How long the free space of a disk stays the same.
+const PERIOD: Micros = 500 * MILLI;
+/// In how many of a million periods a disk is nearly full.
+const NEARLY_FULL: u32 = 400_000;
+/// The bytes charged for a key-value in addition to its key and value.
+pub const PAIR: u64 = 256;
+
+/// A file system of a member.
+#[derive(Debug)]
+pub struct FileSystem {
+    /// What the member measures.
+    pub measured: DiskRoom,
+    /// The free bytes beyond the reserve. Only the checker sees this.
+    pub spare: u64,
+}
+
+impl FileSystem {
+    const UNLIMITED: Self =
+        Self { measured: DiskRoom { size: u64::MAX, free: u64::MAX, merging: 0 }, spare: u64::MAX };
+}
+
+/// The quota, while it applies.
+pub fn quota(cluster: &Cluster) -> Option<u64> {
+    Some(cluster.plan.settings.quota)
+        .filter(|quota| *quota > 0 && cluster.timeline.phase == Phase::Safety)
+}
+
+/// The data disk and the WAL disk of a member, at this moment.
+pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
+    let run = cluster.fate("disk space");
+    let fills = cluster.plan.settings.has_extended_oddities() && run.happens(RUNS);
+    ["data", "wal"].map(|name| {
+        let disk = run.named(name).of(member as u64);
+        let (size, reserve) = DISKS[disk.below(DISKS.len() as u64) as usize];
+        let period = disk.of(cluster.now / PERIOD);
+        let (free, merging) = match quota(cluster) {
+            // From slightly less than the reserve to as much more as the quota.
+            Some(quota) if fills && period.happens(NEARLY_FULL) => {
+                let free = reserve - PAIR + period.named("free").below(quota.min(MIB));
+                let is_merging = name == "data" && period.named("merges").below(4) == 0;
+                (free, if is_merging { period.named("merged").below(quota) } else { 0 })
+            }
+            Some(_) | None => return FileSystem::UNLIMITED,
+        };
+        let measured = DiskRoom { size, free, merging };
+        FileSystem { measured, spare: free.saturating_sub(reserve) }
+    })
+}
+
+/// The capacity for client writes, as the member computes it.
+pub fn capacity(cluster: &Cluster, member: usize) -> Room {
+    let Some(store) = cluster.hosts[member].store() else { return Room::ENDLESS };
+    let [data, wal] = file_systems(cluster, member);
+    Room::with_disks(quota(cluster), store, id(member), data.measured, wal.measured)
+        .among_old_members(cluster.has_former(cluster))
+}

@@ -1,0 +1,218 @@
+//! The events of a run, and where each of them happens.
+
+use quorate_core::actors::Attempt;
+use quorate_core::store::KvHash;
+
+use super::admission::{JoinAnswer, JoinQuestion};
+use super::corruption_check::SentQuestion;
+use crate::network::MessageId;
+use crate::network::connections::End;
+use crate::plan::{Actor, Stream};
+
+/// Something that happens at a certain time.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Event {
+    /// A machine starts its process.
+    Start {
+        /// The member, counted from 0.
+        host: usize,
+    },
+    /// A process that was told to stop has done what it had to do before.
+    Stopped {
+        /// The member.
+        host: usize,
+        /// Which start of its process.
+        boot: u64,
+    },
+    /// An actor runs.
+    Turn {
+        /// The member.
+        host: usize,
+        /// Which start of its process.
+        boot: u64,
+        /// The actor.
+        actor: Actor,
+    },
+    /// A tick of a member's own clock is over.
+    Tick {
+        /// The member.
+        host: usize,
+        /// Which start of its process.
+        boot: u64,
+        /// The number of the timer: when a clock is changed, a new timer replaces the old one.
+        timer: u64,
+    },
+    /// A message arrives.
+    Deliver(MessageId),
+    /// Something other than a message arrives at an end of a connection.
+    Signal(End),
+    /// Time passes for a member that has not joined the cluster yet.
+    JoinTick {
+        /// The member.
+        host: usize,
+        /// Which start of its process.
+        boot: u64,
+    },
+    /// A question of a member that has not joined arrives at another one.
+    JoinQuestion(JoinQuestion),
+    /// The answer to it arrives, or it turns out that there is none.
+    JoinAnswer(JoinQuestion, JoinAnswer),
+    /// A question for the hash of a member's keys arrives.
+    HashQuestion(SentQuestion),
+    /// The answer to it arrives, or it turns out that there is none.
+    HashAnswer(SentQuestion, Option<Box<KvHash>>),
+    /// A client sends its next request.
+    Ask {
+        /// The client.
+        client: usize,
+    },
+    /// A call arrives at its member.
+    CallArrives {
+        /// The client.
+        client: usize,
+        /// The number of the call.
+        number: u32,
+    },
+    /// An answer arrives at its client.
+    Reply {
+        /// The client.
+        client: usize,
+        /// The number of the call.
+        number: u32,
+    },
+    /// A client gives up a call that was not answered in time.
+    GiveUp {
+        /// The client.
+        client: usize,
+        /// The number of the call.
+        number: u32,
+    },
+    /// A client opens a watch stream, or tries again.
+    OpenStream {
+        /// The client.
+        client: usize,
+        /// Its stream.
+        stream: Stream,
+    },
+    /// A client reads the next message of a watch stream.
+    ReadStream {
+        /// The client.
+        client: usize,
+        /// Its stream.
+        stream: Stream,
+    },
+    /// A client reads the next answer of its stream of keep-alives.
+    ReadKeepAlive {
+        /// The client.
+        client: usize,
+    },
+    /// A client that takes locks does the next thing.
+    LockClient {
+        /// Which of them.
+        client: usize,
+    },
+    /// It waits no longer for a call.
+    LockPatienceOver {
+        /// The call.
+        call: u64,
+    },
+    /// The member hears of that.
+    LockClientGone {
+        /// The call.
+        call: u64,
+    },
+    /// An observer of an election makes its next call.
+    ObserveElection {
+        /// Which of them.
+        observer: usize,
+    },
+    /// A client has taken a page of a streamed range.
+    PageTaken {
+        /// The member that sends it.
+        host: usize,
+        /// Which start of its process.
+        boot: u64,
+        /// The number of the call.
+        number: u32,
+    },
+    /// A member has checked the password of a client.
+    PasswordChecked {
+        /// The member.
+        host: usize,
+        /// Which start of its process.
+        boot: u64,
+        /// The attempt to log in.
+        attempt: Attempt,
+    },
+    /// A fault begins.
+    FaultBegins {
+        /// Its index in the plan.
+        index: usize,
+    },
+    /// A fault ends.
+    FaultEnds {
+        /// Its index in the plan.
+        index: usize,
+    },
+    /// The time of the faults is over; after that: the progress of the cluster is checked.
+    Inspect,
+}
+
+/// Where an event happens.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Location {
+    /// In an actor of a member.
+    Actor(usize, Actor),
+    /// In the network.
+    Network,
+    /// At a client.
+    Client(usize),
+    /// Outside of the cluster.
+    Outside,
+}
+
+/// A process was killed or started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProcessChange {
+    /// That of this member was killed.
+    Killed(usize),
+    /// That of this member was started.
+    Started(usize),
+}
+
+impl Event {
+    /// Where it happens.
+    #[must_use]
+    pub fn location(&self) -> Location {
+        match *self {
+            Self::Turn { host, actor, .. } => Location::Actor(host, actor),
+            Self::Tick { host, .. } => Location::Actor(host, Actor::Consensus),
+            Self::PageTaken { host, .. } | Self::PasswordChecked { host, .. } => {
+                Location::Actor(host, Actor::Router)
+            }
+            Self::Deliver(_)
+            | Self::Signal(_)
+            | Self::JoinTick { .. }
+            | Self::JoinQuestion(_)
+            | Self::JoinAnswer(..)
+            | Self::HashQuestion(_)
+            | Self::HashAnswer(..)
+            | Self::CallArrives { .. } => Location::Network,
+            Self::Ask { client }
+            | Self::Reply { client, .. }
+            | Self::GiveUp { client, .. }
+            | Self::OpenStream { client, .. }
+            | Self::ReadStream { client, .. }
+            | Self::ReadKeepAlive { client } => Location::Client(client),
+            Self::Start { .. }
+            | Self::Stopped { .. }
+            | Self::LockClient { .. }
+            | Self::LockPatienceOver { .. }
+            | Self::LockClientGone { .. }
+            | Self::ObserveElection { .. }
+            | Self::FaultBegins { .. }
+            | Self::FaultEnds { .. }
+            | Self::Inspect => Location::Outside,
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Records which request fields a run has set.
+//!
+//! Each message is destructured exhaustively, so a new API field does not compile until it is
+//! listed here. A test then requires that some plan sets it.
+
+use std::collections::BTreeMap;
+
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::{
+    CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
+    LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
+};
+use quorate_core::router::Request;
+
+/// How often each field had another value than the default, by message.
+#[derive(Clone, Debug, Default)]
+pub struct Fields(BTreeMap<&'static str, Vec<(&'static str, u64)>>);
+
+macro_rules! note {
+    ($fields:ident, $message:ident $ask:ident { $($field:ident),+ $(,)? }) => {{
+        let $message { $($field),+ } = $ask;
+        $fields.note(stringify!($message), &[$((stringify!($field), is_set($field))),+]);
+    }};
+}
+
+impl Fields {
+    fn note(&mut self, message: &'static str, fields: &[(&'static str, bool)]) {
+        let fields = fields.iter().map(|(field, is_set)| (*field, u64::from(*is_set)));
+        self.add(message, fields);
+    }
+
+    /// The fields that were never set, of all messages that were sent: `message.field`.
+    pub fn unset(&self) -> impl Iterator<Item = String> {
+        let all = self.0.iter().flat_map(|(message, fields)| {
+            fields.iter().map(move |(field, times)| (message, field, times))
+        });
+        all.filter(|(.., times)| **times == 0)
+            .map(|(message, field, _)| format!("{message}.{field}"))
+    }
+
+    /// Adds those of another run.
+    pub fn merge(&mut self, other: &Self) {
+        other.0.iter().for_each(|(message, fields)| self.add(message, fields.iter().copied()));
+    }
+
+    /// Adds up how often the fields of a message were set. They always come in the same order.
+    fn add(&mut self, message: &'static str, fields: impl Iterator<Item = (&'static str, u64)>) {
+        let Some(known) = self.0.get_mut(message) else {
+            self.0.insert(message, fields.collect());
+            return;
+        };
+        known.iter_mut().zip(fields).for_each(|((_, times), (_, more))| *times += more);
+    }
+
+    /// Notes a call.
+    pub fn sent(&mut self, request: &Request) {
+        match request {
+            Request::Range(ask) | Request::RangeStream(ask) => self.range(ask),
+            Request::Put(ask) => self.put(ask),
+            Request::DeleteRange(ask) => self.delete(ask),
+            Request::Txn(ask) => self.txn(ask),
+            Request::Compact(ask) => note!(self, CompactionRequest ask { revision, physical }),
+            Request::LeaseGrant(ask) => note!(self, LeaseGrantRequest ask { ttl, id }),
+            Request::LeaseRevoke(ask) => note!(self, LeaseRevokeRequest ask { id }),
+            Request::TimeToLive(ask) => note!(self, LeaseTimeToLiveRequest ask { id, keys }),
+            Request::HashKv(revision) => {
+                self.note("HashKVRequest", &[("revision", is_set(revision))]);
+            }
+            // Their messages have one field, or were drawn for an invariant of their own.
+            _ => {}
+        }
+    }
+
+    /// Notes a request for a watcher.
+    pub fn watch(&mut self, ask: &WatchCreateRequest) {
+        note!(self, WatchCreateRequest ask {
+            key,
+            range_end,
+            start_revision,
+            progress_notify,
+            filters,
+            prev_kv,
+            watch_id,
+            fragment,
+        });
+    }
+
+    fn range(&mut self, ask: &RangeRequest) {
+        note!(self, RangeRequest ask {
+            key,
+            range_end,
+            limit,
+            revision,
+            sort_order,
+            sort_target,
+            serializable,
+            keys_only,
+            count_only,
+            min_mod_revision,
+            max_mod_revision,
+            min_create_revision,
+            max_create_revision,
+        });
+    }
+
+    fn put(&mut self, ask: &PutRequest) {
+        note!(self, PutRequest ask { key, value, lease, prev_kv, ignore_value, ignore_lease });
+    }
+
+    fn delete(&mut self, ask: &DeleteRangeRequest) {
+        note!(self, DeleteRangeRequest ask { key, range_end, prev_kv });
+    }
+
+    fn txn(&mut self, ask: &TxnRequest) {
+        note!(self, TxnRequest ask { compare, success, failure });
+        let TxnRequest { compare, success, failure } = ask;
+        for ask in compare {
+            note!(self, Compare ask { result, target, key, range_end, target_union });
+        }
+        for RequestOp { request } in success.iter().chain(failure) {
+            match request {
+                Some(Op::RequestRange(ask)) => self.range(ask),
+                Some(Op::RequestPut(ask)) => self.put(ask),
+                Some(Op::RequestDeleteRange(ask)) => self.delete(ask),
+                Some(Op::RequestTxn(ask)) => self.txn(ask),
+                None => {}
+            }
+        }
+    }
+}
+
+fn is_set<T: Default + PartialEq>(value: &T) -> bool {
+    *value != T::default()
+}

@@ -1,0 +1,68 @@
+//! Delivers a leader's response again after its recipient has restarted and sent a similar request.
+//!
+//! On a real network, this happens to messages that wait for a connection during a restart.
+
+use std::collections::BTreeMap;
+
+use quorate_core::raft::{Envelope, Message};
+
+use super::timeline::Phase;
+use super::{Cluster, consensus};
+use crate::counters::Counter;
+use crate::ids::index_of;
+
+/// What a question is about, whichever run of a process has asked it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Topic {
+    /// A read index, with the number of the round.
+    Read(u64),
+    /// Leases, with the number of the first question.
+    Lease(u64),
+}
+
+/// The leader's responses by recipient and topic, each with its sender's boot and its size.
+#[derive(Debug, Default)]
+pub struct LateResponses(BTreeMap<(usize, Topic), (u64, Envelope, usize)>);
+
+/// In plans with late answers: keeps an answer, and sends those again that the asker's former process got
+/// to the same question.
+pub fn on_send(cluster: &mut Cluster, member: usize, envelope: &Envelope, size: usize) {
+    if cluster.plan.settings.late_answers == 0 || cluster.timeline.phase != Phase::Safety {
+        return;
+    }
+    if let Some((_, topic)) = answer(&envelope.message) {
+        let boot = cluster.hosts[member].boots;
+        let to = index_of(envelope.to);
+        cluster.late_responses.0.insert((to, topic), (boot, envelope.clone(), size));
+    }
+    let Some((asker, topic)) = question(&envelope.message) else { return };
+    let Some((boot, late, size)) = cluster.late_responses.0.remove(&(member, topic)) else {
+        return;
+    };
+    let sender = index_of(late.from);
+    let is_old = answer(&late.message).is_some_and(|(meant_for, _)| meant_for != asker);
+    if is_old && cluster.is_alive(sender, boot) {
+        cluster.out.count(Counter::LateAnswers);
+        consensus::send(cluster, sender, late, size);
+    }
+}
+
+/// The run that an answer is meant for, and what it is about.
+fn answer(message: &Message) -> Option<(u64, Topic)> {
+    match message {
+        Message::ReadIndex { boot, round, .. } => Some((*boot, Topic::Read(*round))),
+        Message::TellLeases { boot, answers, .. } => {
+            Some((*boot, Topic::Lease(answers.first()?.n)))
+        }
+        _ => None,
+    }
+}
+
+/// The run that asks a question, and what it is about.
+fn question(message: &Message) -> Option<(u64, Topic)> {
+    match message {
+        Message::AskReadIndex { boot, round } => Some((*boot, Topic::Read(*round))),
+        Message::AskLeases { boot, questions } => Some((*boot, Topic::Lease(questions.first()?.n))),
+        _ => None,
+    }
+}

@@ -1,0 +1,167 @@
+//! A member's own calls: it publishes its URLs after startup, and transfers leadership before
+//! shutdown.
+//!
+//! Each boot has a different URL, so that an earlier publication cannot pass for the current one.
+
+use quorate_core::actors::{
+    CompactionInput, Publish, PublishInput, PublishStep, Resign, ResignInput, ResignStep, Resigned,
+};
+use quorate_core::api::{Failure, Unavailable};
+use quorate_core::planted::Bug;
+use quorate_core::request::Answer;
+use quorate_core::router::{Call, Caller, Request};
+use quorate_core::types::Ticks;
+use quorate_core::watch::WatchInput;
+
+use super::checker::Check;
+use super::event::Event;
+use super::hooks::{CallResult, Hooks};
+use super::router::CallOrigin;
+use super::{
+    Cluster, Name, backups, compactor, corruption_check, membership, process, releases, v2_expiry,
+    watch_hub,
+};
+use crate::clock::{MILLI, Micros};
+use crate::counters::Counter;
+use crate::ids::id;
+use crate::verdict::{Invariant, Violation};
+
+/// A member that is told to stop does so within so many ticks of its own clock.
+const STOP_TICKS: u64 = 300;
+/// How long it may take until its process has ended, once it has handed over.
+const GOODBYE: Micros = 5 * MILLI;
+
+/// What a process does for itself: publish its URLs, hand leadership over.
+#[derive(Debug)]
+pub struct Lifecycle {
+    publish: Option<Publish>,
+    resign: Option<Resign>,
+    /// Ticks since it was told to stop.
+    stopping: u64,
+}
+
+impl Lifecycle {
+    /// That of a process that starts.
+    pub fn new(publishes: bool, planted: Option<Bug>) -> Self {
+        Self { publish: publishes.then(|| Publish::new(planted)), resign: None, stopping: 0 }
+    }
+}
+
+/// Time has passed for a member, and it may have lost or found a leader.
+pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64) -> Check {
+    membership::end_if_removed(cluster, hooks, member);
+    let Some(view) = cluster.hosts[member].view() else { return Ok(()) };
+    compactor::step(cluster, hooks, member, CompactionInput::Tick(Ticks(ticks)));
+    corruption_check::tick(cluster, member, ticks);
+    backups::back_up(cluster, hooks, member);
+    releases::tick(cluster, hooks, member);
+    v2_expiry::tick(cluster, member, ticks);
+    step_publish(cluster, member, PublishInput::Tick(Ticks(ticks)));
+    step_publish(cluster, member, PublishInput::Led(view.leader.is_some()));
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    running.lifecycle.stopping += ticks;
+    let late = running.lifecycle.stopping > STOP_TICKS;
+    if step_resign(cluster, member, ResignInput::Tick(Ticks(ticks))) && late {
+        let what = format!("{} is to stop, and goes on", Name(member));
+        return Violation::of(Invariant::Liveness, what);
+    }
+    Ok(())
+}
+
+/// A member is told to stop.
+pub fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let (leads, planted) = (cluster.hosts[member].leads(), cluster.planted);
+    // A process that has only begun to start has nothing to hand over.
+    let Some(running) = cluster.hosts[member].running() else {
+        return process::crash(cluster, hooks, member, false);
+    };
+    running.lifecycle.resign = Some(Resign::new(planted));
+    running.lifecycle.stopping = 0;
+    cluster.out.count(Counter::Stops);
+    step_resign(cluster, member, ResignInput::Told { leads });
+}
+
+/// A member's own call was answered.
+pub fn on_response(cluster: &mut Cluster, member: usize, origin: CallOrigin, told: &CallResult) {
+    if origin == CallOrigin::Publish {
+        return step_publish(cluster, member, PublishInput::Answered(told.is_ok()));
+    }
+    let answer = match told {
+        Ok(_) => Ok(()),
+        Err(Failure::Unavailable(why)) => Err(*why),
+        Err(Failure::Refused(_)) => Err(Unavailable::Unhealthy),
+    };
+    step_resign(cluster, member, ResignInput::Answered(answer));
+}
+
+/// Consensus answers a member's publication. A store that lags is no reason to refuse it (KV-35).
+pub fn check_publication(cluster: &mut Cluster, member: usize, answer: &Answer) {
+    if *answer == Answer::Failed(Unavailable::TooManyRequests) {
+        let what = format!("{} is too busy to publish its own name", Name(member));
+        cluster.fail(Violation { invariant: Invariant::Liveness, what });
+    }
+}
+
+fn step_publish(cluster: &mut Cluster, member: usize, input: PublishInput) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let Some(publish) = &mut running.lifecycle.publish else { return };
+    match publish.step(input) {
+        PublishStep::Wait(_) => {}
+        PublishStep::Look => {
+            let (name, urls) = introduction(cluster, member);
+            let store = cluster.hosts[member].store();
+            let listed = store.is_none_or(|store| store.lists(id(member), &name, &urls));
+            step_publish(cluster, member, PublishInput::Listed(listed));
+        }
+        PublishStep::Ask => {
+            let (name, urls) = introduction(cluster, member);
+            let call = Call { caller: Caller::System, request: Request::Publish(name, urls) };
+            cluster.submit(member, CallOrigin::Publish, call);
+        }
+    }
+}
+
+/// Returns whether the member still waits before it stops.
+fn step_resign(cluster: &mut Cluster, member: usize, input: ResignInput) -> bool {
+    let Some(boot) = cluster.hosts[member].boot() else { return false };
+    let Some(running) = cluster.hosts[member].running() else { return false };
+    let Some(resign) = &mut running.lifecycle.resign else { return false };
+    match resign.step(input) {
+        ResignStep::Ask => {
+            let call = Call { caller: Caller::System, request: Request::Resign };
+            cluster.submit(member, CallOrigin::Resign, call)
+        }
+        ResignStep::Wait(_) => true,
+        ResignStep::Stop(resigned) => {
+            running.lifecycle.resign = None;
+            cluster.out.add(Counter::Resigned, u64::from(resigned == Resigned::HandedOver));
+            cluster.log(format_args!("{} stops: {resigned:?}", Name(member)));
+            // Watchers are told, if there is time for that.
+            watch_hub::send(cluster, member, WatchInput::Stop);
+            let goodbye = cluster.fate("goodbye").of(member as u64).of(boot).below(GOODBYE);
+            cluster.schedule_after(goodbye, Event::Stopped { host: member, boot });
+            false
+        }
+    }
+}
+
+/// The members whose present URLs some member does not list.
+pub fn unlisted(cluster: &Cluster) -> Vec<String> {
+    let in_service = |member: &usize| !cluster.hosts[*member].retired;
+    let listed = |member: usize, by: usize| {
+        let (name, urls) = introduction(cluster, member);
+        cluster.hosts[by].store().is_some_and(|store| store.lists(id(member), &name, &urls))
+    };
+    let all = || (0..cluster.hosts.len()).filter(in_service);
+    let unlisted = |member: &usize| !all().all(|by| listed(*member, by));
+    if cluster.plan.settings.publishes == 0 {
+        return Vec::new();
+    }
+    all().filter(unlisted).map(|member| Name(member).to_string()).collect()
+}
+
+/// The name of a member, and the URLs of its present process.
+fn introduction(cluster: &Cluster, member: usize) -> (String, Vec<String>) {
+    let url = format!("sim://{}/{}", Name(member), cluster.hosts[member].boots);
+    (Name(member).to_string(), vec![url])
+}

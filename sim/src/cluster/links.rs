@@ -1,0 +1,404 @@
+//! Drives the core's peer links over simulated connections.
+//!
+//! Only some plans simulate connections. In the others, members reach each other unless a network
+//! fault prevents it.
+
+use std::collections::BTreeMap;
+
+use quorate_core::link::{ConnectionId, Input, Link, News, Output, TWO_WAY};
+use quorate_core::member;
+use quorate_core::types::Ticks;
+
+use super::event::Event;
+use super::hooks::Hooks;
+use super::{Cluster, Name, passwords};
+use crate::clock::{MILLI, Micros, SECOND};
+use crate::counters::Counter;
+use crate::network::connections::{End, EndOwner, Signal};
+use crate::plan::Actor;
+use crate::verdict::{Invariant, Violation};
+
+/// The time until the system reports that a machine cannot be reached.
+const UNREACHED: Micros = SECOND;
+/// What arrives for a stalled process is tried again after this time.
+const RETRY: Micros = 20 * MILLI;
+/// After the faults, members that can dial each other must be connected within this time. It takes
+/// up to 3 s to notice that a connection is dead or that an attempt has failed. After a pause the
+/// next attempt must succeed.
+pub const CONNECTED: Micros = 6 * SECOND;
+/// How many connections a member accepts on which nobody has sent a greeting yet.
+pub const SILENT_CONNECTIONS: usize = 16;
+
+/// The connections to one peer.
+#[derive(Debug)]
+pub struct PeerLink {
+    link: Link,
+    open: BTreeMap<ConnectionId, End>,
+    accepted: u64,
+    /// The last attempt that the peer has accepted.
+    dialled: Option<u64>,
+    route: Option<End>,
+    /// Those of the peer, once the store has listed it.
+    urls: Option<Vec<String>>,
+}
+
+/// How an envelope leaves.
+pub enum Route {
+    /// Members are always connected in this plan.
+    Any,
+    /// Over this connection.
+    Over(End),
+    /// Not at all.
+    None,
+}
+
+/// The connections of a process that starts, by peer.
+pub fn new_peer_links(cluster: &Cluster, member: usize) -> BTreeMap<usize, PeerLink> {
+    if cluster.plan.settings.connections == 0 {
+        return BTreeMap::new();
+    }
+    let peer_link = || PeerLink {
+        link: Link::new(1 + cluster.plan.settings.dead_addresses as usize, cluster.planted)
+            .with_prompt_redial(),
+        open: BTreeMap::new(),
+        accepted: 0,
+        dialled: None,
+        route: None,
+        urls: None,
+    };
+    (0..cluster.hosts.len())
+        .filter(|peer| *peer != member)
+        .map(|peer| (peer, peer_link()))
+        .collect()
+}
+
+/// The store of a member lists a peer with these URLs.
+pub fn readdress(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    peer: usize,
+    urls: &[String],
+) {
+    let Some(peer_link) = peer_link(cluster, member, peer) else { return };
+    let before = peer_link.urls.replace(urls.to_vec());
+    if before.is_some_and(|before| before != urls) {
+        let addresses = 1 + cluster.plan.settings.dead_addresses as usize;
+        step_link(cluster, hooks, member, peer, Input::Addresses(addresses));
+    }
+}
+
+/// How a message to a member leaves.
+pub fn route(cluster: &mut Cluster, member: usize, to: usize) -> Route {
+    if cluster.plan.settings.connections == 0 {
+        return Route::Any;
+    }
+    let Some(end) = peer_link(cluster, member, to).and_then(|peer_link| peer_link.route) else {
+        cluster.out.count(Counter::Unconnected);
+        return Route::None;
+    };
+    cluster.out.add(Counter::OverPeers, end.side as u64);
+    if cluster.network.connections.is_unanswered(end) {
+        let (from, to) = (Name(member), Name(to));
+        let what = format!("{from} speaks on a connection that {to} was never told is open");
+        cluster.fail(Violation { invariant: Invariant::Liveness, what });
+    }
+    Route::Over(end)
+}
+
+/// An envelope has arrived over a connection. Returns whether a process still has this end.
+pub fn on_heard(cluster: &mut Cluster, hooks: &mut Hooks, end: End) -> bool {
+    let Some(owner) = live_owner(cluster, end) else {
+        reset(cluster, end);
+        return false;
+    };
+    step_link(
+        cluster,
+        hooks,
+        owner.host,
+        cluster.network.connections.host(end.other()),
+        Input::Heard(owner.id),
+    );
+    true
+}
+
+/// Time has passed for a member.
+pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64) {
+    if let Some(running) = cluster.hosts[member].running() {
+        running.silent.tick(Ticks(ticks));
+        running.tokens.tick(Ticks(ticks));
+        running.log_ins.order.tick(Ticks(ticks));
+    }
+    passwords::check_passwords(cluster, member);
+    let peers = if cluster.plan.settings.connections == 0 { 0 } else { cluster.hosts.len() };
+    for peer in 0..peers {
+        step_link(cluster, hooks, member, peer, Input::Tick(Ticks(ticks)));
+    }
+}
+
+/// A process has ended. Its machine closes the connections, unless it has lost power.
+pub fn end_connections(cluster: &mut Cluster, member: usize, boot: u64, power: bool) {
+    for end in cluster.network.connections.ends_of(member, boot) {
+        cluster.network.connections.drop_end(end);
+        if !power {
+            send_signal(cluster, end, Signal::Gone("it was closed"));
+        }
+    }
+}
+
+/// The next signal has arrived at an end of a connection.
+pub fn on_signal(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
+    let host = cluster.network.connections.host(end);
+    if cluster.hosts[host].is_stalled(Actor::Consensus) {
+        // The machine keeps it until the process runs again.
+        return cluster.schedule_after(RETRY, Event::Signal(end));
+    }
+    let Some(signal) = cluster.network.connections.take(end) else { return };
+    if signal == Signal::Greeting {
+        return on_greeting(cluster, hooks, end);
+    }
+    let Some(owner) = live_owner(cluster, end) else {
+        if matches!(signal, Signal::Beat(_)) {
+            reset(cluster, end);
+        }
+        return;
+    };
+    let peer = cluster.network.connections.host(end.other());
+    let attempt = match owner.id {
+        ConnectionId::Dialled(number) | ConnectionId::Accepted(number) => number,
+    };
+    let input = match signal {
+        Signal::Greeting => return,
+        Signal::Reached => Input::Reached(attempt),
+        Signal::Agreed => {
+            cluster.out.count(Counter::Dialled);
+            if let Some(peer_link) = peer_link(cluster, host, peer) {
+                peer_link.dialled = Some(attempt);
+            }
+            Input::Dialled(attempt, TWO_WAY)
+        }
+        Signal::Failed(why) => {
+            forget_end(cluster, end);
+            Input::Failed(attempt, why.to_owned())
+        }
+        Signal::Beat(beat) => {
+            step_link(cluster, hooks, host, peer, Input::Heard(owner.id));
+            Input::Beat(owner.id, beat)
+        }
+        Signal::Gone(why) => {
+            forget_end(cluster, end);
+            Input::Broken(owner.id, why.to_owned())
+        }
+    };
+    step_link(cluster, hooks, host, peer, input);
+}
+
+/// Whether all members that can dial each other are connected. One that nobody can dial must
+/// have dialled the others.
+pub fn are_connected(cluster: &Cluster) -> bool {
+    let in_service = |member: &usize| !cluster.hosts[*member].retired;
+    let dialled = |member: usize, peer: usize| {
+        !cluster.network.connections.can_be_dialled(peer)
+            || cluster.hosts[member]
+                .peer_links()
+                .is_some_and(|peer_links| peer_links[&peer].link.is_reached())
+    };
+    cluster.plan.settings.connections == 0
+        || (0..cluster.hosts.len()).filter(in_service).all(|member| {
+            (0..cluster.hosts.len())
+                .filter(in_service)
+                .all(|peer| member == peer || dialled(member, peer))
+        })
+}
+
+/// Whether a member speaks to another one, or that one to it, over a connection that has died unnoticed.
+pub fn has_dead_route(cluster: &Cluster, member: usize) -> bool {
+    let is_dead = |from: usize, to: usize| {
+        let route = cluster.hosts[from].peer_links().and_then(|links| links.get(&to)?.route);
+        route.is_some_and(|end| !cluster.network.connections.carries(end))
+    };
+    let mut peers = (0..cluster.hosts.len()).filter(|peer| !cluster.hosts[*peer].retired);
+    peers.any(|peer| is_dead(member, peer) || is_dead(peer, member))
+}
+
+/// Whether the time for that is over.
+pub fn must_be_connected(cluster: &Cluster) -> bool {
+    cluster.now > cluster.plan.settings.duration + CONNECTED
+}
+
+fn peer_link(cluster: &mut Cluster, member: usize, peer: usize) -> Option<&mut PeerLink> {
+    cluster.hosts[member].running()?.peer_links.get_mut(&peer)
+}
+
+/// The process that has an end, if it still runs.
+fn live_owner(cluster: &Cluster, end: End) -> Option<EndOwner> {
+    let owner = cluster.network.connections.owner(end)?;
+    (cluster.hosts[owner.host].boot() == Some(owner.boot)).then_some(owner)
+}
+
+fn step_link(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, peer: usize, input: Input) {
+    let Some(peer_link) = peer_link(cluster, member, peer) else { return };
+    let mut outputs = Vec::new();
+    peer_link.link.step(input, &mut outputs);
+    outputs.into_iter().for_each(|output| follow_output(cluster, hooks, member, peer, output));
+}
+
+fn follow_output(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    peer: usize,
+    output: Output,
+) {
+    let Some(peer_link) = peer_link(cluster, member, peer) else { return };
+    match output {
+        Output::Dial { attempt, address } => dial(cluster, hooks, member, peer, (attempt, address)),
+        Output::Route(id) => {
+            peer_link.route = id.and_then(|id| peer_link.open.get(&id).copied());
+            let (from, to) = (Name(member), Name(peer));
+            match id {
+                None => {
+                    cluster.log(format_args!("{from} has no way to {to}"));
+                    if let Some(running) = cluster.hosts[member].running() {
+                        running.inbox.push(member::Input::CutOff(crate::ids::id(peer)));
+                    }
+                }
+                Some(id) => {
+                    cluster.log(format_args!("{from} speaks to {to} on {id}"));
+                }
+            }
+        }
+        Output::Beat(id, beat) => {
+            if let Some(end) = peer_link.open.get(&id).copied() {
+                send_signal(cluster, end, Signal::Beat(beat));
+            }
+        }
+        Output::Close(id) => {
+            if let Some(end) = peer_link.open.get(&id).copied() {
+                forget_end(cluster, end);
+                send_signal(cluster, end, Signal::Gone("it was closed"));
+            }
+        }
+        Output::Tell(news) => note_news(cluster, member, peer, &news),
+    }
+}
+
+fn note_news(cluster: &mut Cluster, member: usize, peer: usize, news: &News) {
+    cluster.out.add(Counter::OneWayTold, u64::from(*news == News::OneWay));
+    cluster.log(format_args!("{} tells of {}: {news:?}", Name(member), Name(peer)));
+}
+
+fn dial(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    peer: usize,
+    (attempt, address): (u64, usize),
+) {
+    let Some(boot) = cluster.hosts[member].boot() else { return };
+    let id = ConnectionId::Dialled(attempt);
+    let end = cluster.network.connections.dial(EndOwner { host: member, boot, id }, peer);
+    if let Some(peer_link) = peer_link(cluster, member, peer) {
+        peer_link.open.insert(id, end);
+    }
+    if !cluster.network.connections.can_be_dialled(peer) {
+        cluster.out.count(Counter::Undialled);
+        schedule_signal(cluster, end, Signal::Failed("the name has no address"), MILLI);
+    } else if (address as u64) < cluster.plan.settings.dead_addresses {
+        cluster.out.count(Counter::DeadDialled);
+        schedule_signal(cluster, end, Signal::Failed("connection refused"), MILLI);
+    } else if cluster.network.is_cut(member, peer) || cluster.network.is_cut(peer, member) {
+        schedule_signal(cluster, end, Signal::Failed("it was not reached"), UNREACHED);
+    } else {
+        if is_connected(cluster, member, peer) {
+            cluster.report(hooks.checker.on_redundant_dial(cluster, member, peer));
+        }
+        let latency = cluster.network.connections.next_latency(end);
+        schedule_signal(cluster, end.other(), Signal::Greeting, latency);
+    }
+}
+
+/// Whether the connection that `member` last dialed to `peer` is open at both ends.
+fn is_connected(cluster: &mut Cluster, member: usize, peer: usize) -> bool {
+    let dialled = peer_link(cluster, member, peer).and_then(|peer_link| {
+        peer_link.open.get(&ConnectionId::Dialled(peer_link.dialled?)).copied()
+    });
+    dialled.is_some_and(|end| live_owner(cluster, end.other()).is_some())
+}
+
+/// A greeting has arrived: the member at this end was dialled.
+fn on_greeting(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
+    let (host, peer) =
+        (cluster.network.connections.host(end), cluster.network.connections.host(end.other()));
+    let boot = cluster.hosts[host].boot();
+    let (Some(boot), Some(_)) = (boot, peer_link(cluster, host, peer)) else {
+        return schedule_signal(cluster, end.other(), Signal::Failed("connection refused"), MILLI);
+    };
+    if !has_room(cluster, host) {
+        return schedule_signal(cluster, end.other(), Signal::Failed("connection reset"), MILLI);
+    }
+    let Some(peer_link) = peer_link(cluster, host, peer) else { return };
+    peer_link.accepted += 1;
+    let number = peer_link.accepted;
+    let id = ConnectionId::Accepted(number);
+    peer_link.open.insert(id, end);
+    cluster.network.connections.accept(end, EndOwner { host, boot, id });
+    schedule_signal(cluster, end.other(), Signal::Reached, MILLI / 10);
+    if !send_signal(cluster, end, Signal::Agreed) {
+        cluster.network.connections.mark_unanswered(end);
+    }
+    step_link(cluster, hooks, host, peer, Input::Accepted(number, TWO_WAY));
+}
+
+/// Whether a member accepts one more connection before its dialler has sent a greeting.
+fn has_room(cluster: &mut Cluster, member: usize) -> bool {
+    let Some(running) = cluster.hosts[member].running() else { return false };
+    let entered = running.silent.enter();
+    entered.is_ok_and(|it| {
+        running.silent.leave(it.number);
+        true
+    })
+}
+
+/// Opens more connections to a member than it accepts, and sends no greeting on them.
+pub fn connect_strangers(cluster: &mut Cluster, member: usize) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let replaced =
+        (0..2 * SILENT_CONNECTIONS).filter_map(|_| running.silent.enter().ok()?.instead_of);
+    let replaced = replaced.count() as u64;
+    cluster.out.add(Counter::SilentReplaced, replaced);
+}
+
+/// Sends a signal to the other end. Returns whether it will arrive.
+fn send_signal(cluster: &mut Cluster, end: End, signal: Signal) -> bool {
+    let (from, to) =
+        (cluster.network.connections.host(end), cluster.network.connections.host(end.other()));
+    let latency = cluster.network.connections.next_latency(end);
+    let carried = cluster.network.connections.carries(end) && !cluster.network.is_cut(from, to);
+    if carried {
+        schedule_signal(cluster, end.other(), signal, latency);
+    }
+    carried
+}
+
+/// Something has arrived at an end that no process has any more: the sender is told, if it can
+/// be reached.
+fn reset(cluster: &mut Cluster, end: End) {
+    if cluster.hosts[cluster.network.connections.host(end)].boot().is_some() {
+        send_signal(cluster, end, Signal::Gone("connection reset"));
+    }
+}
+
+fn schedule_signal(cluster: &mut Cluster, end: End, signal: Signal, span: Micros) {
+    cluster.network.connections.put(end, signal);
+    cluster.schedule_after(span, Event::Signal(end));
+}
+
+fn forget_end(cluster: &mut Cluster, end: End) {
+    let Some(owner) = cluster.network.connections.owner(end) else { return };
+    let peer = cluster.network.connections.host(end.other());
+    cluster.network.connections.drop_end(end);
+    if let Some(peer_link) = peer_link(cluster, owner.host, peer) {
+        peer_link.open.remove(&owner.id);
+    }
+}

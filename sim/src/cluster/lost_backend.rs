@@ -1,0 +1,37 @@
+//! Supports a member that has lost its backend and fetches the keyspace from a peer.
+//!
+//! Peers that run the previous release do not understand that request, and must not receive it.
+
+use quorate_core::member::Input;
+use quorate_core::version::Release;
+
+use super::Cluster;
+use crate::counters::Counter;
+use crate::ids::id;
+
+/// Tells a member without a store which others know the question.
+pub fn tell_who_may_be_asked(cluster: &mut Cluster, member: usize) {
+    for other in (0..cluster.hosts.len()).filter(|other| *other != member) {
+        let release = (!cluster.is_former(other)).then_some(Release::FIRST);
+        if let Some(running) = cluster.hosts[member].running() {
+            running.inbox.push(Input::Runs(id(other), release));
+        }
+    }
+}
+
+/// The process of a member has started, perhaps with another release.
+pub fn tell_those_without_store(cluster: &mut Cluster) {
+    if !cluster.has_former(cluster) {
+        return;
+    }
+    let lost = |member: &usize| cluster.hosts[*member].store_lost;
+    let asking: Vec<usize> = (0..cluster.hosts.len()).filter(lost).collect();
+    asking.into_iter().for_each(|member| tell_who_may_be_asked(cluster, member));
+}
+
+/// A state has taken the place of the lost store.
+pub fn store_is_replaced(cluster: &mut Cluster, member: usize) {
+    if std::mem::take(&mut cluster.hosts[member].store_lost) {
+        cluster.out.count(Counter::StoresReplaced);
+    }
+}

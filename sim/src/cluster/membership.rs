@@ -1,0 +1,93 @@
+//! Starts the machines of added members, and stops those of removed members.
+
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::startup::Refusal;
+use quorate_core::types::NodeId;
+
+use super::event::Event;
+use super::hooks::Hooks;
+use super::host::Host;
+use super::{Cluster, links, process};
+use crate::clock::{Micros, SECOND};
+use crate::counters::Counter;
+use crate::ids::id;
+
+/// An added machine is started within this time.
+const STARTED: Micros = SECOND;
+/// A removed machine runs on for this time at most.
+const FAREWELL: Micros = SECOND;
+
+/// A store has applied a change of the members: machines that were added start.
+pub fn members_changed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let Some(store) = cluster.hosts[member].store() else { return };
+    let listed: Vec<usize> = store.members().iter().map(|member| member.id as usize - 1).collect();
+    let comparison = listed.iter().map(|member| id(*member)).collect();
+    let urls: Vec<Vec<String>> =
+        store.members().iter().map(|member| member.peer_ur_ls.clone()).collect();
+    for (peer, urls) in listed.iter().zip(urls) {
+        links::readdress(cluster, hooks, member, *peer, &urls);
+    }
+    for added in listed {
+        if std::mem::take(&mut cluster.hosts[added].in_reserve) {
+            cluster.hosts[added].retired = false;
+            cluster.out.count(Counter::MembersAdded);
+            let after = cluster.fate("added").of(added as u64).below(STARTED);
+            cluster.schedule_after(after, Event::Start { host: added });
+        }
+    }
+    if let Some(comparison_of) =
+        cluster.hosts[member].running().and_then(|it| it.comparison.as_mut())
+    {
+        comparison_of.among(comparison);
+    }
+}
+
+/// Whether some member that this one can reach knows that it was removed. Then it is told so, as
+/// soon as it dials.
+fn is_turned_away(cluster: &Cluster, member: usize) -> bool {
+    cluster.plan.settings.reserve > 0
+        && (0..cluster.hosts.len()).any(|by| {
+            cluster.hosts[by].store().is_some_and(|store| store.has_removed(id(member)))
+                && cluster.network.is_open(member, by)
+        })
+}
+
+/// Ends a member that was removed, some time after it could learn of that.
+pub fn end_if_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    if !is_turned_away(cluster, member) {
+        return;
+    }
+    let now = cluster.now;
+    let since = *cluster.hosts[member].turned_away.get_or_insert(now);
+    let fate = cluster.fate("farewell").of(member as u64).of(cluster.hosts[member].boots);
+    if now >= since + fate.below(FAREWELL) {
+        end_removed(cluster, hooks, member);
+    }
+}
+
+/// Ends a member that was removed.
+pub fn end_removed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    cluster.out.count(Counter::MembersRemoved);
+    process::retire(cluster, hooks, member, Refusal::Removed);
+    let host = &mut cluster.hosts[member];
+    host.removed = true;
+    host.turned_away.get_or_insert(cluster.now);
+}
+
+/// Whether every member that should count does, and nobody is about to leave. A change without an answer may still
+/// reach the leader seconds after the faults, and make it hand over.
+pub fn members_are_settled(cluster: &Cluster) -> bool {
+    if cluster.hosts.iter().any(Host::changes_members) {
+        return false;
+    }
+    let Some(store) = cluster.leader().and_then(|leader| cluster.hosts[leader].store()) else {
+        return false;
+    };
+    let counts = store.configuration();
+    let is_settled = |member: &Member| {
+        let votes = counts.voters.contains(&NodeId(member.id));
+        // One that was refused may never have counted.
+        votes != member.is_learner || (!votes && cluster.hosts[member.id as usize - 1].retired)
+    };
+    !counts.is_joint() && store.members().iter().all(is_settled)
+}

@@ -1,0 +1,229 @@
+//! The simulated machines, their processes and the network between them.
+//!
+//! Members are indexed from 0. Each has a [`Host`] with a data directory and a clock and, while it
+//! runs, a process. A process consists of actors, which are threads in the server. `boot` counts
+//! the starts of a process; events for an earlier boot do nothing.
+//!
+//! Each actor has a module. A fault can kill the process in the middle of an actor's turn, so a
+//! turn is a function that looks up the actor's state again after each step, not a method of that
+//! state.
+//!
+//! The cluster does not depend on faults, workloads or invariants. It calls them through [`Hooks`].
+
+pub mod admission;
+pub mod applied_history;
+mod applier;
+pub mod backups;
+pub mod boot;
+mod call_outcomes;
+pub mod checker;
+pub mod compactor;
+pub mod consensus;
+pub mod corruption_check;
+pub mod disk_space;
+pub mod event;
+pub mod fields;
+pub mod hooks;
+pub mod host;
+mod inbox;
+mod late_responses;
+mod ledger;
+pub mod lifecycle;
+pub mod links;
+mod lost_backend;
+pub mod membership;
+mod output;
+pub mod passwords;
+mod planner;
+mod preallocator;
+pub mod process;
+mod queries;
+pub mod releases;
+pub mod reply;
+mod responses;
+pub mod router;
+mod snapshotter;
+mod sweeper;
+pub mod timeline;
+pub mod v2_expiry;
+pub mod wal_writer;
+pub mod watch_hub;
+
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::planted::Bug;
+use quorate_core::raft::Entry;
+use quorate_core::request::found;
+use quorate_core::router::Call;
+use quorate_core::types::{ClusterId, HardState, Index, Term};
+
+use self::admission::Introduced;
+use self::checker::Check;
+use self::event::Event;
+use self::hooks::Hooks;
+use self::host::Host;
+use self::late_responses::LateResponses;
+use self::ledger::Ledger;
+use self::output::Output;
+use self::releases::Releases;
+use self::router::{CallOrigin, PendingCall};
+use self::timeline::{Phase, Timeline};
+use crate::clock::Micros;
+use crate::fate::Fate;
+use crate::ids::id;
+use crate::network::Network;
+use crate::oracle::Oracle;
+use crate::plan::{Actor, Plan};
+use crate::trace::{Reader, Trace};
+use crate::verdict::Violation;
+
+/// The id of the cluster in every run.
+pub const CLUSTER: ClusterId = ClusterId(0xc1);
+
+/// The system under test, and the records of what it has done.
+pub struct Cluster {
+    pub plan: Plan,
+    pub planted: Option<Bug>,
+    pub now: Micros,
+    pub hosts: Vec<Host>,
+    pub network: Network,
+    pub releases: Releases,
+    pub introduced: Introduced,
+    late_responses: LateResponses,
+    /// The model of every Raft log. It checks Raft's safety properties as it is updated.
+    pub oracle: Oracle,
+    pub ledger: Ledger,
+    pub timeline: Timeline,
+    pub out: Output,
+}
+
+impl Cluster {
+    /// Creates the machines of a plan. No process runs yet.
+    pub fn new(plan: Plan, planted: Option<Bug>, reader: Option<Reader>) -> Self {
+        let (members, machines) = (plan.settings.members as usize, plan.settings.machines());
+        let hard = HardState { term: Term(1), vote: None };
+        Self {
+            planted,
+            now: 0,
+            hosts: (0..machines).map(|host| Host::new(host >= members)).collect(),
+            network: Network::new(&plan.settings),
+            releases: Releases::default(),
+            introduced: Introduced::new(),
+            late_responses: LateResponses::default(),
+            oracle: Oracle::new((members, machines), hard, &founding(members)),
+            ledger: Ledger::default(),
+            timeline: Timeline::default(),
+            out: Output::new(Trace::new(reader)),
+            plan,
+        }
+    }
+
+    /// Adds a line to the trace. Its text is part of the run hash.
+    pub fn log(&mut self, line: std::fmt::Arguments<'_>) {
+        self.out.trace.event(self.now, line);
+    }
+
+    /// Fails the run if a check failed. The current turn continues.
+    #[inline]
+    pub fn report(&mut self, check: Check) {
+        if let Err(violation) = check {
+            self.fail(violation);
+        }
+    }
+
+    /// Hands a call to a member. Returns whether its process runs.
+    pub fn submit(&mut self, member: usize, origin: CallOrigin, call: Call) -> bool {
+        let Some(running) = self.hosts[member].running() else { return false };
+        self.out.fields.sent(&call.request);
+        running.calls.push_back(PendingCall::New(origin, call));
+        self.ledger.requests += 1;
+        self.wake(member, Actor::Router);
+        true
+    }
+
+    pub fn run_actor(
+        &mut self,
+        hooks: &mut Hooks,
+        member: usize,
+        boot: u64,
+        actor: Actor,
+    ) -> Check {
+        if !self.hosts[member].begin_turn(boot, actor, self.now) {
+            return Ok(());
+        }
+        match actor {
+            Actor::Consensus => consensus::run(self, hooks, member)?,
+            Actor::Log => wal_writer::run(self, hooks, member)?,
+            Actor::Applier => applier::run(self, hooks, member)?,
+            Actor::Sweeper => sweeper::run(self, hooks, member),
+            Actor::Storage => applier::run_storage(self, hooks, member),
+            Actor::Router => router::run(self, hooks, member),
+            Actor::Snapshotter => snapshotter::run(self, hooks, member)?,
+            Actor::Hub => watch_hub::run(self, hooks, member)?,
+            Actor::Preallocator => preallocator::run(self, hooks, member),
+        }
+        Ok(())
+    }
+
+    pub fn fate(&self, area: &str) -> Fate {
+        Fate::new(self.plan.settings.seed, area)
+    }
+
+    pub fn fail(&mut self, violation: Violation) {
+        self.out.verdict.get_or_insert(Err(violation));
+    }
+
+    pub fn schedule_at(&mut self, time: Micros, event: Event) {
+        self.out.scheduled.push((time, event));
+    }
+
+    pub fn schedule_after(&mut self, span: Micros, event: Event) {
+        self.schedule_at(self.now + span, event);
+    }
+
+    /// Lets an actor run after its service time, unless it will run anyway.
+    pub fn wake(&mut self, member: usize, actor: Actor) {
+        self.wake_after(member, actor, self.plan.settings.service);
+    }
+
+    pub fn wake_after(&mut self, member: usize, actor: Actor, span: Micros) {
+        let time = self.now + span + self.hiccup(member, actor);
+        if let Some(boot) = self.hosts[member].schedule_turn(actor, time) {
+            self.schedule_at(time, Event::Turn { host: member, boot, actor });
+        }
+    }
+
+    /// How much later than it should an actor takes its next turn: seldom at all, then mostly for less than
+    /// a heartbeat, and now and then for longer than an election timeout.
+    fn hiccup(&self, member: usize, actor: Actor) -> Micros {
+        let rate = self.plan.settings.hiccups as u32;
+        if rate == 0 || self.timeline.phase != Phase::Safety {
+            return 0;
+        }
+        let fate = self.fate("hiccup").of(member as u64).of(actor as u64).of(self.now);
+        if fate.happens(rate) { 100 << fate.named("long").below(13) } else { 0 }
+    }
+}
+
+/// The name of a member in lines: n1, n2, ..
+pub struct Name(pub usize);
+
+impl std::fmt::Display for Name {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "n{}", self.0 + 1)
+    }
+}
+
+/// The first entry of every log.
+fn founding(members: usize) -> Entry {
+    Entry { index: Index(1), term: Term(1), command: found(initial_members(members)) }
+}
+
+pub fn initial_members(members: usize) -> Vec<Member> {
+    let listed = |member: usize| Member {
+        id: id(member).0,
+        name: format!("n{}", member + 1),
+        peer_ur_ls: vec![format!("sim://n{}", member + 1)],
+        ..Default::default()
+    };
+    (0..members).map(listed).collect()
+}

@@ -1,0 +1,49 @@
+//! What a run produces: events for the engine, the trace, statistics and the verdict.
+
+use std::cell::RefCell;
+
+use super::checker::Check;
+use super::event::{Event, ProcessChange};
+use super::fields::Fields;
+use crate::clock::Micros;
+use crate::counters::{Counter, Counters};
+use crate::trace::Trace;
+
+/// The output so far.
+pub struct Output {
+    pub scheduled: Vec<(Micros, Event)>,
+    pub changes: Vec<ProcessChange>,
+    pub trace: Trace,
+    pub counters: Counters,
+    /// The statistics of checkers, which are added to `counters` when the run ends.
+    pub tallies: RefCell<Counters>,
+    pub fields: Fields,
+    pub verdict: Option<Check>,
+}
+
+impl Output {
+    pub fn new(trace: Trace) -> Self {
+        Self {
+            scheduled: Vec::new(),
+            changes: Vec::new(),
+            trace,
+            counters: Counters::default(),
+            tallies: RefCell::default(),
+            fields: Fields::default(),
+            verdict: None,
+        }
+    }
+
+    pub fn count(&mut self, counter: Counter) {
+        self.counters.count(counter);
+    }
+
+    pub fn add(&mut self, counter: Counter, times: u64) {
+        self.counters.add(counter, times);
+    }
+
+    /// Counts on behalf of a checker. Nothing reads these counts during a run.
+    pub fn tally(&self, counter: Counter, times: u64) {
+        self.tallies.borrow_mut().add(counter, times);
+    }
+}

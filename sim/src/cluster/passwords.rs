@@ -1,0 +1,93 @@
+//! Password verification, which takes time and runs in the order that the core chooses.
+
+use std::collections::BTreeMap;
+
+use quorate_core::actors::{Attempt, LogIns, Source};
+use quorate_core::api::Unavailable;
+use quorate_core::router::Route;
+
+use super::event::Event;
+use super::hooks::Hooks;
+use super::router::{self, CallOrigin};
+use super::{Cluster, responses};
+use crate::clock::{MILLI, Micros};
+use crate::counters::Counter;
+
+/// How long a check takes.
+const CHECK: Micros = 2 * MILLI;
+/// How many run at a time.
+const PARALLEL: usize = 2;
+/// Clients know their passwords, but mistype them now and then, in millionths.
+const MISTYPED: u32 = 100_000;
+
+/// The log-ins of a process.
+#[derive(Debug)]
+pub struct PendingLogIns {
+    /// Who is next.
+    pub order: LogIns,
+    calls: BTreeMap<Attempt, (CallOrigin, Route)>,
+    last: u64,
+}
+
+impl PendingLogIns {
+    /// Before the first one.
+    pub fn new() -> Self {
+        Self { order: LogIns::new(PARALLEL), calls: BTreeMap::new(), last: 0 }
+    }
+}
+
+/// A call waits for the check of its password.
+pub fn await_password(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    origin: CallOrigin,
+    route: Route,
+) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let source = match origin {
+        CallOrigin::Client(client, _) => Source(client as u64),
+        _ => Source(u64::MAX),
+    };
+    let log_ins = &mut running.log_ins;
+    log_ins.last += 1;
+    let attempt = Attempt(log_ins.last);
+    if log_ins.order.arrive(attempt, source, "itself").is_err() {
+        return responses::respond(
+            cluster,
+            hooks,
+            member,
+            origin,
+            Err(Unavailable::TooManyRequests.into()),
+        );
+    }
+    log_ins.calls.insert(attempt, (origin, route));
+    check_passwords(cluster, member);
+}
+
+/// Begins the checks that are due.
+pub fn check_passwords(cluster: &mut Cluster, member: usize) {
+    let Some(boot) = cluster.hosts[member].boot() else { return };
+    let mut due = Vec::new();
+    if let Some(running) = cluster.hosts[member].running() {
+        due.extend(std::iter::from_fn(|| running.log_ins.order.begin()));
+    }
+    for attempt in due {
+        cluster.schedule_after(CHECK, Event::PasswordChecked { host: member, boot, attempt });
+    }
+}
+
+/// A check is over.
+pub fn password_checked(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, attempt: Attempt) {
+    let right = !cluster.fate("mistyped").of(member as u64).of(cluster.now).happens(MISTYPED);
+    cluster.out.add(Counter::WrongPasswords, u64::from(!right));
+    let Some(running) = cluster.hosts[member].running() else { return };
+    running.log_ins.order.finish(attempt, right);
+    if let Some((origin, mut route)) = running.log_ins.calls.remove(&attempt) {
+        match route.verified(right) {
+            Ok(()) => router::advance(cluster, hooks, member, origin, route),
+            Err(refusal) => responses::respond(cluster, hooks, member, origin, Err(refusal.into())),
+        }
+    }
+    check_passwords(cluster, member);
+}

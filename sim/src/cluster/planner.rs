@@ -1,0 +1,162 @@
+//! Drives the core's startup planner, and checks its decisions against the injected faults.
+//!
+//! WAL operations take time, so a fault can come between any two. The other operations take effect
+//! at once; startup plans (`crate::startup`) interrupt those too.
+
+use std::collections::VecDeque;
+
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::startup::{
+    ErrorKind, Notice, Operation, Options, Planner, Refusal, RunningCluster, StartError, Started,
+    Step,
+};
+use quorate_core::wal::Identity;
+
+use super::boot::must_start;
+use super::checker::Check;
+use super::hooks::Hooks;
+use super::host::Stage;
+use super::{
+    CLUSTER, Cluster, Name, admission, initial_members, membership, process, releases, wal_writer,
+};
+use crate::counters::Counter;
+use crate::data_directory::Reading;
+use crate::history::History;
+use crate::ids::id;
+
+/// A startup in progress.
+#[derive(Debug)]
+pub struct Startup {
+    planner: Planner,
+    pending: VecDeque<Operation>,
+    /// Whether it waits for a peer that lists this member.
+    pub is_searching: bool,
+}
+
+pub fn new_startup(cluster: &Cluster, member: usize) -> Startup {
+    let initial = cluster.plan.settings.members as usize;
+    let mut options = Options::new(cluster.layout(), releases::release_of(cluster, member));
+    options.joins_existing = member >= initial;
+    options.names_peers = options.joins_existing || initial > 1;
+    let token = cluster.fate("start").of(member as u64).of(cluster.hosts[member].boots).number();
+    let planner = Planner::new(options, admission::incarnation(cluster, member), token);
+    Startup { planner, pending: VecDeque::new(), is_searching: false }
+}
+
+/// Runs a startup until it has to wait for the disk or for a peer.
+pub fn continue_startup(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+    let identity = Identity { cluster: CLUSTER, member: id(member) };
+    let recent = History::recent(cluster.plan.settings.recent);
+    loop {
+        let host = &mut cluster.hosts[member];
+        let Some(process) = &mut host.process else { return Ok(()) };
+        let Stage::Starting(startup) = &mut process.stage else { return Ok(()) };
+        if !process.ops.is_empty() && !matches!(startup.pending.front(), Some(Operation::Wal(_))) {
+            wal_writer::schedule_next(cluster, hooks, member);
+            return Ok(());
+        }
+        match startup.pending.pop_front() {
+            Some(Operation::Wal(op)) => process.ops.push_back(op),
+            Some(Operation::Report(notice)) => check_notice(cluster, member, &notice)?,
+            Some(operation) => host.data.execute(operation, cluster.planted),
+            None => {
+                let planted = (cluster.planted, id(member));
+                let mut dir = Reading { data: &host.data, planted, recent };
+                match startup.planner.step(&mut dir, |it: &Member| it.id == id(member).0) {
+                    Ok(Step::Execute(operations)) => startup.pending = operations.into(),
+                    Ok(Step::Bootstrap) => {
+                        let members = initial_members(cluster.plan.settings.members as usize);
+                        startup.planner.bootstrap(identity, members);
+                    }
+                    Ok(Step::FindCluster { .. }) if search(cluster, member, identity) => {}
+                    Ok(Step::FindCluster { .. }) => return Ok(()),
+                    Ok(Step::Start(started)) => {
+                        return finish_startup(cluster, hooks, member, started);
+                    }
+                    Err(error) => return fail_startup(cluster, hooks, member, &error),
+                }
+            }
+        }
+    }
+}
+
+/// Returns whether a peer lists the member. If none does, the search is repeated later.
+fn search(cluster: &mut Cluster, member: usize, identity: Identity) -> bool {
+    let found = cluster_as_reported(cluster, member);
+    let Some(process) = &mut cluster.hosts[member].process else { return false };
+    let Stage::Starting(startup) = &mut process.stage else { return false };
+    startup.is_searching = found.is_none();
+    let Some(found) = found else {
+        admission::schedule_join_tick(cluster, member);
+        return false;
+    };
+    startup.planner.cluster_found(identity, found);
+    true
+}
+
+/// The cluster according to the first reachable peer that lists the member.
+pub fn cluster_as_reported(cluster: &Cluster, member: usize) -> Option<RunningCluster> {
+    let identity = Identity { cluster: CLUSTER, member: id(member) };
+    (0..cluster.hosts.len())
+        .filter(|peer| *peer != member && cluster.network.is_open(member, *peer))
+        .filter_map(|peer| RunningCluster::of(CLUSTER, cluster.hosts[peer].store()?))
+        .find(|found| found.identify(Some(identity), |_| false).is_some())
+}
+
+/// A repair would hide a bug, so each one needs a fault that explains it.
+fn check_notice(cluster: &mut Cluster, member: usize, notice: &Notice) -> Check {
+    cluster.log(format_args!("{} reports: {notice}", Name(member)));
+    let host = &mut cluster.hosts[member];
+    match notice {
+        Notice::Bootstrapping | Notice::Joining(_) if host.founded => {
+            return must_start(member, &"its log is gone");
+        }
+        Notice::RepairingWal(damage, _) if !host.rotten => return must_start(member, damage),
+        Notice::RepairingWal(_, lost) => {
+            host.mended = true;
+            cluster.out.count(Counter::RotFound);
+            cluster.out.count(Counter::LogsMended);
+            cluster.out.add(Counter::EntriesLost, u64::from(lost.is_some()));
+        }
+        Notice::RebuildingBackend(cause) | Notice::FetchingBackend(cause) if !host.store_lost => {
+            return must_start(member, cause);
+        }
+        Notice::TornTail(_) => cluster.out.count(Counter::TornTails),
+        Notice::ResumingSnapshot(_) => cluster.out.count(Counter::SnapshotsResumed),
+        _ => {}
+    }
+    Ok(())
+}
+
+fn fail_startup(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    error: &StartError,
+) -> Check {
+    let host = &cluster.hosts[member];
+    match error.kind {
+        ErrorKind::StateLost if host.rotten => {
+            cluster.out.count(Counter::RotFound);
+            process::reject_startup(cluster, hooks, member, error);
+        }
+        ErrorKind::Version(too_early) => {
+            releases::replace_release(cluster, hooks, member, too_early);
+        }
+        ErrorKind::Rejected(_, it) if it.reason == Refusal::Removed && host.dismissed => {
+            membership::end_removed(cluster, hooks, member);
+        }
+        _ => return must_start(member, error),
+    }
+    Ok(())
+}
+
+fn finish_startup(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    started: Box<Started>,
+) -> Check {
+    hooks.checker.on_wal_recovered(cluster, member, &started.wal)?;
+    admission::begin_admission(cluster, hooks, member, started)
+}

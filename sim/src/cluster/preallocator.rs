@@ -1,0 +1,140 @@
+//! The preallocator: creates the next WAL segment while the WAL writer continues.
+//!
+//! It keeps the file open and fills it even after a rename. If the WAL used the segment too early,
+//! the preallocator would overwrite records with zeros, as the real one would.
+
+use std::collections::VecDeque;
+
+use quorate_core::wal::{FileOp, Preallocated, Preallocation};
+
+use super::hooks::Hooks;
+use super::host::Host;
+use super::{Cluster, Name, process, timeline, wal_writer};
+use crate::clock::Micros;
+use crate::counters::Counter;
+use crate::disk::{Disk, OpenFile};
+use crate::plan::{Actor, Moment};
+
+/// Filling a file takes so many times as long as a write.
+const FILLING: Micros = 20;
+
+/// The helper of one process.
+#[derive(Debug, Default)]
+pub struct Preallocator {
+    /// What the log has ordered. The first order is in progress.
+    orders: VecDeque<Preallocation>,
+    /// How many operations of that order are done.
+    done: usize,
+    /// The file that it has open.
+    held: Option<OpenFile>,
+}
+
+impl Preallocator {
+    /// The name of the file that is being made. Nobody relies on it yet.
+    pub fn draft(&self) -> Option<&str> {
+        match self.orders.front()?.ops.first()? {
+            FileOp::Create { name, .. } => Some(name),
+            FileOp::Write { .. }
+            | FileOp::Sync { .. }
+            | FileOp::Rename { .. }
+            | FileOp::Remove { .. }
+            | FileOp::SyncDir => None,
+        }
+    }
+
+    /// The operation in progress.
+    fn op(&self) -> Option<FileOp> {
+        self.orders.front()?.ops.get(self.done).cloned()
+    }
+
+    /// Begins the next operation: a new file is visible before it is filled.
+    fn begin(&mut self, disk: &mut Disk) {
+        if let Some(FileOp::Create { name, .. }) = self.op() {
+            self.held = Some(disk.create_empty(&name));
+        }
+    }
+
+    /// Ends the operation in progress. After the last one, returns the result for the log.
+    fn end(&mut self, op: &FileOp, disk: &mut Disk) -> Option<Preallocated> {
+        match (op, self.held) {
+            (FileOp::Create { size, .. }, Some(held)) => disk.fill(held, *size),
+            (FileOp::Sync { .. }, Some(held)) => disk.sync_open(held),
+            (op, _) => disk.execute(op),
+        }
+        self.done += 1;
+        if self.op().is_some() { None } else { self.finish().map(Preallocation::done) }
+    }
+
+    fn finish(&mut self) -> Option<Preallocation> {
+        (self.done, self.held) = (0, None);
+        self.orders.pop_front()
+    }
+}
+
+impl Host {
+    fn preallocator(&mut self) -> Option<(&mut Disk, &mut Preallocator)> {
+        let Self { data, process, .. } = self;
+        Some((&mut data.log, &mut process.as_mut()?.running()?.preallocator))
+    }
+}
+
+/// The log orders a file.
+pub fn preallocate(cluster: &mut Cluster, member: usize, order: Preallocation) {
+    let Some((_, helper)) = cluster.hosts[member].preallocator() else { return };
+    helper.orders.push_back(order);
+    if helper.orders.len() == 1 {
+        go_on_preallocating(cluster, member);
+    }
+}
+
+/// An operation of the helper is done.
+pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let Some(boot) = cluster.hosts[member].boot() else { return };
+    if end_preallocation(cluster, hooks, member) && cluster.is_alive(member, boot) {
+        go_on_preallocating(cluster, member);
+    }
+}
+
+/// Begins the next operation, which takes some time.
+fn go_on_preallocating(cluster: &mut Cluster, member: usize) {
+    let Some((disk, helper)) = cluster.hosts[member].preallocator() else { return };
+    helper.begin(disk);
+    let Some(op) = helper.op() else { return };
+    let times = if matches!(op, FileOp::Create { .. }) { FILLING } else { 1 };
+    let span = wal_writer::latency(cluster, member, &cluster.hosts[member].data.log, &op) * times;
+    timeline::note_disk_busy(cluster, member, span);
+    cluster.wake_after(member, Actor::Preallocator, span);
+}
+
+/// Ends the operation in progress. Returns whether the process still runs.
+fn end_preallocation(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> bool {
+    let full = !cluster.hosts[member].full.is_empty();
+    let Some((disk, helper)) = cluster.hosts[member].preallocator() else { return false };
+    let Some(op) = helper.op() else { return true };
+    let result = if full && let FileOp::Create { name, .. } = &op {
+        disk.execute(&FileOp::Remove { name: name.clone() });
+        cluster.out.count(Counter::SegmentsNotMade);
+        helper.finish().map(Preallocation::failed)
+    } else {
+        if process::fail_on_disk_error(cluster, hooks, member, &op) {
+            return false;
+        }
+        let Some((disk, helper)) = cluster.hosts[member].preallocator() else { return false };
+        helper.end(&op, disk)
+    };
+    cluster.log(format_args!("{} preallocates: {op}", Name(member)));
+    if let Some(result) = result {
+        tell_log(cluster, member, &result);
+    }
+    hooks.moment(cluster, member, Moment::Operates);
+    true
+}
+
+fn tell_log(cluster: &mut Cluster, member: usize, result: &Preallocated) {
+    cluster.out.count(Counter::SegmentsAhead);
+    let Some(running) = cluster.hosts[member].running() else { return };
+    running.wal.preallocated(result);
+    if !running.writes.is_empty() {
+        cluster.wake(member, Actor::Log);
+    }
+}

@@ -1,0 +1,124 @@
+//! Kills, stalls and retires processes.
+
+use quorate_core::startup::Refusal;
+use quorate_core::wal::FileOp;
+
+use super::event::ProcessChange;
+use super::hooks::Hooks;
+use super::host::Stage;
+use super::{Cluster, Name, consensus, links};
+use crate::counters::Counter;
+use crate::plan::Actor;
+
+/// Lets an operation fail if there is such a fault, and ends the process. Returns whether it
+/// did.
+pub fn fail_on_disk_error(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    op: &FileOp,
+) -> bool {
+    let fate = cluster.fate("eio").of(member as u64).of(cluster.hosts[member].boots);
+    let host = &mut cluster.hosts[member];
+    let (failing, full) = (!host.failing.is_empty(), !host.full.is_empty());
+    let (counter, why) = match op {
+        FileOp::Sync { name } if failing => {
+            let outage = host.data.log.fail_sync(name, fate.named(name));
+            cluster.out.add(Counter::SectorsLost, outage.lost);
+            (Counter::DiskErrors, "input/output error at a sync")
+        }
+        FileOp::SyncDir if failing => (Counter::DiskErrors, "input/output error at a sync"),
+        FileOp::Create { .. } if full => (Counter::FullDisks, "no space left for a new file"),
+        FileOp::Sync { .. }
+        | FileOp::SyncDir
+        | FileOp::Create { .. }
+        | FileOp::Write { .. }
+        | FileOp::Rename { .. }
+        | FileOp::Remove { .. } => return false,
+    };
+    cluster.out.count(counter);
+    cluster.log(format_args!("{} ends: {why}", Name(member)));
+    if let Some(process) = &mut cluster.hosts[member].process {
+        process.ops.clear(); // The operations after it are never begun.
+    }
+    crash(cluster, hooks, member, false);
+    true
+}
+
+/// A member does not start because its log is beyond repair.
+pub fn reject_startup(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    damage: &dyn std::fmt::Display,
+) {
+    cluster.log(format_args!("{} refuses to start: {damage}", Name(member)));
+    cluster.out.count(Counter::LogsBeyondRepair);
+    crash(cluster, hooks, member, false);
+    cluster.hosts[member].retired = true;
+}
+
+/// Ends a process, with all that is only in its memory. Its machine may lose power, too.
+pub fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power: bool) {
+    let fate = cluster.fate("crash").of(member as u64).of(cluster.hosts[member].boots);
+    let host = &mut cluster.hosts[member];
+    let Some(process) = host.process.take() else { return };
+    cluster.out.changes.push(ProcessChange::Killed(member));
+    links::end_connections(cluster, member, process.boot, power);
+    let what = if power { "loses power" } else { "is killed" };
+    cluster.log(format_args!("{} {what}", Name(member)));
+    cluster.out.count(if power { Counter::PowerLosses } else { Counter::Crashes });
+    let host = &mut cluster.hosts[member];
+    if let Some(op) = process.ops.front() {
+        host.data.log.interrupt(op, fate.named("interrupt"));
+    }
+    if let Some(op) = process.snapshot_op() {
+        host.data.snapshots.interrupt(op, fate.named("interrupt shelf"));
+    }
+    if power {
+        let outage = host.data.log.lose_power(fate.named("disk"));
+        cluster.out.add(Counter::SectorsLost, outage.lost);
+        cluster.out.add(Counter::SectorsKept, outage.kept);
+        cluster.out.add(Counter::NamesLost, outage.names);
+        host.data.snapshots.lose_power(fate.named("shelf"));
+        host.data.identity.lose_power(fate.named("identity"));
+    }
+    let gone = host.data.store.crash(fate.named("vault"), power);
+    cluster.out.add(Counter::Fallbacks, u64::from(gone > 0));
+    if let Stage::Running(running) = &process.stage {
+        let cut = running.store.has_to_sweep();
+        cluster.out.add(Counter::SweepsCut, u64::from(cut));
+    }
+    cluster.report(hooks.checker.on_wal_progress(cluster, member));
+    let mut lost = Vec::new();
+    match process.stage {
+        Stage::Starting(_) | Stage::Waiting(_) => cluster.out.count(Counter::StartCrashes),
+        Stage::Running(mut running) => {
+            lost.extend(running.waiters.stop().chain(running.calls).map(|call| call.origin()));
+        }
+    }
+    hooks.callers.on_crash(cluster, member, &lost);
+}
+
+pub fn stall_all(cluster: &mut Cluster, member: usize, on: bool) {
+    Actor::ALL.iter().for_each(|actor| stall(cluster, member, *actor, on));
+}
+
+pub fn stall(cluster: &mut Cluster, member: usize, actor: Actor, on: bool) {
+    let make_up = cluster.hosts[member].stall(actor, on, cluster.now);
+    if make_up {
+        cluster.wake(member, actor);
+    }
+    if !on && actor == Actor::Consensus && !cluster.hosts[member].is_stalled(actor) {
+        consensus::set_tick_timer(cluster, member);
+    }
+}
+
+/// A process whose data directory was refused ends, and does not come back.
+pub fn retire(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, why: Refusal) {
+    cluster.log(format_args!("{} is refused: {why:?}", Name(member)));
+    cluster.out.count(Counter::DirectoriesRefused);
+    crash(cluster, hooks, member, false);
+    cluster.hosts[member].retired = true;
+    hooks.callers.on_retired(member);
+}

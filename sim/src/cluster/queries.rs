@@ -1,0 +1,107 @@
+//! Read-only queries about the cluster as a whole.
+
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::api::{Credentials, Login};
+use quorate_core::raft::RoleKind;
+use quorate_core::store::Store;
+use quorate_core::types::Ticks;
+use quorate_core::wal::Layout;
+
+use super::Cluster;
+use super::host::Host;
+use crate::clock::TICK;
+use crate::ids::id;
+use crate::plan::{Fault, FaultKind};
+
+impl Cluster {
+    pub fn election_timeout(&self) -> Ticks {
+        Ticks((self.plan.settings.election / TICK).max(1))
+    }
+
+    pub fn layout(&self) -> Layout {
+        Layout { segment_size: self.plan.settings.segment, planted: self.planted }
+    }
+
+    /// The user behind credentials, by what the log said about tokens.
+    pub fn login_of(&self, credentials: &Credentials) -> Option<Login> {
+        match credentials {
+            Credentials::Certificate(user) => Some(Login { user: user.clone(), revision: None }),
+            Credentials::Token(token) => self.ledger.tokens.get(token).cloned(),
+            Credentials::Signed(login) | Credentials::Proven(login) => Some(login.clone()),
+            Credentials::None | Credentials::Invalid => None,
+        }
+    }
+
+    /// Whether a member runs the former release, which does not know users.
+    pub fn is_former(&self, member: usize) -> bool {
+        let (settings, number) = (&self.plan.settings, member as u64 + 1);
+        let older = number <= settings.members && number + settings.older > settings.members;
+        (settings.former == number || older) && self.hosts[member].boots <= 1
+    }
+
+    /// Whether any member does: then there can be no users.
+    pub fn has_former(&self, cluster: &Cluster) -> bool {
+        (0..cluster.hosts.len()).any(|member| self.is_former(member))
+    }
+
+    pub fn follower_of(&self, leader: usize) -> Option<usize> {
+        let members = self.hosts.len();
+        let mut others = (1..members).map(|step| (leader + step) % members);
+        others.find(|member| !self.hosts[*member].retired)
+    }
+
+    /// Whether some clock jumps, or does not run as fast as the others.
+    pub fn has_wrong_clocks(&self) -> bool {
+        let is_clock =
+            |fault: &Fault| matches!(fault.what, FaultKind::Drift(..) | FaultKind::Jump(..));
+        self.plan.faults.iter().any(is_clock)
+    }
+
+    /// The members that are not down for good.
+    pub fn in_service(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.iter().filter(|host| !host.retired)
+    }
+
+    pub fn agrees_on_leader(&self) -> bool {
+        let Some(leader) = self.leader() else { return false };
+        let id = Some(id(leader));
+        self.in_service().all(|host| host.view().is_some_and(|view| view.leader == id))
+    }
+
+    pub fn newest_revision(&self) -> i64 {
+        self.in_service().filter_map(|host| host.store()).map(Store::revision).max().unwrap_or(1)
+    }
+
+    /// Whether a member is a learner, as far as it knows.
+    pub fn is_learner(&self, member: usize) -> bool {
+        self.hosts[member].store().is_some_and(|store| store.is_learner(id(member)))
+    }
+
+    /// Whether clients can use a member: it is one, and no learner, as far as the leader knows.
+    pub fn serves(&self, member: usize) -> bool {
+        let store = self.leader().and_then(|leader| self.hosts[leader].store());
+        let votes = |each: &Member| each.id == id(member).0 && !each.is_learner;
+        !self.hosts[member].retired && store.is_none_or(|store| store.members().iter().any(votes))
+    }
+
+    /// The member that believes to lead, in the newest such term.
+    pub fn leader(&self) -> Option<usize> {
+        let views =
+            self.hosts.iter().enumerate().filter_map(|(member, host)| Some((member, host.view()?)));
+        let leaders = views.filter(|(_, view)| view.role == RoleKind::Leader);
+        leaders.max_by_key(|(_, view)| view.term).map(|(member, _)| member)
+    }
+
+    pub fn is_alive(&self, member: usize, boot: u64) -> bool {
+        self.hosts[member].boot() == Some(boot)
+    }
+
+    /// Whether the cluster has settled.
+    pub fn is_stable(&self) -> bool {
+        self.timeline.stable_term.is_some()
+    }
+
+    pub fn has_versions(&self) -> bool {
+        self.plan.settings.versions > 0
+    }
+}

@@ -1,0 +1,103 @@
+//! Runs members with different releases. A release that is too old for the cluster is replaced.
+
+use std::collections::BTreeMap;
+
+use quorate_core::member::Input;
+use quorate_core::types::NodeId;
+use quorate_core::version::{ClusterVersion, Release, TooEarly};
+
+use super::event::Event;
+use super::hooks::Hooks;
+use super::{Cluster, Name, process};
+use crate::clock::{MILLI, Micros};
+use crate::counters::Counter;
+use crate::ids::{id, index_of};
+
+/// What a process may run, as minor versions of 3. The usual ones come more often.
+const MINORS: [u64; 7] = [5, 6, 6, 7, 7, 7, 8];
+/// A process that was refused is started with another release after this.
+const REPLACED: Micros = 100 * MILLI;
+
+/// The release that each member runs.
+#[derive(Debug, Default)]
+pub struct Releases {
+    /// What the present process of each machine runs, and since when.
+    pub runs: BTreeMap<usize, (Release, Micros)>,
+    /// What the next process of a machine is to run.
+    pub wanted: BTreeMap<usize, Release>,
+    /// For two members that have met, the starts of their processes.
+    pub met: BTreeMap<(usize, usize), (u64, u64)>,
+}
+
+/// A process starts, with some release.
+pub fn choose_release(cluster: &mut Cluster, member: usize) {
+    if !cluster.has_versions() {
+        return;
+    }
+    let fate = cluster.fate("release").of(member as u64).of(cluster.hosts[member].boots);
+    let minor = MINORS[fate.below(MINORS.len() as u64) as usize];
+    let wanted = cluster.releases.wanted.remove(&member);
+    let release = wanted.unwrap_or(Release { major: 3, minor });
+    cluster.releases.runs.insert(member, (release, cluster.now));
+    cluster.log(format_args!("{} runs {release}", Name(member)));
+}
+
+/// Ends a member that runs too early a release for its cluster (V2), and has it replaced.
+pub fn end_if_too_early(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let Some((release, _)) = cluster.releases.runs.get(&member) else { return };
+    let store = cluster.hosts[member].store();
+    let Some(Err(why)) = store.map(|store| store.version().admit(*release)) else { return };
+    replace_release(cluster, hooks, member, why);
+}
+
+pub fn release_of(cluster: &Cluster, member: usize) -> Release {
+    cluster.releases.runs.get(&member).map_or(Release::FIRST, |(release, _)| *release)
+}
+
+/// Restarts a member with a release that its cluster accepts.
+pub fn replace_release(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, why: TooEarly) {
+    cluster.log(format_args!("{} ends: {why}", Name(member)));
+    cluster.out.count(Counter::ReleasesRefused);
+    cluster.releases.wanted.insert(member, why.cluster);
+    process::crash(cluster, hooks, member, false);
+    cluster.schedule_after(REPLACED, Event::Start { host: member });
+}
+
+/// Time has passed for a member.
+pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    if !cluster.has_versions() {
+        return;
+    }
+    meet_releases(cluster, member);
+    hooks.callers.on_release_tick(cluster, member);
+}
+
+/// A member is told what the others run, and itself, once for each start of their processes.
+fn meet_releases(cluster: &mut Cluster, member: usize) {
+    let Some(own) = cluster.hosts[member].boot() else { return };
+    for other in 0..cluster.hosts.len() {
+        let Some(boot) = cluster.hosts[other].boot() else { continue };
+        let reached = other == member || cluster.network.is_open(member, other);
+        let met = Some(&(own, boot)) == cluster.releases.met.get(&(member, other));
+        let Some((release, _)) = cluster.releases.runs.get(&other).filter(|_| reached && !met)
+        else {
+            continue;
+        };
+        let Some(running) = cluster.hosts[member].running() else { return };
+        running.inbox.push(Input::Runs(id(other), Some(*release)));
+        cluster.releases.met.insert((member, other), (own, boot));
+    }
+}
+
+/// Whether the version is the earliest release that a member runs. If one is down for good, nobody
+/// knows what it may come back with, and the version stays.
+pub fn version_is_settled(cluster: &Cluster) -> bool {
+    let store = cluster.leader().and_then(|leader| cluster.hosts[leader].store());
+    let Some(store) = store.filter(|_| cluster.has_versions()) else { return true };
+    let listed = || store.members().iter().map(|member| index_of(NodeId(member.id)));
+    let runs = listed().filter_map(|member| cluster.releases.runs.get(&member));
+    let earliest = runs.map(|(release, _)| *release).min();
+    let ClusterVersion { release, target } = store.version();
+    listed().any(|member| cluster.hosts[member].retired)
+        || target.is_none() && Some(release) == earliest
+}

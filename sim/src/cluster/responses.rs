@@ -1,0 +1,84 @@
+//! Completes a response, and routes it to the origin of its call.
+
+use quorate_core::api::{Failure, Header, Unavailable};
+use quorate_core::router::Response;
+use quorate_core::types::Term;
+
+use super::hooks::{CallResult, Hooks};
+use super::router::CallOrigin;
+use super::{CLUSTER, Cluster, compactor, lifecycle, v2_expiry};
+use crate::counters::Counter;
+use crate::ids::id;
+
+/// Completes the header of an answer.
+fn with_header(cluster: &Cluster, member: usize, response: Response) -> Response {
+    let term = cluster.hosts[member].view().map_or(Term(0), |view| view.term);
+    response.complete(&Header { cluster: CLUSTER, member: id(member), term })
+}
+
+/// Sends the answer to where the call came from.
+pub fn respond(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    origin: CallOrigin,
+    told: CallResult,
+) {
+    if let Err(Failure::Unavailable(why)) = told {
+        count_failure(cluster, why);
+    }
+    let told = told.map(|response| with_header(cluster, member, response));
+    cluster.report(hooks.checker.on_response(cluster, member, origin, &told));
+    match origin {
+        CallOrigin::Publish | CallOrigin::Resign => {
+            lifecycle::on_response(cluster, member, origin, &told);
+        }
+        CallOrigin::Compaction(number) => {
+            compactor::on_response(cluster, hooks, member, number, told);
+        }
+        CallOrigin::V2End => v2_expiry::on_response(cluster, member, told.is_err()),
+        CallOrigin::MemberChange => {
+            if let Some(running) = cluster.hosts[member].running() {
+                running.member_changes -= 1;
+            }
+        }
+        CallOrigin::Client(..)
+        | CallOrigin::Stream(..)
+        | CallOrigin::Lock(..)
+        | CallOrigin::Roles(_)
+        | CallOrigin::NewToken(_) => {
+            hooks.callers.on_response(cluster, hooks.checker, member, origin, told);
+        }
+        // Only the checker reads these responses.
+        CallOrigin::Observer
+        | CallOrigin::FieldRead(_)
+        | CallOrigin::InvalidRequest(_)
+        | CallOrigin::Signed(..)
+        | CallOrigin::V2(..) => {}
+    }
+}
+
+fn count_failure(cluster: &mut Cluster, why: Unavailable) {
+    match why {
+        Unavailable::Timeout | Unavailable::TimeoutLeaderLost => {
+            cluster.out.count(Counter::GivenUp);
+        }
+        Unavailable::NeverProposed => {
+            cluster.out.count(Counter::GivenUp);
+            cluster.out.count(Counter::NeverProposed);
+        }
+        Unavailable::TooManyRequests => cluster.out.count(Counter::Crowded),
+        Unavailable::NotReady
+        | Unavailable::LeaderChanged
+        | Unavailable::NoLeader
+        | Unavailable::Stopped
+        | Unavailable::NotLeader
+        | Unavailable::BadTransferee
+        | Unavailable::HandoverTimeout
+        | Unavailable::Unhealthy
+        | Unavailable::OldMember
+        | Unavailable::UnknownRelease
+        | Unavailable::Learner
+        | Unavailable::AnswerTooLarge => {}
+    }
+}

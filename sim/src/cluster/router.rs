@@ -1,0 +1,336 @@
+//! Drives the core's request router, as the server does.
+//!
+//! A call is admitted, and then waits for consensus or reads the store until it is done. A read may
+//! take several steps, and the applier can run between them.
+
+use quorate_core::api::{Failure, TokenId};
+use quorate_core::member::Input;
+use quorate_core::request::{Answer, Request as Question};
+use quorate_core::router::{
+    Admission, Call, Caller, MemberState, Next, Request, Route, WaitLimits,
+};
+use quorate_core::types::RequestId;
+
+use super::boot::setting_or;
+use super::hooks::Hooks;
+use super::timeline::Phase;
+use super::{Cluster, Name, disk_space, lifecycle, passwords, responses};
+use crate::clock::Micros;
+use crate::counters::Counter;
+use crate::plan::{Actor, Stream};
+use crate::spec;
+use crate::verdict::{Invariant, Violation};
+
+/// So many of a hundred processes have room for a few calls only,
+const SMALL_QUEUE_PERCENT: u64 = 5;
+/// namely for so many.
+const SMALL_QUEUE: usize = 3;
+
+/// Where a call comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CallOrigin {
+    /// A client, with the number of its call.
+    Client(usize, u32),
+    /// A client that opens a stream of watchers.
+    Stream(usize, Stream),
+    /// Somebody who looks at members but is no client of the plan.
+    Observer,
+    /// An operator who changes the members.
+    MemberChange,
+    /// Somebody who reads with every field, next to the client's call of this number.
+    FieldRead(u32),
+    /// Somebody who asks for what cannot be, next to the client's call of this number.
+    InvalidRequest(u32),
+    /// Somebody who looks at users and roles, next to the client's call of this number.
+    Roles(u32),
+    /// This user, with a signed token as of this auth revision.
+    Signed(u8, u64),
+    /// Somebody who uses the token of this log-in at once, or logs in while this call changes his password.
+    NewToken(u32),
+    /// The member itself: it publishes its name and URLs.
+    Publish,
+    /// The member itself: it hands leadership over before it stops.
+    Resign,
+    /// A call that waits for a lock, or a client that has one, with the number of the operation.
+    Lock(u64, u32),
+    /// The member itself: it gives up old history, in the operation of this number.
+    Compaction(u32),
+    /// Somebody who uses keys of API version 2, next to the client's call of this number; one who waits does so
+    /// for events from this index on.
+    V2(u32, u64),
+    /// The member itself: it ends such keys.
+    V2End,
+}
+
+impl CallOrigin {
+    /// Whether the member asks for itself.
+    pub fn is_own(self) -> bool {
+        match self {
+            Self::Publish | Self::Resign | Self::Compaction(_) | Self::V2End => true,
+            Self::Client(..)
+            | Self::Stream(..)
+            | Self::Observer
+            | Self::MemberChange
+            | Self::FieldRead(_)
+            | Self::InvalidRequest(_)
+            | Self::Roles(_)
+            | Self::Signed(..)
+            | Self::NewToken(_)
+            | Self::Lock(..)
+            | Self::V2(..) => false,
+        }
+    }
+}
+
+/// A call at a member.
+#[derive(Debug)]
+pub enum PendingCall {
+    /// It has arrived, or has waited until the member was ready.
+    New(CallOrigin, Call),
+    /// It was admitted, and this is how far it is.
+    Admitted(CallOrigin, Route),
+}
+
+impl PendingCall {
+    /// Where it comes from.
+    pub fn origin(&self) -> CallOrigin {
+        match self {
+            Self::New(origin, _) | Self::Admitted(origin, _) => *origin,
+        }
+    }
+}
+
+/// How many calls may wait at a member.
+pub fn wait_limits(cluster: &Cluster, member: usize) -> WaitLimits {
+    let fate = cluster.fate("room").of(member as u64).of(cluster.hosts[member].boots);
+    let small = fate.below(100) < SMALL_QUEUE_PERCENT && cluster.plan.settings.calm == 0;
+    WaitLimits {
+        calls: if small { SMALL_QUEUE } else { usize::MAX },
+        bytes: setting_or(cluster.plan.settings.call_bytes, usize::MAX / 2),
+    }
+}
+
+pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    for item in std::mem::take(&mut running.calls) {
+        match item {
+            PendingCall::New(origin, call) => admit(cluster, hooks, member, origin, call),
+            PendingCall::Admitted(origin, route) => advance(cluster, hooks, member, origin, route),
+        }
+    }
+}
+
+fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOrigin, call: Call) {
+    let (outdated, learner) = (cluster.has_former(cluster), cluster.is_learner(member));
+    // A server looks at this apart from the store, and the cluster may grow in between.
+    let seems_alone = cluster.fate("seems alone").of(cluster.now).below(8) == 0;
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let view = running.view;
+    let (ready, led) = (running.waiters.is_ready(), view.leader.is_some());
+    let guarded = running.store.auth().is_enabled();
+    let limits = running.limits;
+    let state = MemberState { ready, led, outdated, learner, versions: Ok(()) };
+    let is_linearizable = is_linearizable_read(&call.request);
+    let route = match call.admission(state) {
+        Admission::Enter if !ready && must_wait(&call) => {
+            let what = format!("{} serves a client before it is ready", Name(member));
+            return cluster.fail(Violation { invariant: Invariant::AnswersHold, what });
+        }
+        Admission::Enter => {
+            let route = Route::new(call, guarded, &limits);
+            route
+                .map(|route| route.at_lone_member(view.alone || seems_alone))
+                .map_err(Failure::from)
+        }
+        Admission::Refuse(why) => Err(why.into()),
+        Admission::Wait => match running.waiters.wait_until_ready(PendingCall::New(origin, call)) {
+            Ok(_) => return cluster.out.count(Counter::EarlyCalls),
+            Err(why) => Err(why.into()),
+        },
+    };
+    if let CallOrigin::Lock(id, _) = origin
+        && !hooks.callers.admit_lock_call(cluster, id)
+    {
+        return;
+    }
+    match route {
+        Ok(route) if is_linearizable && route.next() == Next::Look => {
+            look_at_store(cluster, hooks, member, origin, route, true);
+        }
+        Ok(route) => advance(cluster, hooks, member, origin, route),
+        Err(failure) => responses::respond(cluster, hooks, member, origin, Err(failure)),
+    }
+}
+
+/// Takes a call as far as it gets without waiting.
+pub fn advance(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    origin: CallOrigin,
+    mut route: Route,
+) {
+    if cluster.hosts[member].running().is_none() {
+        return;
+    }
+    match route.next() {
+        Next::Ask => ask_consensus(cluster, hooks, member, origin, route),
+        Next::Look => look_at_store(cluster, hooks, member, origin, route, false),
+        Next::Verify => passwords::await_password(cluster, hooks, member, origin, route),
+        Next::Send => hooks.callers.on_page(cluster, hooks.checker, member, origin, route),
+        Next::Done => responses::respond(cluster, hooks, member, origin, Ok(route.finish())),
+    }
+}
+
+/// Reads one page. A call that `lacks_index` is a linearizable read that has just come.
+fn look_at_store(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    origin: CallOrigin,
+    mut route: Route,
+    lacks_index: bool,
+) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let (view, tokens) = (running.view, &mut running.tokens);
+    let find = |token: &TokenId| tokens.find(token);
+    if let Err(refusal) = route.look(&running.store, find, || view, &running.limits) {
+        return responses::respond(cluster, hooks, member, origin, Err(refusal.into()));
+    }
+    if lacks_index && route.next() != Next::Ask {
+        cluster.report(hooks.checker.on_local_read(cluster, member));
+    }
+    if route.next() == Next::Look {
+        cluster.out.count(Counter::SteppedReads);
+        requeue(cluster, member, PendingCall::Admitted(origin, route));
+    } else {
+        advance(cluster, hooks, member, origin, route);
+    }
+}
+
+/// How long the router is busy with others until a call goes on.
+fn pause_of_reads(cluster: &Cluster) -> Micros {
+    let settings = &cluster.plan.settings;
+    if cluster.timeline.phase == Phase::Safety {
+        settings.service.max(settings.read_pause)
+    } else {
+        settings.service
+    }
+}
+
+fn ask_consensus(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    origin: CallOrigin,
+    mut route: Route,
+) {
+    let room = disk_space::capacity(cluster, member);
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let id = running.waiters.id();
+    let weight = route.weight();
+    let asked = route.ask(id, room, &running.limits);
+    cluster.report(hooks.checker.on_routed(cluster, member, weight, &asked));
+    if let (CallOrigin::Client(client, number), Ok(Question::Propose(command))) = (origin, &asked) {
+        let call = hooks.callers.client_call(client, number);
+        cluster.report(hooks.checker.on_client_proposal(cluster, member, call, command));
+    }
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let question = match asked {
+        Ok(question) => question,
+        Err(refusal) => {
+            return responses::respond(cluster, hooks, member, origin, Err(refusal.into()));
+        }
+    };
+    if let Err(why) = running.waiters.wait(id, weight, PendingCall::Admitted(origin, route)) {
+        return responses::respond(cluster, hooks, member, origin, Err(why.into()));
+    }
+    let reads = matches!(question, Question::Read);
+    let is_of_lease = matches!(question, Question::KeepAlive(_) | Question::TimeToLive(_));
+    running.inbox.push(Input::Request(id, question));
+    if is_of_lease {
+        cluster.ledger.lease_requests.insert(id, (cluster.now, cluster.oracle.committed()));
+    }
+    if reads {
+        cluster.report(hooks.checker.on_read_index_request(cluster, member, id));
+    }
+    if let CallOrigin::Client(_, number)
+    | CallOrigin::Compaction(number)
+    | CallOrigin::Lock(_, number) = origin
+    {
+        cluster.ledger.outcomes.asked(number, id);
+    }
+    cluster.wake(member, Actor::Consensus);
+}
+
+/// Hands answers of consensus to the calls that wait for them.
+pub fn answer(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    mut answers: Vec<(RequestId, Answer)>,
+) {
+    if answers.is_empty() {
+        return;
+    }
+    cluster.report(hooks.checker.on_answers(cluster, member, &answers));
+    answers.retain(|(id, answer)| {
+        let is_of_lease = cluster.ledger.lease_requests.remove(id).is_some();
+        !(is_of_lease && hooks.callers.on_keep_alive(cluster, member, *id, answer))
+    });
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let mut told = Vec::new();
+    running.waiters.settle(answers, |id, item, answer| told.push((id, item, answer)));
+    for (id, item, answer) in told {
+        let (origin, mut route) = match item {
+            PendingCall::Admitted(origin, route) => (origin, route),
+            PendingCall::New(..) => {
+                assert_eq!(answer, Answer::Ready, "{id} waited for nothing else");
+                requeue(cluster, member, item);
+                continue;
+            }
+        };
+        if origin == CallOrigin::Publish {
+            lifecycle::check_publication(cluster, member, &answer);
+        }
+        if let Err(failure) = route.answered(answer) {
+            cluster.log(format_args!("{} answers {id} {failure}", Name(member)));
+            responses::respond(cluster, hooks, member, origin, Err(failure));
+        } else if route.next() == Next::Done {
+            let line = format_args!("{} answers {id}", Name(member));
+            cluster.out.trace.numbers(cluster.now, &[member as u64, id.boot, id.n], line);
+            responses::respond(cluster, hooks, member, origin, Ok(route.finish()));
+        } else {
+            requeue(cluster, member, PendingCall::Admitted(origin, route));
+        }
+    }
+}
+
+fn requeue(cluster: &mut Cluster, member: usize, item: PendingCall) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    running.calls.push_back(item);
+    cluster.wake_after(member, Actor::Router, pause_of_reads(cluster));
+}
+
+/// The client has taken a page, and waits for the next one.
+pub fn page_taken(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u32) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    if let Some((origin, route)) = running.open_pages.remove(&number) {
+        advance(cluster, hooks, member, origin, route);
+    }
+}
+
+/// Whether a request reads, and must see all that was committed before it. A log-in does: a password may have changed.
+fn is_linearizable_read(request: &Request) -> bool {
+    use Request::{Alarms, AuthStatus, LogIn, Members, Role, Roles, User, Users};
+    matches!(request, Request::Range(it) | Request::RangeStream(it) if !it.serializable)
+        || matches!(request, Request::Txn(txn) if spec::is_linearizable_read(txn))
+        || matches!(request, Request::V2Get(get) if !get.serializable)
+        || matches!(request, Members { linearizable: true } | Alarms(_))
+        || matches!(request, LogIn { .. } | AuthStatus | Users | User(_) | Roles | Role(_))
+}
+
+/// Whether a member that is not ready must let a call wait (KV-22).
+fn must_wait(call: &Call) -> bool {
+    matches!(call.caller, Caller::Client { .. }) && !matches!(call.request, Request::Status)
+}

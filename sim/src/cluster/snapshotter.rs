@@ -1,0 +1,335 @@
+//! The snapshotter actor: captures outgoing snapshots, and persists and installs incoming ones.
+//!
+//! Each file operation and each step of replacing the backend takes time, and a crash can follow
+//! it.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use quorate_core::member::Input;
+use quorate_core::planted::Bug;
+use quorate_core::snap::{IncomingId, Kept, Order, OutgoingId, Piece, SnapshotFiles, SnapshotRoom};
+use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter, Unkept};
+use quorate_core::store::RefillStep;
+use quorate_core::types::LogId;
+use quorate_core::wal::{FileOp, Identity};
+
+use super::checker::Check;
+use super::hooks::Hooks;
+use super::timeline::Phase;
+use super::{
+    CLUSTER, Cluster, Name, lost_backend, membership, releases, sweeper, wal_writer, watch_hub,
+};
+use crate::counters::Counter;
+use crate::history::History;
+use crate::ids::id;
+use crate::oracle::State;
+use crate::plan::{Actor, Moment};
+use crate::verdict::{Invariant, Violation};
+
+/// The snapshotter of one process.
+#[derive(Debug)]
+pub struct Snapshots {
+    snapshotter: Snapshotter,
+    orders: VecDeque<Order>,
+    /// Operations on the snapshot files, the first of them in progress.
+    pub ops: VecDeque<FileOp>,
+    /// The part that is being stored: when the operations are done, consensus is told.
+    unkept: Option<Unkept>,
+    /// The incoming snapshot, and where its last part has ended.
+    received: Option<(IncomingId, u64)>,
+    /// Whether there was no room for a part of that snapshot.
+    has_lacked_room: bool,
+    /// The snapshot that the applier is to install.
+    pub install: Option<LogId>,
+    /// The snapshot that is in the store already, and the steps that are left to replace the
+    /// durable copy. The revision is that of the snapshot.
+    refill: Option<(LogId, i64, VecDeque<RefillStep>)>,
+}
+
+impl Snapshots {
+    /// Whether nothing of a snapshot is being stored or installed.
+    pub fn are_idle(&self) -> bool {
+        let Self { orders, ops, unkept, install, refill, .. } = self;
+        orders.is_empty()
+            && ops.is_empty()
+            && unkept.is_none()
+            && install.is_none()
+            && refill.is_none()
+    }
+
+    /// Whether the next thing to do is to store the last part of a snapshot that is still wanted.
+    pub fn await_last_part(&self) -> bool {
+        let is_last = |order: &Order| matches!(order, Order::Keep(piece) if piece.chunk.last);
+        self.orders.len() == 1 && self.orders.iter().all(is_last)
+    }
+
+    pub fn new(
+        member: usize,
+        part: usize,
+        snapshot_files: SnapshotFiles,
+        planted: Option<Bug>,
+    ) -> Self {
+        let identity = Identity { cluster: CLUSTER, member: id(member) };
+        Self {
+            snapshotter: Snapshotter::new(identity, part, snapshot_files, planted),
+            orders: VecDeque::new(),
+            ops: VecDeque::new(),
+            unkept: None,
+            received: None,
+            has_lacked_room: false,
+            install: None,
+            refill: None,
+        }
+    }
+
+    /// How many states are being captured for others.
+    pub fn captures(&self) -> usize {
+        self.snapshotter.captures()
+    }
+
+    /// Whether there is a store, or a part of one, that is made of a received snapshot.
+    pub fn holds_store(&self) -> bool {
+        self.snapshotter.holds_store()
+    }
+
+    /// Whether a piece begins where the last one of the same snapshot ended.
+    fn follows(&mut self, piece: &Piece) -> bool {
+        let Piece { incoming, chunk, .. } = piece;
+        let place = Some((*incoming, chunk.offset));
+        let follows = chunk.offset == 0 || self.received == place;
+        self.received = Some((*incoming, chunk.end()));
+        follows
+    }
+
+    pub fn order(&mut self, orders: Vec<Order>) {
+        self.orders.extend(orders);
+    }
+
+    /// Whether the durable copy is being replaced.
+    pub fn refills(&self) -> bool {
+        self.refill.is_some()
+    }
+}
+
+/// An operation is done, or an order waits.
+pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+    let host = &mut cluster.hosts[member];
+    let Some(boot) = host.boot() else { return Ok(()) };
+    let Some(running) = host.running() else { return Ok(()) };
+    if let Some(op) = running.snapshots.ops.pop_front() {
+        host.data.snapshots.execute(&op);
+        cluster.log(format_args!("{} shelf {op}", Name(member)));
+        hooks.moment(cluster, member, Moment::Operates);
+        if !cluster.is_alive(member, boot) {
+            return Ok(());
+        }
+        cluster.report(hooks.checker.on_file_op(cluster, member, &op));
+    }
+    finish_keeping(cluster, hooks, member)?;
+    if cluster.is_alive(member, boot) {
+        next_order(cluster, hooks, member)?;
+    }
+    Ok(())
+}
+
+fn finish_keeping(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+    let host = &mut cluster.hosts[member];
+    let durable = host.data.snapshots.is_durable();
+    let Some(running) = host.running() else { return Ok(()) };
+    if !running.snapshots.ops.is_empty() {
+        return Ok(());
+    }
+    let Some(unkept) = running.snapshots.unkept.take() else { return Ok(()) };
+    let input = unkept.done();
+    if let Input::Kept { kept: Kept::Whole(_), .. } = input
+        && !durable
+    {
+        let what = format!("{} counts on a snapshot that is not on its disk", Name(member));
+        return Violation::of(Invariant::Durability, what);
+    }
+    running.inbox.push(input);
+    cluster.wake(member, Actor::Consensus);
+    hooks.moment(cluster, member, Moment::Keeps);
+    Ok(())
+}
+
+/// Half of the processes see that their disk is full, and the others learn it only when they write. Where parts are
+/// spoilt, the former also lack room now and then.
+fn room_for_snapshot(cluster: &Cluster, member: usize) -> SnapshotRoom {
+    let host = &cluster.hosts[member];
+    let fate = || cluster.fate("room for snapshot").of(member as u64).of(host.boots);
+    let is_tight = cluster.plan.settings.spoiled > 0
+        && cluster.timeline.phase == Phase::Safety
+        && fate().of(cluster.now).below(8) == 0;
+    if (is_tight || !host.full.is_empty()) && fate().below(2) == 0 {
+        return SnapshotRoom { free: 0, store: 0 };
+    }
+    SnapshotRoom::ENDLESS
+}
+
+fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    let snapshots = &mut running.snapshots;
+    let mut ops = Vec::new();
+    if snapshots.ops.is_empty() {
+        match snapshots.orders.pop_front() {
+            None => return Ok(()),
+            Some(Order::Capture { outgoing, offset, .. }) => {
+                let captured = snapshots.snapshotter.capture(&running.store, outgoing, offset);
+                let spoils = spoils(cluster, member, outgoing, offset);
+                let running = cluster.hosts[member].running().expect("it has captured");
+                let captured = captured.map(|it| if spoils { spoiled(it) } else { it });
+                captured.into_iter().for_each(|captured| running.inbox.push(captured));
+                cluster.out.add(Counter::SnapshotsSpoilt, u64::from(spoils));
+                cluster.out.add(Counter::SnapshotsBegun, u64::from(offset == 0));
+                cluster.out.count(Counter::SnapshotParts);
+                cluster.wake(member, Actor::Consensus);
+            }
+            Some(Order::Release { outgoing, .. }) => snapshots.snapshotter.release(outgoing),
+            Some(Order::Keep(piece)) => keep_part(cluster, hooks, member, &piece, &mut ops)?,
+            Some(Order::Forget(snapshot)) => {
+                snapshots.snapshotter.forget(snapshot, &mut ops);
+                if snapshots.holds_store() {
+                    let what = format!("{} keeps a store of snapshot {snapshot}", Name(member));
+                    return Violation::of(Invariant::NothingKept, what);
+                }
+            }
+        }
+    }
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    running.snapshots.ops.extend(ops);
+    go_on_with_snapshots(cluster, member);
+    Ok(())
+}
+
+fn keep_part(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    piece: &Piece,
+    ops: &mut Vec<FileOp>,
+) -> Check {
+    let room = room_for_snapshot(cluster, member);
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    let snapshots = &mut running.snapshots;
+    if !snapshots.follows(piece) {
+        let what = format!("{} keeps {} behind a gap", Name(member), piece.chunk);
+        return Violation::of(Invariant::ReplicaEquality, what);
+    }
+    let (unkept, damage) = snapshots.snapshotter.keep(piece, room, ops);
+    snapshots.unkept = Some(unkept);
+    let lacks_room = matches!(damage, Some(SnapshotRefusal::NoRoom(_)));
+    let is_first = piece.chunk.offset == 0;
+    snapshots.has_lacked_room = lacks_room || (snapshots.has_lacked_room && !is_first);
+    let is_sound = !snapshots.has_lacked_room && cluster.plan.settings.spoiled == 0;
+    cluster.out.add(Counter::SnapshotsWithoutRoom, u64::from(lacks_room));
+    hooks.checker.on_snapshot_chunk(cluster, member, piece.chunk.offset)?;
+    let Some(damage) = damage else { return Ok(()) };
+    let line = format!("{} refuses {}: {damage}", Name(member), piece.chunk);
+    cluster.log(format_args!("{line}"));
+    // The network does not damage messages, so what was sent was wrong.
+    if is_sound { Violation::of(Invariant::ReplicaEquality, line) } else { Ok(()) }
+}
+
+/// Whether a member spoils a part that it sends.
+fn spoils(cluster: &Cluster, member: usize, outgoing: OutgoingId, offset: u64) -> bool {
+    let one_in = cluster.plan.settings.spoiled;
+    let fate = cluster.fate("spoils").of(member as u64).of(cluster.hosts[member].boots);
+    one_in > 0
+        && cluster.timeline.phase == Phase::Safety
+        && fate.of(outgoing.0).of(offset).below(one_in) == 0
+}
+
+/// Begins the next operation, which takes some time, or goes on with the next order.
+fn go_on_with_snapshots(cluster: &mut Cluster, member: usize) {
+    let service = cluster.plan.settings.service;
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let span = match running.snapshots.ops.front().cloned() {
+        Some(op) => {
+            wal_writer::latency(cluster, member, &cluster.hosts[member].data.snapshots, &op)
+        }
+        None => service,
+    };
+    cluster.wake_after(member, Actor::Snapshotter, span);
+}
+
+/// Replaces the store by a snapshot that has arrived completely.
+pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+    let host = &mut cluster.hosts[member];
+    let Some(running) = host.running() else { return Ok(()) };
+    let Some(snapshot) = running.snapshots.install.take() else { return Ok(()) };
+    let ready = running.snapshots.snapshotter.take_ready(snapshot);
+    let (_, told) = quorate_core::actors::install(&mut running.store, ready);
+    running.history = History::of(&mut running.store, cluster.plan.settings.recent);
+    let state = State::from(&running.store);
+    running.image.clear();
+    running.batches.clear();
+    running.v2_ends.look_again();
+    running.inbox.push(told);
+    let steps = host
+        .data
+        .refill_steps(CLUSTER, snapshot, cluster.planted)
+        .unwrap_or_else(|damage| panic!("{}: {damage}", Name(member)));
+    if let Some(running) = host.running() {
+        running.snapshots.refill = Some((snapshot, running.store.revision(), steps.into()));
+    }
+    cluster.log(format_args!("{} installs {snapshot}", Name(member)));
+    cluster.out.count(Counter::SnapshotsInstalled);
+    lost_backend::store_is_replaced(cluster, member);
+    hooks.checker.on_apply_wakeup(cluster, member)?;
+    hooks.checker.on_calls_excused(cluster, member)?; // It cannot see which writes are in there (KV-38).
+    cluster.oracle.on_install(member, snapshot)?;
+    hooks.checker.on_store_change(cluster, member)?;
+    cluster.oracle.on_load(member, snapshot.index, state)?;
+    watch_hub::reopen_hub(cluster, member);
+    sweeper::wake_sweeper(cluster, member);
+    cluster.wake(member, Actor::Consensus);
+    cluster.wake_after(member, Actor::Storage, cluster.plan.settings.disk_write);
+    membership::members_changed(cluster, hooks, member);
+    hooks.moment(cluster, member, Moment::Installs);
+    releases::end_if_too_early(cluster, hooks, member);
+    Ok(())
+}
+
+/// Takes one step of replacing the durable copy.
+pub fn refill(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let span = cluster.plan.settings.disk_write;
+    let host = &mut cluster.hosts[member];
+    let Some(boot) = host.boot() else { return };
+    let Some(running) = host.running() else { return };
+    let Some((snapshot, revision, steps)) = &mut running.snapshots.refill else { return };
+    let (snapshot, revision, step) = (*snapshot, *revision, steps.pop_front());
+    match step {
+        Some(step) => host.data.refill_step(step),
+        None => {
+            running.snapshots.refill = None;
+            running.written = running.written.max(snapshot.index);
+            running.stored = running.written;
+            running.synced_at = cluster.now;
+            running.inbox.push(Input::Installed(snapshot));
+            let history = Arc::clone(&running.history);
+            history.fill(&host.data.store, revision);
+            cluster.wake(member, Actor::Consensus);
+        }
+    }
+    sweeper::wake_sweeper(cluster, member);
+    cluster.report(hooks.checker.on_backend_step(cluster, member, "replace"));
+    cluster.wake_after(member, Actor::Storage, span);
+    hooks.moment(cluster, member, Moment::Stores);
+    if cluster.is_alive(member, boot) {
+        hooks.moment(cluster, member, Moment::Replaces);
+    }
+}
+
+/// A captured part with a byte that has changed.
+fn spoiled(captured: Input) -> Input {
+    let Input::Captured { outgoing, mut chunk } = captured else { return captured };
+    let mut bytes = chunk.bytes.to_vec();
+    let middle = bytes.len() / 2;
+    if let Some(byte) = bytes.get_mut(middle) {
+        *byte ^= 1;
+    }
+    chunk.bytes = bytes.into();
+    Input::Captured { outgoing, chunk }
+}

@@ -1,0 +1,63 @@
+//! The sweeper: removes compacted history and evicts old values from memory, in small steps.
+//!
+//! A crash can come between any two steps. A read in progress pins the history that it needs.
+
+use quorate_core::store::{Left, Store};
+
+use super::hooks::Hooks;
+use super::timeline::Phase;
+use super::{Cluster, Name};
+use crate::counters::Counter;
+use crate::plan::{Actor, Moment};
+
+/// Lets the sweeper run if there is something to remove.
+pub fn wake_sweeper(cluster: &mut Cluster, member: usize) {
+    let pause = cluster.plan.settings.sweep_pause;
+    let has_work = |store: &Store| store.has_to_sweep() || store.has_to_archive();
+    if cluster.hosts[member].store().is_some_and(has_work) {
+        cluster.wake_after(member, Actor::Sweeper, pause.max(1));
+    }
+}
+
+pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let budget = (cluster.plan.settings.sweep as usize).max(1);
+    let Some(running) = cluster.hosts[member].running() else { return };
+    if running.store.has_to_archive() {
+        let visited = running.store.archive(budget);
+        cluster.out.add(Counter::ChangesArchived, visited as u64);
+        allow_for_pause(cluster, visited);
+        wake_sweeper(cluster, member);
+    }
+    let Some(running) = cluster.hosts[member].running() else { return };
+    cluster.out.add(Counter::HistoryReads, running.history.take_reads());
+    if !running.store.has_to_sweep() {
+        return;
+    }
+    let swept = running.store.sweep(budget);
+    let gone = swept.rows.len();
+    running.image.push(swept.rows);
+    cluster.log(format_args!("{} removes {gone} rows", Name(member)));
+    cluster.out.count(Counter::SweepSteps);
+    cluster.out.add(Counter::RowsRemoved, gone as u64);
+    allow_for_pause(cluster, gone);
+    match swept.left {
+        Left::Nothing => {}
+        Left::More => wake_sweeper(cluster, member),
+        Left::Pinned => {
+            cluster.out.count(Counter::SweepsPinned);
+            wake_sweeper(cluster, member);
+        }
+    }
+    cluster.wake_after(member, Actor::Storage, cluster.plan.settings.store_every);
+    hooks.moment(cluster, member, Moment::Sweeps);
+}
+
+/// A plan can make steps so small that a long history takes half a minute. So the pause of a step that has `done`
+/// something is no part of the time in which a cluster must come to rest.
+fn allow_for_pause(cluster: &mut Cluster, done: usize) {
+    if let Phase::Settling(deadline) = &mut cluster.timeline.phase
+        && done > 0
+    {
+        *deadline += cluster.plan.settings.sweep_pause;
+    }
+}

@@ -1,0 +1,208 @@
+//! The phase of a run, and the conditions that currently apply to the cluster.
+//!
+//! [`crate::liveness`] advances the timeline. Workloads and invariants read it to learn what they
+//! can expect of the cluster.
+
+use std::fmt;
+
+use quorate_core::types::{Index, Term};
+
+use super::Cluster;
+use crate::clock::{Micros, SECOND};
+use crate::counters::Counter;
+use crate::verdict::Invariant;
+
+/// How long each stage lasts, in election timeouts: a hand-over that fails takes one.
+pub const STAGE: u64 = 3;
+/// Messages from before may still arrive for this long.
+pub const SETTLED: Micros = 2 * SECOND;
+
+/// How far a run has come.
+#[derive(Debug, Default)]
+pub struct Timeline {
+    pub phase: Phase,
+    /// When the cluster first became healthy after the faults.
+    pub healthy_since: Option<Micros>,
+    /// The revision at that time.
+    pub revision_then: Option<i64>,
+    /// When a compaction that began before that time last failed.
+    pub compacts_again_since: Option<Micros>,
+    /// The follower that must catch up.
+    pub lagging: Option<usize>,
+    /// When that follower was reconnected.
+    pub reconnected_at: Option<Micros>,
+    pub disturbance: Option<Disturbance>,
+    /// The term whose leader must stay, once the cluster is stable.
+    pub stable_term: Option<Term>,
+    /// When the members last disagreed about the leader.
+    unstable_at: Micros,
+    /// When the last WAL operation that a fault has slowed down completes.
+    slow_disk_until: Micros,
+    /// When the simulator last requested a leadership transfer.
+    pub transfer_at: Option<Micros>,
+    /// Until when a disturbance may delay calls.
+    pub delayed_until: Option<Micros>,
+}
+
+/// The follower that is disturbed.
+#[derive(Clone, Copy, Debug)]
+pub struct Disturbance {
+    pub follower: usize,
+    pub stage: Stage,
+    pub until: Micros,
+    /// How long its disk was busy while a leader that had asked it to lead waited for it.
+    pub disk: Micros,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stage {
+    Unheard,
+    /// The last entry that it had when it was asked, if it is able to lead.
+    Leading(Option<Index>),
+    Chosen,
+    Back,
+    Lost,
+    Found,
+    Muted,
+    Unheeded,
+    Over,
+}
+
+/// The phases of a run, each with its deadline.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Phase {
+    /// Faults are injected.
+    #[default]
+    Safety,
+    /// Members must agree on a leader.
+    Leader(Micros),
+    /// Clients that wait must be answered.
+    Pending(Micros),
+    /// Each member must serve a put and a read.
+    Probing(Micros),
+    /// A follower is disturbed, and the others must not notice.
+    Disturbed(Micros),
+    /// A follower that was cut off must catch up.
+    CatchingUp(Micros),
+    /// The leases, which nobody renews any more, must expire.
+    Lapsing(Micros),
+    /// All watchers must see everything up to this revision.
+    Watching(Micros, i64),
+    /// The stores must become equal.
+    Settling(Micros),
+}
+
+impl Phase {
+    /// The invariant that is broken if the phase does not end in time.
+    pub fn invariant(self) -> Invariant {
+        match self {
+            Self::Lapsing(_) => Invariant::LeaseEnds,
+            Self::Watching(..) => Invariant::WatchReliable,
+            Self::Safety
+            | Self::Leader(_)
+            | Self::Pending(_)
+            | Self::Probing(_)
+            | Self::Disturbed(_)
+            | Self::CatchingUp(_)
+            | Self::Settling(_) => Invariant::Liveness,
+        }
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Safety => "safety",
+            Self::Leader(_) => "leader",
+            Self::Pending(_) => "pending",
+            Self::Probing(_) => "probing",
+            Self::Disturbed(_) => "disturbed",
+            Self::CatchingUp(_) => "racing",
+            Self::Lapsing(_) => "lapsing",
+            Self::Watching(..) => "watching",
+            Self::Settling(_) => "settling",
+        }
+    }
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Safety => "faults do not end",
+            Self::Leader(_) => "members do not agree on a leader",
+            Self::Pending(_) => "clients of the plan are not answered, or members not known",
+            Self::Probing(_) => "a put and a read through each member are not answered",
+            Self::Disturbed(_) => {
+                "a disturbed follower, or who writes at the others, does not come to rest"
+            }
+            Self::CatchingUp(_) => {
+                "a follower that was cut off does not catch up while others write"
+            }
+            Self::Lapsing(_) => "leases that nobody renews do not end",
+            Self::Watching(..) => "watchers do not see everything",
+            Self::Settling(_) => "stores do not become equal",
+        })
+    }
+}
+
+/// The log of a member begins an operation, which takes so long.
+pub fn note_disk_of_candidate(cluster: &mut Cluster, member: usize, span: Micros) {
+    let is_asked =
+        |it: &&mut Disturbance| it.follower == member && matches!(it.stage, Stage::Leading(_));
+    let Some(asked) = cluster.timeline.disturbance.as_mut().filter(is_asked) else { return };
+    let given_up = asked.until - (STAGE - 1) * cluster.plan.settings.election;
+    if cluster.now < given_up {
+        asked.disk += span;
+    }
+}
+
+/// Whether a member leads, and has been asked before this time to let one lead that is cut off.
+pub fn transfers_in_vain(cluster: &Cluster, member: usize, at: Micros) -> bool {
+    let began = |it: Disturbance| it.until - STAGE * cluster.plan.settings.election;
+    let is_asked =
+        cluster.timeline.disturbance.is_some_and(|it| it.stage == Stage::Chosen && began(it) <= at);
+    is_asked && cluster.leader() == Some(member)
+}
+
+/// Whether clients write at this member because another one is disturbed.
+pub fn writes_undisturbed(cluster: &Cluster, member: usize) -> bool {
+    let spared = |it: Disturbance| it.stage != Stage::Over && it.follower != member;
+    cluster.timeline.disturbance.is_some_and(spared) && !cluster.hosts[member].retired
+}
+
+/// Notes whether the cluster has settled after the faults.
+pub fn update_stability(cluster: &mut Cluster) {
+    let is_over = match cluster.timeline.phase {
+        Phase::Safety | Phase::Leader(_) | Phase::Pending(_) => false,
+        Phase::Probing(_)
+        | Phase::Disturbed(_)
+        | Phase::CatchingUp(_)
+        | Phase::Lapsing(_)
+        | Phase::Watching(..)
+        | Phase::Settling(_) => true,
+    };
+    if cluster.timeline.stable_term.is_some() {
+        return;
+    }
+    if !is_over || cluster.now < cluster.timeline.slow_disk_until || !cluster.agrees_on_leader() {
+        cluster.timeline.unstable_at = cluster.now;
+    } else if cluster.now
+        >= cluster.timeline.unstable_at.max(cluster.plan.settings.duration) + SETTLED
+    {
+        let leader = cluster.leader().and_then(|leader| cluster.hosts[leader].view());
+        cluster.timeline.stable_term = leader.map(|view| view.term);
+        cluster.out.count(Counter::Settled);
+    }
+}
+
+/// The disk of a log begins an operation. If a fault makes that slow, it may outlast the fault, and cost a leader
+/// its place.
+pub fn note_disk_busy(cluster: &mut Cluster, member: usize, span: Micros) {
+    if !cluster.hosts[member].slow.is_empty() {
+        cluster.timeline.slow_disk_until = cluster.timeline.slow_disk_until.max(cluster.now + span);
+    }
+}
+
+/// Somebody asks another member to lead, which may change the term from now on.
+pub fn expect_transfer(cluster: &mut Cluster) {
+    cluster.timeline.stable_term = None;
+    cluster.timeline.unstable_at = cluster.now;
+}

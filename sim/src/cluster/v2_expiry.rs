@@ -1,0 +1,89 @@
+//! Drives the expiry of v2 keys at the leader.
+
+use quorate_core::actors::V2Expiry;
+use quorate_core::api::wire::V2Change;
+use quorate_core::api::wire::v2_change::Change;
+use quorate_core::raft::RoleKind;
+use quorate_core::router::{Call, Caller, Request};
+use quorate_core::store::{Store, V2Limits};
+
+use super::Cluster;
+use super::boot::setting_or;
+use super::router::CallOrigin;
+use crate::clock::MILLI;
+use crate::plan::{Fault, FaultKind};
+
+/// The end of keys, as far as a process sees to it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct V2Ends {
+    /// Whether its command was not answered yet.
+    is_asked: bool,
+    /// Whether the last one got lost.
+    is_lost: bool,
+    /// Ticks until it looks again.
+    rest: u64,
+}
+
+impl V2Ends {
+    /// Another key is the next one to end.
+    pub const fn look_again(&mut self) {
+        self.rest = 0;
+    }
+}
+
+/// Which events members keep for those who wait.
+pub fn v2_limits(cluster: &Cluster) -> V2Limits {
+    let (settings, real) = (&cluster.plan.settings, V2Limits::default());
+    V2Limits {
+        events: setting_or(settings.v2_events, real.events),
+        bytes: setting_or(settings.v2_bytes, real.bytes),
+    }
+}
+
+/// The clock of a member, in milliseconds.
+pub fn v2_clock(cluster: &Cluster, member: usize) -> i64 {
+    (cluster.hosts[member].clock.local(cluster.now) / MILLI).cast_signed()
+}
+
+/// Time has passed for a member, which may lead and see to the end of keys.
+pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
+    if cluster.plan.settings.v2_keys == 0 {
+        return;
+    }
+    let now = v2_clock(cluster, member);
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let ends = &mut running.v2_ends;
+    ends.rest = ends.rest.saturating_sub(ticks);
+    if ends.is_asked || ends.rest > 0 {
+        return;
+    }
+    let leads = running.view.role == RoleKind::Leader;
+    let lost = std::mem::take(&mut ends.is_lost);
+    match V2Expiry::at(now, running.store.v2_next_end(), leads, lost) {
+        V2Expiry::Propose(until) => {
+            ends.is_asked = true;
+            let change = V2Change { path: "/".to_owned(), change: Some(Change::Expire(until)) };
+            let call = Call { caller: Caller::System, request: Request::V2Change(change) };
+            cluster.submit(member, CallOrigin::V2End, call);
+        }
+        V2Expiry::Wait(time) => ends.rest = time.0,
+        V2Expiry::Sleep => ends.rest = u64::MAX,
+    }
+}
+
+/// Whether a member leads, and leaves keys there whose time is over. A clock that was set makes it late, and
+/// that is no fault of its own.
+pub fn keeps_ended_v2_keys(cluster: &mut Cluster, member: usize) -> bool {
+    let is_set = |fault: &Fault| matches!(fault.what, FaultKind::Jump(..));
+    let now = v2_clock(cluster, member);
+    let leads = cluster.leader() == Some(member) && !cluster.plan.faults.iter().any(is_set);
+    let next = cluster.hosts[member].store().and_then(Store::v2_next_end);
+    leads && next.is_some_and(|end| end <= now)
+}
+
+/// The command of a member that ends keys was answered.
+pub fn on_response(cluster: &mut Cluster, member: usize, is_lost: bool) {
+    if let Some(running) = cluster.hosts[member].running() {
+        running.v2_ends = V2Ends { is_asked: false, is_lost, rest: 0 };
+    }
+}

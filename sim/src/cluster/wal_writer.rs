@@ -1,0 +1,241 @@
+//! The WAL actor: plans all waiting writes at once, and executes the file operations one by one.
+//!
+//! Each operation takes time and takes effect at its end, so a crash can come between any two. This
+//! includes the operations that create or repair a WAL at startup.
+
+use quorate_core::member::Input;
+use quorate_core::wal::FileOp;
+
+use super::checker::Check;
+use super::hooks::Hooks;
+use super::host::{Process, Stage};
+use super::{Cluster, Name, planner, preallocator, process, timeline};
+use crate::clock::Micros;
+use crate::counters::Counter;
+use crate::disk::Disk;
+use crate::fate::{Fate, fold};
+use crate::plan::{Actor, Moment};
+use crate::verdict::{Invariant, Violation};
+
+/// So many syncs in a million are slow,
+const SLOW_SYNC: u32 = 20_000;
+/// by this factor.
+const SLOW_FACTOR: u64 = 10;
+
+/// A file operation without its bytes.
+struct Shown<'a>(&'a FileOp);
+
+impl std::fmt::Display for Shown<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.0 {
+            FileOp::Create { name, size, .. } => write!(f, "create {name} {size}"),
+            FileOp::Write { name, offset, bytes } => {
+                write!(f, "write {name} {offset}+{}", bytes.len())
+            }
+            FileOp::Sync { name } => write!(f, "sync {name}"),
+            FileOp::Rename { from, to } => write!(f, "rename {from} {to}"),
+            FileOp::Remove { name } => write!(f, "remove {name}"),
+            FileOp::SyncDir => f.write_str("sync-dir"),
+        }
+    }
+}
+
+/// An operation is done, or new writes are waiting.
+pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+    let host = &mut cluster.hosts[member];
+    let Some(process) = &mut host.process else { return Ok(()) };
+    let boot = process.boot;
+    let op = process.ops.pop_front();
+    if let Some(op) = op {
+        if process::fail_on_disk_error(cluster, hooks, member, &op) {
+            return Ok(());
+        }
+        let host = &mut cluster.hosts[member];
+        let Some(process) = &mut host.process else { return Ok(()) };
+        host.data.log.execute(&op);
+        if let FileOp::Write { offset, .. } = op {
+            process.wrote = offset;
+        }
+        let line = format_args!("{} {}", Name(member), Shown(&op));
+        match &op {
+            FileOp::Write { name, offset, bytes } => {
+                let place = [member as u64, fold(name.as_bytes()), *offset, bytes.len() as u64];
+                cluster.out.trace.numbers(cluster.now, &place, line);
+            }
+            FileOp::Sync { name } => {
+                cluster.out.trace.numbers(
+                    cluster.now,
+                    &[member as u64, fold(name.as_bytes())],
+                    line,
+                );
+            }
+            FileOp::Create { .. }
+            | FileOp::Rename { .. }
+            | FileOp::Remove { .. }
+            | FileOp::SyncDir => cluster.log(line),
+        }
+        count_operation(cluster, &op);
+        operation_moments(cluster, hooks, member, boot, &op);
+        if cluster.is_alive(member, boot) {
+            cluster.report(hooks.checker.on_file_op(cluster, member, &op));
+        }
+    }
+    let Some(process) =
+        cluster.hosts[member].process.as_mut().filter(|process| process.boot == boot)
+    else {
+        return Ok(());
+    };
+    if process.ops.is_empty() {
+        finish_plan(cluster, hooks, member)?;
+        if cluster.is_alive(member, boot) {
+            begin_plan(cluster, member);
+        }
+    }
+    schedule_next(cluster, hooks, member);
+    Ok(())
+}
+
+/// Begins the next operation, if there is one. It takes some time.
+pub fn schedule_next(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    cluster.report(hooks.checker.on_wal_progress(cluster, member));
+    let host = &cluster.hosts[member];
+    let Some(Process { ops, .. }) = &host.process else { return };
+    if let Some(span) = ops.front().map(|op| latency(cluster, member, &host.data.log, op)) {
+        timeline::note_disk_of_candidate(cluster, member, span);
+        timeline::note_disk_busy(cluster, member, span);
+        cluster.wake_after(member, Actor::Log, span);
+    }
+}
+
+/// The disk is fast again: the operation in progress takes only its usual time from here on.
+pub fn hurry_log(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let Some(process) =
+        cluster.hosts[member].process.as_mut().filter(|process| !process.ops.is_empty())
+    else {
+        return;
+    };
+    if process.stalls[Actor::Log as usize] == 0 {
+        process.due[Actor::Log as usize] = None;
+        schedule_next(cluster, hooks, member);
+    }
+}
+
+fn finish_plan(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+    let host = &mut cluster.hosts[member];
+    let draft = host.process.as_ref().and_then(Process::draft);
+    let durable = host.data.log.is_durable_but_for(draft);
+    let Some(process) = &mut host.process else { return Ok(()) };
+    match &mut process.stage {
+        Stage::Running(running) => {
+            let Some(receipt) = running.unsynced.take().map(|unsynced| unsynced.synced()) else {
+                return Ok(());
+            };
+            running.inbox.push(Input::Persisted(receipt));
+            if let Some(order) = running.wal.preallocate(&receipt) {
+                preallocator::preallocate(cluster, member, order);
+            }
+            cluster.oracle.on_receipt(member, receipt.number(), durable)?;
+            cluster.wake(member, Actor::Consensus);
+            hooks.moment(cluster, member, Moment::Syncs);
+            Ok(())
+        }
+        Stage::Starting(startup) if !startup.is_searching => {
+            host.founded = true;
+            planner::continue_startup(cluster, hooks, member)
+        }
+        Stage::Starting(_) | Stage::Waiting(_) => Ok(()),
+    }
+}
+
+fn begin_plan(cluster: &mut Cluster, member: usize) {
+    let Some(process) = &mut cluster.hosts[member].process else { return };
+    let Stage::Running(running) = &mut process.stage else { return };
+    if !running.removals.is_empty() {
+        process.ops = std::mem::take(&mut running.removals).into();
+    }
+    if !process.ops.is_empty() || running.writes.is_empty() {
+        return;
+    }
+    if running.wal.must_wait(&running.writes) {
+        return cluster.out.count(Counter::PlansHeldUp);
+    }
+    let writes = std::mem::take(&mut running.writes);
+    let mut ops = Vec::new();
+    let unsynced = running.wal.plan(&writes, &mut ops);
+    assert!(unsynced.operations() > 0, "a plan without operations");
+    running.removals = ops.split_off(unsynced.operations());
+    running.unsynced = Some(unsynced);
+    // A file of the log has its number for a name.
+    let is_old = |name: &str| name.starts_with(|first: char| first.is_ascii_digit());
+    let removes = |op: &&FileOp| matches!(op, FileOp::Remove { name } if is_old(name));
+    let removal = ops.iter().find(removes).cloned();
+    process.ops = ops.into();
+    if let Some(op) = removal {
+        let what = format!("{} acknowledges what it writes only after {op}", Name(member));
+        cluster.fail(Violation { invariant: Invariant::Promptness, what });
+    }
+}
+
+/// How long an operation takes, which is random, times the factor of slow disks.
+pub fn latency(cluster: &Cluster, member: usize, disk: &Disk, op: &FileOp) -> Micros {
+    let (host, settings) = (&cluster.hosts[member], &cluster.plan.settings);
+    let fate = cluster.fate("latency").of(member as u64).of(host.boots);
+    let wrote = host.process.as_ref().map_or(0, |process| process.wrote);
+    let slow = host.slow.iter().map(|(_, times)| *times).max().unwrap_or(1);
+    let span = match op {
+        FileOp::Create { name, .. } | FileOp::Remove { name } => {
+            spread(settings.disk_write, fate.named(name))
+        }
+        FileOp::Rename { to, .. } => spread(settings.disk_write, fate.named(to)),
+        FileOp::Write { name, offset, .. } => {
+            spread(settings.disk_write, fate.named(name).of(*offset))
+        }
+        FileOp::Sync { name } => {
+            let fate = fate.named("sync").named(name).of(wrote);
+            sync(settings.disk_sync, fate, fate)
+        }
+        FileOp::SyncDir => {
+            // Many come after a write to the same place, and must not all be slow.
+            let fate = fate.named("sync-dir").of(wrote);
+            sync(settings.disk_sync, fate, fate.named(disk.changed()))
+        }
+    };
+    (span * slow).max(1)
+}
+
+fn count_operation(cluster: &mut Cluster, op: &FileOp) {
+    match op {
+        FileOp::Create { .. } => cluster.out.count(Counter::Segments),
+        FileOp::Remove { .. } => cluster.out.count(Counter::SegmentsRemoved),
+        FileOp::Write { .. } | FileOp::Sync { .. } | FileOp::Rename { .. } | FileOp::SyncDir => {}
+    }
+}
+
+fn operation_moments(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    boot: u64,
+    op: &FileOp,
+) {
+    if matches!(op, FileOp::Write { .. }) {
+        hooks.moment(cluster, member, Moment::Writes);
+    }
+    if matches!(op, FileOp::Remove { .. }) {
+        hooks.moment(cluster, member, Moment::Removes);
+    }
+    if cluster.is_alive(member, boot) {
+        hooks.moment(cluster, member, Moment::Operates);
+    }
+}
+
+/// A random time between the shortest and twice that.
+fn spread(shortest: Micros, fate: Fate) -> Micros {
+    shortest + fate.below(shortest + 1)
+}
+
+/// The same, unless this sync is one of the slow ones.
+fn sync(shortest: Micros, fate: Fate, slow: Fate) -> Micros {
+    let span = spread(shortest, fate);
+    if slow.named("slow").happens(SLOW_SYNC) { span * SLOW_FACTOR } else { span }
+}

@@ -1,0 +1,268 @@
+//! The watch hub actor: sends the store's changes to watch streams.
+//!
+//! In some runs the hub is slow, and inputs keep arriving while it works. A stream delivers
+//! messages in order until it breaks; the client then loses those that it has not read.
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+
+use quorate_core::actors::{BACKLOG_BYTES, Backlog, Dispatch, Load, StoreAccess, Watching};
+use quorate_core::store::{Store, Written};
+use quorate_core::types::{Term, Ticks};
+use quorate_core::watch::{Audience, Fetch, Hub, Settings, WatchInput};
+
+use super::boot::setting_or;
+use super::checker::Check;
+use super::hooks::Hooks;
+use super::{CLUSTER, Cluster, Name};
+use crate::clock::{Micros, TICK};
+use crate::counters::Counter;
+use crate::ids::id;
+use crate::plan::{Actor, Moment};
+use crate::verdict::{Invariant, Violation};
+
+/// More than a client of a plan ever has in progress.
+const UNREAD_REQUESTS: usize = 1000;
+
+/// The hub actor's state.
+#[derive(Debug)]
+pub struct HubActor {
+    watching: Watching,
+    inbox: VecDeque<WatchInput>,
+    /// Taken out of the inbox, and not handled yet.
+    inputs: VecDeque<WatchInput>,
+    /// Counts the changes that wait for the hub.
+    pub backlog: Backlog,
+    /// Ticks that have passed since the hub ran last.
+    ticks: u64,
+    /// What it was last told about the leader.
+    leader: (Term, bool),
+    /// When it last had watchers that were behind.
+    pub behind_at: Option<Micros>,
+}
+
+/// A store that notes when it reads too much history in one step.
+struct Weighed<'a> {
+    store: &'a Store,
+    /// The bytes before the last revision of such a piece, and how many there may be.
+    excess: Cell<Option<(usize, usize)>>,
+}
+
+impl StoreAccess for Weighed<'_> {
+    fn now(&self) -> [WatchInput; 2] {
+        self.store.now()
+    }
+
+    fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
+        let read = fetch.read(self.store, audience);
+        if let WatchInput::History(past) = &read {
+            let last = past.changes.last().map_or(0, |change| change.at.main);
+            let bytes = past
+                .changes
+                .iter()
+                .filter(|change| change.at.main < last)
+                .map(Written::bytes)
+                .sum();
+            if bytes > fetch.budget << 10 {
+                self.excess.set(Some((bytes, fetch.budget << 10)));
+            }
+        }
+        read
+    }
+}
+
+impl HubActor {
+    /// A hub without watchers, for a store at this revision.
+    pub fn new(
+        (settings, turn): (Settings, u64),
+        backlog: Backlog,
+        revision: i64,
+        compacted: i64,
+    ) -> Self {
+        let watching = Watching::new(Hub::new(settings, revision, compacted));
+        let watching = if turn > 0 { watching.with_enough(turn as usize) } else { watching };
+        Self {
+            watching,
+            inbox: VecDeque::new(),
+            inputs: VecDeque::new(),
+            backlog,
+            ticks: 0,
+            leader: (Term(0), false),
+            behind_at: None,
+        }
+    }
+
+    /// Opens the backlog if there are streams, or closes it. Returns whether it was opened.
+    fn update_backlog(&mut self, taken: Load, store: &Store) -> bool {
+        self.backlog.taken(taken);
+        let opens = self.backlog.wants_to_open(self.watching.hub().counts().streams > 0);
+        if opens {
+            self.inputs.extend(self.backlog.open(store));
+        }
+        opens
+    }
+
+    /// The inputs that it has not handled yet.
+    pub fn queued(&self) -> impl Iterator<Item = &WatchInput> {
+        self.inputs.iter().chain(&self.inbox)
+    }
+
+    /// Takes what is in the inbox, unless something is left of what it took before.
+    fn begin(&mut self) {
+        if self.inputs.is_empty() {
+            self.inputs.append(&mut self.inbox);
+        }
+    }
+
+    /// Completes the inputs of a turn. The elapsed time comes last.
+    fn prepare(&mut self) {
+        self.begin();
+        let ticks = std::mem::take(&mut self.ticks);
+        if ticks > 0 {
+            self.inputs.push_back(WatchInput::Tick(Ticks(ticks)));
+        }
+    }
+}
+
+pub fn hub_settings(cluster: &Cluster, member: usize) -> Settings {
+    let settings = &cluster.plan.settings;
+    Settings {
+        cluster: CLUSTER,
+        member: id(member),
+        queue: settings.watch_queue as usize,
+        all_queues: 2 * settings.watch_queue as usize,
+        least_queue: settings.watch_queue as usize / 4,
+        unread_requests: UNREAD_REQUESTS,
+        message: settings.watch_message as usize,
+        fragment: settings.watch_fragment as usize,
+        fetch: settings.watch_fetch as usize,
+        watchers_per_step: settings.watch_cohort as usize,
+        progress: Ticks((settings.progress / TICK).max(1)),
+        leaderless: Ticks((3 * settings.election / TICK).max(1)),
+        seed: cluster.fate("hub").of(member as u64).of(cluster.hosts[member].boots).number(),
+        planted: cluster.planted,
+    }
+}
+
+/// An empty backlog, with the limit of the plan.
+pub fn backlog(cluster: &Cluster) -> Backlog {
+    Backlog::new(setting_or(cluster.plan.settings.watch_backlog, BACKLOG_BYTES), cluster.planted)
+}
+
+/// The applier changed the store.
+pub fn publish(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    changes: Vec<Written>,
+) -> Check {
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    let was_open = running.hub.backlog.is_open();
+    let input = running.hub.backlog.hand_over(changes, &running.store);
+    let shut = was_open && !running.hub.backlog.is_open();
+    cluster.out.add(Counter::BacklogsFull, u64::from(shut));
+    let Some(input) = input else { return Ok(()) };
+    hooks.checker.before_publish(cluster, member)?;
+    send(cluster, member, input);
+    Ok(())
+}
+
+/// The store was replaced, so the changes in between were never published.
+pub fn reopen_hub(cluster: &mut Cluster, member: usize) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    running.hub.backlog.close();
+    cluster.wake(member, Actor::Hub);
+}
+
+/// Puts an input into the inbox of the hub.
+pub fn send(cluster: &mut Cluster, member: usize, input: WatchInput) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    if !matches!(input, WatchInput::Drained { .. }) {
+        let line = format_args!("{} hub: {input}", Name(member));
+        cluster.out.trace.numbers(cluster.now, &[member as u64], line);
+    }
+    running.hub.inbox.push_back(input);
+    wake_hub(cluster, member);
+}
+
+/// Time has passed for a member, and it may have lost or found a leader.
+pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let view = running.view;
+    let leader = (view.term, view.leader.is_some());
+    let hub = &mut running.hub;
+    hub.ticks += ticks;
+    let changed = hub.leader != leader;
+    if changed {
+        hub.leader = leader;
+        hub.inbox.push_back(WatchInput::Leader { term: leader.0, known: leader.1 });
+    }
+    let due = hub.watching.hub().rest().is_some_and(|rest| rest.0 <= hub.ticks);
+    if changed || due {
+        cluster.wake(member, Actor::Hub);
+    }
+}
+
+/// Lets the hub run. In some runs it is slow until the faults are over.
+fn wake_hub(cluster: &mut Cluster, member: usize) {
+    let settings = &cluster.plan.settings;
+    let slow = if cluster.timeline.healthy_since.is_none() { settings.hub_turn } else { 0 };
+    let time = cluster.now;
+    cluster.wake_after(member, Actor::Hub, slow.max(settings.service));
+    let early = slow > 0 && cluster.fate("hub begins").of(member as u64).of(time).happens(500_000);
+    if early && let Some(running) = cluster.hosts[member].running() {
+        running.hub.begin();
+    }
+}
+
+pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    running.hub.prepare();
+    let mut inputs = std::mem::take(&mut running.hub.inputs);
+    let offered = inputs.len();
+    hooks.checker.on_hub_inputs(cluster, member, &inputs)?;
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    let hub = &mut running.hub;
+    let store = Weighed { store: &running.store, excess: Cell::default() };
+    let dispatch = hub.watching.drain(&mut inputs, &store);
+    let taken = offered - inputs.len();
+    let left_work =
+        !dispatch.more && hub.watching.drain(&mut inputs, &store) != Dispatch::default();
+    hub.inputs = inputs;
+    if let Some((bytes, most)) = store.excess.get() {
+        let what = format!("{} reads {bytes} bytes of history at once, not {most}", Name(member));
+        return Violation::of(Invariant::BoundedMemory, what);
+    }
+    hooks.checker.on_hub_turn(cluster, member, taken, &dispatch)?;
+    if left_work {
+        let what = format!("the hub of {} rests, and has something to do", Name(member));
+        return Violation::of(Invariant::WorkIsDone, what);
+    }
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    let hub = &mut running.hub;
+    let behind = hub.watching.hub().counts().slow > 0;
+    if behind {
+        hub.behind_at = Some(cluster.now);
+    }
+    let opened = hub.update_backlog(dispatch.taken, &running.store);
+    let goes_on = dispatch.more || opened || !hub.inbox.is_empty();
+    if dispatch.more {
+        cluster.out.count(Counter::CatchUps);
+    }
+    if goes_on {
+        wake_hub(cluster, member);
+    }
+    for (stream, message) in dispatch.messages {
+        cluster.log(format_args!("{} tells {stream} {message}", Name(member)));
+        let (response, bytes) = (message.response(), message.encoded_len());
+        hooks.checker.on_hub_response(cluster, member, &response)?;
+        hooks.callers.on_watch_response(cluster, hooks.checker, member, stream, (response, bytes));
+    }
+    for (stream, why) in dispatch.endings {
+        hooks.callers.on_watch_end(cluster, stream, why);
+    }
+    if behind {
+        hooks.moment(cluster, member, Moment::CatchesUp);
+    }
+    Ok(())
+}

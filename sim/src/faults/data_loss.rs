@@ -1,0 +1,150 @@
+//! Corrupts or deletes a member's WAL, backend or data directory, or restores a stale copy.
+//!
+//! At most a minority of the members is affected. Otherwise the plan itself would destroy the
+//! cluster.
+
+use super::quorum_guard;
+use crate::clock::MILLI;
+use crate::cluster::event::Event;
+use crate::cluster::hooks::Hooks;
+use crate::cluster::host::Host;
+use crate::cluster::{Cluster, Name, admission, process};
+use crate::counters::Counter;
+use crate::data_directory::DataDirectory;
+use crate::disk::Disk;
+use crate::plan::Files;
+
+/// The names of snapshot files begin with this.
+const SNAPSHOTS: &str = "snap/";
+/// What a log that was damaged before had promised.
+const PROMISED: &str = "promised.wal";
+
+/// Kills a member and turns over a bit in one of its files, unless too many are hit already.
+pub fn rot(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: Files, fault: u32) {
+    let is_new = files == Files::WholeLog && !admission::has_joined(cluster, member);
+    if is_spared(cluster, member) || !cluster.hosts[member].founded || is_new {
+        return cluster.log(format_args!("{} is spared", Name(member)));
+    }
+    process::crash(cluster, hooks, member, false);
+    let fate = cluster.fate("rot").of(u64::from(fault));
+    let among = |name: &str| match files {
+        Files::Log | Files::WholeLog => !name.starts_with(SNAPSHOTS),
+        Files::Entries => !name.starts_with(SNAPSHOTS) && name != PROMISED,
+        Files::Snapshot => name.starts_with(SNAPSHOTS),
+    };
+    let host = &mut cluster.hosts[member];
+    if files == Files::WholeLog {
+        (host.rotten, host.rot_unread, host.data.log) = (true, true, Disk::default());
+        cluster.out.count(Counter::LogsLost);
+        return cluster.log(format_args!("{} has lost its log", Name(member)));
+    }
+    let Some((name, place)) = host.data.log.rot(among, fate) else { return };
+    (host.rotten, host.rot_unread) = (true, true);
+    cluster.out.count(Counter::BitsRotten);
+    cluster.log(format_args!("{} has rot in {name} at {place}", Name(member)));
+}
+
+/// Whether this member must not lose data, because too many have already. While the cluster is
+/// being founded, no member may: those that have not joined yet need a quorum of those that
+/// have.
+fn is_spared(cluster: &Cluster, member: usize) -> bool {
+    if cluster.plan.settings.reserve > 0 {
+        return !quorum_guard::can_lose(cluster, member);
+    }
+    let lost = Host::has_lost_data;
+    if !(0..cluster.hosts.len())
+        .all(|member| lost(&cluster.hosts[member]) || admission::has_joined(cluster, member))
+    {
+        return true;
+    }
+    let most = (cluster.hosts.len() - 1) / 2;
+    !lost(&cluster.hosts[member])
+        && cluster.hosts.iter().filter(|host| lost(host)).count() + 1 > most
+}
+
+/// Kills a member and removes its data directory. This is skipped until every member has voted
+/// or followed a leader: members that have done neither would found the cluster again together
+/// with the emptied one, and could not know that they must not.
+pub fn wipe(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let founders = cluster.plan.settings.members as usize;
+    let all_promised = (0..founders).all(|member| cluster.oracle.has_promised(member));
+    if is_spared(cluster, member) || !all_promised || would_found_again(cluster, member) {
+        return cluster.log(format_args!("{} is spared", Name(member)));
+    }
+    process::crash(cluster, hooks, member, false);
+    replace_directory(cluster, member, DataDirectory::default());
+    cluster.hosts[member].founded = false;
+    cluster.out.count(Counter::DirectoriesLost);
+    cluster.log(format_args!("{} has lost its data directory", Name(member)));
+}
+
+/// Whether a quorum of the founders would have lost their directories. They could not tell that
+/// from the beginning, whatever has become of the cluster since.
+fn would_found_again(cluster: &Cluster, member: usize) -> bool {
+    let founders = cluster.plan.settings.members as usize;
+    let lost = cluster.hosts[..founders].iter().filter(|host| host.data_lost).count();
+    member < founders && lost + 1 > (founders - 1) / 2
+}
+
+/// Kills a member, copies its data directory and starts it again. No copy is made of the only voter
+/// of a cluster that may grow: with that copy it would lead at once, before anybody could refuse it.
+pub fn copy_directory(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    process::crash(cluster, hooks, member, false);
+    let alone = cluster.plan.settings.reserve > 0 && cluster.oracle.has_one_voter();
+    let host = &mut cluster.hosts[member];
+    host.copy = (!alone).then(|| Box::new(host.data.clone()));
+    host.copy_is_rotten = host.rotten;
+    host.copy_has_log = host.founded;
+    host.copy_lacks_store = host.store_lost;
+    cluster.schedule_after(MILLI, Event::Start { host: member });
+}
+
+/// Kills a member and gives it the copy of its data directory. This is skipped unless all
+/// others know of its start since then: one that does not could take the copy for the newest
+/// state.
+pub fn bring_copy_back(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let Some(copy) = cluster.hosts[member].copy.take() else { return };
+    // A copy from before the first log was whole is as good as no directory.
+    if !cluster.hosts[member].copy_has_log {
+        wipe(cluster, hooks, member);
+        return cluster.schedule_after(MILLI, Event::Start { host: member });
+    }
+    admission::introduce_to_all(cluster, hooks, member);
+    let others = (0..cluster.hosts.len())
+        .filter(|other| *other != member && !cluster.hosts[*other].in_reserve);
+    if cluster.hosts[member].retired
+        || is_spared(cluster, member)
+        || !others.clone().all(|other| admission::knows_better(cluster, other, member, &copy))
+    {
+        return cluster.log(format_args!("{} is spared", Name(member)));
+    }
+    process::crash(cluster, hooks, member, false);
+    replace_directory(cluster, member, *copy);
+    cluster.hosts[member].rotten |= cluster.hosts[member].copy_is_rotten;
+    cluster.hosts[member].rot_unread = cluster.hosts[member].copy_is_rotten;
+    cluster.hosts[member].store_lost = cluster.hosts[member].copy_lacks_store;
+    cluster.out.count(Counter::CopiesBroughtBack);
+    cluster.log(format_args!("{} has an older data directory", Name(member)));
+    cluster.schedule_after(MILLI, Event::Start { host: member });
+}
+
+pub fn replace_directory(cluster: &mut Cluster, member: usize, by: DataDirectory) {
+    cluster.introduced.retain(|(by, _), _| *by != member); // It forgets.
+    let host = &mut cluster.hosts[member];
+    host.data = by;
+    host.data_lost = true;
+}
+
+/// Kills a member and removes the durable copy of its store, unless too many have lost data.
+pub fn lose_store(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    if is_spared(cluster, member) || !cluster.hosts[member].founded {
+        return cluster.log(format_args!("{} is spared", Name(member)));
+    }
+    process::crash(cluster, hooks, member, false);
+    let host = &mut cluster.hosts[member];
+    host.data.store.clear();
+    host.data.store.sync();
+    host.store_lost = true;
+    cluster.out.count(Counter::StoresLost);
+    cluster.log(format_args!("{} has lost its key space", Name(member)));
+}

@@ -1,0 +1,360 @@
+//! Injects the faults of a plan, and ends them.
+//!
+//! A fault begins at a fixed time, or when a member reaches a [`Moment`] for the n-th time. Moments
+//! occur in the middle of a turn, so a crash can come between two messages of one round, or between
+//! a write and its fsync.
+
+mod data_loss;
+pub mod partitions;
+mod quorum_guard;
+mod reconfiguration;
+
+use std::fmt;
+
+use crate::cluster::event::Event;
+use crate::cluster::hooks::{Hooks, Injector};
+use crate::cluster::timeline::Phase;
+use crate::cluster::{Cluster, Name, consensus, lifecycle, links, process, wal_writer};
+use crate::counters::Counter;
+use crate::plan::{Fault, FaultKind, Moment, Plan, Target, Trigger, Who};
+
+impl Injector for Faults {
+    fn on_moment(&mut self, cluster: &mut Cluster, hooks: &mut Hooks, member: usize, what: Moment) {
+        self.trigger(cluster, hooks, member, what);
+    }
+}
+
+/// The faults of a run, by their index in the plan.
+#[derive(Debug)]
+pub struct Faults {
+    /// Faults that wait for a moment, and how often it has come already.
+    aimed: Vec<(usize, u32)>,
+    active: Vec<Active>,
+}
+
+/// A fault in force.
+#[derive(Debug)]
+struct Active {
+    index: usize,
+    /// The members that it hit, each with the start of its process.
+    targets: Vec<(usize, u64)>,
+    links: Vec<(usize, usize)>,
+}
+
+impl Faults {
+    pub fn new(plan: &Plan) -> Self {
+        let aimed = |(index, fault): (usize, &Fault)| match fault.when {
+            Trigger::Nth { .. } => Some((index, 0)),
+            Trigger::At(_) => None,
+        };
+        Self {
+            aimed: plan.faults.iter().enumerate().filter_map(aimed).collect(),
+            active: Vec::new(),
+        }
+    }
+
+    /// Reports a moment of a member, and begins the faults that have waited for it.
+    pub fn trigger(
+        &mut self,
+        cluster: &mut Cluster,
+        hooks: &mut Hooks,
+        member: usize,
+        what: Moment,
+    ) {
+        let mut due = Vec::new();
+        for (index, count) in &mut self.aimed {
+            let Trigger::Nth { who, moment, nth, after } = cluster.plan.faults[*index].when else {
+                continue;
+            };
+            if moment != what || cluster.now < after || *count >= nth {
+                continue;
+            }
+            let concerned = match who {
+                Who::Anyone => true,
+                Who::Member(number) => usize::from(number) == member + 1,
+                Who::Leader => cluster.hosts[member].leads(),
+            };
+            *count += u32::from(concerned);
+            if concerned && *count == nth {
+                due.push(*index);
+            }
+        }
+        for index in due {
+            cluster.out.count(Counter::AimedFaults);
+            self.begin_fault(cluster, hooks, index, Some(member));
+        }
+    }
+
+    /// Begins a fault. If it has waited for a moment, `it` is the member for which that came.
+    pub fn begin_fault(
+        &mut self,
+        cluster: &mut Cluster,
+        hooks: &mut Hooks,
+        index: usize,
+        it: Option<usize>,
+    ) {
+        if cluster.timeline.phase != Phase::Safety {
+            return;
+        }
+        let fault = cluster.plan.faults[index].clone();
+        let targets = targets(cluster, fault.what.target(), it);
+        cluster.log(format_args!("begin {fault}{}", Targets(&targets)));
+        let mut active = Active { index, targets: Vec::new(), links: Vec::new() };
+        active.targets.extend(targets.iter().map(|member| (*member, cluster.hosts[*member].boots)));
+        active.links = partitions::links(cluster, &fault.what, &targets);
+        apply_fault(cluster, hooks, fault.id, &fault.what, &targets, &active.links);
+        self.active.push(active);
+        cluster.schedule_after(fault.lasts, Event::FaultEnds { index });
+    }
+
+    /// Ends a fault.
+    pub fn end_fault(&mut self, cluster: &mut Cluster, hooks: &mut Hooks, index: usize) {
+        let Some(found) = self.active.iter().position(|active| active.index == index) else {
+            return;
+        };
+        let active = self.active.swap_remove(found);
+        let fault = cluster.plan.faults[index].clone();
+        cluster.log(format_args!("end fault {}", fault.id));
+        let hit = active.targets.iter().map(|(member, _)| *member).collect::<Vec<_>>();
+        let same_process = |(member, boot): &(usize, u64)| {
+            (cluster.hosts[*member].boots == *boot).then_some(*member)
+        };
+        let survivors: Vec<usize> = active.targets.iter().filter_map(same_process).collect();
+        match fault.what {
+            FaultKind::FailingDisk(_) | FaultKind::FullDisk(_) => hit.iter().for_each(|member| {
+                cluster.hosts[*member].failing.retain(|id| *id != fault.id);
+                cluster.hosts[*member].full.retain(|id| *id != fault.id);
+                cluster.schedule_at(cluster.now, Event::Start { host: *member });
+            }),
+            FaultKind::Crash(_)
+            | FaultKind::PowerLoss(_)
+            | FaultKind::Wipe(_)
+            | FaultKind::LoseStore(_)
+            | FaultKind::Rot(..) => {
+                hit.iter().for_each(|member| {
+                    cluster.schedule_at(cluster.now, Event::Start { host: *member });
+                });
+            }
+            FaultKind::OldCopy(_) => {
+                hit.iter().for_each(|member| data_loss::bring_copy_back(cluster, hooks, *member));
+            }
+            FaultKind::Stop(_) => {
+                survivors.iter().for_each(|member| process::crash(cluster, hooks, *member, false));
+                hit.iter().for_each(|member| {
+                    cluster.schedule_at(cluster.now, Event::Start { host: *member });
+                });
+            }
+            FaultKind::Pause(_) => {
+                survivors.iter().for_each(|member| process::stall_all(cluster, *member, false));
+            }
+            FaultKind::Stall(_, actor) => {
+                survivors.iter().for_each(|member| process::stall(cluster, *member, actor, false));
+            }
+            FaultKind::SlowDisk(..) => hit.iter().for_each(|member| {
+                cluster.hosts[*member].slow.retain(|(id, _)| *id != fault.id);
+                wal_writer::hurry_log(cluster, hooks, *member);
+            }),
+            FaultKind::Isolate { .. } | FaultKind::Cut(..) => {
+                cluster.network.cut(&active.links, false);
+            }
+            FaultKind::Loss(..)
+            | FaultKind::Duplicate(..)
+            | FaultKind::Reorder(..)
+            | FaultKind::Delay(..) => {
+                cluster.network.end_fault(fault.id);
+            }
+            FaultKind::Undialled(_) | FaultKind::Moved(_) => {
+                hit.iter()
+                    .for_each(|member| cluster.network.connections.set_undialable(*member, false));
+            }
+            FaultKind::OneWay(_) => hit.iter().for_each(|member| {
+                cluster.network.connections.set_one_way(*member, false);
+            }),
+            FaultKind::Drift(..) => drift(cluster, &hit, 0),
+            FaultKind::Strangers(_) | FaultKind::Jump(..) | FaultKind::Members(..) => {}
+        }
+    }
+
+    /// Ends all faults, and starts the members that are down.
+    pub fn end_all_faults(&mut self, cluster: &mut Cluster, hooks: &mut Hooks) {
+        for index in self.active.iter().map(|active| active.index).collect::<Vec<_>>() {
+            self.end_fault(cluster, hooks, index);
+        }
+        self.aimed.clear();
+        cluster.network.heal();
+        for host in 0..cluster.hosts.len() {
+            cluster.schedule_at(cluster.now, Event::Start { host });
+        }
+    }
+}
+
+/// The members that a fault hits, as the end of its line in the trace.
+struct Targets<'a>(&'a [usize]);
+
+impl fmt::Display for Targets<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut lead = ", hits";
+        self.0
+            .iter()
+            .try_for_each(|member| write!(f, "{} {}", std::mem::take(&mut lead), Name(*member)))
+    }
+}
+
+impl FaultKind {
+    /// The members that it hits; none for a cut, which names links.
+    fn target(&self) -> Option<Target> {
+        match self {
+            Self::Crash(target)
+            | Self::PowerLoss(target)
+            | Self::Stop(target)
+            | Self::Pause(target)
+            | Self::Stall(target, _)
+            | Self::SlowDisk(target, _)
+            | Self::FailingDisk(target)
+            | Self::FullDisk(target)
+            | Self::Wipe(target)
+            | Self::LoseStore(target)
+            | Self::OldCopy(target)
+            | Self::Rot(target, _)
+            | Self::Isolate { target, .. }
+            | Self::Loss(target, _)
+            | Self::Duplicate(target, _)
+            | Self::Reorder(target, ..)
+            | Self::Delay(target, ..)
+            | Self::Undialled(target)
+            | Self::Moved(target)
+            | Self::OneWay(target)
+            | Self::Strangers(target)
+            | Self::Drift(target, _)
+            | Self::Jump(target, _)
+            | Self::Members(target, _) => Some(*target),
+            Self::Cut(..) => None,
+        }
+    }
+}
+
+pub fn schedule_faults(cluster: &mut Cluster) {
+    for index in 0..cluster.plan.faults.len() {
+        if let Trigger::At(time) = cluster.plan.faults[index].when {
+            cluster.schedule_at(time, Event::FaultBegins { index });
+        }
+    }
+}
+
+fn apply_fault(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    id: u32,
+    what: &FaultKind,
+    targets: &[usize],
+    links: &[(usize, usize)],
+) {
+    match what {
+        FaultKind::Crash(_) => {
+            targets.iter().for_each(|member| process::crash(cluster, hooks, *member, false));
+        }
+        FaultKind::PowerLoss(_) => {
+            targets.iter().for_each(|member| process::crash(cluster, hooks, *member, true));
+        }
+        FaultKind::Stop(_) => {
+            targets.iter().for_each(|member| lifecycle::stop(cluster, hooks, *member));
+        }
+        FaultKind::Pause(_) => {
+            cluster.out.add(Counter::Pauses, targets.len() as u64);
+            targets.iter().for_each(|member| process::stall_all(cluster, *member, true));
+        }
+        FaultKind::Stall(_, actor) => {
+            cluster.out.add(Counter::Stalls, targets.len() as u64);
+            targets.iter().for_each(|member| process::stall(cluster, *member, *actor, true));
+        }
+        FaultKind::SlowDisk(_, times) => {
+            cluster.out.add(Counter::SlowDisks, targets.len() as u64);
+            targets
+                .iter()
+                .for_each(|member| cluster.hosts[*member].slow.push((id, u64::from(*times))));
+        }
+        FaultKind::FailingDisk(_) => {
+            targets.iter().for_each(|member| cluster.hosts[*member].failing.push(id));
+        }
+        FaultKind::FullDisk(_) => {
+            targets.iter().for_each(|member| cluster.hosts[*member].full.push(id));
+        }
+        FaultKind::Wipe(_) => {
+            targets.iter().for_each(|member| data_loss::wipe(cluster, hooks, *member));
+        }
+        FaultKind::LoseStore(_) => {
+            targets.iter().for_each(|member| data_loss::lose_store(cluster, hooks, *member));
+        }
+        FaultKind::OldCopy(_) => {
+            targets.iter().for_each(|member| data_loss::copy_directory(cluster, hooks, *member));
+        }
+        FaultKind::Rot(_, files) => {
+            targets.iter().for_each(|member| data_loss::rot(cluster, hooks, *member, *files, id));
+        }
+        FaultKind::Isolate { in_flight, .. } | FaultKind::Cut(_, in_flight) => {
+            partitions::cut(cluster, links, *in_flight);
+        }
+        FaultKind::Loss(target, _)
+        | FaultKind::Duplicate(target, _)
+        | FaultKind::Reorder(target, ..)
+        | FaultKind::Delay(target, ..) => {
+            let one = (*target != Target::All).then(|| targets.first().copied());
+            // Without a leader, a fault of the leader hits nobody, and not everybody.
+            if one != Some(None) {
+                cluster.network.begin_fault(id, what, one.flatten());
+            }
+        }
+        FaultKind::Undialled(_) => {
+            targets
+                .iter()
+                .for_each(|member| cluster.network.connections.set_undialable(*member, true));
+        }
+        FaultKind::Moved(_) => targets.iter().for_each(|member| {
+            cluster.network.connections.set_undialable(*member, true);
+            cluster.network.connections.mute_all(*member);
+        }),
+        FaultKind::OneWay(_) => targets.iter().for_each(|member| {
+            let met = cluster.network.connections.set_one_way(*member, true);
+            cluster.out.add(Counter::OneWayConnections, met);
+        }),
+        FaultKind::Strangers(_) => {
+            targets.iter().for_each(|member| links::connect_strangers(cluster, *member));
+        }
+        FaultKind::Drift(_, ppm) => drift(cluster, targets, *ppm),
+        FaultKind::Jump(_, by) => jump(cluster, targets, *by),
+        FaultKind::Members(_, op) => {
+            targets
+                .iter()
+                .for_each(|member| reconfiguration::change_members(cluster, id, *op, *member));
+        }
+    }
+}
+
+fn targets(cluster: &Cluster, target: Option<Target>, it: Option<usize>) -> Vec<usize> {
+    let all = 0..cluster.hosts.len();
+    match target {
+        None => Vec::new(),
+        Some(Target::All) => all.collect(),
+        Some(Target::It) => it.into_iter().collect(),
+        Some(Target::Leader) => cluster.leader().into_iter().collect(),
+        Some(Target::Member(number)) => {
+            all.filter(|member| member + 1 == usize::from(number)).collect()
+        }
+    }
+}
+
+fn drift(cluster: &mut Cluster, targets: &[usize], ppm: i64) {
+    for member in targets {
+        cluster.out.add(Counter::ClockDrifts, u64::from(ppm != 0));
+        cluster.hosts[*member].clock.set_rate(cluster.now, ppm);
+        consensus::set_tick_timer(cluster, *member);
+    }
+}
+
+fn jump(cluster: &mut Cluster, targets: &[usize], by: i64) {
+    for member in targets {
+        cluster.out.count(Counter::ClockJumps);
+        cluster.hosts[*member].clock.jump(cluster.now, by);
+        consensus::set_tick_timer(cluster, *member);
+    }
+}

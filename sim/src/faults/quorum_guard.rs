@@ -1,0 +1,47 @@
+//! Decides which members can lose data or be removed while the membership changes.
+//!
+//! Raft guarantees progress only while a quorum is intact. Any configuration in any log may take
+//! effect, and a member that is being removed may leave at any time, so each must keep its quorum.
+
+use crate::cluster::{Cluster, Name};
+use crate::ids::{id, index_of};
+
+/// Whether the cluster can go on if this member loses its data, too.
+pub fn can_lose(cluster: &Cluster, member: usize) -> bool {
+    let is_lost = |host: usize| host == member || cluster.hosts[host].has_lost_data();
+    goes_on(cluster, is_lost, |_| false)
+}
+
+/// An operator is about to remove a member. Returns whether that may leave the cluster without a
+/// quorum of sound members; if not, the member counts as gone from here on.
+pub fn must_keep(cluster: &mut Cluster, member: usize) -> bool {
+    let is_lost = |host: usize| cluster.hosts[host].has_lost_data();
+    let any = (0..cluster.hosts.len()).any(is_lost);
+    if any && !is_lost(member) && !goes_on(cluster, is_lost, |host| host == member) {
+        cluster.log(format_args!("{} is needed", Name(member)));
+        return true;
+    }
+    cluster.hosts[member].dismissed = true;
+    false
+}
+
+fn goes_on(
+    cluster: &Cluster,
+    is_lost: impl Fn(usize) -> bool,
+    is_leaving: impl Fn(usize) -> bool,
+) -> bool {
+    let all = 0..cluster.hosts.len();
+    let lost = all.filter(|host| is_lost(*host) && !is_gone(cluster, *host)).count();
+    let is_sound =
+        |host: usize| !is_lost(host) && !is_leaving(host) && !cluster.hosts[host].dismissed;
+    cluster
+        .oracle
+        .voter_sets()
+        .all(|voters| voters.iter().filter(|voter| is_sound(index_of(**voter))).count() > lost)
+}
+
+/// Whether the cluster has removed a member: it will never count again.
+fn is_gone(cluster: &Cluster, member: usize) -> bool {
+    let stores = cluster.hosts.iter().filter_map(|host| host.store());
+    stores.into_iter().any(|store| store.has_removed(id(member)))
+}

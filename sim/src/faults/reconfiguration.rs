@@ -1,0 +1,74 @@
+//! Membership changes that an operator requests during a run.
+
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::api::wire::MemberChange;
+use quorate_core::api::wire::member_change::Change;
+use quorate_core::router::Request;
+
+use super::{data_loss, quorum_guard};
+use crate::cluster::event::Event;
+use crate::cluster::router::CallOrigin;
+use crate::cluster::{Cluster, Name};
+use crate::counters::Counter;
+use crate::data_directory::DataDirectory;
+use crate::ids::id;
+use crate::plan::MemberOp;
+use crate::workloads::operator;
+
+/// An operator asks for a change: the leader, or any member if there is none.
+pub fn change_members(cluster: &mut Cluster, number: u32, op: MemberOp, whom: usize) {
+    match op {
+        MemberOp::Return => return start_removed(cluster, whom),
+        MemberOp::Add | MemberOp::AddLearner => empty_removed(cluster, whom),
+        MemberOp::Remove if quorum_guard::must_keep(cluster, whom) => return,
+        MemberOp::Remove | MemberOp::Promote | MemberOp::Readdress => {}
+    }
+    let who = id(whom).0;
+    let member = |is_learner| Member {
+        id: who,
+        peer_ur_ls: vec![format!("sim://{}", Name(whom))],
+        is_learner,
+        ..Member::default()
+    };
+    let change = match op {
+        MemberOp::Add => Change::Add(member(false)),
+        MemberOp::AddLearner => Change::Add(member(true)),
+        MemberOp::Promote => Change::Promote(who),
+        MemberOp::Remove => Change::Remove(who),
+        MemberOp::Return | MemberOp::Readdress => Change::Update(Member {
+            peer_ur_ls: vec![format!("sim://{}/{number}", Name(whom))],
+            ..member(false)
+        }),
+    };
+    let strict = cluster.fate("strict").of(u64::from(number)).below(2) == 0;
+    let change =
+        MemberChange { change: Some(change), strict, most_learners: 2, ..MemberChange::default() };
+    let runs = |host: &usize| cluster.hosts[*host].store().is_some();
+    let Some(asked) = cluster.leader().or_else(|| (0..cluster.hosts.len()).find(runs)) else {
+        return;
+    };
+    let call = operator::root_call(cluster, Request::ChangeMembers(change));
+    cluster.submit(asked, CallOrigin::MemberChange, call);
+    if let Some(running) = cluster.hosts[asked].running() {
+        running.member_changes += 1;
+    }
+}
+
+/// Somebody starts a removed member again, with the data that it has.
+fn start_removed(cluster: &mut Cluster, member: usize) {
+    if std::mem::take(&mut cluster.hosts[member].removed) {
+        cluster.hosts[member].retired = false;
+        cluster.out.count(Counter::RemovedStarted);
+        cluster.schedule_at(cluster.now, Event::Start { host: member });
+    }
+}
+
+/// A removed machine is emptied before it is added again, as one would do it. The cluster knows its
+/// id, and must refuse it.
+fn empty_removed(cluster: &mut Cluster, member: usize) {
+    let added = member >= cluster.plan.settings.members as usize;
+    if added && std::mem::take(&mut cluster.hosts[member].removed) {
+        data_loss::replace_directory(cluster, member, DataDirectory::default());
+        (cluster.hosts[member].founded, cluster.hosts[member].in_reserve) = (false, true);
+    }
+}

@@ -1,0 +1,193 @@
+//! Without faults, the leader stays and calls succeed promptly.
+//!
+//! A call is checked by its member's response, even if the client has timed out. During a requested
+//! leadership transfer a read may fail (KV-21), and so may a write that certainly had no effect.
+
+use std::collections::BTreeMap;
+
+use quorate_core::api::{Failure, Unavailable};
+use quorate_core::raft::RoleKind;
+use quorate_core::router::Request;
+
+use super::latency::{LEASES, Latency, kind, usual_time};
+use crate::clock::Micros;
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::hooks::CallResult;
+use crate::cluster::router::CallOrigin;
+use crate::cluster::timeline::{self, Phase, SETTLED};
+use crate::cluster::{Cluster, Name};
+use crate::counters::Counter;
+use crate::oracle::Turn;
+use crate::spec;
+use crate::verdict::{Invariant, Violation};
+
+/// So many parts of a snapshot take seconds, a tick or two each. Only plans make parts small enough for that.
+const MANY_PARTS: u64 = 200;
+
+/// The calls that must succeed, and their latencies.
+#[derive(Debug, Default)]
+pub struct Availability {
+    latency: Latency,
+    /// Whether a call has found that all members know one leader.
+    has_agreed: bool,
+    /// When a client last requested a leadership transfer.
+    transfer_at: Option<Micros>,
+    /// Calls that must succeed.
+    calls: BTreeMap<u32, JudgedCall>,
+}
+
+/// A call that must succeed.
+#[derive(Clone, Debug)]
+struct JudgedCall {
+    member: usize,
+    since: Micros,
+    /// What the logs of all members had spent on new files by then.
+    new_files: BTreeMap<usize, Micros>,
+    writes: bool,
+    kind: Option<&'static str>,
+    /// Parts of one snapshot that its member has taken meanwhile.
+    parts: u64,
+}
+
+impl Checker for Availability {
+    /// A turn of consensus is over.
+    fn on_turn_end(&mut self, cluster: &Cluster, member: usize, turn: &Turn, _: bool) -> Check {
+        let Some(term) = cluster.timeline.stable_term else { return Ok(()) };
+        let Turn { before, after } = turn;
+        let gave_up = before.role == RoleKind::Leader && after.role != RoleKind::Leader;
+        if cluster.hosts[member].retired || (after.term <= term && !gave_up) {
+            return Ok(());
+        }
+        let what = format!(
+            "{} turns {} in term {}, though nobody asked for another leader than that of term {term}",
+            Name(member),
+            after.role,
+            after.term
+        );
+        Violation::of(Invariant::LeaderStays, what)
+    }
+
+    /// A client's call arrives at a member.
+    fn on_client_request(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        number: u32,
+        request: &Request,
+    ) -> Check {
+        let is_calm = cluster.plan.settings.calm > 0 && cluster.timeline.phase == Phase::Safety;
+        if matches!(request, Request::MoveLeader(_)) {
+            self.transfer_at = Some(cluster.now);
+        } else if is_calm || timeline::writes_undisturbed(cluster, member) {
+            let (since, writes) = (cluster.now, writes(request));
+            // Before the first election is over, a call waits for that.
+            self.has_agreed |= !is_calm || cluster.agrees_on_leader();
+            let kind = kind(request).filter(|_| self.has_agreed);
+            let new_files = self.latency.new_files(since);
+            let call = JudgedCall { member, since, new_files, writes, kind, parts: 0 };
+            self.calls.insert(number, call);
+            cluster.out.tally(Counter::JudgedCalls, 1);
+        }
+        Ok(())
+    }
+
+    /// What becomes of the calls under way at a member need not be known.
+    fn on_calls_excused(&mut self, _: &Cluster, member: usize) -> Check {
+        self.calls.retain(|_, call| call.member != member);
+        Ok(())
+    }
+
+    /// A member takes the part of a snapshot that begins at `offset`.
+    fn on_snapshot_chunk(&mut self, _: &Cluster, member: usize, offset: u64) -> Check {
+        let calls = self.calls.values_mut().filter(|call| call.member == member);
+        calls.for_each(|call| call.parts = if offset == 0 { 1 } else { call.parts + 1 });
+        Ok(())
+    }
+
+    /// A member answers a client's call.
+    fn on_response(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        origin: CallOrigin,
+        told: &CallResult,
+    ) -> Check {
+        let CallOrigin::Client(_, number) = origin else { return Ok(()) };
+        let Some(call) = self.calls.remove(&number) else { return Ok(()) };
+        let Err(Failure::Unavailable(why)) = told else {
+            let new_files = self.latency.new_files_since(&call.new_files, cluster.now);
+            check_lease_question(cluster, &call, new_files)?;
+            let kind = call
+                .kind
+                .filter(|_| cluster.timeline.delayed_until.is_none_or(|to| to < call.since));
+            self.latency.note(kind, cluster.now - call.since, new_files);
+            return Ok(());
+        };
+        let handed_over = self
+            .transfer_at
+            .max(cluster.timeline.transfer_at)
+            .is_some_and(|at| at + SETTLED >= call.since);
+        let excused = match why {
+            // It still had to read, also a log-in: nothing was proposed.
+            Unavailable::LeaderChanged => handed_over,
+            // Writes that a snapshot has overtaken wait on (KV-38), in a room that a plan makes small.
+            Unavailable::TooManyRequests => cluster.timeline.disturbance.is_some(),
+            // It has waited for a long snapshot. Once that is installed, the call is spared anyway.
+            Unavailable::Timeout | Unavailable::TimeoutLeaderLost if call.parts >= MANY_PARTS => {
+                true
+            }
+            _ if handed_over && call.writes => why.surely_without_effect(),
+            _ => false,
+        };
+        if !excused {
+            let invariant = match handed_over && call.writes {
+                true => Invariant::HandoverKeepsWrites,
+                false => Invariant::CallsSucceed,
+            };
+            let since = cluster.now - call.since;
+            let what = format!("{} answers call {number} after {since} us: {why}", Name(member));
+            return Err(Violation { invariant, what });
+        }
+        Ok(())
+    }
+
+    fn on_wal_progress(&mut self, cluster: &Cluster, member: usize) -> Check {
+        self.latency.note_new_files(cluster, member);
+        Ok(())
+    }
+
+    fn on_settled(&mut self, cluster: &Cluster) -> Check {
+        self.latency.check_promptness(cluster)
+    }
+}
+
+/// A hand-over that fails does not hold up questions about leases: no new leader would make up for that time.
+fn check_lease_question(cluster: &Cluster, call: &JudgedCall, new_files: Micros) -> Check {
+    let (settings, took) = (&cluster.plan.settings, cluster.now - call.since);
+    let most = settings.election / 2 + 2 * usual_time(settings, true) + new_files;
+    if call.kind == Some(LEASES)
+        && took > most
+        && timeline::transfers_in_vain(cluster, call.member, call.since)
+    {
+        let what = format!("{} answers about a lease after {took} us", Name(call.member));
+        return Violation::of(Invariant::Promptness, what);
+    }
+    Ok(())
+}
+
+/// Whether a call goes through the log.
+fn writes(request: &Request) -> bool {
+    match request {
+        Request::Txn(txn) => !spec::is_read_only(txn),
+        request => matches!(
+            request,
+            Request::Put(_)
+                | Request::DeleteRange(_)
+                | Request::Compact(_)
+                | Request::LeaseGrant(_)
+                | Request::LeaseRevoke(_)
+                | Request::Auth(_)
+                | Request::LogIn { .. }
+        ),
+    }
+}

@@ -1,0 +1,152 @@
+//! All members have the same cluster version at each entry. It follows the releases that they run,
+//! and decreases only to the target of a downgrade (V1).
+
+use std::collections::BTreeMap;
+
+use prost::Message as _;
+use quorate_core::api::wire::Command;
+use quorate_core::api::wire::command::Action;
+use quorate_core::raft::{Entry, Envelope, Message, RoleKind};
+use quorate_core::version::{ClusterVersion, Running};
+use quorate_core::wal::Write;
+
+use crate::clock::{Micros, SECOND};
+use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::cluster::{Cluster, Name};
+use crate::counters::Counter;
+use crate::ids::index_of;
+use crate::oracle::Turn;
+use crate::verdict::{Invariant, Violation};
+
+/// So long a leader may believe that a member runs what it ran before it was started again, besides
+/// election timeouts: it may have been paused.
+const BELIEF: Micros = 5 * SECOND;
+
+/// The cluster version after each applied entry.
+#[derive(Debug, Default)]
+pub struct VersionRules {
+    applied: BTreeMap<u64, ClusterVersion>,
+}
+
+impl Checker for VersionRules {
+    /// A member that runs the previous release receives only commands that it understands.
+    fn before_apply(&mut self, cluster: &Cluster, member: usize, entry: &Entry) -> Check {
+        if !cluster.is_former(member) {
+            return Ok(());
+        }
+        let command = Command::decode(entry.command.clone()).unwrap_or_default();
+        let unknown = |action: &Action| {
+            matches!(
+                action,
+                Action::Auth(_)
+                    | Action::Alarm(_)
+                    | Action::RaisedAlarm(_)
+                    | Action::MemberChange(_)
+                    | Action::Voters(_)
+            )
+        };
+        if command.action.as_ref().is_some_and(unknown) {
+            let what =
+                format!("{} stops at {entry}, which its release does not know", Name(member));
+            return Violation::of(Invariant::MemberMustStart, what);
+        }
+        Ok(())
+    }
+
+    /// A store has applied an entry, or has replaced another one.
+    fn on_store_change(&mut self, cluster: &Cluster, member: usize) -> Check {
+        let Some(store) = cluster.hosts[member].store().filter(|_| cluster.has_versions()) else {
+            return Ok(());
+        };
+        let (at, version) = (store.applied().index.0, store.version());
+        let known = *self.applied.entry(at).or_insert(version);
+        let before = at.checked_sub(1).and_then(|at| self.applied.get(&at).copied());
+        let before = before.unwrap_or(version);
+        let name = Name(member);
+        let what = if known != version {
+            format!("{name} at entry {at}: version {version}; another member has {known}")
+        } else if version.release < before.release && before.target != Some(version.release) {
+            format!("entry {at} takes version {before} back to {version}")
+        } else if version.release > before.release && before.target.is_some() {
+            format!("entry {at} raises version {before} to {version}")
+        } else {
+            return Ok(());
+        };
+        Violation::of(Invariant::ClusterVersion, what)
+    }
+
+    /// An entry was applied. If it tells what the members run, the version follows that (CL-15).
+    fn on_first_apply(&mut self, _: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
+        let (at, command) = (applied.entry.index.0, applied.command);
+        let Some(Action::Running(seen)) = command.action else { return Ok(()) };
+        let (applied, seen) = (&self.applied, Running::try_from(seen));
+        let (Some(before), Some(after), Ok(seen)) =
+            (applied.get(&(at - 1)), applied.get(&at), seen)
+        else {
+            return Ok(());
+        };
+        let mut right = *before;
+        match before.target {
+            None => right.release = before.release.max(seen.earliest),
+            Some(target) if target != before.release => {
+                right.release =
+                    if seen.earliest == before.release { target } else { before.release };
+            }
+            Some(target) => {
+                right.target =
+                    before.target.filter(|_| [seen.earliest, seen.latest] != [target; 2]);
+            }
+        }
+        if *after == right {
+            return Ok(());
+        }
+        let what = format!("entry {at} takes version {before} to {after}, and not to {right}");
+        Violation::of(Invariant::ClusterVersion, what)
+    }
+
+    /// A leader writes what it has seen of the members.
+    fn on_write(&mut self, cluster: &Cluster, member: usize, turn: &Turn, write: &Write) -> Check {
+        if !cluster.has_versions() || turn.after.role != RoleKind::Leader {
+            return Ok(());
+        }
+        for entry in write.entries.iter().filter(|entry| entry.term == turn.after.term) {
+            let command = Command::decode(entry.command.clone()).unwrap_or_default();
+            let Some(Action::Running(seen)) = command.action else { continue };
+            let Ok(Running { earliest, .. }) = Running::try_from(seen) else { continue };
+            cluster.out.tally(Counter::VersionsChanged, 1);
+            let trusted = BELIEF + 4 * cluster.plan.settings.election;
+            let wrong = |other: &usize| {
+                let told = cluster.releases.met.get(&(member, *other)).copied();
+                let (own, present) = (cluster.hosts[member].boot(), cluster.hosts[*other].boot());
+                // A learner may be turned away as well.
+                let (is_silent, is_known) = match told {
+                    Some((by, boot)) => (Some(by) != own, Some(boot) == present),
+                    None => (true, false),
+                };
+                let runs = cluster.releases.runs.get(other);
+                let is_earlier = runs.is_some_and(|(release, since)| {
+                    *release < earliest && (is_known || since + trusted < cluster.now)
+                });
+                is_silent || is_earlier
+            };
+            let members = cluster.hosts[member].store().map(|store| store.members().to_vec());
+            let mut members = members.into_iter().flatten().map(|it| it.id as usize - 1);
+            if let Some(other) = members.find(wrong) {
+                let what = format!("{entry} says that {} runs {earliest} or later", Name(other));
+                return Violation::of(Invariant::ClusterVersion, what);
+            }
+        }
+        Ok(())
+    }
+
+    /// The former release ends a connection on which something comes that it does not know.
+    fn on_deliver(&mut self, cluster: &Cluster, _: usize, envelope: &Envelope) -> Check {
+        let to = index_of(envelope.to);
+        let is_new = matches!(envelope.message, Message::AskState { .. } | Message::State { .. });
+        if is_new && cluster.is_former(to) {
+            let what = format!("{} does not know {envelope}", Name(to));
+            return Violation::of(Invariant::MemberMustStart, what);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,80 @@
+//! A member uses the newest configuration in its log, and the learners are those that the log
+//! names.
+
+use std::collections::BTreeSet;
+
+use quorate_core::actors::Round;
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::member_change::Change;
+use quorate_core::api::wire::{Command, MemberChange};
+use quorate_core::quorum::Configuration;
+use quorate_core::store::{Effects, Store};
+use quorate_core::types::NodeId;
+
+use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::cluster::{Cluster, Name};
+use crate::oracle::Turn;
+use crate::spec;
+use crate::verdict::{Invariant, Violation};
+
+/// Who is a learner, according to the log.
+#[derive(Debug, Default)]
+pub struct Learners(BTreeSet<u64>);
+
+impl Learners {
+    /// An entry was applied for the first time. The list must agree.
+    pub fn check(&mut self, command: &Command, effects: &Effects, store: &Store) -> Check {
+        if !effects.members {
+            return Ok(());
+        }
+        if let Some(Action::MemberChange(MemberChange { change: Some(change), .. })) =
+            &command.action
+        {
+            match change {
+                Change::Add(member) if member.is_learner => drop(self.0.insert(member.id)),
+                Change::Promote(id) | Change::Remove(id) => drop(self.0.remove(id)),
+                Change::Add(_) | Change::Update(_) => {}
+            }
+        }
+        let counts = store.configuration();
+        if let Some(learner) = self.0.iter().find(|id| spec::is_voter(counts, NodeId(**id))) {
+            let what = format!("n{learner} is a learner, and counts: {counts}");
+            return Violation::of(Invariant::Membership, what);
+        }
+        let learners = store.members().iter().filter(|member| member.is_learner);
+        let learners: BTreeSet<u64> = learners.map(|member| member.id).collect();
+        if learners == self.0 {
+            return Ok(());
+        }
+        let what = format!("learners are {learners:x?}; by the log they are {:x?}", self.0);
+        Violation::of(Invariant::Membership, what)
+    }
+}
+
+impl Checker for Learners {
+    /// A member counts by the newest configuration in its log, and by no other one.
+    fn on_outputs(&mut self, cluster: &Cluster, member: usize, _: &Turn, round: &Round) -> Check {
+        if round.writes.is_empty() {
+            return Ok(());
+        }
+        let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
+        let (counts, right) =
+            (running.consensus.configuration(), cluster.oracle.configuration_of(member));
+        // A newcomer knows nobody before it has a log.
+        if counts == right || *counts == Configuration::default() {
+            return Ok(());
+        }
+        let what = format!("{} counts {counts}, and its log says {right}", Name(member));
+        Violation::of(Invariant::Membership, what)
+    }
+
+    fn on_first_apply(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        applied: &AppliedEntry,
+    ) -> Check {
+        let store = cluster.hosts[member].store();
+        store.map_or(Ok(()), |store| self.check(applied.command, applied.effects, store))
+    }
+}

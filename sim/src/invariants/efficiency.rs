@@ -1,0 +1,344 @@
+//! Members do no unnecessary work: retries, snapshots, messages, connections and entries are
+//! bounded.
+//!
+//! A small cluster survives wasted work, but a large one does not. Each kind of work has a budget
+//! of several times what is needed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message as _;
+use quorate_core::api::wire::Command;
+use quorate_core::api::wire::command::Action;
+use quorate_core::raft::{Envelope, Message, RETENTION_BYTES, RoleKind};
+use quorate_core::request::requester_of;
+use quorate_core::snap::Order;
+use quorate_core::types::{NodeId, Term};
+use quorate_core::wal::Write;
+
+use crate::clock::{MILLI, Micros, TICK};
+use crate::cluster::boot::setting_or;
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::links::{self, CONNECTED};
+use crate::cluster::timeline::Phase;
+use crate::cluster::{Cluster, Name};
+use crate::fast_map::FastMap;
+use crate::fate::fold;
+use crate::ids::index_of;
+use crate::oracle::Turn;
+use crate::verdict::{Invariant, Violation};
+
+/// The same question may be asked so many times,
+const REPEATS: u64 = 4;
+/// and once more each time that this is over. Clocks may be fast.
+const REPEAT_EVERY: Micros = 300 * MILLI;
+/// A question for a read index is repeated sooner at first (KV-21): so many times, with the shortest heartbeat.
+const EARLY_REPEATS: u64 = 3;
+/// Questions wait until their term is durable, and leave together: at most so many.
+const HELD: u64 = 16;
+/// So many snapshots may be begun for a member, besides one for each start of it and each election timeout.
+const SNAPSHOTS: u64 = 8;
+/// Messages that a cluster at peace may send without a reason.
+const MESSAGES: u64 = 100;
+
+/// What members have done.
+#[derive(Debug, Default)]
+pub struct Efficiency {
+    /// Questions by the process that asks, and their bytes.
+    asked: FastMap<(u64, u64), Asked>,
+    /// Snapshots by process of the sender, and receiver.
+    begun: BTreeMap<(usize, u64, NodeId), Begun>,
+    /// For each member, the size of the last command that it has written at each index.
+    sizes: BTreeMap<usize, Vec<usize>>,
+    peace: Option<StablePeriod>,
+}
+
+/// How often a question has left.
+#[derive(Debug, Default)]
+struct Asked {
+    first: Micros,
+    last: Micros,
+    times: u64,
+    /// Of these, so many at the last time.
+    together: u64,
+}
+
+/// The snapshots that a process has begun for one member.
+#[derive(Debug, Default)]
+struct Begun {
+    first: Micros,
+    /// Those that do not follow one which the log has outgrown (retention R2).
+    times: u64,
+    /// What was applied when the last one began, and the bytes that were sent of it.
+    applied: usize,
+    sent: u64,
+}
+
+/// What has happened since the cluster is at peace.
+#[derive(Debug)]
+struct StablePeriod {
+    since: Micros,
+    sent: u64,
+    /// Calls and entries before.
+    work: u64,
+    own_entries: BTreeSet<(Term, u64)>,
+    /// Calls before the last of these: a lease that was renewed since has a checkpoint like its last one.
+    calls: u64,
+    /// The parts of snapshots, and what says that they are kept, by their bytes.
+    parts: BTreeSet<u64>,
+}
+
+impl Checker for Efficiency {
+    /// A message leaves. `digest` stands for all of its bytes.
+    fn on_send(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        envelope: &Envelope,
+        digest: u64,
+    ) -> Check {
+        if self.peace.is_some() || cluster.timeline.phase != Phase::Safety {
+            self.count_message(cluster, member, envelope, digest)?;
+        }
+        let Some((repeats, every)) = budget_of(cluster, &envelope.message) else { return Ok(()) };
+        let now = cluster.now;
+        let new = || Asked { first: now, ..Asked::default() };
+        let asked = self.asked.entry((cluster.hosts[member].boots, digest)).or_insert_with(new);
+        if asked.times > 0 && asked.last == now {
+            asked.together += 1;
+        } else {
+            (asked.last, asked.together) = (now, 1);
+            asked.times += 1;
+        }
+        let span = now - asked.first;
+        if asked.times <= repeats + span / every && asked.together <= HELD {
+            return Ok(());
+        }
+        let what = format!("{envelope} leaves {} times in {span} us", asked.times);
+        Violation::of(Invariant::Thrift, what)
+    }
+
+    fn on_write(&mut self, cluster: &Cluster, member: usize, turn: &Turn, write: &Write) -> Check {
+        self.check_unapplied(cluster, member, write, turn)?;
+        self.note_entry_sizes(member, write);
+        self.check_own_entries(cluster, member, write, turn)
+    }
+
+    /// Consensus has given these orders.
+    fn on_snapshot_orders(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        turn: &Turn,
+        orders: &[Order],
+    ) -> Check {
+        let retention = setting_or(cluster.plan.settings.retention, RETENTION_BYTES);
+        let applied = turn.after.applied.0 as usize;
+        for order in orders {
+            let Order::Capture { to, offset, .. } = *order else { continue };
+            let (now, receiver) = (cluster.now, &cluster.hosts[index_of(to)]);
+            if offset == 0 && cluster.is_stable() && receiver.process.is_none() {
+                let what = format!("{} begins a snapshot for {to}, which is down", Name(member));
+                return Violation::of(Invariant::Thrift, what);
+            }
+            let key = (member, cluster.hosts[member].boots, to);
+            let new = || Begun { first: now, applied, ..Begun::default() };
+            let begun = self.begun.entry(key).or_insert_with(new);
+            let sent = std::mem::replace(&mut begun.sent, offset);
+            if offset > 0 {
+                continue;
+            }
+            let before = std::mem::replace(&mut begun.applied, applied);
+            let sizes = self.sizes.get(&member).into_iter().flatten();
+            let grown: usize = sizes.take(applied + 1).skip(before + 1).sum();
+            begun.times += u64::from(grown <= retention.max(sent as usize));
+            let (times, span) = (begun.times, now - begun.first);
+            if times > SNAPSHOTS + receiver.boots + span / cluster.plan.settings.election {
+                let what =
+                    format!("{} begins snapshot {times} for {to} in {span} us", Name(member));
+                return Violation::of(Invariant::Thrift, what);
+            }
+        }
+        Ok(())
+    }
+
+    /// A member that has dialled another one needs no second connection, once the faults have been over for long
+    /// enough to replace those that they broke. To cut a follower off afterwards is such a fault, too.
+    fn on_redundant_dial(&mut self, cluster: &Cluster, member: usize, peer: usize) -> Check {
+        let is_mended =
+            cluster.timeline.reconnected_at.is_none_or(|then| cluster.now > then + CONNECTED);
+        let settled = links::must_be_connected(cluster) && is_mended && cluster.is_stable();
+        let is_due = settled && cluster.plan.settings.disturbance == 0;
+        if is_due {
+            let (from, to) = (Name(member), Name(peer));
+            let what = format!("{from} dials {to} though they are connected");
+            return Violation::of(Invariant::Thrift, what);
+        }
+        Ok(())
+    }
+
+    /// The run is over: whether the cluster has sent more than it had to while it was at peace.
+    fn on_settled(&mut self, cluster: &Cluster) -> Check {
+        let Some(peace) = &self.peace else { return Ok(()) };
+        let span = cluster.now - peace.since;
+        let others = cluster.hosts.len() as u64 - 1;
+        let heartbeat = (cluster.plan.settings.heartbeat / TICK).max(1) * TICK;
+        // Each is answered, and so is each round of a read; entries also bring their commit index.
+        let beats = 2 * (span / heartbeat + 1);
+        let most = others * (beats + 6 * (work(cluster) - peace.work)) * 3 / 2 + MESSAGES;
+        if peace.sent <= most {
+            return Ok(());
+        }
+        let what = format!("{} messages in {span} us of peace, not {most}", peace.sent);
+        Violation::of(Invariant::Thrift, what)
+    }
+}
+
+impl Efficiency {
+    fn count_message(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        envelope: &Envelope,
+        digest: u64,
+    ) -> Check {
+        let is_quiet = matches!(
+            cluster.timeline.phase,
+            Phase::Lapsing(_) | Phase::Watching(..) | Phase::Settling(_)
+        );
+        if !is_quiet || !cluster.is_stable() {
+            self.peace = None;
+            return Ok(());
+        }
+        let (since, work) = (cluster.now, work(cluster));
+        let peace = self.peace.get_or_insert_with(|| StablePeriod {
+            since,
+            sent: 0,
+            work,
+            own_entries: BTreeSet::new(),
+            calls: 0,
+            parts: BTreeSet::new(),
+        });
+        // However long a snapshot is, each of its parts is needed once.
+        let is_part =
+            matches!(envelope.message, Message::Snapshot { .. } | Message::SnapshotKept { .. });
+        peace.sent += u64::from(!is_part || !peace.parts.insert(digest));
+        let to = &cluster.hosts[index_of(envelope.to)];
+        // It still gets the log for two election timeouts, so that it learns of its removal.
+        let farewell = 3 * cluster.plan.settings.election;
+        if to.removed && to.turned_away.is_none_or(|since| since + farewell < cluster.now) {
+            let what = format!("{} still sends to a removed member: {envelope}", Name(member));
+            return Violation::of(Invariant::Thrift, what);
+        }
+        Ok(())
+    }
+
+    /// A member writes to its log: the sizes of its entries tell when it outgrows a snapshot.
+    fn note_entry_sizes(&mut self, member: usize, write: &Write) {
+        let sizes = self.sizes.entry(member).or_default();
+        for entry in &write.entries {
+            sizes.resize(entry.index.0 as usize, 0);
+            sizes.push(entry.command.len());
+        }
+    }
+
+    /// A follower writes to its log. It has taken no entries while too many bytes waited for its store.
+    fn check_unapplied(
+        &self,
+        cluster: &Cluster,
+        member: usize,
+        write: &Write,
+        turn: &Turn,
+    ) -> Check {
+        let Turn { before, after } = turn;
+        let most = cluster.plan.settings.unapplied as usize;
+        let follows = [before.role, after.role] == [RoleKind::Follower; 2];
+        if most == 0 || write.entries.is_empty() || !follows || cluster.hosts[member].store_lost {
+            return Ok(());
+        }
+        let sizes = self.sizes.get(&member).into_iter().flatten();
+        let applied = after.applied.max(after.base.index).0 as usize;
+        let waiting: usize = sizes.take(before.commit.0 as usize + 1).skip(applied + 1).sum();
+        if waiting <= most {
+            return Ok(());
+        }
+        let what = format!(
+            "{} takes entries while {waiting} bytes wait for its store, not {most}",
+            Name(member)
+        );
+        Violation::of(Invariant::BoundedMemory, what)
+    }
+
+    /// A member writes to its log. A leader that is at peace repeats none of its own entries.
+    fn check_own_entries(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        write: &Write,
+        turn: &Turn,
+    ) -> Check {
+        let calls = cluster.ledger.requests;
+        let Some(peace) = &mut self.peace else { return Ok(()) };
+        if peace.calls < calls {
+            peace.calls = calls;
+            peace.own_entries.clear();
+        }
+        let own = write
+            .entries
+            .iter()
+            .filter(|entry| !entry.command.is_empty() && requester_of(&entry.command).is_none());
+        for entry in own.filter(|_| turn.after.role == RoleKind::Leader) {
+            let own = (entry.term, fold(&entry.command));
+            let is_new = peace.own_entries.insert(own);
+            if makes_checkpoints_void(&entry.command) {
+                // A call from before may have waited until now. The next checkpoint may be like the last.
+                peace.own_entries = BTreeSet::from([own]);
+            }
+            if !is_new {
+                let command = Command::decode(entry.command.clone()).map(|command| command.action);
+                let what = format!("{} writes {entry} once more: {command:?}", Name(member));
+                return Violation::of(Invariant::Thrift, what);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// How often a question may be asked, and after which time once more; none for other messages.
+fn budget_of(cluster: &Cluster, message: &Message) -> Option<(u64, Micros)> {
+    match message {
+        Message::Forward { .. } | Message::AskLeases { .. } => Some((REPEATS, REPEAT_EVERY)),
+        Message::AskReadIndex { .. } => Some((REPEATS + EARLY_REPEATS, REPEAT_EVERY)),
+        // A state is asked for again after each election timeout.
+        Message::AskState { .. } => Some((REPEATS, cluster.plan.settings.election / 2)),
+        Message::RequestPreVote { .. }
+        | Message::PreVote { .. }
+        | Message::RequestVote { .. }
+        | Message::Vote { .. }
+        | Message::Append { .. }
+        | Message::AppendAccepted { .. }
+        | Message::AppendRejected { .. }
+        | Message::Heartbeat { .. }
+        | Message::HeartbeatEcho { .. }
+        | Message::Returned { .. }
+        | Message::ReadIndex { .. }
+        | Message::TellLeases { .. }
+        | Message::Snapshot { .. }
+        | Message::SnapshotKept { .. }
+        | Message::SnapshotRefused { .. }
+        | Message::State { .. }
+        | Message::StateKept { .. }
+        | Message::TimeoutNow => None,
+    }
+}
+
+/// Calls and entries so far.
+fn work(cluster: &Cluster) -> u64 {
+    cluster.ledger.requests + cluster.oracle.committed()
+}
+
+/// Whether a leader wrote this because leases were renewed.
+fn makes_checkpoints_void(command: &[u8]) -> bool {
+    let action = Command::decode(command).ok().and_then(|command| command.action);
+    let Some(Action::LeaseCheckpoint(checkpoint)) = action else { return false };
+    checkpoint.leases.iter().all(|lease| lease.remaining.is_none())
+}

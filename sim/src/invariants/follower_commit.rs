@@ -1,0 +1,71 @@
+//! A follower commits at most `min(leaderCommit, index of last new entry)` (Figure 2).
+//!
+//! Later entries in its log may be a former leader's. They are usually correct anyway, so the
+//! mistake would otherwise go unnoticed for thousands of runs.
+
+use quorate_core::actors::Round;
+use quorate_core::member::Input;
+use quorate_core::raft::{Message, RoleKind};
+use quorate_core::types::Index;
+
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::{Cluster, Name};
+use crate::oracle::Turn;
+use crate::verdict::{Invariant, Violation};
+
+/// The limit that the inputs of the current turn set.
+#[derive(Debug, Default)]
+pub struct FollowerCommit {
+    limit: Option<Told>,
+}
+
+/// How far an input lets a follower commit. The later variant allows more.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Told {
+    UpTo(Index),
+    /// It may complete a snapshot, which is judged when it is installed.
+    Snapshot,
+}
+
+impl Checker for FollowerCommit {
+    fn on_inputs(&mut self, _: &Cluster, _: usize, inputs: &[Input]) -> Check {
+        self.limit = inputs.iter().filter_map(told).max();
+        Ok(())
+    }
+
+    fn on_round(&mut self, _: &Cluster, member: usize, turn: &Turn, _: &Round, _: bool) -> Check {
+        check(member, turn, self.limit)
+    }
+}
+
+/// What an input tells, if anything.
+fn told(input: &Input) -> Option<Told> {
+    if let Input::Kept { .. } = input {
+        return Some(Told::Snapshot);
+    }
+    let Input::Receive(envelope) = input else { return None };
+    if let Message::Append { prev, entries, commit, .. } = &envelope.message {
+        return Some(Told::UpTo(Index(prev.index.0 + entries.len() as u64).min(*commit)));
+    }
+    if let Message::Heartbeat { commit, .. } = &envelope.message {
+        return Some(Told::UpTo(*commit));
+    }
+    let Message::Snapshot { chunk, .. } = &envelope.message else { return None };
+    Some(Told::UpTo(chunk.snapshot.index))
+}
+
+/// A turn is over, in which a member was `told` so much.
+fn check(member: usize, turn: &Turn, told: Option<Told>) -> Check {
+    let Turn { before, after } = turn;
+    let most = match told {
+        Some(Told::Snapshot) => return Ok(()),
+        Some(Told::UpTo(index)) => index.max(before.commit),
+        None => before.commit,
+    };
+    if after.commit <= most || [before.role, after.role].contains(&RoleKind::Leader) {
+        return Ok(());
+    }
+    let (name, commit) = (Name(member), after.commit);
+    let what = format!("{name} commits {commit}, and knows that its log is right up to {most}");
+    Violation::of(Invariant::StateMachineSafety, what)
+}

@@ -1,0 +1,90 @@
+//! A data directory joins the cluster only after a quorum has recorded it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::startup::{Incarnation, JoinReply};
+
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::{Cluster, Name, admission};
+use crate::ids::index_of;
+use crate::verdict::{Invariant, Violation};
+
+/// The members that have remembered each data directory when it asked.
+#[derive(Debug, Default)]
+pub struct JoinQuorum {
+    remembered: BTreeMap<Incarnation, BTreeSet<usize>>,
+}
+
+impl Checker for JoinQuorum {
+    fn on_directory_accepted(
+        &mut self,
+        _: &Cluster,
+        member: usize,
+        directory: Incarnation,
+    ) -> Check {
+        self.remembered.entry(directory).or_default().insert(member);
+        Ok(())
+    }
+
+    fn on_join(&mut self, cluster: &Cluster, member: usize) -> Check {
+        let Some(newcomer) = admission::newcomer(cluster, member) else { return Ok(()) };
+        let is_founder = member < cluster.plan.settings.members as usize;
+        let directory = admission::introduce(cluster, member).map(|said| said.start.directory);
+        let Some(process) = &cluster.hosts[member].process else { return Ok(()) };
+        let others: Vec<usize> = newcomer.answers().map(|(other, _)| index_of(other)).collect();
+        let remembered = directory.and_then(|directory| self.remembered.get(&directory));
+        // A founder that comes after another one has promised something may have lost what it had itself.
+        let is_late = |answer| matches!(answer, Some(JoinReply::Remembered { founder: false, .. }));
+        let is_in_time = !newcomer.answers().any(|(_, answer)| is_late(answer));
+        if !is_let_in(&others, remembered.unwrap_or(&BTreeSet::new()), is_founder, is_in_time) {
+            let what = format!(
+                "{} joins, and of the members {others:?} only {remembered:?} remember its directory",
+                Name(member)
+            );
+            return Violation::of(Invariant::JoinsByQuorum, what);
+        }
+        let has_joined =
+            |answer| matches!(answer, Some(JoinReply::Remembered { joined: true, .. }));
+        let founds = !newcomer.answers().any(|(_, answer)| has_joined(answer));
+        if let Some(other) = others.iter().find(|it| founds && !process.tried.contains(it)) {
+            let what =
+                format!("{} founds the cluster before {} could answer", Name(member), Name(*other));
+            return Violation::of(Invariant::JoinsByQuorum, what);
+        }
+        Ok(())
+    }
+}
+
+/// Whether a quorum remembers a directory that joins. The `others` are all founders but its member, which counts
+/// as well if it comes in time; or all voters of the cluster that it was added to.
+fn is_let_in(
+    others: &[usize],
+    remembered: &BTreeSet<usize>,
+    is_founder: bool,
+    is_in_time: bool,
+) -> bool {
+    let by = others.iter().filter(|other| remembered.contains(other)).count();
+    by + usize::from(is_founder && is_in_time) > (others.len() + usize::from(is_founder)) / 2
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_that_too_few_remember() {
+        let by = |members: &[usize]| members.iter().copied().collect::<BTreeSet<usize>>();
+        for (others, remembered, (is_founder, is_in_time), is_right) in [
+            (&[1, 2][..], by(&[2]), (true, true), true),
+            (&[1, 2], by(&[2]), (true, false), false),
+            (&[1, 2, 3], by(&[1, 2]), (true, false), false), // Three of four are a quorum.
+            (&[1, 2], by(&[]), (true, true), false),
+            (&[], by(&[]), (true, true), true), // A cluster of one.
+            (&[0, 1, 2], by(&[0, 2]), (false, false), true),
+            (&[0, 1, 2], by(&[0, 4]), (false, true), false), // One of them does not count any more.
+        ] {
+            let is_let_in = is_let_in(others, &remembered, is_founder, is_in_time);
+            assert_eq!(is_let_in, is_right, "{remembered:?}");
+        }
+    }
+}

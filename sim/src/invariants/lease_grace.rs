@@ -1,0 +1,199 @@
+//! A new leader gives each lease its remaining TTL plus an election timeout (LE-7), and a
+//! checkpoint never affects a later lease with the same ID.
+//!
+//! A client history rarely shows either mistake, because it takes a leader change at the right
+//! moment.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_core::actors::Round;
+use quorate_core::api::wire::Command;
+use quorate_core::api::wire::command::Action;
+use quorate_core::store::Fact;
+use quorate_core::types::{Index, LeaseId, Seconds, Term};
+
+use crate::clock::{MILLI, Micros, SECOND};
+use crate::cluster::Cluster;
+use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::counters::Counter;
+use crate::oracle::Turn;
+use crate::verdict::{Invariant, Violation};
+
+/// A member counts in ticks, and may have begun one right before it led.
+const TICKS: Micros = 20 * MILLI;
+
+/// What is known of leases and leaders.
+#[derive(Debug, Default)]
+pub struct LeaseGrace {
+    /// When a member first led a term.
+    leaders: BTreeMap<Term, Micros>,
+    leases: BTreeMap<LeaseId, Vec<Left>>,
+    /// The entry that has granted each lease last.
+    grants: BTreeMap<LeaseId, Index>,
+}
+
+/// From this term on, the log tells that so much is left of a lease.
+#[derive(Clone, Copy, Debug)]
+struct Left {
+    since: Term,
+    left: Seconds,
+    ttl: Seconds,
+}
+
+impl LeaseGrace {
+    /// An entry was applied for the first time. If it holds checkpoints, only those of present leases count.
+    fn check_checkpoints(&mut self, command: &Bytes, facts: &[Fact]) -> Check {
+        for fact in facts {
+            match *fact {
+                Fact::LeaseGranted(id, span) => drop(self.grants.insert(id, span.since)),
+                Fact::LeaseRemaining(id, _) => {
+                    let written = written_for(command, id);
+                    if written != self.grants.get(&id).copied() {
+                        let what = format!(
+                            "a checkpoint of the lease {id} that entry {written:?} has granted counts for \
+                             that of {:?}",
+                            self.grants.get(&id)
+                        );
+                        return Violation::of(Invariant::OwnCheckpoint, what);
+                    }
+                }
+                Fact::Restored
+                | Fact::LeaseRevoked(_)
+                | Fact::LeaseExpired(_)
+                | Fact::MemberListed(..)
+                | Fact::MemberRemoved(_)
+                | Fact::Version(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// An entry of this term was applied for the first time. Returns whether it ended a lease that its
+    /// leader had not granted.
+    pub fn applied(
+        &mut self,
+        term: Term,
+        facts: &[Fact],
+        (now, election): (Micros, Micros),
+    ) -> Result<bool, Violation> {
+        let mut judged = false;
+        for fact in facts {
+            match *fact {
+                Fact::LeaseGranted(id, span) => {
+                    let left = Left { since: term, left: span.ttl, ttl: span.ttl };
+                    self.leases.insert(id, vec![left]);
+                }
+                Fact::LeaseRemaining(id, remaining) => {
+                    let known = self.leases.entry(id).or_default();
+                    if let Some(Left { ttl, .. }) = known.last().copied() {
+                        known.push(Left { since: term, left: remaining.unwrap_or(ttl), ttl });
+                    }
+                }
+                Fact::LeaseRevoked(id) => drop(self.leases.remove(&id)),
+                Fact::LeaseExpired(id) => {
+                    let known = self.leases.remove(&id).unwrap_or_default();
+                    let before = known.iter().rfind(|it| it.since < term);
+                    let (Some(before), Some(began)) = (before, self.leaders.get(&term)) else {
+                        continue;
+                    };
+                    let due = began + election + before.left.0.unsigned_abs() * SECOND;
+                    judged = true;
+                    if now + TICKS < due {
+                        let what = format!(
+                            "lease {id} ends at {now} us under the leader of term {term}, which has led since \
+                             {began} us: not before {due} us"
+                        );
+                        return Violation::of(Invariant::LeaseGrace, what);
+                    }
+                }
+                Fact::Restored
+                | Fact::MemberListed(..)
+                | Fact::MemberRemoved(_)
+                | Fact::Version(_) => {}
+            }
+        }
+        Ok(judged)
+    }
+}
+
+impl Checker for LeaseGrace {
+    fn on_outputs(&mut self, cluster: &Cluster, _: usize, turn: &Turn, _: &Round) -> Check {
+        if turn.was_elected() {
+            self.leaders.entry(turn.after.term).or_insert(cluster.now);
+        }
+        Ok(())
+    }
+
+    /// An entry was applied for the first time.
+    fn on_first_apply(&mut self, cluster: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
+        let AppliedEntry { entry, effects, .. } = *applied;
+        self.check_checkpoints(&entry.command, &effects.facts)?;
+        check_shortest(cluster, &effects.facts)?;
+        // Members with wrong clocks end leases at wrong times.
+        if effects.facts.is_empty() || cluster.has_wrong_clocks() {
+            return Ok(());
+        }
+        let times = (cluster.now, cluster.plan.settings.election);
+        let judged = self.applied(entry.term, &effects.facts, times)?;
+        cluster.out.tally(Counter::LeaseGraces, u64::from(judged));
+        Ok(())
+    }
+}
+
+/// No lease is so short that it could end before a new leader begins to renew it (LE-2). The former release
+/// grants such leases.
+fn check_shortest(cluster: &Cluster, facts: &[Fact]) -> Check {
+    let settings = &cluster.plan.settings;
+    let shortest = (3 * settings.election).div_ceil(2 * SECOND).cast_signed();
+    let granted = facts.iter().find_map(|fact| match fact {
+        Fact::LeaseGranted(id, span) if span.ttl.0 < shortest => Some((id, span.ttl)),
+        _ => None,
+    });
+    match granted {
+        Some((id, ttl)) if settings.former + settings.older == 0 => {
+            let what =
+                format!("lease {id} is granted for {ttl} s, and the shortest is {shortest} s");
+            Violation::of(Invariant::LeaseGrace, what)
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// The entry that has granted the lease of which a command holds a checkpoint.
+fn written_for(command: &Bytes, id: LeaseId) -> Option<Index> {
+    let Some(Action::LeaseCheckpoint(checkpoint)) = Command::decode(command.clone()).ok()?.action
+    else {
+        return None;
+    };
+    let lease = checkpoint.leases.iter().find(|lease| lease.id == id.0)?;
+    Some(Index(lease.since))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::api::wire::{LeaseCheckpoint, LeaseRemaining};
+    use quorate_core::store::Span;
+
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_that_counts_for_a_later_lease() {
+        let id = LeaseId(7);
+        let grant = |since| {
+            let span = Span { since: Index(since), ttl: Seconds(9), remaining: None };
+            Fact::LeaseGranted(id, span)
+        };
+        let lease = LeaseRemaining { id: id.0, since: 5, remaining: Some(3) };
+        let action = Some(Action::LeaseCheckpoint(LeaseCheckpoint { leases: vec![lease] }));
+        let command = Command { action, ..Command::default() }.encode_to_vec().into();
+        let counts = [Fact::LeaseRemaining(id, Some(Seconds(3)))];
+        let mut judge = LeaseGrace::default();
+        for (since, is_right) in [(5, true), (6, false)] {
+            assert_eq!(judge.check_checkpoints(&Bytes::new(), &[grant(since)]), Ok(()));
+            assert_eq!(judge.check_checkpoints(&command, &counts).is_ok(), is_right);
+        }
+        assert_eq!(judge.check_checkpoints(&command, &[]), Ok(()), "it has no effect");
+    }
+}

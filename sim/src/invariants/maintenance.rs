@@ -1,0 +1,103 @@
+//! Responses to operators are consistent: statuses, member lists and keyspace hashes.
+
+use std::collections::BTreeMap;
+
+use quorate_core::api::etcdserverpb::{HashKvResponse, StatusResponse};
+use quorate_core::api::{Failure, Refusal, Response as Applied, Unavailable};
+use quorate_core::router::Response;
+
+use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::cluster::hooks::CallResult;
+use crate::cluster::router::CallOrigin;
+use crate::cluster::{Cluster, Name};
+use crate::counters::Counter;
+use crate::ids::id;
+use crate::verdict::{Invariant, Violation};
+
+/// The keyspace hashes, by revision and compact revision.
+#[derive(Debug, Default)]
+pub struct Maintenance {
+    hashes: BTreeMap<(i64, i64), u32>,
+}
+
+impl Checker for Maintenance {
+    /// A store has applied an entry, and was hashed in one step. All members would get this hash.
+    fn on_first_apply(&mut self, _: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
+        let state = &applied.state;
+        let compacted = if state.compact_revision == 0 { -1 } else { state.compact_revision };
+        let place = (state.revision, compacted);
+        self.hashes.extend(state.kv.map(|hash| (place, hash)));
+        Ok(())
+    }
+
+    /// Checks the answer to such a request.
+    fn on_response(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        origin: CallOrigin,
+        told: &CallResult,
+    ) -> Check {
+        if !matches!(origin, CallOrigin::Observer | CallOrigin::MemberChange) {
+            return Ok(());
+        }
+        cluster.out.tally(Counter::Observed, 1);
+        let wrong = match told {
+            Ok(Response::Status(status)) => wrong_status(status),
+            Ok(Response::HashKv(hash)) => self.wrong_hash(hash),
+            Ok(Response::Members(list)) => {
+                let named = list.members.iter().map(|member| member.id);
+                let changed = cluster.plan.settings.reserve > 0;
+                let all = changed || named.eq((0..cluster.hosts.len()).map(|member| id(member).0));
+                (!all).then(|| (Invariant::ReplicaEquality, format!("lists {:?}", list.members)))
+            }
+            Ok(
+                Response::Range(_)
+                | Response::Hash(_)
+                | Response::Alarms(_)
+                | Response::TimeToLive(_)
+                | Response::Applied(
+                    Applied::Alarm(_) | Applied::Downgrade(_) | Applied::Members { .. },
+                ),
+            )
+            | Err(Failure::Unavailable(_)) => None,
+            // A snapshot may have replaced what was being hashed.
+            Err(Failure::Refused(Refusal::Compacted)) => None,
+            // Operators raise that alarm in plans with a quota.
+            Err(Failure::Refused(Refusal::Corrupt)) if cluster.plan.settings.quota > 0 => None,
+            // A leader that is kept busy ends leases that nobody has.
+            Err(Failure::Refused(Refusal::LeaseNotFound)) => None,
+            // Operators ask for what cannot be as well.
+            Err(Failure::Refused(_)) if cluster.plan.settings.reserve > 0 => None,
+            Err(Failure::Refused(Refusal::InvalidTarget | Refusal::DowngradeRuns)) => None,
+            other @ (Ok(_) | Err(Failure::Refused(_))) => {
+                Some((Invariant::Assertion, format!("tells an observer {other:?}")))
+            }
+        };
+        if let Some((invariant, what)) = wrong {
+            return Err(Violation { invariant, what: format!("{} {what}", Name(member)) });
+        }
+        Ok(())
+    }
+}
+
+impl Maintenance {
+    /// At equal revision and compact revision all members have the same hash (KV-32).
+    fn wrong_hash(&mut self, told: &HashKvResponse) -> Option<(Invariant, String)> {
+        let place = (told.hash_revision, told.compact_revision);
+        let known = *self.hashes.entry(place).or_insert(told.hash);
+        let what = || format!("hashes {place:?} to {:08x}, another one to {known:08x}", told.hash);
+        (known != told.hash).then(|| (Invariant::ReplicaEquality, what()))
+    }
+}
+
+fn wrong_status(status: &StatusResponse) -> Option<(Invariant, String)> {
+    let (applied, committed) = (status.raft_applied_index, status.raft_index);
+    let what = || format!("says that {applied} is applied, and {committed} committed");
+    if applied > committed {
+        return Some((Invariant::AppliedIsCommitted, what()));
+    }
+    let unled = Unavailable::NoLeader.to_string();
+    let led = (status.leader == 0) == status.errors.contains(&unled);
+    (!led).then(|| (Invariant::Assertion, format!("speaks of {status:?}")))
+}

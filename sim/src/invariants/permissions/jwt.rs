@@ -1,0 +1,81 @@
+//! A JWT is rejected once users or roles have changed (AU-11, AU-14). Signatures are not simulated.
+
+use std::sync::Arc;
+
+use quorate_core::api::{Failure, Login, Refusal};
+use quorate_core::router::Response;
+
+use super::users::Users;
+use super::{Permissions, denied, of_range};
+use crate::cluster::checker::Check;
+use crate::cluster::hooks::CallResult;
+use crate::cluster::{Cluster, Name};
+use crate::plan;
+use crate::verdict::{Invariant, Violation};
+use crate::workloads::tokens::signed_read;
+
+impl Users {
+    /// Why somebody with this token may not read.
+    fn refuses_signed(&self, login: &Login) -> Option<Refusal> {
+        if !self.checked {
+            return None;
+        }
+        if login.revision.is_some_and(|revision| revision < self.revision) {
+            return Some(Refusal::OldToken);
+        }
+        if !self.counts(login) {
+            return Some(Refusal::InvalidToken);
+        }
+        denied(self, Some(login), of_range(&signed_read())).map(|_| Refusal::PermissionDenied)
+    }
+}
+
+impl Permissions {
+    /// Authentication succeeds, or fails for a valid reason.
+    pub fn check_login(&self, cluster: &Cluster, member: usize, told: &CallResult) -> Check {
+        let what = match told {
+            Ok(Response::LoggedIn(..)) => return Ok(()),
+            // Passwords are mistyped, and users deleted.
+            Err(Failure::Unavailable(_) | Failure::Refused(Refusal::AuthFailed)) => return Ok(()),
+            Err(Failure::Refused(Refusal::AuthNotEnabled))
+                if !self.are_checked(cluster, member) =>
+            {
+                return Ok(());
+            }
+            told => format!("{} answers a log-in with {told:?}", Name(member)),
+        };
+        Violation::of(Invariant::Rights, what)
+    }
+
+    fn are_checked(&self, cluster: &Cluster, member: usize) -> bool {
+        let store = cluster.hosts[member].store();
+        store.is_some_and(|store| self.at(store.applied().index.0).checked)
+    }
+
+    /// A read with such a token was answered, right after its member has looked at its store.
+    pub fn check_signed(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        (user, revision): (u8, u64),
+        told: &CallResult,
+    ) -> Check {
+        let Some(store) = cluster.hosts[member].store() else { return Ok(()) };
+        let users = self.at(store.applied().index.0);
+        let told = match told {
+            Err(Failure::Unavailable(_)) => return Ok(()),
+            Err(Failure::Refused(why)) => Some(*why),
+            Ok(_) => None,
+        };
+        let user = Arc::from(plan::Name::Number(user).user());
+        let expected = users.refuses_signed(&Login { user, revision: Some(revision) });
+        if told != expected {
+            let what = format!(
+                "{} refuses a token of revision {revision} with {told:?}, which should be {expected:?}",
+                Name(member)
+            );
+            return Violation::of(Invariant::Rights, what);
+        }
+        Ok(())
+    }
+}

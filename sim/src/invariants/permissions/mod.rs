@@ -1,0 +1,454 @@
+//! No client reads or writes beyond its permissions, and none is denied what it may do.
+//!
+//! A command is checked against the permissions just before its entry, a read against those that
+//! its member has applied, and a watch event against those at or after its revision.
+
+mod jwt;
+mod queries;
+mod trials;
+mod users;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_checks::history::KeyRange;
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::{
+    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchResponse,
+};
+use quorate_core::api::wire::auth_command::Change;
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::{AuthCommand, Command, v2_change};
+use quorate_core::api::{Credentials, Failure, Login, Refusal, Subject};
+use quorate_core::request::Answer;
+use quorate_core::router::Request;
+use quorate_core::store::Store;
+use quorate_core::types::LeaseId;
+
+use self::users::{Access, Users};
+use super::reference::held;
+use crate::cluster::checker::{AppliedEntry, Check, Checker, ClientCall};
+use crate::cluster::hooks::CallResult;
+use crate::cluster::reply::Reply;
+use crate::cluster::router::CallOrigin;
+use crate::cluster::{Cluster, Name};
+use crate::counters::Counter;
+use crate::spec;
+use crate::verdict::{Invariant, Violation};
+
+/// What the log says about users.
+#[derive(Debug, Default)]
+pub struct Permissions {
+    /// By the index of the entry that changed them.
+    states: BTreeMap<u64, Users>,
+    /// The entry that made each revision.
+    entries: BTreeMap<i64, u64>,
+    /// The keys of the leases that the entry being applied names, from before it was applied.
+    leased: Vec<Vec<u8>>,
+}
+
+/// The ranges of keys that a request touches, each with what it does: a key, and an end as the API has it.
+type Touched = Vec<(Access, Bytes, Bytes)>;
+
+impl Permissions {
+    /// Users and roles as of an entry.
+    fn at(&self, index: u64) -> Users {
+        self.states.range(..=index).next_back().map(|(_, users)| users.clone()).unwrap_or_default()
+    }
+
+    /// Whether a user might read a key at some time since a revision.
+    fn might_see(&self, name: &str, key: &[u8], since: i64) -> bool {
+        let first = self.entries.get(&since).copied().unwrap_or(0);
+        let allows =
+            |users: &Users| !users.checked || users.may(name, Access::Read, KeyRange::One(key));
+        allows(&self.at(first)) || self.states.range(first..).any(|(_, users)| allows(users))
+    }
+}
+
+impl Checker for Permissions {
+    fn before_first_apply(&mut self, cluster: &Cluster, member: usize, command: &Command) -> Check {
+        if let Some(store) =
+            cluster.hosts[member].store().filter(|_| cluster.plan.settings.users > 0)
+        {
+            self.leased = keys_of_leases(store, command);
+        }
+        Ok(())
+    }
+
+    /// A store has applied an entry for the first time.
+    fn on_first_apply(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        applied: &AppliedEntry,
+    ) -> Check {
+        if cluster.plan.settings.users == 0 {
+            return Ok(());
+        }
+        let AppliedEntry { entry, command, effects, .. } = *applied;
+        let (index, leased) = (entry.index.0, &self.leased);
+        let answers = [&effects.answers[..], &held(effects)].concat();
+        if let Some(written) = effects.events.first() {
+            self.entries.insert(written.at.main, index);
+        }
+        let Some(action) = &command.action else { return Ok(()) };
+        let before = self.at(index - 1);
+        if let Some((_, Answer::Applied(Err(why)))) = answers.first() {
+            cluster.out.tally(Counter::CommandsRefused, 1);
+            let Some(what) = wrong_refusal(&before, command, leased, *why) else { return Ok(()) };
+            return Violation::of(Invariant::Rights, format!("entry {index} is refused, {what}"));
+        }
+        if before.checked {
+            let subject = Subject::of_command(command.caller.as_ref());
+            let why = match subject {
+                Subject::System => {
+                    (!is_own(action)).then(|| "no member asks for that by itself".to_owned())
+                }
+                _ => wrong(&before, subject.login(), action, leased),
+            };
+            if let Some(why) = why {
+                let what = format!("entry {index} was applied, though {why}");
+                return Violation::of(Invariant::Rights, what);
+            }
+        }
+        if let Action::Auth(AuthCommand { change: Some(change) }) = action {
+            let Some(store) = cluster.hosts[member].store() else { return Ok(()) };
+            let reasons = before.reasons(change);
+            if !reasons.is_empty() {
+                let what = format!("entry {index} is applied, and against it speaks {reasons:?}");
+                return Violation::of(Invariant::Rights, what);
+            }
+            let mut users = before;
+            users.change(change, store.auth().revision());
+            let tried = || trials::wrong_permit(store, &users, cluster.fate("trials").of(index));
+            if let Some(what) = users.difference(store).or_else(tried) {
+                return Violation::of(Invariant::Rights, format!("behind entry {index}, {what}"));
+            }
+            self.states.insert(index, users);
+            cluster.out.tally(Counter::RightsChanged, 1);
+        }
+        Ok(())
+    }
+
+    /// A client's command is proposed. Whom it names is the client, with the log-in that it has shown: by that each
+    /// member decides, and so does the judge of entries.
+    fn on_client_proposal(
+        &mut self,
+        cluster: &Cluster,
+        _: usize,
+        call: ClientCall,
+        command: &Bytes,
+    ) -> Check {
+        if cluster.plan.settings.users == 0 {
+            return Ok(());
+        }
+        let ClientCall { number, pending: Some((_, credentials)) } = call else { return Ok(()) };
+        let Command { caller, action, .. } =
+            Command::decode(command.clone()).expect("the router proposes commands");
+        let (named, shown) = (Subject::of_command(caller.as_ref()), cluster.login_of(credentials));
+        let is_right = match named {
+            Subject::System => false,
+            // An alarm may be proposed in its place, and a token is not looked at while nobody is checked.
+            Subject::Anonymous => {
+                matches!(action, Some(Action::RaisedAlarm(_)))
+                    || !matches!(credentials, Credentials::Certificate(_))
+            }
+            _ => named.login() == shown.as_ref(),
+        };
+        if !is_right {
+            let what = format!("the command of call {number} is of {named:?}, not of {shown:?}");
+            return Violation::of(Invariant::Rights, what);
+        }
+        Ok(())
+    }
+
+    fn on_response(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        origin: CallOrigin,
+        result: &CallResult,
+    ) -> Check {
+        if origin.is_own() {
+            check_own(member, result)?;
+        } else if let CallOrigin::Roles(number) = origin {
+            self.check_roles(cluster, member, number, result)?;
+        } else if let CallOrigin::Signed(user, revision) = origin {
+            self.check_signed(cluster, member, (user, revision), result)?;
+        }
+        Ok(())
+    }
+
+    /// A member answers a read of a client.
+    fn on_client_read(&mut self, cluster: &Cluster, member: usize, call: ClientCall) -> Check {
+        let pending = call.pending.filter(|_| cluster.plan.settings.users > 0);
+        let Some((request, credentials)) = pending else { return Ok(()) };
+        let login = cluster.login_of(credentials);
+        let login = login.as_ref();
+        let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
+        let index = running.store.applied().index.0;
+        let Some(touched) = read_by(request, &running.store) else { return Ok(()) };
+        let users = self.at(index);
+        if users.checked
+            && let Some(why) = denied(&users, login, touched)
+        {
+            let what = format!("{} answered at entry {index}, though {why}", Name(member));
+            return Violation::of(Invariant::Rights, what);
+        }
+        Ok(())
+    }
+
+    /// A member denies a client a read, by the rights that it knows at this moment.
+    fn on_client_reply(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        call: ClientCall,
+        reply: &Reply,
+    ) -> Check {
+        let Reply::Failed(Failure::Refused(Refusal::PermissionDenied)) = reply else {
+            return Ok(());
+        };
+        let ClientCall { number, pending: Some((request, credentials)) } = call else {
+            return Ok(());
+        };
+        let Some(login) = cluster.login_of(credentials) else { return Ok(()) };
+        let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
+        let index = running.store.applied().index.0;
+        let Some(touched) = read_by(request, &running.store) else { return Ok(()) };
+        let users = self.at(index);
+        if users.has(Some(&login)) && denied(&users, Some(&login), touched).is_none() {
+            let what = format!(
+                "{} denies {} call {number} at entry {index}, though he may read all that",
+                Name(member),
+                login.user
+            );
+            return Violation::of(Invariant::Rights, what);
+        }
+        Ok(())
+    }
+
+    /// A member does not accept a token in this call.
+    fn on_token_rejected(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        number: u32,
+        login: &Login,
+    ) -> Check {
+        let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
+        let index = running.store.applied().index.0;
+        if self.at(index).counts(login) {
+            let what = format!("{} refuses a token that it knows in call {number}", Name(member));
+            return Violation::of(Invariant::Rights, what);
+        }
+        Ok(())
+    }
+
+    /// A member sends events to a watcher of this client.
+    fn on_watch_response(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        client: usize,
+        told: &WatchResponse,
+    ) -> Check {
+        if cluster.plan.settings.users == 0 {
+            return Ok(());
+        }
+        let user = &crate::plan::Name::Number(client as u8).user();
+        for pair in told.events.iter().filter_map(|event| event.kv.as_ref()) {
+            if !self.might_see(user, &pair.key, pair.mod_revision) {
+                let (key, at) = (pair.key.escape_ascii(), pair.mod_revision);
+                let what = format!("{} tells {user} of {key} at revision {at}", Name(member));
+                return Violation::of(Invariant::Rights, what);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// What a member asks for itself was answered: it may do everything.
+fn check_own(member: usize, told: &CallResult) -> Check {
+    let Err(Failure::Refused(why)) = told else { return Ok(()) };
+    if is_denial(*why) {
+        let what = format!("{} may not do what it asks for itself: {why:?}", Name(member));
+        return Violation::of(Invariant::Rights, what);
+    }
+    Ok(())
+}
+
+/// The keys of the leases that a command names, before it is applied.
+fn keys_of_leases(store: &Store, command: &Command) -> Vec<Vec<u8>> {
+    let leases = match &command.action {
+        Some(Action::Put(put)) => vec![put.lease],
+        Some(Action::LeaseRevoke(revoke)) => vec![revoke.id],
+        Some(Action::Txn(txn)) => puts(txn).map(|put| put.lease).collect(),
+        _ => Vec::new(),
+    };
+    let keys = leases.into_iter().flat_map(|lease| store.keys_of(LeaseId(lease)));
+    keys.map(<[u8]>::to_vec).collect()
+}
+
+/// Whether a caller lacks a right, or is not known.
+pub const fn is_denial(why: Refusal) -> bool {
+    matches!(why, Refusal::PermissionDenied | Refusal::UserEmpty | Refusal::InvalidToken)
+}
+
+/// Why an entry should not have been refused for this reason.
+fn wrong_refusal(
+    users: &Users,
+    command: &Command,
+    leased: &[Vec<u8>],
+    why: Refusal,
+) -> Option<String> {
+    let action = command.action.as_ref()?;
+    let subject = Subject::of_command(command.caller.as_ref());
+    let login = subject.login();
+    let is_allowed = || {
+        subject == Subject::System
+            || (users.has(login) && wrong(users, login, action, leased).is_none())
+    };
+    match (why, action) {
+        (_, _) if is_denial(why) && !matches!(action, Action::Auth(_)) => (!users.checked
+            || is_allowed())
+        .then(|| format!("{why:?}, though its caller may do it")),
+        (_, Action::Auth(AuthCommand { change: Some(Change::LogIn(_)) })) => None,
+        (_, Action::Auth(AuthCommand { change: Some(change) })) => {
+            let reasons = users.reasons(change);
+            let is_right = reasons.contains(&why) || (users.checked && !is_allowed());
+            (!is_right).then(|| format!("{why:?}, though against it speaks {reasons:?}"))
+        }
+        _ => None,
+    }
+}
+
+/// What a read touches; none if it is no read.
+fn read_by(request: &Request, store: &Store) -> Option<Touched> {
+    match request {
+        Request::Range(range) => Some(of_range(range)),
+        // One that may write is judged at its entry.
+        Request::Txn(txn) if spec::is_read_only(txn) => Some(of_txn(txn)),
+        Request::TimeToLive(ask) if ask.keys => {
+            let keys = store.keys_of(LeaseId(ask.id));
+            Some(keys.map(|key| one(Access::Read, key)).collect())
+        }
+        _ => None,
+    }
+}
+
+/// Whether members have such calls of their own.
+fn is_own(action: &Action) -> bool {
+    match action {
+        Action::Compact(_) | Action::Alarm(_) | Action::Publish(_) => true,
+        Action::V2Change(change) => matches!(change.change, Some(v2_change::Change::Expire(_))),
+        _ => false,
+    }
+}
+
+/// Why a command should have been refused.
+fn wrong(
+    users: &Users,
+    login: Option<&Login>,
+    action: &Action,
+    leased: &[Vec<u8>],
+) -> Option<String> {
+    let leased = leased.iter().map(|key| one(Access::Write, key));
+    match action {
+        Action::Put(put) => denied(users, login, of_put(put).into_iter().chain(leased).collect()),
+        Action::DeleteRange(delete) => denied(users, login, of_delete(delete)),
+        Action::Txn(txn) => denied(users, login, of_txn(txn).into_iter().chain(leased).collect()),
+        Action::LeaseRevoke(_) => denied(users, login, leased.collect()),
+        Action::LeaseGrant(_) => denied(users, login, Vec::new()),
+        Action::Auth(AuthCommand { change: Some(Change::LogIn(_)) }) => None,
+        Action::Compact(_)
+        | Action::Auth(_)
+        | Action::Alarm(_)
+        | Action::MemberChange(_)
+        | Action::V2Change(_)
+        | Action::Downgrade(_) => {
+            let root = login.is_some_and(|login| users.is_root(&login.user));
+            (!root).then(|| format!("{} is not root", who(login)))
+        }
+        Action::LeaseCheckpoint(_)
+        | Action::LeaseEnd(_)
+        | Action::Configuration(_)
+        | Action::RaisedAlarm(_)
+        | Action::Voters(_)
+        | Action::Running(_)
+        | Action::Publish(_) => None,
+    }
+}
+
+/// Why somebody may not touch all of these keys.
+pub fn denied(users: &Users, login: Option<&Login>, touched: Touched) -> Option<String> {
+    let Some(login) = login else { return Some("nobody was named".to_owned()) };
+    if !users.counts(login) {
+        return Some(format!("the log-in of {} counts no longer", login.user));
+    }
+    touched.into_iter().find_map(|(access, key, end)| {
+        let range = KeyRange::new(&key, &end);
+        let may = users.may(&login.user, access, range);
+        (!may).then(|| format!("{} may not {access:?} {range}", login.user))
+    })
+}
+
+fn who(login: Option<&Login>) -> &str {
+    login.map_or("nobody", |login| &login.user)
+}
+
+pub fn touch(access: Access, key: &Bytes, end: &Bytes) -> Touched {
+    vec![(access, key.clone(), end.clone())]
+}
+
+pub fn one(access: Access, key: &[u8]) -> (Access, Bytes, Bytes) {
+    (access, Bytes::copy_from_slice(key), Bytes::new())
+}
+
+pub fn of_range(range: &RangeRequest) -> Touched {
+    touch(Access::Read, &range.key, &range.range_end)
+}
+
+pub fn of_put(put: &PutRequest) -> Touched {
+    let mut touched = touch(Access::Write, &put.key, &Bytes::new());
+    if put.prev_kv {
+        touched.extend(touch(Access::Read, &put.key, &Bytes::new()));
+    }
+    touched
+}
+
+pub fn of_delete(delete: &DeleteRangeRequest) -> Touched {
+    let mut touched = touch(Access::Write, &delete.key, &delete.range_end);
+    if delete.prev_kv {
+        touched.extend(touch(Access::Read, &delete.key, &delete.range_end));
+    }
+    touched
+}
+
+pub fn of_txn(txn: &TxnRequest) -> Touched {
+    let compares = txn.compare.iter().flat_map(|it| touch(Access::Read, &it.key, &it.range_end));
+    let operations = operations(txn).flat_map(|operation| match &operation.request {
+        Some(Op::RequestRange(range)) => of_range(range),
+        Some(Op::RequestPut(put)) => of_put(put),
+        Some(Op::RequestDeleteRange(delete)) => of_delete(delete),
+        Some(Op::RequestTxn(nested)) => of_txn(nested),
+        None => Vec::new(),
+    });
+    compares.chain(operations).collect()
+}
+
+fn operations(txn: &TxnRequest) -> impl Iterator<Item = &RequestOp> {
+    txn.success.iter().chain(&txn.failure)
+}
+
+/// All puts of a transaction, at all depths.
+fn puts(txn: &TxnRequest) -> Box<dyn Iterator<Item = &PutRequest> + '_> {
+    Box::new(operations(txn).flat_map(|operation| match &operation.request {
+        Some(Op::RequestPut(put)) => Box::new(std::iter::once(put)),
+        Some(Op::RequestTxn(nested)) => puts(nested),
+        Some(Op::RequestRange(_) | Op::RequestDeleteRange(_)) | None => {
+            Box::new(std::iter::empty()) as Box<dyn Iterator<Item = &PutRequest>>
+        }
+    }))
+}

@@ -1,0 +1,111 @@
+//! After each change to users or roles, compares the store's decisions on random requests with the
+//! model.
+//!
+//! Clients try few requests per state of the permissions. These trials execute nothing.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::{
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
+use quorate_core::api::{KeyRange, Login, Method, Subject};
+use quorate_core::store::{Store, Target};
+
+use super::users::{Access, Users};
+use super::{denied, of_delete, of_put, of_range, of_txn, one, touch};
+use crate::fate::Fate;
+use crate::plan::Name;
+use crate::workloads::clients::requests::key_name;
+
+/// How many requests are tried after each change,
+const TRIALS: u64 = 16;
+/// of the first users, about the first keys.
+const USERS: u64 = 4;
+const KEYS: u64 = 7;
+/// Up to half of them revoke one of the first leases instead.
+const LEASES: u64 = 4;
+
+/// What the store would wrongly permit or deny, if anything.
+pub fn wrong_permit(store: &Store, users: &Users, fate: Fate) -> Option<String> {
+    let trials = if users.checked { TRIALS } else { 0 };
+    (0..trials).find_map(|nth| trial(store, users, fate.of(nth)))
+}
+
+fn trial(store: &Store, users: &Users, fate: Fate) -> Option<String> {
+    let user = Name::Number(fate.named("user").below(USERS) as u8).user();
+    let login = Login { user: user.as_str().into(), revision: None };
+    if !users.has(Some(&login)) {
+        return None;
+    }
+    let subject = Subject::User(login.clone());
+    let permit = |method, target| store.permit(&subject, method, target).is_ok();
+    let nth = fate.named("lease").below(2 * LEASES) as usize;
+    if let Some((lease, _)) = store.leases().take(LEASES as usize).nth(nth) {
+        let touched = store.keys_of(lease).map(|key| one(Access::Write, key)).collect();
+        let permitted = permit(Method::LeaseRevoke, Target::Lease(lease));
+        return wrong(permitted, denied(users, Some(&login), touched), &user, &lease);
+    }
+    let watches = fate.named("watch").below(8) == 0;
+    let request = operation(fate);
+    let (permitted, touched) = match &request {
+        Op::RequestRange(RangeRequest { key, range_end, .. }) if watches => {
+            let permitted = store.auth().permit_watch(&subject, KeyRange::new(key, range_end));
+            (permitted.is_ok(), touch(Access::Read, key, range_end))
+        }
+        Op::RequestRange(range) => (permit(Method::Range, Target::Range(range)), of_range(range)),
+        Op::RequestPut(put) => (permit(Method::Put, Target::Put(put)), of_put(put)),
+        Op::RequestDeleteRange(delete) => {
+            (permit(Method::DeleteRange, Target::Delete(delete)), of_delete(delete))
+        }
+        Op::RequestTxn(txn) => (permit(Method::Txn, Target::Txn(txn)), of_txn(txn)),
+    };
+    wrong(permitted, denied(users, Some(&login), touched), &user, &request)
+}
+
+/// What is wrong with the store's word, if the model has this reason to deny a request.
+fn wrong(
+    permitted: bool,
+    denied: Option<String>,
+    user: &str,
+    request: &dyn Debug,
+) -> Option<String> {
+    match (permitted, denied) {
+        (true, Some(why)) => Some(format!("it would be permitted though {why}: {request:?}")),
+        (false, None) => Some(format!("{user} would be denied what he may do: {request:?}")),
+        (true, None) | (false, Some(_)) => None,
+    }
+}
+
+/// Any request about keys.
+fn operation(fate: Fate) -> Op {
+    let (key, range_end) = keys(fate);
+    let prev_kv = fate.named("prev").below(2) == 0;
+    match fate.named("what").below(4) {
+        0 => Op::RequestRange(RangeRequest { key, range_end, ..Default::default() }),
+        1 => Op::RequestPut(PutRequest { key, prev_kv, ..Default::default() }),
+        2 => Op::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv }),
+        _ => {
+            let inside = vec![RequestOp { request: Some(operation(fate.named("inside"))) }];
+            let compare = vec![Compare { key, range_end, ..Default::default() }];
+            Op::RequestTxn(match fate.named("where").below(3) {
+                0 => TxnRequest { success: inside, ..Default::default() },
+                1 => TxnRequest { failure: inside, ..Default::default() },
+                _ => TxnRequest { compare, success: inside, ..Default::default() },
+            })
+        }
+    }
+}
+
+/// One key, a few, or all from one on.
+fn keys(fate: Fate) -> (Bytes, Bytes) {
+    let key = |number: u64| key_name(number as u8);
+    let first = fate.named("key").below(KEYS);
+    let end = match fate.named("end").below(5) {
+        0 => Bytes::new(),
+        1 => Bytes::from_static(&[0]),
+        more => key(first + more - 1),
+    };
+    (key(first), end)
+}

@@ -1,0 +1,251 @@
+//! A naive model of users and roles (AU-1, AU-3, AU-4, AU-17), which examines each permission in
+//! turn.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_checks::history::KeyRange;
+use quorate_core::api::authpb::Permission;
+use quorate_core::api::authpb::permission::Type;
+use quorate_core::api::wire::auth_command::Change;
+use quorate_core::api::{Login, Refusal};
+use quorate_core::store::Store;
+
+use crate::workloads::auth_queries::ROOT;
+
+/// Users and roles, as of some entry.
+#[derive(Clone, Debug, Default)]
+pub struct Users {
+    pub checked: bool,
+    /// The auth revision.
+    pub revision: u64,
+    /// Log-ins before this auth revision do not count.
+    since: u64,
+    pub users: BTreeMap<String, User>,
+    pub roles: BTreeMap<String, Vec<Permission>>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct User {
+    password: String,
+    pub roles: BTreeSet<String>,
+    /// The auth revision of its last password.
+    since: u64,
+}
+
+/// What somebody does with a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Access {
+    Read,
+    Write,
+}
+
+impl Users {
+    pub fn is_root(&self, name: &str) -> bool {
+        self.users.get(name).is_some_and(|user| user.roles.contains(ROOT))
+    }
+
+    /// Whether there is such a user. Anybody else may be denied everything.
+    pub fn has(&self, login: Option<&Login>) -> bool {
+        login.is_some_and(|login| self.users.contains_key(&*login.user))
+    }
+
+    /// Whether a log-in still counts. That of a certificate always does.
+    pub fn counts(&self, login: &Login) -> bool {
+        let since = self.users.get(&*login.user).map_or(u64::MAX, |user| user.since);
+        login.revision.is_none_or(|revision| revision >= since.max(self.since))
+    }
+
+    /// Whether a user may touch every key of a range.
+    pub fn may(&self, name: &str, access: Access, range: KeyRange<'_>) -> bool {
+        let Some(user) = self.users.get(name) else { return false };
+        if user.roles.contains(ROOT) {
+            return true;
+        }
+        let kind = match access {
+            Access::Read => Type::Read,
+            Access::Write => Type::Write,
+        };
+        let given = user.roles.iter().filter_map(|role| self.roles.get(role)).flatten();
+        let given = given.filter(|it| it.perm_type() == Type::Readwrite || it.perm_type() == kind);
+        covers(&given.map(|it| KeyRange::new(&it.key, &it.range_end)).collect::<Vec<_>>(), range)
+    }
+
+    /// Everything that speaks against a change.
+    pub fn reasons(&self, change: &Change) -> Vec<Refusal> {
+        let mut reasons = Vec::new();
+        let mut add = |why, holds: bool| reasons.extend(holds.then_some(why));
+        let (has_user, has_role) = (
+            |name: &String| self.users.contains_key(name),
+            |name: &String| self.roles.contains_key(name),
+        );
+        let has = |user: &String, role: &String| {
+            self.users.get(user).is_some_and(|user| user.roles.contains(role))
+        };
+        let managed = Refusal::InvalidAuthManagement;
+        match change {
+            Change::Enable(_) if self.checked => {}
+            Change::Enable(_) => {
+                add(Refusal::NoRootUser, !self.users.contains_key(ROOT));
+                add(Refusal::NoRootRole, !self.is_root(ROOT));
+            }
+            Change::UserAdd(add_user) => {
+                add(Refusal::UserEmpty, add_user.name.is_empty());
+                add(Refusal::UserExists, has_user(&add_user.name));
+            }
+            Change::UserDelete(delete) => {
+                add(managed, self.checked && delete.name == ROOT);
+                add(Refusal::UserNotFound, !has_user(&delete.name));
+            }
+            Change::UserChangePassword(it) => add(Refusal::UserNotFound, !has_user(&it.name)),
+            Change::UserGrantRole(grant) => {
+                add(Refusal::UserNotFound, !has_user(&grant.user));
+                add(Refusal::RoleNotFound, !has_role(&grant.role) && grant.role != ROOT);
+            }
+            Change::UserRevokeRole(revoke) => {
+                add(managed, self.checked && revoke.name == ROOT && revoke.role == ROOT);
+                add(Refusal::UserNotFound, !has_user(&revoke.name));
+                add(Refusal::RoleNotGranted, !has(&revoke.name, &revoke.role));
+            }
+            Change::RoleAdd(add_role) => {
+                add(Refusal::RoleEmpty, add_role.name.is_empty());
+                add(Refusal::RoleExists, has_role(&add_role.name));
+            }
+            Change::RoleDelete(delete) => {
+                add(managed, self.checked && delete.role == ROOT);
+                add(Refusal::RoleNotFound, !has_role(&delete.role));
+            }
+            Change::RoleGrantPermission(grant) => {
+                let empty = |it: &Permission| {
+                    it.key.is_empty() || !KeyRange::new(&it.key, &it.range_end).contains(&it.key)
+                };
+                add(Refusal::NoPermission, grant.perm.is_none());
+                add(managed, grant.perm.as_ref().is_some_and(empty));
+                add(Refusal::RoleNotFound, !has_role(&grant.name));
+            }
+            Change::RoleRevokePermission(revoke) => {
+                let is_meant =
+                    |it: &Permission| (&it.key, &it.range_end) == (&revoke.key, &revoke.range_end);
+                let given = self.roles.get(&revoke.role);
+                add(Refusal::RoleNotFound, given.is_none());
+                add(
+                    Refusal::PermissionNotGranted,
+                    !given.is_some_and(|it| it.iter().any(is_meant)),
+                );
+            }
+            Change::LogIn(log_in) => {
+                let user = self.users.get(&log_in.user);
+                let is_old = user.is_some_and(|user| log_in.revision < user.since);
+                add(Refusal::OldToken, is_old);
+            }
+            Change::Disable(_) => {}
+        }
+        reasons
+    }
+
+    /// A change that the store has made. `revision` is the auth revision after it.
+    pub fn change(&mut self, change: &Change, revision: u64) {
+        self.revision = revision;
+        match change {
+            Change::Enable(_) => self.checked = true,
+            Change::Disable(_) if self.checked => (self.checked, self.since) = (false, revision),
+            Change::UserAdd(add) => {
+                let password = add.hashed_password.clone();
+                let user = User { password, roles: BTreeSet::new(), since: revision };
+                self.users.insert(add.name.clone(), user);
+            }
+            Change::UserDelete(delete) => drop(self.users.remove(&delete.name)),
+            Change::UserChangePassword(change) => {
+                if let Some(user) = self.users.get_mut(&change.name) {
+                    (user.password, user.since) = (change.hashed_password.clone(), revision);
+                }
+            }
+            Change::UserGrantRole(grant) => {
+                if let Some(user) = self.users.get_mut(&grant.user) {
+                    user.roles.insert(grant.role.clone());
+                }
+            }
+            Change::UserRevokeRole(revoke) => {
+                if let Some(user) = self.users.get_mut(&revoke.name) {
+                    user.roles.remove(&revoke.role);
+                }
+            }
+            Change::RoleAdd(add) => drop(self.roles.insert(add.name.clone(), Vec::new())),
+            Change::RoleDelete(delete) => {
+                self.roles.remove(&delete.role);
+                for user in self.users.values_mut() {
+                    user.roles.remove(&delete.role);
+                }
+            }
+            Change::RoleGrantPermission(grant) => {
+                let given = grant.perm.clone().unwrap_or_default();
+                let role = self.roles.entry(grant.name.clone()).or_default();
+                role.retain(|it| (&it.key, &it.range_end) != (&given.key, &given.range_end));
+                role.push(given);
+            }
+            Change::RoleRevokePermission(revoke) => {
+                let role = self.roles.entry(revoke.role.clone()).or_default();
+                role.retain(|it| it.key != revoke.key || it.range_end != revoke.range_end);
+            }
+            Change::Disable(_) | Change::LogIn(_) => {}
+        }
+    }
+
+    /// What a store shows of users and roles, and should not.
+    pub fn difference(&self, store: &Store) -> Option<String> {
+        let shown = store.auth_status().enabled;
+        if shown != self.checked {
+            return Some(format!("users are checked: {shown}"));
+        }
+        let (users, roles) = (store.users().users, store.roles().roles);
+        if !users.iter().eq(self.users.keys()) || !roles.iter().eq(self.roles.keys()) {
+            return Some(format!("there are the users {users:?} and the roles {roles:?}"));
+        }
+        let user = self.users.iter().find_map(|(name, user)| {
+            let roles = store.user(name).map(|it| it.roles).unwrap_or_default();
+            let password = store.auth().password(name).ok().flatten();
+            let same = password.is_none_or(|it| it.0 == user.password.as_bytes());
+            (!same || !roles.iter().eq(&user.roles))
+                .then(|| format!("{name} has the roles {roles:?}; the right password: {same}"))
+        });
+        let named = self.roles.iter().filter(|(name, _)| *name != ROOT);
+        let mut roles = named.filter_map(|(name, given)| {
+            let shown = store.role(name).map(|it| it.perm).unwrap_or_default();
+            let same = shown.len() == given.len() && given.iter().all(|it| shown.contains(it));
+            (!same).then(|| format!("role {name} has {shown:?}"))
+        });
+        user.or_else(|| roles.next())
+    }
+}
+
+/// Whether every key of a range is in one of these: the first one is, and wherever one of these ends inside of it,
+/// another goes on.
+fn covers(given: &[KeyRange<'_>], range: KeyRange<'_>) -> bool {
+    let (KeyRange::One(first) | KeyRange::Span(first, _) | KeyRange::From(first)) = range;
+    let has = |key: &[u8]| given.iter().any(|it| it.contains(key));
+    let end = |it: &KeyRange<'_>| match *it {
+        KeyRange::One(key) => Some([key, &[0]].concat()),
+        KeyRange::Span(_, end) => Some(end.to_vec()),
+        KeyRange::From(_) => None,
+    };
+    has(first) && given.iter().filter_map(end).all(|end| !range.contains(&end) || has(&end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rights_that_touch_are_one_and_a_gap_is_none() {
+        let given = [KeyRange::Span(b"b", b"d"), KeyRange::One(b"d"), KeyRange::From(b"d\0")];
+        for (range, whole, without_last) in [
+            (KeyRange::One(b"d"), true, true),
+            (KeyRange::Span(b"b", b"d\0"), true, true),
+            (KeyRange::Span(b"c", b"e"), true, false),
+            (KeyRange::From(b"b"), true, false),
+            (KeyRange::From(b"a"), false, false),
+        ] {
+            assert_eq!(covers(&given, range), whole, "{range}");
+            assert_eq!(covers(&given[..2], range), without_last, "{range}");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! A request that was reported as never proposed is never applied (KV-36), and a member keeps no
+//! proposal whose client has received a response.
+
+use std::collections::BTreeSet;
+
+use quorate_core::actors::Round;
+use quorate_core::api::Unavailable;
+use quorate_core::request::Answer;
+use quorate_core::types::RequestId;
+
+use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::cluster::{Cluster, Name};
+use crate::oracle::Turn;
+use crate::verdict::{Invariant, Violation};
+
+/// The requests that were applied, and those that were reported as never proposed.
+#[derive(Debug, Default)]
+pub struct Proposals {
+    applied: BTreeSet<RequestId>,
+    denied: BTreeSet<RequestId>,
+}
+
+impl Checker for Proposals {
+    fn on_first_apply(&mut self, _: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
+        let Some(id) = quorate_core::request::requester_of(&applied.entry.command) else {
+            return Ok(());
+        };
+        self.applied.insert(id);
+        if self.denied.contains(&id) {
+            return Err(denied(id));
+        }
+        Ok(())
+    }
+
+    fn on_answers(&mut self, _: &Cluster, _: usize, answers: &[(RequestId, Answer)]) -> Check {
+        for (id, _) in answers.iter().filter(|(_, answer)| is_denial(answer)) {
+            self.denied.insert(*id);
+            if self.applied.contains(id) {
+                return Err(denied(*id));
+            }
+        }
+        Ok(())
+    }
+
+    /// A member without a leader has no more commands to propose than requests.
+    fn on_round(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        _: &Turn,
+        _: &Round,
+        ticked: bool,
+    ) -> Check {
+        if !ticked {
+            return Ok(());
+        }
+        let leaderless = cluster.hosts[member].as_running().filter(|it| it.view.leader.is_none());
+        let Some(running) = leaderless else { return Ok(()) };
+        let commands = running.consensus.under_way().find(|(what, _)| *what == "proposals");
+        let (commands, requests) = (commands.map_or(0, |(_, count)| count), running.view.pending);
+        if commands > requests {
+            let what =
+                format!("{} keeps {commands} commands for {requests} requests", Name(member));
+            return Violation::of(Invariant::NothingKept, what);
+        }
+        Ok(())
+    }
+}
+
+/// Whether an answer says that no leader took the call.
+fn is_denial(answer: &Answer) -> bool {
+    matches!(answer, Answer::Failed(Unavailable::NeverProposed))
+}
+
+/// What is wrong with a request that was applied.
+fn denied(id: RequestId) -> Violation {
+    let what = format!("{id} is in the log, and its client was told that no leader took it");
+    Violation { invariant: Invariant::AnswersHold, what }
+}

@@ -1,0 +1,107 @@
+//! Writes respect the quota and the free disk space (MA-2).
+//!
+//! The expected outcome follows the manual, not the core's arithmetic.
+
+use prost::Message as _;
+use quorate_core::api::Refusal;
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
+use quorate_core::api::wire::Command;
+use quorate_core::api::wire::command::Action;
+use quorate_core::request::Request as Question;
+use quorate_core::store::{Step, Store};
+
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::disk_space::{self, PAIR};
+use crate::cluster::{Cluster, Name};
+use crate::verdict::{Invariant, Violation};
+
+/// The bytes charged for a lease.
+const LEASE: u64 = 64;
+/// An upper bound on the bytes charged per byte of a request.
+const MAX_CHARGE_PER_BYTE: u64 = 48;
+
+/// Checks each write that a member proposes or rejects.
+pub struct Quota;
+
+impl Checker for Quota {
+    /// Checks a request of `weight` bytes that a member has just proposed or rejected. It must accept
+    /// what certainly fits, and must not propose what exceeds any of its limits.
+    fn on_routed(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        weight: usize,
+        asked: &Result<Question, Refusal>,
+    ) -> Check {
+        let Some((quota, store)) = disk_space::quota(cluster).zip(cluster.hosts[member].store())
+        else {
+            return Ok(());
+        };
+        let ([data, wal], used) = (disk_space::file_systems(cluster, member), store.size_in_use());
+        // A merge rewrites all records. What a running one has written is no longer free anyway.
+        let on_data_disk = data.spare.saturating_sub(used.saturating_sub(data.measured.merging));
+        let left = quota.saturating_sub(used).min(on_data_disk).min(wal.spare);
+        let action = proposed(asked);
+        let is_rejected = matches!(asked, Err(Refusal::NoSpace))
+            || weight > 0 && matches!(action, Some(Action::RaisedAlarm(_)));
+        let charge = action.map_or(0, |action| minimum_charge(&action, store));
+        let wrong = if is_rejected && PAIR + MAX_CHARGE_PER_BYTE * weight as u64 <= left {
+            format!("rejects a write of {weight} bytes")
+        } else if charge > left {
+            format!("proposes a write of {charge} bytes")
+        } else {
+            return Ok(());
+        };
+        let what = format!(
+            "{} {wrong} with {left} left: it uses {used} of a quota of {quota}; \
+             data disk {:?}, WAL disk {:?}",
+            Name(member),
+            data.measured,
+            wal.measured
+        );
+        Violation::of(Invariant::AnswersHold, what)
+    }
+}
+
+/// The command that was handed to consensus, if any.
+fn proposed(asked: &Result<Question, Refusal>) -> Option<Action> {
+    let Ok(Question::Propose(command)) = asked else { return None };
+    Command::decode(command.clone()).ok()?.action
+}
+
+/// The capacity that a command needs at least.
+fn minimum_charge(action: &Action, store: &Store) -> u64 {
+    if let Action::Put(put) = action {
+        charge_of_put(put) + kept_value(put, store)
+    } else if let Action::Txn(txn) = action {
+        charge_of_txn(txn)
+    } else if let Action::LeaseGrant(_) = action {
+        LEASE
+    } else {
+        0
+    }
+}
+
+fn charge_of_put(put: &PutRequest) -> u64 {
+    PAIR + (put.key.len() + put.value.len()) as u64
+}
+
+/// Either branch may run, so the larger one must fit.
+fn charge_of_txn(txn: &TxnRequest) -> u64 {
+    let charge = |op: &RequestOp| match &op.request {
+        Some(Op::RequestPut(put)) => charge_of_put(put),
+        Some(Op::RequestTxn(nested)) => charge_of_txn(nested),
+        Some(Op::RequestRange(_) | Op::RequestDeleteRange(_)) | None => 0,
+    };
+    u64::max(txn.success.iter().map(charge).sum(), txn.failure.iter().map(charge).sum())
+}
+
+/// The size of the value that a put with `ignore_value` stores again.
+fn kept_value(put: &PutRequest, store: &Store) -> u64 {
+    let get = RangeRequest { key: put.key.clone(), ..RangeRequest::default() };
+    match put.ignore_value.then(|| store.range(&get, None, usize::MAX)) {
+        Some(Ok(Step::Done(found))) => found.kvs.first().map_or(0, |kv| kv.value.len() as u64),
+        Some(Ok(Step::More(_)) | Err(_)) | None => 0,
+    }
+}

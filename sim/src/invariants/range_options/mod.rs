@@ -1,0 +1,204 @@
+//! Sorting, filters and limits select the right key-values of a range (KV-12 to KV-15).
+//!
+//! The history checkers cover plain ranges, so the expected result is computed naively from one.
+
+pub mod compares;
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use quorate_core::api::etcdserverpb::response_op::Response as Answered;
+use quorate_core::api::etcdserverpb::{Compare, RangeRequest, RangeResponse, ResponseHeader};
+use quorate_core::api::mvccpb::KeyValue;
+use quorate_core::api::{Failure, Refusal};
+use quorate_core::router::Response;
+use quorate_core::store::{InParts, Step};
+
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::hooks::CallResult;
+use crate::cluster::router::CallOrigin;
+use crate::cluster::{Cluster, Name};
+use crate::counters::Counter;
+use crate::verdict::{Invariant, Violation};
+
+/// The pending reads, by call number.
+#[derive(Debug, Default)]
+pub struct RangeOptions {
+    pending: BTreeMap<u32, FieldRead>,
+}
+
+/// A read that was asked for.
+#[derive(Clone, Debug)]
+pub struct FieldRead {
+    range: RangeRequest,
+    /// What a transaction with it compares.
+    compares: Vec<Compare>,
+}
+
+impl Checker for RangeOptions {
+    fn on_range_probe(
+        &mut self,
+        _: &Cluster,
+        _: usize,
+        number: u32,
+        range: &RangeRequest,
+        compares: &[Compare],
+    ) -> Check {
+        self.pending
+            .insert(number, FieldRead { range: range.clone(), compares: compares.to_vec() });
+        Ok(())
+    }
+
+    /// Such a read was answered, right after its member has looked at its store.
+    fn on_response(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        origin: CallOrigin,
+        told: &CallResult,
+    ) -> Check {
+        let CallOrigin::FieldRead(number) = origin else { return Ok(()) };
+        let Some(FieldRead { range: asked, compares }) = self.pending.remove(&number) else {
+            return Ok(());
+        };
+        let (found, revision) = match told.clone() {
+            Ok(Response::Range(found)) => {
+                let (response, revision) = (found.response(), found.revision());
+                assert_eq!(found.pairs(), response.kvs.len());
+                check_encoded(found, response.header, &response);
+                (response, revision)
+            }
+            Ok(Response::Txn(found)) => {
+                let (txn, revision) = (found.response(), found.revision());
+                check_encoded(found, txn.header, &txn);
+                check_compares(cluster, member, &compares, (revision, txn.succeeded))?;
+                let first = txn.responses.into_iter().next().and_then(|it| it.response);
+                let Some(Answered::ResponseRange(found)) = first else { return Ok(()) };
+                (found, revision)
+            }
+            Ok(other) => panic!("a range is answered with {other:?}"),
+            // It may have been compacted since it was the present one.
+            Err(Failure::Unavailable(_) | Failure::Refused(Refusal::Compacted)) => return Ok(()),
+            Err(Failure::Refused(Refusal::FutureRevision)) if asked.revision > 0 => return Ok(()),
+            Err(Failure::Refused(why)) => panic!("{asked:?} is refused: {why}"),
+        };
+        let at = if asked.revision > 0 { asked.revision } else { revision };
+        let Some(all) = all_pairs(cluster, member, (&asked.key, &asked.range_end), at) else {
+            return Ok(());
+        };
+        cluster.out.tally(Counter::FieldReads, 1);
+        let expected = expected(&asked, all);
+        let same =
+            (&found.kvs, found.more, found.count) == (&expected.kvs, expected.more, expected.count);
+        if !same {
+            let what = format!(
+                "{} answers {asked:?} with {found:?}, which should be {expected:?}",
+                Name(member)
+            );
+            return Violation::of(Invariant::ReadFields, what);
+        }
+        Ok(())
+    }
+}
+
+/// All pairs of a range at a revision, unless that is compacted.
+fn all_pairs(
+    cluster: &Cluster,
+    member: usize,
+    (key, range_end): (&Bytes, &Bytes),
+    revision: i64,
+) -> Option<RangeResponse> {
+    let (key, range_end) = (key.clone(), range_end.clone());
+    let all = RangeRequest { key, range_end, revision, ..RangeRequest::default() };
+    match cluster.hosts[member].store()?.range(&all, None, usize::MAX) {
+        Ok(Step::Done(all)) => Some(all),
+        Ok(Step::More(_)) | Err(_) => None,
+    }
+}
+
+/// A transaction has read at a revision, and says whether its compares hold.
+fn check_compares(
+    cluster: &Cluster,
+    member: usize,
+    compares: &[Compare],
+    (at, told): (i64, bool),
+) -> Check {
+    let holds = |compare: &Compare| {
+        let all = all_pairs(cluster, member, (&compare.key, &compare.range_end), at)?;
+        Some(compares::holds(compare, &all.kvs))
+    };
+    let each: Option<Vec<bool>> = compares.iter().map(holds).collect();
+    let expected = each.map(|each| each.into_iter().all(|holds| holds));
+    if expected.is_some_and(|expected| expected != told) {
+        let what = format!("{} says {told} of {compares:?} at revision {at}", Name(member));
+        return Violation::of(Invariant::ReadFields, what);
+    }
+    Ok(())
+}
+
+/// A member copies the records of an answer, in parts. A client must get the message that they stand for.
+fn check_encoded(
+    mut found: impl InParts,
+    mut header: Option<ResponseHeader>,
+    response: &impl Message,
+) {
+    /// A few pairs.
+    const PART: usize = 64;
+    let (length, mut bytes) = (found.encoded_len(header), Vec::new());
+    while !found.take_part(header.take(), PART, &mut bytes) {}
+    assert_eq!(
+        (length, bytes),
+        (response.encoded_len(), response.encode_to_vec()),
+        "a client reads another answer"
+    );
+}
+
+/// What a read finds, by all pairs of its range.
+pub fn expected(ask: &RangeRequest, all: RangeResponse) -> RangeResponse {
+    let (count, mut kvs) = (all.count, all.kvs);
+    if ask.count_only {
+        return RangeResponse { header: None, kvs: Vec::new(), more: false, count };
+    }
+    let within = |it: i64, min: i64, max: i64| it >= min && (max == 0 || it <= max);
+    kvs.retain(|kv| {
+        within(kv.mod_revision, ask.min_mod_revision, ask.max_mod_revision)
+            && within(kv.create_revision, ask.min_create_revision, ask.max_create_revision)
+    });
+    let limit = usize::try_from(ask.limit).ok().filter(|limit| *limit > 0);
+    let bounds = [
+        ask.min_mod_revision,
+        ask.max_mod_revision,
+        ask.min_create_revision,
+        ask.max_create_revision,
+    ];
+    // The exception of KV-14.
+    if ask.sort_order() == SortOrder::None
+        && ask.sort_target() != SortTarget::Key
+        && bounds == [0; 4]
+    {
+        kvs.truncate(limit.map_or(usize::MAX, |limit| limit + 1));
+    }
+    kvs.sort_by(|one, other| {
+        let order = compare(ask.sort_target(), one, other);
+        if ask.sort_order() == SortOrder::Descend { order.reverse() } else { order }
+    });
+    let more = limit.is_some_and(|limit| kvs.len() > limit);
+    kvs.truncate(limit.unwrap_or(usize::MAX));
+    if ask.keys_only {
+        kvs.iter_mut().for_each(|kv| kv.value.clear());
+    }
+    RangeResponse { header: None, kvs, more, count }
+}
+
+fn compare(target: SortTarget, one: &KeyValue, other: &KeyValue) -> Ordering {
+    match target {
+        SortTarget::Key => one.key.cmp(&other.key),
+        SortTarget::Version => one.version.cmp(&other.version),
+        SortTarget::Create => one.create_revision.cmp(&other.create_revision),
+        SortTarget::Mod => one.mod_revision.cmp(&other.mod_revision),
+        SortTarget::Value => one.value.cmp(&other.value),
+    }
+}

@@ -1,0 +1,121 @@
+//! A linearizable read sees all that was committed when it arrived, and a quorum confirmed the
+//! leader.
+//!
+//! Clients rarely notice a stale read index, so each one is checked when it is granted. A violation
+//! is reported only when the run ends, because the history checker explains it better.
+
+use std::fmt::Display;
+
+use quorate_core::actors::Round;
+use quorate_core::raft::Envelope;
+use quorate_core::request::Answer;
+use quorate_core::types::RequestId;
+use quorate_core::wal::Write;
+
+use super::read_quorum::ReadQuorum;
+use crate::clock::Micros;
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::{Cluster, Name};
+use crate::fast_map::FastMap;
+use crate::oracle::Turn;
+use crate::verdict::{Invariant, Violation};
+
+/// What is known of read indexes in a run.
+#[derive(Debug, Default)]
+pub struct ReadIndexes {
+    /// When each question came, and how many entries were committed then.
+    asked: FastMap<RequestId, (Micros, u64)>,
+    quorum: ReadQuorum,
+    /// The first permission that was wrong.
+    wrong: Option<Violation>,
+}
+
+impl Checker for ReadIndexes {
+    /// A member asks whether its store is recent enough.
+    fn on_read_index_request(&mut self, cluster: &Cluster, _: usize, id: RequestId) -> Check {
+        let committed = cluster.oracle.committed();
+        self.asked.insert(id, (cluster.now, committed));
+        Ok(())
+    }
+
+    fn on_answers(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        answers: &[(RequestId, Answer)],
+    ) -> Check {
+        for (id, _) in answers.iter().filter(|(_, answer)| *answer == Answer::Readable) {
+            self.check_readable(cluster, member, *id);
+        }
+        Ok(())
+    }
+
+    /// A member that seems to decide alone has begun a linearizable read without asking consensus.
+    fn on_local_read(&mut self, cluster: &Cluster, member: usize) -> Check {
+        self.check_permission(
+            cluster,
+            member,
+            &"a call that has just come",
+            (cluster.now, cluster.oracle.committed()),
+        );
+        Ok(())
+    }
+
+    fn on_round(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        turn: &Turn,
+        _: &Round,
+        _: bool,
+    ) -> Check {
+        self.quorum.note_heard(cluster, member, turn);
+        Ok(())
+    }
+
+    fn on_send(&mut self, cluster: &Cluster, member: usize, envelope: &Envelope, _: u64) -> Check {
+        self.quorum.note_asker(cluster, member, envelope);
+        Ok(())
+    }
+
+    fn before_write(&mut self, cluster: &Cluster, member: usize, write: &Write) -> Check {
+        self.quorum.note_former_voters(cluster, member, write);
+        Ok(())
+    }
+
+    fn on_close(&mut self, _: &Cluster) -> Check {
+        self.wrong.take().map_or(Ok(()), Err)
+    }
+}
+
+impl ReadIndexes {
+    /// A member is told that its store is recent enough.
+    fn check_readable(&mut self, cluster: &Cluster, member: usize, id: RequestId) {
+        if let Some(asked) = self.asked.remove(&id) {
+            self.check_permission(cluster, member, &id, asked);
+        }
+    }
+
+    fn check_permission(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        id: &dyn Display,
+        (at, committed): (Micros, u64),
+    ) {
+        let Some(store) = cluster.hosts[member].store() else { return };
+        let applied = store.applied().index.0;
+        let name = Name(member);
+        let what = if applied < committed {
+            format!(
+                "{name} reads for {id} as of entry {applied}; {committed} was committed before the question"
+            )
+        } else if !self.quorum.is_confirmed(cluster, at) {
+            format!("{name} reads for {id}, and no quorum has heard a leader since {at} us")
+        } else {
+            return;
+        };
+        let violation = Violation { invariant: Invariant::AnswersHold, what };
+        self.wrong.get_or_insert(violation);
+    }
+}

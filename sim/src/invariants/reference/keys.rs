@@ -1,0 +1,148 @@
+//! The model's key-values at all revisions, and the effect of a single request on them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_checks::history::KeyRange;
+use quorate_core::api::etcdserverpb::{
+    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, ResponseHeader,
+};
+use quorate_core::api::mvccpb::KeyValue;
+use quorate_core::store::{Record, Written};
+
+/// All pairs.
+#[derive(Debug)]
+pub struct Keys {
+    /// The present revision.
+    pub revision: i64,
+    /// The compact revision; none before the first.
+    pub compacted: Option<i64>,
+    pairs: BTreeMap<Bytes, Vec<(i64, Option<KeyValue>)>>,
+    /// What the present entry has changed, each with the pair before.
+    changes: Vec<(Bytes, Option<KeyValue>)>,
+}
+
+impl Default for Keys {
+    fn default() -> Self {
+        Self { revision: 1, compacted: None, pairs: BTreeMap::new(), changes: Vec::new() }
+    }
+}
+
+impl Keys {
+    /// Another entry begins.
+    pub fn begin(&mut self) {
+        self.changes.clear();
+    }
+
+    /// The pair of a key at a revision.
+    pub fn pair(&self, key: &[u8], at: i64) -> Option<&KeyValue> {
+        pair_at(self.pairs.get(key)?, at)
+    }
+
+    /// The pairs of a range at a revision.
+    pub fn within(&self, key: &[u8], range_end: &[u8], at: i64) -> Vec<KeyValue> {
+        let range = KeyRange::new(key, range_end);
+        let behind = self
+            .pairs
+            .range::<[u8], _>((std::ops::Bound::Included(key), std::ops::Bound::Unbounded));
+        let inside = behind.take_while(|(key, _)| range.contains(key));
+        inside.filter_map(|(_, all)| pair_at(all, at).cloned()).collect()
+    }
+
+    /// Whether a put keeps something of a key that does not exist.
+    pub fn lacks(&self, put: &PutRequest) -> bool {
+        (put.ignore_value || put.ignore_lease) && self.pair(&put.key, self.revision).is_none()
+    }
+
+    /// Puts a pair.
+    pub fn put(&mut self, put: &PutRequest) -> PutResponse {
+        let before = self.pair(&put.key, self.revision).cloned();
+        let at = self.next();
+        let kept = before.as_ref();
+        let pair = KeyValue {
+            key: put.key.clone(),
+            create_revision: kept.map_or(at, |kept| kept.create_revision),
+            mod_revision: at,
+            version: kept.map_or(1, |kept| kept.version + 1),
+            value: match kept {
+                Some(kept) if put.ignore_value => kept.value.clone(),
+                _ => put.value.clone(),
+            },
+            lease: match kept {
+                Some(kept) if put.ignore_lease => kept.lease,
+                _ => put.lease,
+            },
+        };
+        let prev_kv = before.clone().filter(|_| put.prev_kv);
+        self.change(&put.key, Some(pair), before);
+        PutResponse { header: header(self.revision), prev_kv }
+    }
+
+    /// Deletes the keys of a range.
+    pub fn delete(&mut self, delete: &DeleteRangeRequest) -> DeleteRangeResponse {
+        let gone = self.within(&delete.key, &delete.range_end, self.revision);
+        self.delete_all(&gone);
+        DeleteRangeResponse {
+            header: header(self.revision),
+            deleted: gone.len() as i64,
+            prev_kvs: if delete.prev_kv { gone } else { Vec::new() },
+        }
+    }
+
+    /// Deletes the keys of a lease that has ended.
+    pub fn delete_attached(&mut self, lease: i64) {
+        let present = self.pairs.values().filter_map(|all| pair_at(all, self.revision));
+        let gone: Vec<KeyValue> = present.filter(|pair| pair.lease == lease).cloned().collect();
+        self.delete_all(&gone);
+    }
+
+    /// What is wrong with the changes that a store has made.
+    pub fn difference(&self, told: &[Written]) -> Option<String> {
+        let same = told.len() == self.changes.len()
+            && told.iter().zip(&self.changes).zip(0..).all(|((told, change), sub)| {
+                let (key, before) = change;
+                (told.at.main, told.at.sub) == (self.revision, sub)
+                    && is_pair(&told.record, key, self.pair(key, self.revision))
+                    && told.previous.is_some() == before.is_some()
+                    && told.previous.as_ref().is_none_or(|it| is_pair(it, key, before.as_ref()))
+            });
+        (!same).then(|| format!("{told:?}, not {:?} at {}", self.changes, self.revision))
+    }
+
+    fn delete_all(&mut self, gone: &[KeyValue]) {
+        for pair in gone {
+            self.next();
+            self.change(&pair.key, None, Some(pair.clone()));
+        }
+    }
+
+    /// All changes of an entry have one revision.
+    fn next(&mut self) -> i64 {
+        self.revision += i64::from(self.changes.is_empty());
+        self.revision
+    }
+
+    fn change(&mut self, key: &Bytes, pair: Option<KeyValue>, before: Option<KeyValue>) {
+        self.pairs.entry(key.clone()).or_default().push((self.revision, pair));
+        self.changes.push((key.clone(), before));
+    }
+}
+
+fn pair_at(all: &[(i64, Option<KeyValue>)], at: i64) -> Option<&KeyValue> {
+    all.iter().rev().find(|(since, _)| *since <= at)?.1.as_ref()
+}
+
+/// Whether a record is that of this pair, or of the deletion of its key.
+fn is_pair(record: &Record, key: &[u8], pair: Option<&KeyValue>) -> bool {
+    let has = record.view();
+    let Some(pair) = pair else { return has.is_tombstone() && has.key == key };
+    (has.key, has.value, has.lease) == (&pair.key[..], &pair.value[..], pair.lease)
+        && (has.create, has.modified) == (pair.create_revision, pair.mod_revision)
+        && has.version == pair.version
+}
+
+/// A header that shows a revision, before the member that answers adds the rest.
+#[allow(clippy::unnecessary_wraps, reason = "it is the field of a message")]
+pub fn header(revision: i64) -> Option<ResponseHeader> {
+    Some(ResponseHeader { revision, ..ResponseHeader::default() })
+}

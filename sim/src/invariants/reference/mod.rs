@@ -1,0 +1,385 @@
+//! Each entry has the effects that a naive model of the documented semantics predicts.
+//!
+//! This includes entries whose responses no client saw. The model shares no code with the store. If
+//! there are several reasons to reject an entry, any of them is accepted. The first difference is
+//! reported only when the run ends, because another violation usually explains the cause better.
+
+mod keys;
+mod members;
+mod reload;
+mod txn;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
+use quorate_core::api::etcdserverpb::{
+    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, CompactionResponse, LeaseGrantResponse,
+    LeaseRevokeResponse, ResponseHeader,
+};
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::{Command, v2_change};
+use quorate_core::api::{Refusal, Response};
+use quorate_core::request::Answer;
+use quorate_core::store::{Effects, Fact, Span, Store};
+use quorate_core::types::{Index, LeaseId, LogId, RequestId, Seconds, Term};
+
+use self::keys::Keys;
+use self::members::Members;
+use super::permissions::is_denial;
+use crate::cluster::Cluster;
+use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::verdict::{Invariant, Violation};
+
+/// Bytes of an explanation: there may be long values in it.
+const LONGEST: usize = 2000;
+
+/// The model.
+#[derive(Debug, Default)]
+pub struct Reference {
+    keys: Keys,
+    leases: BTreeMap<LeaseId, Span>,
+    alarms: BTreeSet<(u64, i32)>,
+    members: Members,
+    /// The term of the last entry, and the leases that have ended in it.
+    ended: (Term, BTreeSet<(LeaseId, Index)>),
+    /// Whether a downgrade runs.
+    is_downgrading: bool,
+    /// What was wrong first.
+    wrong: Option<Violation>,
+}
+
+/// What an entry must do.
+#[derive(Debug, Default)]
+struct Expected {
+    /// Why it must be refused; for nothing, if there is no reason.
+    reasons: Vec<Refusal>,
+    /// Its answer, unless another judge knows that.
+    answer: Option<Response>,
+    /// What consensus must hear of leases.
+    leases: Vec<Fact>,
+}
+
+impl Expected {
+    fn answer(answer: Response) -> Self {
+        Self { answer: Some(answer), ..Self::default() }
+    }
+}
+
+impl Reference {
+    /// Notes something else that is wrong, and that other judges would explain better.
+    pub fn doubt(&mut self, violation: Violation) {
+        self.wrong.get_or_insert(violation);
+    }
+
+    /// A store has applied an entry for the first time.
+    pub fn check(&mut self, entry: LogId, command: &Command, effects: &Effects, store: &Store) {
+        if self.wrong.is_some() {
+            return; // The model has another state by now.
+        }
+        let Some(action) = &command.action else { return };
+        let index = entry.index.0;
+        if self.ended.0 != entry.term {
+            self.ended = (entry.term, BTreeSet::new());
+        }
+        // Who waits until history is removed is told later.
+        let later = matches!(action, Action::Compact(_)).then(|| held(effects)).unwrap_or_default();
+        let told = match effects.answers.first().or(later.first()) {
+            Some((_, Answer::Applied(Err(why)))) if is_about_rights(*why) => return,
+            Some((_, Answer::Applied(told))) => Some(told),
+            _ => None,
+        };
+        let expected = self.step(index, action);
+        let difference = difference(&expected, told)
+            .or_else(|| self.keys.difference(&effects.events))
+            .or_else(|| difference_of_leases(&expected.leases, &effects.facts))
+            .or_else(|| self.difference_of_rest(action, told, store));
+        self.is_downgrading = store.version().target.is_some();
+        if let Some(what) = difference {
+            let mut what = format!("entry {index}: {what}; it asks for {action:?}");
+            what.truncate(what.floor_char_boundary(LONGEST));
+            self.doubt(Violation { invariant: Invariant::EntryEffects, what });
+        }
+    }
+
+    fn step(&mut self, index: u64, action: &Action) -> Expected {
+        self.keys.begin();
+        let reasons = self.reasons(action);
+        if !reasons.is_empty() {
+            return Expected { reasons, ..Expected::default() };
+        }
+        match action {
+            Action::Put(put) => Expected::answer(Response::Put(self.keys.put(put))),
+            Action::DeleteRange(delete) => {
+                Expected::answer(Response::DeleteRange(self.keys.delete(delete)))
+            }
+            Action::Txn(txn) => Expected::answer(Response::Txn(self.keys.txn(txn))),
+            Action::Compact(ask) => {
+                self.keys.compacted = Some(ask.revision);
+                Expected::answer(Response::Compact(CompactionResponse { header: self.header() }))
+            }
+            Action::LeaseGrant(grant) => {
+                let (id, ttl) = (LeaseId(grant.id), Seconds(grant.ttl));
+                let span = Span { since: Index(index), ttl, remaining: None };
+                self.leases.insert(id, span);
+                let (header, id, ttl) = (self.header(), grant.id, grant.ttl);
+                let granted = LeaseGrantResponse { header, id, ttl, ..Default::default() };
+                let leases = vec![Fact::LeaseGranted(LeaseId(id), span)];
+                Expected { leases, ..Expected::answer(Response::LeaseGrant(granted)) }
+            }
+            Action::LeaseRevoke(revoke) => {
+                let id = LeaseId(revoke.id);
+                self.end_lease(id);
+                let revoked = LeaseRevokeResponse { header: self.header() };
+                let leases = vec![Fact::LeaseRevoked(id)];
+                Expected { leases, ..Expected::answer(Response::LeaseRevoke(revoked)) }
+            }
+            Action::LeaseEnd(end) if self.is_meant(end.id, end.since) => {
+                let id = LeaseId(end.id);
+                self.end_lease(id);
+                Expected { leases: vec![Fact::LeaseExpired(id)], ..Expected::default() }
+            }
+            Action::LeaseCheckpoint(checkpoint) => {
+                let mut leases = Vec::new();
+                for it in &checkpoint.leases {
+                    if self.is_meant(it.id, it.since) {
+                        let (id, remaining) = (LeaseId(it.id), it.remaining.map(Seconds));
+                        leases.push(Fact::LeaseRemaining(id, remaining));
+                    }
+                }
+                Expected { leases, ..Expected::default() }
+            }
+            Action::Alarm(ask) => Expected::answer(Response::Alarm(self.change_alarm(ask))),
+            Action::RaisedAlarm(alarm) => {
+                self.alarms.insert((alarm.member_id, alarm.alarm));
+                Expected::default()
+            }
+            Action::Configuration(founded) => {
+                self.members.found(&founded.members);
+                Expected::default()
+            }
+            Action::Publish(publish) => {
+                self.members.publish(publish);
+                Expected::default()
+            }
+            Action::MemberChange(change) => {
+                self.members.change(change);
+                Expected::default()
+            }
+            Action::Voters(voters) => {
+                self.members.settle(voters);
+                Expected::default()
+            }
+            Action::LeaseEnd(_)
+            | Action::Auth(_)
+            | Action::V2Change(_)
+            | Action::Downgrade(_)
+            | Action::Running(_) => Expected::default(),
+        }
+    }
+
+    /// Everything that speaks against an entry.
+    fn reasons(&self, action: &Action) -> Vec<Refusal> {
+        let mut reasons = Vec::new();
+        let mut add = |why, holds: bool| reasons.extend(holds.then_some(why));
+        if !self.alarms.is_empty() {
+            add(Refusal::Corrupt, self.is_raised(AlarmType::Corrupt) && is_for_clients(action));
+            add(Refusal::NoSpace, self.is_raised(AlarmType::Nospace) && needs_room(action));
+        }
+        match action {
+            Action::Put(put) => {
+                add(Refusal::LeaseNotFound, !self.may_attach(put.lease));
+                add(Refusal::KeyNotFound, self.keys.lacks(put));
+            }
+            Action::Txn(txn) => self.keys.reasons(txn, &|lease| self.may_attach(lease), &mut add),
+            Action::Compact(ask) => {
+                let before = self.keys.compacted.unwrap_or(-1);
+                add(Refusal::Compacted, ask.revision <= before);
+                add(Refusal::FutureRevision, ask.revision > self.keys.revision);
+            }
+            Action::LeaseGrant(ask) => {
+                add(Refusal::LeaseExists, self.leases.contains_key(&LeaseId(ask.id)));
+            }
+            Action::LeaseRevoke(ask) => {
+                add(Refusal::LeaseNotFound, !self.leases.contains_key(&LeaseId(ask.id)));
+            }
+            Action::MemberChange(change) => self.members.reasons(change, &mut add),
+            _ => {}
+        }
+        reasons
+    }
+
+    /// What the store shows besides, after an entry that is about it.
+    fn difference_of_rest(
+        &mut self,
+        action: &Action,
+        told: Option<&Result<Response, Refusal>>,
+        store: &Store,
+    ) -> Option<String> {
+        match (action, told) {
+            (Action::MemberChange(change), _) if change.heard.is_empty() => {
+                Some("the leader has not told whom it hears".to_owned())
+            }
+            (_, Some(Err(_))) => None,
+            (Action::LeaseEnd(end), _)
+                if !self.ended.1.contains(&(LeaseId(end.id), Index(end.since))) =>
+            {
+                Some("that lease had ended before this leader's term".to_owned())
+            }
+            (Action::Downgrade(ask), Some(Ok(_)))
+                if ask.target.is_some() && self.is_downgrading =>
+            {
+                Some("it begins a downgrade while one runs".to_owned())
+            }
+            (Action::MemberChange(change), Some(Ok(_))) if self.members.is_unfinished(change) => {
+                Some("it is answered while that member still counts".to_owned())
+            }
+            (
+                Action::MemberChange(_)
+                | Action::Voters(_)
+                | Action::Publish(_)
+                | Action::Configuration(_),
+                _,
+            ) => self.members.difference(store.members()),
+            (Action::Alarm(_) | Action::RaisedAlarm(_), _) => {
+                let raised = store.alarms(0).into_iter().map(|it| (it.member_id, it.alarm));
+                let same = raised.eq(self.alarms.iter().copied());
+                (!same)
+                    .then(|| format!("the alarms are {:?}, not {:?}", store.alarms(0), self.alarms))
+            }
+            (Action::Compact(_), _) => {
+                let (shown, expected) =
+                    (store.compact_revision(), self.keys.compacted.unwrap_or(0));
+                (shown != expected).then(|| format!("compacted up to {shown}, not {expected}"))
+            }
+            _ => None,
+        }
+    }
+
+    fn may_attach(&self, lease: i64) -> bool {
+        lease == 0 || self.leases.contains_key(&LeaseId(lease))
+    }
+
+    fn is_raised(&self, kind: AlarmType) -> bool {
+        self.alarms.iter().any(|(_, raised)| *raised == kind as i32)
+    }
+
+    /// Whether an entry is about the lease that has this id now, and not about an earlier one.
+    fn is_meant(&self, id: i64, since: u64) -> bool {
+        self.leases.get(&LeaseId(id)).is_some_and(|span| span.since == Index(since))
+    }
+
+    fn end_lease(&mut self, id: LeaseId) {
+        self.ended.1.extend(self.leases.remove(&id).map(|span| (id, span.since)));
+        self.keys.delete_attached(id.0);
+    }
+
+    fn change_alarm(&mut self, ask: &AlarmRequest) -> AlarmResponse {
+        let alarm = (ask.member_id, ask.alarm);
+        let is_told = match ask.action() {
+            AlarmAction::Get => false,
+            AlarmAction::Activate => {
+                self.alarms.extend((ask.alarm != 0).then_some(alarm));
+                ask.alarm != 0
+            }
+            AlarmAction::Deactivate => self.alarms.remove(&alarm),
+        };
+        let told = AlarmMember { member_id: ask.member_id, alarm: ask.alarm };
+        AlarmResponse {
+            header: self.header(),
+            alarms: is_told.then_some(told).into_iter().collect(),
+        }
+    }
+
+    fn header(&self) -> Option<ResponseHeader> {
+        keys::header(self.keys.revision)
+    }
+}
+
+impl Checker for Reference {
+    fn on_first_apply(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        applied: &AppliedEntry,
+    ) -> Check {
+        let AppliedEntry { entry, command, effects, .. } = *applied;
+        if let Some(store) = cluster.hosts[member].store() {
+            self.check(entry.id(), command, effects, store);
+        }
+        self.reload_sometimes(cluster, member, entry.index.0);
+        Ok(())
+    }
+
+    fn on_close(&mut self, _: &Cluster) -> Check {
+        self.wrong.take().map_or(Ok(()), Err)
+    }
+}
+
+/// The answers that wait until history is removed.
+pub fn held(effects: &Effects) -> Vec<(RequestId, Answer)> {
+    let mut held = effects.held.clone();
+    held.synced(Some(i64::MAX));
+    held.release()
+}
+
+fn difference(expected: &Expected, told: Option<&Result<Response, Refusal>>) -> Option<String> {
+    let reasons = &expected.reasons;
+    // Whatever may be refused is answered at once.
+    let Some(told) = told else {
+        return (!reasons.is_empty()).then(|| format!("no answer, though {reasons:?}"));
+    };
+    match (told, &expected.answer) {
+        (Err(why), _) if reasons.contains(why) => None,
+        (_, _) if !reasons.is_empty() => Some(format!("{told:?}, though {reasons:?}")),
+        (Ok(told), Some(answer)) if told != answer => Some(format!("{told:?}, not {answer:?}")),
+        (Err(why), Some(_)) => Some(format!("refused without a reason: {why:?}")),
+        (Ok(_) | Err(_), _) => None,
+    }
+}
+
+fn difference_of_leases(expected: &[Fact], told: &[Fact]) -> Option<String> {
+    let is_of_lease = |fact: &&Fact| match fact {
+        Fact::LeaseGranted(..)
+        | Fact::LeaseRevoked(_)
+        | Fact::LeaseExpired(_)
+        | Fact::LeaseRemaining(..) => true,
+        Fact::Restored | Fact::MemberListed(..) | Fact::MemberRemoved(_) | Fact::Version(_) => {
+            false
+        }
+    };
+    let same = told.iter().filter(is_of_lease).eq(expected);
+    (!same).then(|| format!("consensus hears {told:?}, not {expected:?}"))
+}
+
+/// Whether the caller may not do it. That is judged elsewhere.
+const fn is_about_rights(why: Refusal) -> bool {
+    is_denial(why) || matches!(why, Refusal::UserNotFound | Refusal::OldToken)
+}
+
+/// Whether it changes keys, leases or history because a client asked (MA-3).
+fn is_for_clients(action: &Action) -> bool {
+    if let Action::V2Change(change) = action {
+        return !matches!(change.change, Some(v2_change::Change::Expire(_)));
+    }
+    matches!(
+        action,
+        Action::Put(_)
+            | Action::DeleteRange(_)
+            | Action::Txn(_)
+            | Action::Compact(_)
+            | Action::LeaseGrant(_)
+            | Action::LeaseRevoke(_)
+    )
+}
+
+/// Whether it needs room: a put, a transaction with one, or a grant (MA-2).
+fn needs_room(action: &Action) -> bool {
+    match action {
+        Action::Put(_) | Action::LeaseGrant(_) => true,
+        Action::Txn(txn) => txn::has_put(txn),
+        Action::V2Change(change) => {
+            matches!(change.change, Some(v2_change::Change::Put(_) | v2_change::Change::Append(_)))
+        }
+        _ => false,
+    }
+}

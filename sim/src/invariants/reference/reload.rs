@@ -1,0 +1,64 @@
+//! A store that is rebuilt from its own snapshot equals the original.
+//!
+//! Derived state, such as the keys of each lease, is updated with each entry but rebuilt after a
+//! restart. A hash of the rows would not show a difference between the two.
+
+use quorate_core::store::{Loader, Reader, Store};
+
+use super::Reference;
+use crate::cluster::{CLUSTER, Cluster};
+use crate::ids::id;
+use crate::verdict::{Invariant, Violation};
+
+/// One in so many entries is followed by such a look.
+const EVERY: u64 = 100;
+/// Stores with more revisions than this take too long.
+const MOST: i64 = 250;
+
+impl Reference {
+    /// Sometimes looks at a store that has just applied an entry for the first time.
+    pub fn reload_sometimes(&mut self, cluster: &Cluster, member: usize, index: u64) {
+        if !(index + cluster.plan.settings.seed).is_multiple_of(EVERY) {
+            return;
+        }
+        let Some(store) = cluster.hosts[member].store() else { return };
+        if store.revision() - store.compact_revision() > MOST {
+            return;
+        }
+        let loader = Loader::with_planted(cluster.planted, id(member));
+        if let Some(what) = difference(store, loader) {
+            let what = format!("the rows behind entry {index} make another store: {what}");
+            self.doubt(Violation { invariant: Invariant::RowsSuffice, what });
+        }
+    }
+}
+
+fn difference(store: &Store, loader: Loader) -> Option<String> {
+    let (mut capture, mut reader) = (store.capture(CLUSTER), Reader::new(CLUSTER, loader));
+    loop {
+        let chunk = capture.next(store, usize::MAX);
+        if let Err(why) = reader.part(&chunk.bytes) {
+            return Some(why.to_string());
+        }
+        if chunk.last {
+            break;
+        }
+    }
+    let again = match reader.finish(capture.id()) {
+        Ok(again) => again,
+        Err(why) => return Some(why.to_string()),
+    };
+    let leases = |store: &Store| -> Vec<_> {
+        let keys = |lease| store.keys_of(lease).map(<[u8]>::to_vec).collect::<Vec<_>>();
+        store.leases().map(|(lease, span)| (lease, span, keys(lease))).collect()
+    };
+    let differs = [
+        ("leases", leases(store) != leases(&again)),
+        ("users", store.auth() != again.auth()),
+        ("facts for consensus", store.facts() != again.facts()),
+        ("keys of API version 2", store.v2_get("/", true) != again.v2_get("/", true)),
+        ("the next end of one of them", store.v2_next_end() != again.v2_next_end()),
+        ("all of it", store.full_hash() != again.full_hash()),
+    ];
+    differs.iter().find(|(_, differs)| *differs).map(|(what, _)| format!("{what} differ"))
+}

@@ -1,0 +1,89 @@
+//! The model's transactions, including nested ones.
+
+use quorate_core::api::Refusal;
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::response_op::Response as Told;
+use quorate_core::api::etcdserverpb::{
+    Compare, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
+    TxnResponse,
+};
+
+use super::keys::{Keys, header};
+use crate::invariants::range_options::{compares, expected};
+
+impl Keys {
+    /// What speaks against a transaction: all that would run is checked before anything is written (TX-11).
+    pub fn reasons(
+        &self,
+        txn: &TxnRequest,
+        may_attach: &impl Fn(i64) -> bool,
+        add: &mut impl FnMut(Refusal, bool),
+    ) {
+        for operation in self.chosen(txn, self.revision) {
+            match &operation.request {
+                Some(Op::RequestRange(range)) => {
+                    let (at, compacted) = (range.revision, self.compacted.unwrap_or(-1));
+                    add(Refusal::FutureRevision, at > self.revision);
+                    add(Refusal::Compacted, at != 0 && at < compacted);
+                }
+                Some(Op::RequestPut(put)) => {
+                    add(Refusal::KeyNotFound, self.lacks(put));
+                    add(Refusal::LeaseNotFound, !may_attach(put.lease));
+                }
+                Some(Op::RequestTxn(inside)) => self.reasons(inside, may_attach, add),
+                Some(Op::RequestDeleteRange(_)) | None => {}
+            }
+        }
+    }
+
+    /// Executes a transaction.
+    pub fn txn(&mut self, txn: &TxnRequest) -> TxnResponse {
+        let told = self.run(txn, self.revision);
+        TxnResponse { header: header(self.revision), ..told }
+    }
+
+    /// All compares look at the state before the outermost transaction (TX-2).
+    fn run(&mut self, txn: &TxnRequest, before: i64) -> TxnResponse {
+        let succeeded = self.holds(&txn.compare, before);
+        let list = if succeeded { &txn.success } else { &txn.failure };
+        let mut responses = Vec::new();
+        for operation in list {
+            let response = match &operation.request {
+                Some(Op::RequestRange(range)) => Told::ResponseRange(self.range(range)),
+                Some(Op::RequestPut(put)) => Told::ResponsePut(self.put(put)),
+                Some(Op::RequestDeleteRange(delete)) => {
+                    Told::ResponseDeleteRange(self.delete(delete))
+                }
+                Some(Op::RequestTxn(inside)) => Told::ResponseTxn(self.run(inside, before)),
+                None => continue,
+            };
+            responses.push(ResponseOp { response: Some(response) });
+        }
+        TxnResponse { header: Some(ResponseHeader::default()), succeeded, responses }
+    }
+
+    fn chosen<'a>(&self, txn: &'a TxnRequest, before: i64) -> &'a [RequestOp] {
+        if self.holds(&txn.compare, before) { &txn.success } else { &txn.failure }
+    }
+
+    fn holds(&self, all: &[Compare], before: i64) -> bool {
+        let pairs = |it: &Compare| self.within(&it.key, &it.range_end, before);
+        all.iter().all(|compare| compares::holds(compare, &pairs(compare)))
+    }
+
+    fn range(&self, ask: &RangeRequest) -> RangeResponse {
+        let at = if ask.revision == 0 { self.revision } else { ask.revision };
+        let kvs = self.within(&ask.key, &ask.range_end, at);
+        let all = RangeResponse { count: kvs.len() as i64, kvs, ..RangeResponse::default() };
+        RangeResponse { header: header(self.revision), ..expected(ask, all) }
+    }
+}
+
+/// Whether there is a put in any of its lists.
+pub fn has_put(txn: &TxnRequest) -> bool {
+    txn.success.iter().chain(&txn.failure).any(|operation| match &operation.request {
+        Some(Op::RequestPut(_)) => true,
+        Some(Op::RequestTxn(inside)) => has_put(inside),
+        Some(Op::RequestRange(_) | Op::RequestDeleteRange(_)) | None => false,
+    })
+}

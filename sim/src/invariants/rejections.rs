@@ -1,0 +1,44 @@
+//! An invalid request is rejected with etcd's exact error message, which programs compare.
+
+use quorate_core::api::{Failure, Refusal};
+
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::hooks::CallResult;
+use crate::cluster::router::CallOrigin;
+use crate::cluster::{Cluster, Name};
+use crate::counters::Counter;
+use crate::verdict::{Invariant, Violation};
+use crate::workloads::invalid;
+
+/// Checks the responses to [`crate::workloads::invalid`].
+pub struct Rejections;
+
+impl Checker for Rejections {
+    /// Such a request was answered.
+    fn on_response(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        origin: CallOrigin,
+        told: &CallResult,
+    ) -> Check {
+        let CallOrigin::InvalidRequest(number) = origin else { return Ok(()) };
+        let has_quota = cluster.plan.settings.quota > 0;
+        let (request, refusal) = invalid::invalid_request(cluster, number);
+        match told {
+            Err(Failure::Unavailable(_)) => {}
+            Err(Failure::Refused(Refusal::NoSpace | Refusal::Corrupt)) if has_quota => {}
+            Err(Failure::Refused(why)) if why.to_string() == refusal => {
+                cluster.out.tally(Counter::NonsenseRefused, 1);
+            }
+            told => {
+                let what = format!(
+                    "{} answers {told:?} to what must be refused ({refusal}): {request:?}",
+                    Name(member)
+                );
+                return Violation::of(Invariant::Refusals, what);
+            }
+        }
+        Ok(())
+    }
+}

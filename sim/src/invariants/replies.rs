@@ -1,0 +1,245 @@
+//! Each reply agrees with the state of the cluster when its request arrived.
+//!
+//! - The keys of a lease are at least as new as any revision that was applied by then (LE-11).
+//! - No checkpoint shortens a renewed lease (LE-14).
+//! - After a physical compaction, the history is gone from the disk (KV-26).
+//! - A lagging member denies no permission (AU-7).
+//! - The header names the member and the cluster (CL-4).
+//!
+//! The history checkers cannot see this, because they know neither the Raft log nor the disks.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_core::api::etcdserverpb::RangeRequest;
+use quorate_core::api::{Failure, Refusal};
+use quorate_core::router::Request;
+use quorate_core::store::{Loader, Step, Store};
+use quorate_core::types::{Index, LeaseId, NodeId, Term};
+
+use super::permissions::is_denial;
+use crate::clock::{MILLI, Micros};
+use crate::cluster::checker::{Check, Checker, ClientCall};
+use crate::cluster::reply::Reply;
+use crate::cluster::{CLUSTER, Cluster, Name};
+use crate::counters::Counter;
+use crate::ids::id;
+use crate::verdict::{Invariant, Violation};
+
+/// No checkpoint of a lease follows its renewal sooner.
+const NEXT_CHECKPOINT: Micros = 700 * MILLI;
+
+/// Questions that were not answered yet, by the number of the call; each with the last entry that any member
+/// had applied.
+#[derive(Debug, Default)]
+pub struct Replies {
+    pending: BTreeMap<u32, (Index, Option<Question>)>,
+}
+
+/// What must be true of an answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Question {
+    /// It shows this revision or a later one.
+    Reads(i64),
+    /// If this member still leads this term, the renewed lease has no checkpoint there.
+    Renews(usize, Term, Micros),
+    /// The member has removed the history up to this revision.
+    Removes(i64),
+}
+
+impl Checker for Replies {
+    /// A client's call arrives at a member.
+    fn on_client_request(
+        &mut self,
+        cluster: &Cluster,
+        _: usize,
+        number: u32,
+        request: &Request,
+    ) -> Check {
+        let question = match request {
+            Request::TimeToLive(_) => Some(Question::Reads(cluster.newest_revision())),
+            // With wrong clocks, the next checkpoint may follow at once.
+            Request::KeepAlive(_) if cluster.has_wrong_clocks() => None,
+            Request::KeepAlive(_) => leader_and_term(cluster)
+                .map(|(leader, term)| Question::Renews(leader, term, cluster.now)),
+            Request::Compact(ask) if ask.physical => Some(Question::Removes(ask.revision)),
+            _ => None,
+        };
+        self.pending.insert(number, (newest_entry(cluster), question));
+        Ok(())
+    }
+
+    /// A member answers a client's call.
+    fn on_client_reply(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        call: ClientCall,
+        reply: &Reply,
+    ) -> Check {
+        self.check_life(cluster, member, call, reply)?;
+        check_header(member, reply)?;
+        let number = call.number;
+        let Some((newest, question)) = self.pending.remove(&number) else { return Ok(()) };
+        check_refusal(cluster, member, number, newest, reply)?;
+        let Some(question) = question else { return Ok(()) };
+        let Some(fact) = fact(cluster, member, question, reply) else { return Ok(()) };
+        cluster.out.tally(Counter::AnswersJudged, 1);
+        if let Some(what) = contradiction(question, fact) {
+            let what = format!("{} answers call {number}, and {what}", Name(member));
+            return Violation::of(Invariant::AnswersHold, what);
+        }
+        Ok(())
+    }
+}
+
+impl Replies {
+    /// What a member says of a lease follows from its store: a lease that has ended there has no time left, and all
+    /// keys that name it belong to it (LE-11, LE-13).
+    fn check_life(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        call: ClientCall<'_>,
+        reply: &Reply,
+    ) -> Check {
+        let Reply::TimeToLive(told) = reply else { return Ok(()) };
+        let Some((Request::TimeToLive(asked), _)) = call.pending else { return Ok(()) };
+        let Some(store) = cluster.hosts[member].store() else { return Ok(()) };
+        let span = store.leases().find(|(lease, _)| lease.0 == asked.id).map(|(_, span)| span);
+        let keys =
+            if asked.keys && told.ttl >= 0 { keys_that_name(store, asked.id) } else { Vec::new() };
+        // The leader may have spoken of an earlier lease with this id.
+        let asked_at = self.pending.get(&call.number).map(|(newest, _)| *newest);
+        if span.is_some_and(|span| Some(span.since) > asked_at) {
+            return Ok(());
+        }
+        let is_right = match span {
+            _ if told.ttl < 0 => (told.ttl, told.granted_ttl) == (-1, 0),
+            Some(span) => told.granted_ttl == span.ttl.0 && told.ttl <= span.ttl.0,
+            None => false,
+        };
+        if !is_right || told.keys != keys {
+            let what = format!("{} tells {told:?} of {span:?} with {keys:?}", Name(member));
+            return Violation::of(Invariant::AnswersHold, what);
+        }
+        Ok(())
+    }
+}
+
+/// A member may not know yet what gives a right, so it refuses only when it has made sure.
+fn check_refusal(
+    cluster: &Cluster,
+    member: usize,
+    number: u32,
+    newest: Index,
+    reply: &Reply,
+) -> Check {
+    let Reply::Failed(Failure::Refused(why)) = reply else { return Ok(()) };
+    let Some(applied) = cluster.hosts[member].store().map(|store| store.applied().index) else {
+        return Ok(());
+    };
+    if is_denial(*why) && applied < newest {
+        let what = format!(
+            "{} refuses call {number} ({why}) as of entry {applied}, though {newest} was applied before",
+            Name(member)
+        );
+        return Violation::of(Invariant::AnswersHold, what);
+    }
+    Ok(())
+}
+
+fn leader_and_term(cluster: &Cluster) -> Option<(usize, Term)> {
+    let leader = cluster.leader()?;
+    Some((leader, cluster.hosts[leader].view()?.term))
+}
+
+fn newest_entry(cluster: &Cluster) -> Index {
+    let stores = cluster.hosts.iter().filter_map(|host| host.store());
+    stores.map(|store| store.applied().index).max().unwrap_or_default()
+}
+
+/// What an answer must be held against; none if it promises nothing.
+fn fact(cluster: &Cluster, member: usize, question: Question, reply: &Reply) -> Option<i64> {
+    match (question, reply) {
+        (Question::Reads(_), Reply::TimeToLive(_)) => reply.revision(),
+        (Question::Renews(leader, term, asked), Reply::KeepAlive(renewed)) if renewed.ttl > 0 => {
+            // Later, the next checkpoint may have been written.
+            let is_in_time = cluster.now < asked + NEXT_CHECKPOINT;
+            let leads = leader_and_term(cluster) == Some((leader, term));
+            let store = cluster.hosts[leader].store().filter(|_| leads && is_in_time)?;
+            let id = LeaseId(renewed.id);
+            let (_, span) = store.leases().find(|(lease, _)| *lease == id)?;
+            Some(span.ttl.0 - span.left().0)
+        }
+        (
+            Question::Removes(_),
+            Reply::Compact(_) | Reply::Failed(Failure::Refused(Refusal::Compacted)),
+        ) => removed_on_disk(cluster, member),
+        _ => None,
+    }
+}
+
+/// Up to which revision history is removed in what a member's disk surely keeps; none while that is
+/// being replaced.
+fn removed_on_disk(cluster: &Cluster, member: usize) -> Option<i64> {
+    let mut loader = Loader::new();
+    for (key, value) in cluster.hosts[member].data.store.synced() {
+        loader.row(key, value).ok()?;
+    }
+    loader.finish().ok().map(|store| store.removed().unwrap_or(0))
+}
+
+/// Every answer to a client names its member and the cluster.
+fn check_header(member: usize, reply: &Reply) -> Check {
+    let Some(header) = reply.header() else { return Ok(()) };
+    let names = (header.cluster_id, NodeId(header.member_id));
+    // A range gets its header when it is encoded.
+    if names != (CLUSTER.0, id(member)) && !matches!(reply, Reply::Range(_)) {
+        let what = format!("{} answers with the header {header:?}", Name(member));
+        return Violation::of(Invariant::AnswersHold, what);
+    }
+    Ok(())
+}
+
+/// The keys whose pairs name a lease, by a look at all of them.
+fn keys_that_name(store: &Store, lease: i64) -> Vec<Bytes> {
+    let everything = Bytes::from_static(&[0]);
+    let all = RangeRequest { key: everything.clone(), range_end: everything, ..Default::default() };
+    let Ok(Step::Done(all)) = store.range(&all, None, usize::MAX) else { return Vec::new() };
+    all.kvs.into_iter().filter(|pair| pair.lease == lease).map(|pair| pair.key).collect()
+}
+
+/// What is wrong with an answer, if the fact that it is held against is this one: the revision that it shows, the
+/// seconds that the next leader would give less than the whole TTL, or up to where history is removed.
+fn contradiction(question: Question, fact: i64) -> Option<String> {
+    match question {
+        Question::Reads(newest) if fact < newest => {
+            Some(format!("shows revision {fact}, though {newest} was there before the question"))
+        }
+        Question::Renews(..) if fact > 0 => {
+            Some(format!("renews a lease that a checkpoint shortens by {fact} s"))
+        }
+        Question::Removes(revision) if fact < revision => {
+            Some(format!("has removed history up to {fact} on its disk, and not up to {revision}"))
+        }
+        Question::Reads(_) | Question::Renews(..) | Question::Removes(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_that_do_not_hold() {
+        for (question, right, wrong) in [
+            (Question::Reads(7), 7, 6),
+            (Question::Renews(0, Term(2), 0), 0, 1),
+            (Question::Removes(7), 8, 6),
+        ] {
+            assert_eq!(contradiction(question, right), None, "{question:?}");
+            assert!(contradiction(question, wrong).is_some(), "{question:?}");
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! A repaired WAL needs no second repair, and an idle member would survive a power loss unchanged.
+
+use quorate_core::snap::SnapshotFiles;
+use quorate_core::startup::{self, Incarnation, Roster};
+use quorate_core::types::HardState;
+use quorate_core::wal::{self, Found, Recovered};
+
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::host::{Host, Stage};
+use crate::cluster::{Cluster, Name};
+use crate::verdict::{Invariant, Violation};
+
+/// Reads disks as a restart would.
+pub struct Restart;
+
+impl Checker for Restart {
+    /// The identity file can be read back, and from now on the member would notice a missing WAL.
+    fn on_roster_saved(&mut self, cluster: &Cluster, member: usize, roster: &Roster) -> Check {
+        let disk = &cluster.hosts[member].data.identity;
+        if startup::read(disk).as_ref() != Ok(&Some(roster.clone())) {
+            let what = format!("{} reads another memory than it has saved", Name(member));
+            return Violation::of(Invariant::Durability, what);
+        }
+        let without_log = Roster::start(Some(roster.clone()), None, Incarnation(1), 1);
+        if roster.has_joined() && without_log.is_ok() {
+            let what = format!("{} would take part again without its log", Name(member));
+            return Violation::of(Invariant::Durability, what);
+        }
+        Ok(())
+    }
+
+    /// A start has removed the remains of a torn batch: another one must find none.
+    fn on_wal_recovered(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        repaired: &Recovered,
+    ) -> Check {
+        if !cluster.hosts[member].data.log.is_durable() {
+            let what = format!("{} starts from bytes that are not synced", Name(member));
+            return Violation::of(Invariant::Durability, what);
+        }
+        if repaired.torn == 0 {
+            return Ok(());
+        }
+        let why = match wal::recover(&cluster.hosts[member].data.log, cluster.layout()) {
+            Ok(Found::Log(again)) if again.torn == 0 => return Ok(()),
+            Ok(Found::Log(again)) => format!("{} bytes of a torn batch", again.torn),
+            Ok(Found::Nothing) => "no log".to_owned(),
+            Err(damage) => damage.to_string(),
+        };
+        let what = format!("{} has repaired its log, and would find {why}", Name(member));
+        Violation::of(Invariant::MemberMustStart, what)
+    }
+
+    /// If all members lost power now, each would come back as it is.
+    fn on_settled(&mut self, cluster: &Cluster) -> Check {
+        for (member, host) in cluster.hosts.iter().enumerate().filter(|(_, host)| !host.retired) {
+            if let Err(why) = comes_back(cluster, member, host) {
+                let what = format!("{} is at rest, and would not come back: {why}", Name(member));
+                return Violation::of(Invariant::MemberMustStart, what);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn comes_back(cluster: &Cluster, member: usize, host: &Host) -> Result<(), String> {
+    let Some(process) = host.process.as_ref().filter(|it| it.ops.is_empty()) else {
+        return Ok(());
+    };
+    let Stage::Running(running) = &process.stage else { return Ok(()) };
+    if host.rotten || running.unsynced.is_some() || !running.writes.is_empty() {
+        return Ok(());
+    }
+    let mut data = host.data.clone();
+    let fate = cluster.fate("rest").of(member as u64);
+    data.log.lose_power(fate.named("log"));
+    data.snapshots.lose_power(fate.named("snapshots"));
+    let found = wal::recover(&data.log, cluster.layout()).map_err(|damage| damage.to_string())?;
+    let Found::Log(back) = found else { return Err("its log is gone".to_owned()) };
+    let last = back.entries.last().map_or(back.base, quorate_core::raft::Entry::id);
+    let view = running.view;
+    let now = (HardState { term: view.term, vote: view.vote }, view.base, view.last);
+    if (back.hard, back.base, last) != now {
+        let (hard, base) = (back.hard, back.base);
+        return Err(format!("its log is {hard} {base} to {last}, and was {now:?}"));
+    }
+    let files = SnapshotFiles::open(&data.snapshots)?;
+    files.decide(back.base, Some(host.data.synced_position())).map(|_| ())
+}

@@ -1,0 +1,78 @@
+//! A restored backup contains what the store contained when the backup began.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use quorate_core::actors::Watching;
+use quorate_core::api::Subject;
+use quorate_core::api::etcdserverpb::WatchCreateRequest;
+use quorate_core::store::{Database, Restoration, Store, Summary};
+use quorate_core::watch::{Hub, StreamId, WatchInput};
+
+use crate::cluster::backups::Content;
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::{Cluster, Name, watch_hub};
+use crate::counters::Counter;
+use crate::verdict::{Invariant, Violation};
+
+/// So many of a million backups are restored a second time, with a raised revision.
+const RAISED: u32 = 200_000;
+
+/// Restores each finished backup.
+pub struct Restore;
+
+impl Checker for Restore {
+    fn on_backup(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        file: &Bytes,
+        content: &Content,
+    ) -> Check {
+        cluster.out.tally(Counter::Backups, 1);
+        let size = file.len() as u64;
+        let mut watched = Ok(());
+        let restored = Database::open(file.clone()).and_then(|database| {
+            let told = Summary::read(&database)?;
+            if cluster.fate("raised").of(cluster.now).happens(RAISED) {
+                let raising = Restoration { bump: Some(1000), ..Restoration::default() };
+                watched = watch_raised(cluster, member, &Store::restore(&database, raising)?);
+            }
+            Ok((told, Store::restore(&database, Restoration::default())?))
+        });
+        watched?;
+        let what = match restored {
+            Ok((_, store)) if Content::of(&store).as_ref() != Some(content) => {
+                format!("holds {:?}, not {:?}", Content::of(&store), content)
+            }
+            Ok((told, _))
+                if (told.keys, told.size) != (content.keys, size)
+                    || told.revision > content.hash.current =>
+            {
+                format!("is told to be {told:?}, and has {size} bytes and {content:?}")
+            }
+            Ok(_) => return Ok(()),
+            Err(why) => format!("cannot be restored: {why}"),
+        };
+        let what = format!("a backup of {} {what}", Name(member));
+        Violation::of(Invariant::Backups, what)
+    }
+}
+
+/// A client that was turned away watches from the compact revision (WA-7), which has no change here.
+fn watch_raised(cluster: &Cluster, member: usize, store: &Store) -> Check {
+    let (stream, start_revision) = (StreamId(1), store.compact_revision());
+    let (key, range_end) = (Bytes::from_static(b"\0"), Bytes::from_static(b"\0"));
+    let all = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+    let open = WatchInput::Open { stream, needs_leader: false, subject: Subject::Anonymous };
+    let mut inputs = VecDeque::from([open, WatchInput::Create(stream, all)]);
+    let hub = Hub::new(watch_hub::hub_settings(cluster, member), store.revision(), start_revision);
+    let mut watching = Watching::new(hub);
+    let told = watching.drain(&mut inputs, store).messages;
+    // It is created, or refused for want of a right, and that is all.
+    if told.len() != 1 || watching.hub().counts().slow > 0 {
+        let what = format!("a raised backup of {} tells a watcher {told:?}", Name(member));
+        return Violation::of(Invariant::Backups, what);
+    }
+    Ok(())
+}

@@ -1,0 +1,146 @@
+//! Automatic compaction keeps the history within the retention, removes older history, and resumes
+//! after the faults (KV-30).
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quorate_core::actors::{CompactionInput, CompactionStep, Round};
+
+use crate::clock::{Micros, SECOND, TICK};
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::compactor::{self, KEPT};
+use crate::cluster::timeline::Phase;
+use crate::cluster::{Cluster, Name};
+use crate::oracle::Turn;
+use crate::verdict::{Invariant, Violation};
+
+/// Looks at the store that take twice the retention, and some more: core looks ten times in that time.
+const LOOKS: usize = 25;
+
+#[derive(Debug, Default)]
+pub struct HistoryRetention {
+    windows: BTreeMap<usize, Window>,
+    /// When a dead connection last caused an election after the faults, which delays compaction.
+    late_election: Micros,
+}
+
+/// The recent revisions of one process.
+#[derive(Debug, Default)]
+struct Window {
+    /// Whether the member leads, and must compact before it waits again.
+    is_overdue: bool,
+    retention: u64,
+    /// Ticks since the process runs.
+    now: u64,
+    /// When its store had which revision, back to the retention.
+    revisions: VecDeque<(u64, i64)>,
+    /// Whether it keeps so many revisions, however old they are.
+    counts: bool,
+    /// The revisions at the last looks since it has compacted.
+    looks: VecDeque<i64>,
+    /// The revision to which it was to compact last.
+    last: i64,
+}
+
+impl Window {
+    fn note(&mut self, ticks: u64, revision: i64) {
+        self.now += ticks;
+        self.revisions.push_back((self.now, revision));
+        let oldest = self.now.saturating_sub(self.retention);
+        while self.revisions.get(1).is_some_and(|(at, _)| *at <= oldest) {
+            self.revisions.pop_front();
+        }
+    }
+
+    /// Whether a revision was not the present one any more when the retention began (G1).
+    fn may_compact(&self, revision: i64) -> bool {
+        if self.counts {
+            return self.revisions.back().is_some_and(|(_, newest)| revision + KEPT <= *newest);
+        }
+        let oldest = self.revisions.front();
+        oldest.is_some_and(|(at, had)| at + self.retention <= self.now && revision <= *had)
+    }
+
+    /// Notes a look at the store. Returns whether some history has been too old for so long that a leader must
+    /// give it up, whoever led before.
+    fn must_compact(&mut self, revision: i64) -> bool {
+        self.looks.push_back(revision);
+        let oldest = if self.looks.len() > LOOKS { self.looks.pop_front() } else { None };
+        !self.counts && oldest.is_some_and(|oldest| oldest > self.last)
+    }
+}
+
+impl Checker for HistoryRetention {
+    fn on_running(&mut self, cluster: &Cluster, member: usize) -> Check {
+        let retention = cluster.plan.settings.history_kept / TICK;
+        let counts = compactor::keeps_revisions(cluster);
+        self.windows.insert(member, Window { retention, counts, ..Window::default() });
+        Ok(())
+    }
+
+    fn on_compactor_step(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        input: CompactionInput,
+        step: &CompactionStep,
+    ) -> Check {
+        let window = self.windows.get_mut(&member).expect("the member is running");
+        match input {
+            CompactionInput::Tick(ticks) => {
+                let store = cluster.hosts[member].store();
+                window.note(ticks.0, store.map_or(0, |store| store.revision()));
+            }
+            CompactionInput::Seen { revision, leads } => {
+                window.note(0, revision);
+                window.is_overdue |= window.must_compact(revision) && leads;
+            }
+            CompactionInput::Answered(true) => window.looks.clear(),
+            CompactionInput::Answered(false) => {}
+        }
+        let what = match *step {
+            CompactionStep::Wait(_) if window.is_overdue => {
+                format!("{} leads, and keeps history that is too old", Name(member))
+            }
+            CompactionStep::Wait(_) | CompactionStep::Look => return Ok(()),
+            CompactionStep::Compact(revision) if window.may_compact(revision) => {
+                (window.last, window.is_overdue) = (revision, false);
+                return Ok(());
+            }
+            CompactionStep::Compact(revision) => {
+                format!("{} gives up history before {revision}", Name(member))
+            }
+        };
+        Violation::of(Invariant::Retention, what)
+    }
+
+    fn on_outputs(&mut self, cluster: &Cluster, _: usize, turn: &Turn, _: &Round) -> Check {
+        if turn.was_elected() && matches!(cluster.timeline.phase, Phase::Pending(_)) {
+            self.late_election = cluster.now;
+        }
+        Ok(())
+    }
+
+    /// History that was old when the cluster became healthy is gone when that was long ago (KV-30). A
+    /// compaction that a fault has left without an answer is waited for like any other call.
+    fn on_settled(&mut self, cluster: &Cluster) -> Check {
+        let by_time = Some(cluster.plan.settings.history_kept)
+            .filter(|_| !compactor::keeps_revisions(cluster));
+        let (kept, healthy) = (by_time.unwrap_or(0), cluster.timeline.healthy_since);
+        let Some((since, revision)) =
+            healthy.zip(cluster.timeline.revision_then).filter(|_| kept > 0)
+        else {
+            return Ok(());
+        };
+        let compacted =
+            cluster.hosts.iter().filter_map(|it| it.store()).map(|it| it.compact_revision());
+        let compacted = compacted.max().unwrap_or(revision);
+        let since = since
+            .max(self.late_election)
+            .max(cluster.timeline.compacts_again_since.unwrap_or(since));
+        if cluster.now < since + 6 * kept + SECOND || compacted >= revision {
+            return Ok(());
+        }
+        let what = format!("history from before {revision} is still there, up to {compacted}");
+        Violation::of(Invariant::Retention, what)
+    }
+}

@@ -1,0 +1,113 @@
+//! Changes, reads and waits of the v2 API agree with a model that follows the Raft log.
+
+mod model;
+
+use quorate_core::api::wire::V2Node;
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::{Response as Applied, V2Answer, V2Reason};
+use quorate_core::request::Answer;
+use quorate_core::router::{Response, V2Get, V2Wait};
+
+use self::model::Model;
+use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::cluster::hooks::CallResult;
+use crate::cluster::router::CallOrigin;
+use crate::cluster::{Cluster, Name, v2_expiry};
+use crate::counters::Counter;
+use crate::verdict::{Invariant, Violation};
+use crate::workloads::v2::{draw_get, draw_wait};
+
+/// Why etcd 3.4 refuses changes, by number and text.
+const REASONS: [(u16, &str); 7] = [
+    (100, "Key not found"),
+    (101, "Compare failed"),
+    (102, "Not a file"),
+    (104, "Not a directory"),
+    (105, "Key already exists"),
+    (107, "Root is read only"),
+    (108, "Directory not empty"),
+];
+
+/// The expected v2 keys.
+#[derive(Debug, Default)]
+pub struct V2Keys {
+    model: Model,
+}
+
+impl Checker for V2Keys {
+    /// An entry was applied for the first time: the model follows, and must come to the same.
+    fn on_first_apply(&mut self, cluster: &Cluster, _: usize, applied: &AppliedEntry) -> Check {
+        let AppliedEntry { command, effects, .. } = *applied;
+        let Some(Action::V2Change(change)) = &command.action else { return Ok(()) };
+        let [(_, Answer::Applied(Ok(Applied::V2(told))))] = &effects.answers[..] else {
+            return Ok(()); // An alarm is raised.
+        };
+        let expected = self.model.apply(change);
+        let outcome = told.outcome.as_ref().map_err(|refusal| refusal.reason);
+        if let Err(reason) = outcome {
+            let (code, text) = (reason.code(), reason.to_string());
+            assert!(REASONS.contains(&(code, &text)), "etcd has no reason {code}, {text}");
+        }
+        if outcome == expected.as_ref().map_err(|reason| *reason) {
+            cluster.out.tally(Counter::V2Events, u64::from(expected.is_ok()));
+            return Ok(());
+        }
+        let what = format!("{change:?} comes to {outcome:?}, which should be {expected:?}");
+        Violation::of(Invariant::ReplicaEquality, what)
+    }
+
+    /// Holds the answer to a read or a wait against the model, at the index that it shows.
+    fn on_response(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        origin: CallOrigin,
+        told: &CallResult,
+    ) -> Check {
+        let CallOrigin::V2(number, since) = origin else { return Ok(()) };
+        let Ok(Response::V2(answer)) = told else { return Ok(()) };
+        let next = answer.go_on(since);
+        let V2Answer { index, outcome } = (**answer).clone();
+        let outcome = outcome.map_err(|refusal| refusal.reason);
+        let fate = cluster.fate("v2").of(u64::from(number));
+        let what = if fate.named("kind").below(8) < 2 {
+            let V2Get { path, recursive, .. } = draw_get(fate);
+            let expected = self.model.read(&path, recursive, index);
+            let told = outcome.map(|event| all(event.and_then(|event| event.node)));
+            (told != expected).then(|| format!("shows {told:?} at {index}, and not {expected:?}"))
+        } else {
+            let V2Wait { path, recursive, .. } = draw_wait(fate, 0);
+            let from = if since == 0 { index + 1 } else { since };
+            let (may, must) = self.model.cleared(index, v2_expiry::v2_limits(cluster));
+            let cleared = Err(V2Reason::HistoryCleared);
+            let expected = if from < must || (from < may && outcome == cleared) {
+                cleared
+            } else {
+                Ok(self.model.heard(&path, recursive, from, index).cloned())
+            };
+            let event = expected.as_ref().ok().and_then(Option::as_ref);
+            let behind = event.and_then(|event| Some(event.node.as_ref()?.modified + 1));
+            // Whoever finds nothing has seen all up to the index that he is shown.
+            let same = outcome == expected && next == behind.unwrap_or(from.max(index + 1));
+            (!same).then(|| {
+                format!(
+                    "tells {outcome:?} from {from} to {index}, and then {next}; not {expected:?}"
+                )
+            })
+        };
+        cluster.out.tally(Counter::V2Answers, 1);
+        if let Some(what) = what {
+            let what = format!("{} {what}", Name(member));
+            return Violation::of(Invariant::ReplicaEquality, what);
+        }
+        Ok(())
+    }
+}
+
+/// A node, and all that is in it.
+fn all(node: Option<V2Node>) -> Vec<V2Node> {
+    let Some(mut node) = node else { return Vec::new() };
+    let inside = std::mem::take(&mut node.nodes);
+    let inside = inside.into_iter().flat_map(|node| all(Some(node)));
+    std::iter::once(node).chain(inside).collect()
+}

@@ -1,0 +1,53 @@
+//! The applier wakes consensus when a read can proceed. The read must not wait for the next tick.
+
+use std::collections::BTreeSet;
+
+use quorate_core::actors::Round;
+use quorate_core::member::Input;
+use quorate_core::request::Answer;
+use quorate_core::types::RequestId;
+
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::{Cluster, Name};
+use crate::oracle::Turn;
+use crate::verdict::{Invariant, Violation};
+
+/// The members that were woken since their last turn, and what the current turn handles.
+#[derive(Debug, Default)]
+pub struct Wakeups {
+    woken: BTreeSet<usize>,
+    only_applied: bool,
+}
+
+impl Checker for Wakeups {
+    fn on_apply_wakeup(&mut self, _: &Cluster, member: usize) -> Check {
+        self.woken.insert(member);
+        Ok(())
+    }
+
+    fn on_inputs(&mut self, _: &Cluster, _: usize, inputs: &[Input]) -> Check {
+        self.only_applied = has_only_applied(inputs);
+        Ok(())
+    }
+
+    /// A turn of consensus is over. If nobody has woken it, nobody may have waited for what was applied.
+    fn on_round(&mut self, _: &Cluster, member: usize, _: &Turn, round: &Round, _: bool) -> Check {
+        // A write may leave the leader as the only voter, which confirms its reads.
+        let only_applied = self.only_applied && round.writes.is_empty();
+        let woken = self.woken.remove(&member);
+        // What is due for leases may also have waited for a change of leader, which ends by itself.
+        let reads = |(_, answer): &&(RequestId, Answer)| matches!(answer, Answer::Readable);
+        match round.answers.iter().find(reads).filter(|_| only_applied && !woken) {
+            None => Ok(()),
+            Some((id, _)) => {
+                let what = format!("{id} could go on earlier, and {} was not told", Name(member));
+                Violation::of(Invariant::Promptness, what)
+            }
+        }
+    }
+}
+
+/// Whether a member has only applied something, and perhaps time has passed.
+fn has_only_applied(inputs: &[Input]) -> bool {
+    inputs.iter().all(|input| matches!(input, Input::Applied { .. } | Input::Tick(_)))
+}

@@ -1,0 +1,91 @@
+//! Finds what an idle member still holds in memory or on disk.
+//!
+//! One leak is harmless, but each fault may add another. So a run ends only when none is left.
+
+use quorate_core::router::{Call, Request};
+use quorate_core::wal::ReadDisk;
+
+use super::spare_segments::spare_files;
+use crate::cluster::host::Host;
+use crate::cluster::router::{self, CallOrigin, PendingCall};
+use crate::cluster::{Cluster, Name, v2_expiry};
+use crate::workloads::Workloads;
+
+/// What is left over, if anything.
+pub fn leftover(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<String> {
+    held_for_somebody(cluster, workloads).or_else(|| left_over(cluster))
+}
+
+/// Members that are down for good may still be waited for.
+fn held_for_somebody(cluster: &mut Cluster, workloads: &mut Workloads) -> Option<String> {
+    if cluster.hosts.iter().any(|host| host.retired && !host.in_reserve) {
+        return None;
+    }
+    if let Some(what) = workloads.clients.keepers.unanswered() {
+        return Some(what);
+    }
+    (0..cluster.hosts.len()).find_map(|member| {
+        let what = held_by(cluster, member)?;
+        Some(format!("{} holds {what}", Name(member)))
+    })
+}
+
+fn held_by(cluster: &mut Cluster, member: usize) -> Option<&'static str> {
+    if v2_expiry::keeps_ended_v2_keys(cluster, member) {
+        return Some("keys of version 2 of the API whose time is over");
+    }
+    let room = router::wait_limits(cluster, member);
+    let running = cluster.hosts[member].running()?;
+    if running.snapshots.captures() > 0 {
+        return Some("a capture of its store, though nobody gets a snapshot");
+    }
+    if running.snapshots.holds_store() {
+        return Some("a second store, though it gets no snapshot");
+    }
+    if running.store.has_to_sweep() {
+        return Some("history that was compacted");
+    }
+    if running.store.has_to_archive() {
+        return Some("replaced pairs in memory that its durable copy has");
+    }
+    if running.store.readers() > 0 {
+        return Some("its history for a read that is over");
+    }
+    // The largest call that it ever takes must have room.
+    let id = running.waiters.id();
+    let call = PendingCall::New(CallOrigin::Observer, Call::of_client(Request::Status));
+    let has_room = running.waiters.wait(id, room.bytes, call).is_ok();
+    running.waiters.take(id);
+    (!has_room).then_some("room for calls that do not wait any more")
+}
+
+/// Something that a member still holds, if there is anything.
+fn left_over(cluster: &Cluster) -> Option<String> {
+    let hosts = cluster.hosts.iter().enumerate().filter(|(_, host)| !host.retired);
+    hosts
+        .filter_map(|(member, host)| Some((member, left_over_at(cluster, host)?)))
+        .next()
+        .map(|(member, (what, count))| format!("{} still has {count} {what}", Name(member)))
+}
+
+fn left_over_at(cluster: &Cluster, host: &Host) -> Option<(&'static str, u64)> {
+    let running = host.as_running()?;
+    if let Some((what, count)) = running.consensus.under_way().next() {
+        return Some((what, count as u64));
+    }
+    if running.inbox.all().is_empty() && !running.received.is_empty() {
+        return Some(("messages that count and do not wait", 1));
+    }
+    let view = running.view;
+    // Entries that changed nothing may wait for the next ones that do.
+    let kept = running.stored.0.saturating_sub(view.base.index.0);
+    if kept >= cluster.plan.settings.tail + cluster.plan.settings.discard.max(1) {
+        return Some(("entries in its log", kept));
+    }
+    let Ok(snapshots) = host.data.snapshots.list();
+    if !snapshots.is_empty() {
+        return Some(("files of snapshots", snapshots.len() as u64));
+    }
+    let spare = spare_files(&host.data.log, cluster.layout());
+    (spare > 0).then_some(("spare files of its log", spare))
+}

@@ -1,0 +1,37 @@
+//! An operator who raises CORRUPT alarms in plans with a quota, and disarms all alarms.
+
+use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
+use quorate_core::api::etcdserverpb::{AlarmRequest, AlarmType};
+use quorate_core::router::Request;
+
+use super::operator;
+use crate::cluster::Cluster;
+use crate::cluster::timeline::Phase;
+
+/// One in so many calls of clients is accompanied by such an alarm.
+const EVERY: u64 = 300;
+
+/// Sometimes raises an alarm next to the call of this number.
+pub fn raise_alarm_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
+    let fate = cluster.fate("alarm").of(u64::from(number));
+    let is_due = cluster.plan.settings.quota > 0 && cluster.timeline.phase == Phase::Safety;
+    if !is_due || fate.below(EVERY) > 0 {
+        return;
+    }
+    let request = AlarmRequest {
+        action: AlarmAction::Activate.into(),
+        member_id: 1 + fate.named("whom").below(cluster.plan.settings.members),
+        // No kind at all: that changes nothing.
+        alarm: if fate.named("none").below(4) == 0 { 0 } else { AlarmType::Corrupt.into() },
+    };
+    operator::send(cluster, member, Request::Alarm(request));
+}
+
+/// Disarms an alarm that a member knows of.
+pub fn disarm_alarm(cluster: &mut Cluster, member: usize) {
+    let alarms = cluster.hosts[member].store().map(|store| store.alarms(0));
+    let Some(alarm) = alarms.into_iter().flatten().next() else { return };
+    let action = AlarmAction::Deactivate.into();
+    let request = AlarmRequest { action, member_id: alarm.member_id, alarm: alarm.alarm };
+    operator::send(cluster, member, Request::Alarm(request));
+}

@@ -1,0 +1,59 @@
+//! Administrators and users who query users, roles and permissions.
+
+use std::sync::Arc;
+
+use quorate_core::api::{Credentials, Method};
+use quorate_core::router::{Call, Caller, Request};
+
+use crate::cluster::Cluster;
+use crate::cluster::router::CallOrigin;
+use crate::fate::Fate;
+use crate::plan;
+
+/// One in so many calls of clients is accompanied by such a request.
+const EVERY: u64 = 8;
+/// Users and roles that they ask for: some may not exist.
+const NAMES: u64 = 5;
+pub const ROOT: &str = "root";
+
+/// Sometimes asks for users or roles next to the call of this number.
+pub fn look_at_roles_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
+    if cluster.plan.settings.users == 0 {
+        return;
+    }
+    let fate = cluster.fate("roles").of(u64::from(number));
+    if fate.below(EVERY) > 0 {
+        return;
+    }
+    let (asker, request) = draw(fate);
+    let credentials = Credentials::Certificate(Arc::from(asker));
+    let caller = Caller::Client { needs_leader: false, credentials };
+    cluster.submit(member, CallOrigin::Roles(number), Call { caller, request });
+}
+
+/// The user and the request of the query that accompanies this call.
+pub fn auth_query(cluster: &Cluster, number: u32) -> (String, Request) {
+    draw(cluster.fate("roles").of(u64::from(number)))
+}
+
+/// Who asks, and for what.
+fn draw(fate: Fate) -> (String, Request) {
+    let name = |what: &str| plan::Name::Number(fate.named(what).below(NAMES) as u8);
+    let user = name("user").user();
+    let asker = if fate.named("asker").below(2) == 0 { ROOT.to_owned() } else { user.clone() };
+    let role = if fate.named("root").below(8) == 0 { ROOT.to_owned() } else { name("role").role() };
+    let request = match fate.named("what").below(9) {
+        0 => Request::AuthStatus,
+        1 => Request::Users,
+        2 => Request::Roles,
+        3..5 => Request::User(if fate.named("self").below(4) == 0 {
+            name("other").user()
+        } else {
+            user
+        }),
+        5 => Request::LogIn { user, token: None },
+        6 => Request::Permit(Method::Defragment),
+        _ => Request::Role(role),
+    };
+    (asker, request)
+}

@@ -1,0 +1,47 @@
+//! The credentials of clients, in plans with users.
+//!
+//! Even-numbered clients present a certificate; the others authenticate for a token.
+//! Administrators, keepers, probers and operators present root's certificate.
+
+use std::sync::Arc;
+
+use quorate_core::api::{Credentials, TokenId};
+use quorate_core::router::Request as ApiRequest;
+
+use super::Client;
+use crate::cluster::Cluster;
+use crate::plan::Name;
+
+/// What a client shows with a request.
+pub fn credentials(
+    cluster: &Cluster,
+    clients: &[Client],
+    client: usize,
+    request: &ApiRequest,
+) -> Credentials {
+    if matches!(request, ApiRequest::Auth(_)) || client >= cluster.plan.settings.clients as usize {
+        return credentials_of_root(cluster);
+    }
+    if cluster.plan.settings.users == 0 {
+        return Credentials::None;
+    }
+    if client.is_multiple_of(2) {
+        return Credentials::Certificate(Name::Number(client as u8).user().into());
+    }
+    clients[client].token.map_or(Credentials::None, |it| Credentials::Token(token(it)))
+}
+
+/// What those show who may always do everything.
+pub fn credentials_of_root(cluster: &Cluster) -> Credentials {
+    if cluster.plan.settings.users == 0 {
+        return Credentials::None;
+    }
+    Credentials::Certificate(Arc::from(Name::Root.user()))
+}
+
+/// The token that a log-in with this number gives.
+pub fn token(number: u32) -> TokenId {
+    let mut id = [0; 32];
+    id[..4].copy_from_slice(&number.to_be_bytes());
+    TokenId(id)
+}

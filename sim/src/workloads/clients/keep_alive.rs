@@ -1,0 +1,228 @@
+//! Renews leases over keep-alive streams, without waiting for responses.
+//!
+//! A renewal is timed from its request. If a member mistakes an earlier response for a later one,
+//! the lease appears to expire early, and the history checker reports it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quorate_checks::history::{Operation, Outcome};
+use quorate_core::actors::{KeepAliveLimits, KeepAlives, KeptAlive};
+use quorate_core::api::etcdserverpb::{LeaseKeepAliveResponse, ResponseHeader};
+use quorate_core::member::Input;
+use quorate_core::request::{Answer, Request};
+use quorate_core::types::{LeaseId, RequestId};
+
+use super::Client;
+use crate::clock::Micros;
+use crate::cluster::Cluster;
+use crate::cluster::event::Event;
+use crate::cluster::reply::Reply;
+use crate::counters::Counter;
+use crate::plan::Actor;
+use crate::record::{self, OpenCall};
+
+/// Small limits, so that some requests must wait.
+const LIMITS: KeepAliveLimits = KeepAliveLimits { asked: 1, leases: 8 };
+
+/// The same streams as the clients see them, by client.
+#[derive(Debug, Default)]
+pub struct Keepers {
+    streams: BTreeMap<usize, Stream>,
+    opened: u64,
+}
+
+/// A stream as its client sees it.
+#[derive(Debug)]
+struct Stream {
+    number: u64,
+    member: usize,
+    boot: u64,
+    /// Requests without an answer.
+    open: VecDeque<(LeaseId, OpenCall)>,
+    /// Whether the client will read an answer soon.
+    reads: bool,
+}
+
+impl Stream {
+    fn into_record(self, why: &str) -> impl Iterator<Item = Operation> {
+        let endpoint = Some((self.member, self.boot));
+        let unknown = Outcome::Unknown { why: why.to_owned() };
+        let open = self.open.into_iter();
+        open.filter_map(move |(_, asked)| asked.into_record(unknown.clone(), endpoint))
+    }
+}
+
+impl Keepers {
+    /// A request that a member has not answered, though the stream is open.
+    pub fn unanswered(&self) -> Option<String> {
+        let mut streams = self.streams.iter();
+        streams.find_map(|(client, stream)| {
+            let (lease, _) = stream.open.front()?;
+            Some(format!("client {client} waits for the renewal of lease {lease}"))
+        })
+    }
+
+    /// What is still open when the run ends.
+    pub fn close(&mut self) -> Vec<Operation> {
+        let streams = std::mem::take(&mut self.streams).into_values();
+        streams.flat_map(|stream| stream.into_record("the run ended")).collect()
+    }
+
+    /// A keeper sends a request, over a new stream if it has none.
+    pub fn renew(
+        &mut self,
+        cluster: &mut Cluster,
+        clients: &mut [Client],
+        client: usize,
+        lease: LeaseId,
+        asked: OpenCall,
+    ) {
+        let member = clients[client].member;
+        if !self.streams.contains_key(&client) && !self.open_keeper(cluster, client, member) {
+            // The member was not reached, so nothing was sent.
+            clients[client].member = (member + 1) % cluster.hosts.len();
+            return;
+        }
+        let Some(stream) = self.streams.get_mut(&client) else { return };
+        stream.open.push_back((lease, asked));
+        let (member, number) = (stream.member, stream.number);
+        let Some(running) = cluster.hosts[member].running() else { return };
+        running.keep_alives.unread.entry(number).or_default().push_back(lease);
+        put_questions(cluster, member, number);
+    }
+
+    fn open_keeper(&mut self, cluster: &mut Cluster, client: usize, member: usize) -> bool {
+        let Some(boot) = cluster.hosts[member].boot() else { return false };
+        let running = cluster.hosts[member].running().filter(|running| running.waiters.is_ready());
+        let Some(running) = running else { return false };
+        self.opened += 1;
+        let number = self.opened;
+        running.keep_alives.open.insert(number, KeepAlives::new(LIMITS, cluster.planted));
+        let stream = Stream { number, member, boot, open: VecDeque::new(), reads: false };
+        self.streams.insert(client, stream);
+        cluster.out.count(Counter::KeepAliveStreams);
+        true
+    }
+
+    /// Takes an answer of consensus, if a stream waits for it. Returns whether one does.
+    pub fn answer_keeper(
+        &mut self,
+        cluster: &mut Cluster,
+        operations: &mut Vec<Operation>,
+        member: usize,
+        id: RequestId,
+        answer: &Answer,
+    ) -> bool {
+        let Some(running) = cluster.hosts[member].running() else { return false };
+        let Some((number, lease)) = running.keep_alives.asked.remove(&id) else { return false };
+        let mut streams = self.streams.iter_mut();
+        let Some((client, stream)) = streams.find(|(_, it)| it.number == number) else {
+            return true; // The client has gone.
+        };
+        let client = *client;
+        let Answer::Lease(life) = answer else {
+            self.end_keeper(cluster, operations, client, "no answer of the leader");
+            return true;
+        };
+        if let Some(keep_alives) = running.keep_alives.open.get_mut(&number) {
+            keep_alives.answered(lease, *life);
+        }
+        if !std::mem::replace(&mut stream.reads, true) {
+            let pace = keeper_pace(cluster);
+            cluster.schedule_after(pace, Event::ReadKeepAlive { client });
+        }
+        put_questions(cluster, member, number);
+        true
+    }
+
+    /// A keeper reads an answer.
+    pub fn read_keeper(
+        &mut self,
+        cluster: &mut Cluster,
+        operations: &mut Vec<Operation>,
+        client: usize,
+    ) {
+        let Some(stream) = self.streams.get_mut(&client) else { return };
+        let Stream { number, member, boot, .. } = *stream;
+        let Some(running) = cluster.hosts[member].running() else { return };
+        let Some(keep_alives) = running.keep_alives.open.get_mut(&number) else { return };
+        let answer = keep_alives.answer();
+        stream.reads = keep_alives.has_answer();
+        if let Some(KeptAlive { lease, life, revision }) = answer {
+            let place = stream.open.iter().position(|(asked, _)| *asked == lease);
+            let (_, asked) =
+                place.and_then(|index| stream.open.remove(index)).expect("S2: one answer");
+            let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
+            let ttl = life.map_or(0, |life| life.granted.0);
+            let reply = Reply::KeepAlive(LeaseKeepAliveResponse { header, id: lease.0, ttl });
+            cluster.out.count(Counter::StreamedRenewals);
+            let outcome = record::outcome(&reply, cluster.now);
+            let operation =
+                outcome.and_then(|outcome| asked.into_record(outcome, Some((member, boot))));
+            operations.extend(operation);
+        }
+        if stream.reads {
+            let pace = keeper_pace(cluster);
+            cluster.schedule_after(pace, Event::ReadKeepAlive { client });
+        }
+        put_questions(cluster, member, number);
+    }
+
+    fn end_keeper(
+        &mut self,
+        cluster: &mut Cluster,
+        operations: &mut Vec<Operation>,
+        client: usize,
+        why: &str,
+    ) {
+        let Some(stream) = self.streams.remove(&client) else { return };
+        if let Some(running) = cluster.hosts[stream.member].running() {
+            running.keep_alives.open.remove(&stream.number);
+            running.keep_alives.unread.remove(&stream.number);
+        }
+        operations.extend(stream.into_record(why));
+    }
+
+    /// A member is gone, and all streams to it.
+    pub fn break_keepers(
+        &mut self,
+        cluster: &mut Cluster,
+        operations: &mut Vec<Operation>,
+        member: usize,
+    ) {
+        let streams = self.streams.iter();
+        let broken: Vec<usize> = streams
+            .filter(|(_, stream)| stream.member == member)
+            .map(|(client, _)| *client)
+            .collect();
+        broken
+            .into_iter()
+            .for_each(|client| self.end_keeper(cluster, operations, client, "connection lost"));
+    }
+}
+
+fn put_questions(cluster: &mut Cluster, member: usize, number: u64) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let Some(stream) = running.keep_alives.open.get_mut(&number) else { return };
+    let unread = running.keep_alives.unread.entry(number).or_default();
+    while let Some(lease) = unread.pop_front_if(|_| stream.has_room()) {
+        stream.request(lease);
+    }
+    let mut asks = false;
+    while let Some(lease) = stream.question(|| running.store.revision(), || running.waiters.room())
+    {
+        asks = true;
+        let id = running.waiters.id();
+        cluster.ledger.lease_requests.insert(id, (cluster.now, cluster.oracle.committed()));
+        running.keep_alives.asked.insert(id, (number, lease));
+        running.inbox.push(Input::Request(id, Request::KeepAlive(lease)));
+    }
+    cluster.ledger.requests += u64::from(asks);
+    cluster.wake(member, Actor::Consensus);
+}
+
+/// How long a client takes to read an answer. After the faults all are fast.
+fn keeper_pace(cluster: &Cluster) -> Micros {
+    let settings = &cluster.plan.settings;
+    if cluster.timeline.healthy_since.is_some() { settings.service } else { settings.keeper_pace }
+}

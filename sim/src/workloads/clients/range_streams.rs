@@ -1,0 +1,148 @@
+//! Ranges that a client reads page by page, while others write, compact and change permissions.
+//!
+//! The pages together must equal the same range read at once, and enter the history as its
+//! response. The seed decides which ranges are streamed, so that stored plans keep their
+//! operations.
+
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::{RangeRequest, TxnRequest};
+use quorate_core::api::mvccpb::KeyValue;
+use quorate_core::api::{Failure, Refusal};
+use quorate_core::router::{Request, Response, Route};
+use quorate_core::store::Step;
+
+use super::Clients;
+use crate::clock::Micros;
+use crate::cluster::checker::Checker;
+use crate::cluster::event::Event;
+use crate::cluster::hooks::CallResult;
+use crate::cluster::reply::Reply;
+use crate::cluster::router::CallOrigin;
+use crate::cluster::{Cluster, Name};
+use crate::counters::Counter;
+use crate::spec;
+use crate::verdict::{Invariant, Violation};
+
+/// In so many of a hundred runs, clients read ranges page by page,
+const RUNS: u64 = 25;
+/// namely so many of a million ranges. As many transactions have ranges that may be old.
+const RANGES: u32 = 700_000;
+/// A slow client is one that takes up to so long for a page.
+const SLOW: Micros = 200_000;
+/// So many of a million pages are taken slowly.
+const SLOW_PAGES: u32 = 300_000;
+
+impl Clients {
+    /// Whether a compaction ends this call without an answer. It reads what was current when it began,
+    /// which no single range would refuse as compacted.
+    pub fn is_broken_off(
+        &self,
+        cluster: &Cluster,
+        client: usize,
+        number: u32,
+        told: &CallResult,
+    ) -> bool {
+        let compacted = matches!(told, Err(Failure::Refused(Refusal::Compacted)));
+        compacted
+            && is_streamed(cluster, number)
+            && matches!(self.client_call(client, number).pending, Some((Request::Range(range), _)) if range.revision <= 0)
+    }
+
+    /// Sends a page to the client, and waits until it has taken that.
+    pub fn send_page(
+        &mut self,
+        cluster: &mut Cluster,
+        checker: &mut dyn Checker,
+        member: usize,
+        origin: CallOrigin,
+        mut route: Route,
+    ) {
+        if let CallOrigin::InvalidRequest(_) = origin {
+            let page = Ok(Response::Range(route.page()));
+            return cluster.report(checker.on_response(cluster, member, origin, &page));
+        }
+        let CallOrigin::Client(client, number) = origin else { panic!("{origin:?} reads at once") };
+        cluster.report(checker.on_client_read(cluster, member, self.client_call(client, number)));
+        let page = route.page().response().kvs;
+        let Some(pages) = self.take_page(client, number, page) else { return };
+        cluster.out.count(Counter::StreamedPages);
+        let Some(boot) = cluster.hosts[member].boot() else { return };
+        let Some(running) = cluster.hosts[member].running() else { return };
+        running.open_pages.insert(number, (origin, route));
+        let fate = cluster.fate("page").of(u64::from(number)).of(pages as u64);
+        // Whoever demands an answer in time does not use that time up itself, however many pages there are.
+        let hurries = self.all_probers().contains(&client)
+            && pages as u64 * SLOW > cluster.plan.settings.patience / 2;
+        let is_slow = fate.happens(SLOW_PAGES) && !hurries;
+        let pause = if is_slow { fate.named("pause").below(SLOW) } else { 1 };
+        let taken = Event::PageTaken { host: member, boot, number };
+        cluster.schedule_after(cluster.plan.settings.service + pause, taken);
+    }
+
+    /// Holds all pages together against the same range, read at once at the same revision.
+    pub fn check_stream(
+        &self,
+        cluster: &mut Cluster,
+        member: usize,
+        client: usize,
+        number: u32,
+        last: &Reply,
+    ) {
+        let Reply::Range(last) = last else { return };
+        let Some((Request::Range(range), _)) = self.client_call(client, number).pending else {
+            return;
+        };
+        if !is_streamed(cluster, number) {
+            return;
+        }
+        let pages = self.pages(client, number);
+        let kvs: Vec<KeyValue> = pages.chain(&last.kvs).cloned().collect();
+        let current = last.header.as_ref().map_or(0, |header| header.revision);
+        let revision = if range.revision > 0 { range.revision } else { current };
+        let Some(store) = cluster.hosts[member].store() else { return };
+        let found = store.find(&RangeRequest { revision, ..range.clone() }, None, usize::MAX);
+        let Ok(Step::Done(found)) = found else { return }; // It was compacted just now.
+        let (told, whole) = ((kvs, last.more, last.count), found.response());
+        if told != (whole.kvs.clone(), whole.more, whole.count) {
+            let what = format!(
+                "{} tells in pages {told:?}, and at once {whole:?}: {range:?} at {revision}",
+                Name(member)
+            );
+            cluster.fail(Violation { invariant: Invariant::ReadFields, what });
+        }
+    }
+}
+
+/// The request as the client makes it.
+pub fn perhaps_streamed(cluster: &Cluster, number: u32, request: Request) -> Request {
+    match request {
+        Request::Range(range) if is_streamed(cluster, number) => Request::RangeStream(range),
+        Request::Txn(txn) => Request::Txn(perhaps_content(cluster, number, txn)),
+        other => other,
+    }
+}
+
+/// A transaction that only reads may say of some of its ranges that an older state will do. If one does not, the
+/// whole is as new as that must be (KV-23). So the judge need not know.
+fn perhaps_content(cluster: &Cluster, number: u32, mut txn: TxnRequest) -> TxnRequest {
+    let fate = cluster.fate("content range").of(u64::from(number));
+    if spec::is_linearizable_read(&txn) && fate.happens(RANGES) {
+        let mut ranges = Vec::new();
+        for operation in txn.success.iter_mut().chain(&mut txn.failure) {
+            if let Some(Op::RequestRange(range)) = &mut operation.request
+                && !range.serializable
+            {
+                ranges.push(range);
+            }
+        }
+        let choices = if cluster.plan.settings.has_extended_oddities() { ranges.len() } else { 1 };
+        ranges.remove(fate.named("linearizable").below(choices as u64) as usize);
+        ranges.into_iter().for_each(|range| range.serializable = true);
+    }
+    txn
+}
+
+fn is_streamed(cluster: &Cluster, number: u32) -> bool {
+    cluster.fate("streaming run").below(100) < RUNS
+        && cluster.fate("streamed range").of(u64::from(number)).happens(RANGES)
+}

@@ -1,0 +1,485 @@
+//! The client side of watch streams.
+//!
+//! A slow reader exercises lagging watchers. When a stream breaks, each watcher resumes after the
+//! last revision that it saw; after a compaction, it restarts at the compact revision. Each restart
+//! is a separate watch in the history.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use quorate_checks::history;
+use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use quorate_core::api::{Failure, Unavailable};
+use quorate_core::router::{Call, Caller, Request, Response};
+use quorate_core::watch::{StreamId, WatchId, WatchInput};
+
+use super::watcher::{Watcher, WatcherStatus};
+use super::{Client, identity};
+use crate::clock::Micros;
+use crate::cluster::checker::Checker;
+use crate::cluster::event::Event;
+use crate::cluster::hooks::CallResult;
+use crate::cluster::router::CallOrigin;
+use crate::cluster::{Cluster, watch_hub};
+use crate::counters::Counter;
+use crate::plan::Stream;
+use crate::verdict::{Invariant, Violation};
+
+/// A watch id that nobody has, however many watches a stream has had.
+const UNKNOWN: i64 = i64::MAX;
+
+/// A stream, identified by its client and the number that the client gave it.
+type StreamKey = (usize, Stream);
+
+/// All streams of a run.
+#[derive(Debug, Default)]
+pub struct Streams {
+    streams: BTreeMap<StreamKey, ClientStream>,
+    /// The same streams by the id that their member knows them by.
+    by_id: BTreeMap<StreamId, StreamKey>,
+    opened: u64,
+    record: Vec<history::Watch>,
+}
+
+/// One stream of a client.
+#[derive(Debug)]
+struct ClientStream {
+    link: Option<Link>,
+    /// Whether a member was asked to open the stream, and has not answered yet.
+    opening: bool,
+    /// How long the client takes to read a message.
+    pace: Micros,
+    /// Whether it ever took longer than necessary.
+    was_slow: bool,
+    /// Messages that have arrived and were not read yet, each with its size.
+    queue: VecDeque<(WatchResponse, usize)>,
+    /// Bytes of these.
+    unread: usize,
+    watchers: Vec<Watcher>,
+    /// The watch ids that its member has chosen, and those of watchers that it has ended by itself.
+    ids: BTreeSet<i64>,
+}
+
+/// A connection to a process of a member.
+#[derive(Clone, Copy, Debug)]
+struct Link {
+    id: StreamId,
+    member: usize,
+    boot: u64,
+}
+
+impl Streams {
+    /// Whether every watcher has seen everything up to a revision.
+    pub fn have_seen(&self, revision: i64) -> bool {
+        self.streams
+            .values()
+            .flat_map(|client_stream| &client_stream.watchers)
+            .all(|watcher| watcher.has_seen(revision))
+    }
+
+    /// The first watcher that has not seen everything up to a revision, and how far it is.
+    pub fn laggard(&self, revision: i64) -> Option<String> {
+        let late = |client_stream: &ClientStream| {
+            client_stream.watchers.iter().find(|it| !it.has_seen(revision)).map(Watcher::to_string)
+        };
+        self.streams.iter().find_map(|((client, _), client_stream)| {
+            Some(format!("c{client}: {}", late(client_stream)?))
+        })
+    }
+
+    /// The first watcher at these members that wants to be told of its progress, and has heard nothing since some time.
+    pub fn neglected(&self, members: &[usize], newest: i64, since: Micros) -> Option<String> {
+        let is_there = |link: &Link| members.contains(&link.member);
+        let streams = self.streams.iter();
+        let mut streams =
+            streams.filter(|(_, it)| it.link.as_ref().is_some_and(is_there) && !it.was_slow);
+        streams.find_map(|((client, _), client_stream)| {
+            let mut watchers = client_stream.watchers.iter();
+            let neglected = watchers.find(|it| it.is_neglected(newest, since))?;
+            Some(format!("c{client}: {neglected}"))
+        })
+    }
+
+    /// The records of all watches. Those that still run have no end.
+    pub fn close(&mut self) -> Vec<history::Watch> {
+        let running = std::mem::take(&mut self.streams)
+            .into_values()
+            .flat_map(|client_stream| client_stream.watchers);
+        let asked = running.filter(|watcher| !watcher.is_new());
+        self.record.extend(asked.map(|watcher| watcher.into_record(history::WatchEnd::Running)));
+        std::mem::take(&mut self.record)
+    }
+
+    /// A client creates a watch.
+    pub fn watch(
+        &mut self,
+        cluster: &mut Cluster,
+        clients: &mut [Client],
+        key: StreamKey,
+        watcher: Watcher,
+    ) {
+        let pace = cluster.plan.settings.service;
+        let client_stream = self.streams.entry(key);
+        let client_stream = client_stream.or_insert_with(|| ClientStream {
+            link: None,
+            opening: false,
+            pace,
+            was_slow: false,
+            queue: VecDeque::new(),
+            unread: 0,
+            watchers: Vec::new(),
+            ids: BTreeSet::new(),
+        });
+        client_stream.watchers.push(watcher);
+        if client_stream.link.is_none() {
+            return self.open_stream(cluster, clients, key.0, key.1);
+        }
+        self.begin_watchers(cluster, key);
+    }
+
+    /// Asks a member to open a stream; if it cannot be asked, tries again later.
+    pub fn open_stream(
+        &mut self,
+        cluster: &mut Cluster,
+        clients: &mut [Client],
+        client: usize,
+        stream: Stream,
+    ) {
+        let key = (client, stream);
+        let Some(client_stream) = self.streams.get_mut(&key) else { return };
+        if client_stream.link.is_some()
+            || client_stream.opening
+            || client_stream.watchers.is_empty()
+        {
+            return;
+        }
+        client_stream.opening = true;
+        let member = clients[client].member;
+        let credentials = identity::credentials(cluster, clients, client, &Request::Stream);
+        let caller = Caller::Client { needs_leader: needs_leader(cluster, key), credentials };
+        let call = Call { caller, request: Request::Stream };
+        if !cluster.submit(member, CallOrigin::Stream(client, stream), call) {
+            clients[client].member = (member + 1) % cluster.hosts.len();
+            self.refuse_stream(cluster, key);
+        }
+    }
+
+    /// A member does not open a stream, or is down: the client tries again.
+    pub fn refuse_stream(&mut self, cluster: &mut Cluster, (client, stream): StreamKey) {
+        if let Some(client_stream) = self.streams.get_mut(&(client, stream)) {
+            client_stream.opening = false;
+            cluster.schedule_after(
+                cluster.plan.settings.heartbeat,
+                Event::OpenStream { client, stream },
+            );
+        }
+    }
+
+    /// A member answers whether it opens a stream.
+    pub fn stream_opened(
+        &mut self,
+        cluster: &mut Cluster,
+        clients: &mut [Client],
+        member: usize,
+        key: StreamKey,
+        told: &CallResult,
+    ) {
+        if !self.streams.get(&key).is_some_and(|client_stream| client_stream.opening) {
+            return; // The client closed it meanwhile.
+        }
+        if let Err(Failure::Unavailable(Unavailable::Learner)) = told {
+            clients[key.0].member = (member + 1) % cluster.hosts.len();
+        }
+        let (Some(boot), Ok(Response::Stream(subject))) = (cluster.hosts[member].boot(), told)
+        else {
+            return self.refuse_stream(cluster, key);
+        };
+        let (client, _) = key;
+        self.opened += 1;
+        let id = StreamId(self.opened);
+        self.by_id.insert(id, key);
+        if let Some(client_stream) = self.streams.get_mut(&key) {
+            (client_stream.link, client_stream.opening) = (Some(Link { id, member, boot }), false);
+        }
+        cluster.log(format_args!("c{client} opens {id} to n{}", member + 1));
+        watch_hub::send(
+            cluster,
+            member,
+            WatchInput::Open {
+                stream: id,
+                needs_leader: needs_leader(cluster, key),
+                subject: subject.clone(),
+            },
+        );
+        self.begin_watchers(cluster, key);
+    }
+
+    /// Sends the request of each new watcher, if the stream is open.
+    fn begin_watchers(&mut self, cluster: &mut Cluster, key: StreamKey) {
+        let now = cluster.now;
+        let Some(client_stream) = self.streams.get_mut(&key) else { return };
+        let Some(Link { id, member, boot }) = client_stream.link else { return };
+        let fresh = client_stream.watchers.iter_mut().filter(|watcher| watcher.is_new());
+        let asked: Vec<WatchCreateRequest> =
+            fresh.map(|watcher| watcher.begin(now, id, member, boot)).collect();
+        for request in asked {
+            cluster.out.count(Counter::Watches);
+            cluster.out.fields.watch(&request);
+            watch_hub::send(cluster, member, WatchInput::Create(id, request));
+        }
+    }
+
+    /// A client cancels the watch that an operation has created.
+    pub fn cancel(&mut self, cluster: &mut Cluster, client: usize, op: u32) {
+        let now = cluster.now;
+        let mut due = Vec::new();
+        for ((owner, _), client_stream) in &mut self.streams {
+            let Some(link) = client_stream.link.filter(|_| *owner == client) else { continue };
+            let named = client_stream.cancel(|watcher| watcher.op() == op, now);
+            due.extend(named.into_iter().map(|id| (link, id)));
+        }
+        if due.is_empty() {
+            // The watch has ended already, or was never created, which a client may not know.
+            let mut streams = self.streams.iter();
+            let own = streams.find_map(|((owner, _), client_stream)| {
+                client_stream.link.filter(|_| *owner == client)
+            });
+            due.extend(own.map(|link| (link, UNKNOWN)));
+        }
+        for (link, id) in due {
+            watch_hub::send(cluster, link.member, WatchInput::Cancel(link.id, WatchId(id)));
+        }
+    }
+
+    /// A client requests progress messages on a stream.
+    pub fn ask_progress(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
+        let link = self.streams.get(&(client, stream)).and_then(|client_stream| client_stream.link);
+        if let Some(Link { id, member, .. }) = link {
+            watch_hub::send(cluster, member, WatchInput::Progress(id));
+        }
+    }
+
+    /// A client reads a stream at another pace.
+    pub fn pace(&mut self, client: usize, stream: Stream, every: Micros) {
+        if let Some(client_stream) = self.streams.get_mut(&(client, stream)) {
+            (client_stream.pace, client_stream.was_slow) = (every.max(1), true);
+        }
+    }
+
+    /// A client closes a stream.
+    pub fn close_stream(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
+        let Some(client_stream) = self.streams.remove(&(client, stream)) else {
+            return;
+        };
+        let at = history::Micros(cluster.now);
+        let dropped = client_stream.watchers.into_iter().filter(|watcher| !watcher.is_new());
+        let dropped = dropped.map(|watcher| watcher.into_record(history::WatchEnd::Dropped { at }));
+        self.record.extend(dropped);
+        if let Some(Link { id, member, .. }) = client_stream.link {
+            self.by_id.remove(&id);
+            watch_hub::send(cluster, member, WatchInput::Close(id));
+        }
+    }
+
+    /// A message arrives at a client.
+    pub fn put_into_stream(
+        &mut self,
+        cluster: &mut Cluster,
+        checker: &mut dyn Checker,
+        member: usize,
+        id: StreamId,
+        (told, size): (WatchResponse, usize),
+    ) {
+        let Some((client, stream)) = self.by_id.get(&id).copied() else { return };
+        cluster.report(checker.on_watch_response(cluster, member, client, &told));
+        let Some(client_stream) = self.streams.get_mut(&(client, stream)) else {
+            return;
+        };
+        let full = cluster.plan.settings.watch_queue as usize;
+        let was_full = client_stream.unread >= full;
+        client_stream.unread += size;
+        cluster.out.add(Counter::StreamsFull, u64::from(!was_full && client_stream.unread >= full));
+        client_stream.queue.push_back((told, size));
+        if client_stream.queue.len() == 1 {
+            let pace = client_stream.pace;
+            cluster.schedule_after(pace, Event::ReadStream { client, stream });
+        }
+    }
+
+    /// A client reads the next message of a stream.
+    pub fn read_stream(&mut self, cluster: &mut Cluster, client: usize, stream: Stream) {
+        let now = cluster.now;
+        let key = (client, stream);
+        let Some(client_stream) = self.streams.get_mut(&key) else { return };
+        let Some((told, bytes)) = client_stream.queue.pop_front() else { return };
+        client_stream.unread -= bytes;
+        let (pace, more) = (client_stream.pace, !client_stream.queue.is_empty());
+        let reused = client_stream.reuses_id(&told);
+        let statuses = take_in(&mut client_stream.watchers, &told, now);
+        let Some(Link { id, member, .. }) = client_stream.link else { return };
+        if reused {
+            let what = format!("n{} gives {id} the watch id {} again", member + 1, told.watch_id);
+            return cluster.fail(Violation { invariant: Invariant::WatchIds, what });
+        }
+        // No record would have it. Only progress is told to a stream as a whole.
+        if statuses.is_empty() && (told.created || told.canceled || told.watch_id != -1) {
+            let invariant =
+                if told.created { Invariant::WatchCreated } else { Invariant::WatchCancel };
+            let what = format!(
+                "n{} tells {id} of watch {}, which it does not have",
+                member + 1,
+                told.watch_id
+            );
+            return cluster.fail(Violation { invariant, what });
+        }
+        if more {
+            cluster.schedule_after(pace, Event::ReadStream { client, stream });
+        }
+        watch_hub::send(cluster, member, WatchInput::Drained { stream: id, bytes });
+        count_told(cluster, &told);
+        self.settle(cluster, key, &statuses);
+    }
+
+    /// Removes the watchers that have ended, and starts those again that have ended because of a
+    /// compaction.
+    fn settle(
+        &mut self,
+        cluster: &mut Cluster,
+        key: StreamKey,
+        statuses: &[(usize, WatcherStatus)],
+    ) {
+        let Some(client_stream) = self.streams.get_mut(&key) else { return };
+        let mut overtaken = 0;
+        for (at, status) in statuses.iter().rev() {
+            match status {
+                WatcherStatus::Runs => {}
+                WatcherStatus::Ended => {
+                    self.record.push(client_stream.watchers.remove(*at).canceled());
+                }
+                WatcherStatus::Compacted(mark) => {
+                    overtaken += 1;
+                    // At the end of the list, which is in the order of the requests.
+                    let ended = client_stream.watchers.remove(*at);
+                    client_stream.watchers.push(ended.again(*mark));
+                    self.record.push(ended.canceled());
+                }
+            }
+        }
+        cluster.out.add(Counter::WatchersCompacted, overtaken);
+        self.begin_watchers(cluster, key);
+    }
+
+    /// A member has ended a stream.
+    pub fn end_stream(&mut self, cluster: &mut Cluster, id: StreamId, why: &str) {
+        let Some(key) = self.by_id.remove(&id) else { return };
+        self.break_stream(cluster, key, why);
+    }
+
+    /// A member is gone, and all streams to it.
+    pub fn break_streams(&mut self, cluster: &mut Cluster, member: usize) {
+        let links = self.streams.values().filter_map(|client_stream| client_stream.link);
+        let broken: Vec<StreamId> =
+            links.filter(|link| link.member == member).map(|link| link.id).collect();
+        for id in broken {
+            self.end_stream(cluster, id, "connection lost");
+        }
+    }
+
+    fn break_stream(&mut self, cluster: &mut Cluster, (client, stream): StreamKey, why: &str) {
+        let at = history::Micros(cluster.now);
+        let Some(client_stream) = self.streams.get_mut(&(client, stream)) else { return };
+        (client_stream.link, client_stream.queue, client_stream.unread) =
+            (None, VecDeque::new(), 0);
+        client_stream.ids.clear();
+        for watcher in std::mem::take(&mut client_stream.watchers) {
+            if watcher.is_new() {
+                client_stream.watchers.push(watcher);
+                continue;
+            }
+            if !watcher.is_canceled() {
+                cluster.out.count(Counter::WatchesResumed);
+                client_stream.watchers.push(watcher.resumed());
+            }
+            self.record
+                .push(watcher.into_record(history::WatchEnd::Broken { at, why: why.to_owned() }));
+        }
+        cluster
+            .schedule_after(cluster.plan.settings.heartbeat, Event::OpenStream { client, stream });
+    }
+
+    /// After the faults: requests progress on every stream, and cancels watches that wait for
+    /// revisions which will not come.
+    pub fn hurry_streams(&mut self, cluster: &mut Cluster, revision: i64) {
+        let pace = cluster.plan.settings.service;
+        let mut due = Vec::new();
+        for client_stream in self.streams.values_mut() {
+            client_stream.pace = pace;
+            let Some(Link { id, member, .. }) = client_stream.link else { continue };
+            let early =
+                client_stream.cancel(|watcher| watcher.waits_for_later(revision), cluster.now);
+            due.extend(early.into_iter().map(|it| (member, WatchInput::Cancel(id, WatchId(it)))));
+            if !client_stream.watchers.iter().all(|watcher| watcher.has_seen(revision)) {
+                due.push((member, WatchInput::Progress(id)));
+            }
+        }
+        due.into_iter().for_each(|(member, input)| watch_hub::send(cluster, member, input));
+    }
+}
+
+impl ClientStream {
+    /// Whether a new watcher gets an id that another one has, or that the member may not choose any more (WA-3).
+    fn reuses_id(&mut self, told: &WatchResponse) -> bool {
+        if told.compact_revision > 0 || !told.cancel_reason.is_empty() {
+            self.ids.insert(told.watch_id);
+        }
+        if !told.created || told.canceled {
+            return false;
+        }
+        let asked = self.watchers.iter().find(|watcher| watcher.waits_for_creation());
+        let is_chosen = asked.is_some_and(Watcher::chooses_id);
+        let is_taken = self.watchers.iter().any(|watcher| watcher.id() == Some(told.watch_id));
+        is_taken || !(is_chosen || self.ids.insert(told.watch_id))
+    }
+
+    /// The client cancels the watchers that are `meant`. Returns their ids. If the member has ended one of them
+    /// already, the request hits the watcher for which the client has asked for the same id since.
+    fn cancel(&mut self, meant: impl Fn(&Watcher) -> bool, now: Micros) -> Vec<i64> {
+        let watchers = self.watchers.iter_mut().filter(|watcher| meant(watcher));
+        let ids: Vec<i64> = watchers.filter_map(|watcher| watcher.cancel(now)).collect();
+        self.watchers.iter_mut().for_each(|watcher| watcher.cancel_if_asking_for(&ids, now));
+        ids
+    }
+}
+
+fn count_told(cluster: &mut Cluster, told: &WatchResponse) {
+    cluster.out.add(Counter::WatchEvents, told.events.len() as u64);
+    cluster.out.add(Counter::Fragments, u64::from(told.fragment));
+    let progress = !told.created && !told.canceled && told.events.is_empty();
+    cluster.out.add(Counter::ProgressMessages, u64::from(progress));
+    cluster.out.add(Counter::WatchesRefused, u64::from(told.created && told.canceled));
+    let denied = told.cancel_reason.starts_with("rpc error");
+    cluster.out.add(Counter::WatchersDenied, u64::from(denied));
+}
+
+/// Whether the client of a stream needs a leader.
+fn needs_leader(cluster: &Cluster, (client, stream): (usize, Stream)) -> bool {
+    let one_in = cluster.plan.settings.led_streams;
+    let fate = cluster.fate("led stream").of(client as u64).of(u64::from(stream.0));
+    one_in > 0 && fate.below(one_in) == 0
+}
+
+/// Hands a message to the watchers that it concerns. Returns the new status of each of them.
+fn take_in(
+    watchers: &mut [Watcher],
+    told: &WatchResponse,
+    now: Micros,
+) -> Vec<(usize, WatcherStatus)> {
+    let concerned: Vec<usize> = if told.created {
+        // Watches are created in the order of their requests.
+        watchers.iter().position(Watcher::waits_for_creation).into_iter().collect()
+    } else if told.watch_id == -1 {
+        (0..watchers.len()).filter(|at| watchers[*at].id().is_some()).collect()
+    } else {
+        watchers.iter().position(|it| it.id() == Some(told.watch_id)).into_iter().collect()
+    };
+    concerned.into_iter().map(|at| (at, watchers[at].take_in(told, now))).collect()
+}

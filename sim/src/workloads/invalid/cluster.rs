@@ -1,0 +1,81 @@
+//! Invalid membership changes and downgrades (CL-5, CL-6, CL-9, MA-8, MA-10).
+
+use quorate_core::api::etcdserverpb::downgrade_request::DowngradeAction;
+use quorate_core::api::etcdserverpb::{DowngradeRequest, Member};
+use quorate_core::api::wire::MemberChange;
+use quorate_core::api::wire::member_change::Change;
+use quorate_core::router::Request;
+
+use super::InvalidRequest;
+use crate::fate::Fate;
+use crate::plan::Settings;
+
+/// The id of a member that there never was.
+const NOBODY: u64 = 99;
+
+/// One of them.
+pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
+    let (change, refusal) = match fate.named("cluster").below(8) {
+        0 => {
+            return downgrade(
+                "3",
+                DowngradeAction::Validate.into(),
+                "etcdserver: wrong downgrade target version format",
+            );
+        }
+        1 => return downgrade("3.5", 9, "etcdserver: unknown method"),
+        2 => {
+            return downgrade(
+                "9.9",
+                DowngradeAction::Enable.into(),
+                "etcdserver: invalid downgrade target version",
+            );
+        }
+        // While others change the members, these changes might be possible.
+        3..7 if settings.reserve == 0 => of_founders(fate, settings.members),
+        _ => of_nobody(fate),
+    };
+    let change = MemberChange { change, ..MemberChange::default() };
+    (Request::ChangeMembers(change), refusal)
+}
+
+fn downgrade(version: &str, action: i32, refusal: &'static str) -> InvalidRequest {
+    (Request::Downgrade(DowngradeRequest { action, version: version.to_owned() }), refusal)
+}
+
+fn of_nobody(fate: Fate) -> (Option<Change>, &'static str) {
+    match fate.named("nobody").below(5) {
+        0 => (Some(Change::Remove(0)), "etcdserver: member not found"),
+        1 => (Some(Change::Add(Member::default())), "etcdserver: given member URLs are invalid"),
+        2 => (Some(Change::Remove(NOBODY)), "etcdserver: member not found"),
+        3 => (Some(Change::Promote(NOBODY)), "etcdserver: member not found"),
+        _ => {
+            (Some(Change::Update(member(NOBODY, "sim://nowhere"))), "etcdserver: member not found")
+        }
+    }
+}
+
+/// About members of a cluster that stays as it was founded.
+fn of_founders(fate: Fate, members: u64) -> (Option<Change>, &'static str) {
+    let (change, refusal) = match fate.named("founders").below(6) {
+        0 => (Change::Add(member(1, "sim://nowhere")), "etcdserver: member ID already exist"),
+        1 => (Change::Add(member(NOBODY, "sim://n1")), "etcdserver: Peer URLs already exists"),
+        2 if members > 1 => {
+            (Change::Update(member(1, "sim://n2")), "etcdserver: Peer URLs already exists")
+        }
+        3 if members == 1 => (
+            Change::Remove(1),
+            "etcdserver: re-configuration failed due to not enough started members",
+        ),
+        4 => {
+            let learner = Member { is_learner: true, ..member(NOBODY, "sim://nowhere") };
+            (Change::Add(learner), "etcdserver: too many learner members in cluster")
+        }
+        _ => (Change::Promote(1), "etcdserver: can only promote a learner member"),
+    };
+    (Some(change), refusal)
+}
+
+fn member(id: u64, url: &str) -> Member {
+    Member { id, peer_ur_ls: vec![url.to_owned()], ..Member::default() }
+}

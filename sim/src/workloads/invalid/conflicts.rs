@@ -1,0 +1,57 @@
+//! Random transactions that put a key which one of their deletes covers (TX-8).
+//!
+//! The core merges the ranges of deletes. Exactly one of them covers the key, and the others must
+//! not hide it, in any order.
+
+use quorate_core::api::etcdserverpb::{RequestOp, TxnRequest};
+
+use super::txns::{delete, inside, put};
+use crate::fate::Fate;
+
+/// The keys that are put, and at which spans begin and end. At the last one they only end.
+const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
+/// How many are put.
+const PUT: usize = KEYS.len() - 1;
+
+/// One put and some deletes, in any order.
+pub fn draw(fate: Fate) -> Vec<RequestOp> {
+    let fate = fate.named("conflict");
+    let key = fate.named("key").below(PUT as u64) as usize;
+    let many = 1 + fate.named("how many").below(6);
+    let culprit = fate.named("culprit").below(many);
+    let mut operations: Vec<RequestOp> = (0..many)
+        .map(|nth| {
+            let mut spans = (0..).map(|attempt| span(fate.of(nth).of(attempt), key));
+            let fits = spans.find(|(_, covers)| *covers == (nth == culprit));
+            perhaps_inside(fate.of(nth), fits.expect("there are spans of both kinds").0)
+        })
+        .collect();
+    let place = fate.named("place").below(2 * many).min(many) as usize;
+    operations.insert(place, perhaps_inside(fate, put(KEYS[key])));
+    operations
+}
+
+/// A delete of one key, of a span, which may be empty, or of all keys from one on; and whether it covers `key`.
+fn span(fate: Fate, key: usize) -> (RequestOp, bool) {
+    let first = fate.named("first").below(PUT as u64) as usize;
+    let (range_end, covers) = match fate.named("kind").below(8) {
+        0 => ("\0", first <= key),
+        1 => ("", first == key),
+        2 => (KEYS[first], false),
+        _ => {
+            let end = first + 1 + fate.named("end").below((PUT - first) as u64) as usize;
+            (KEYS[end], first <= key && key < end)
+        }
+    };
+    (delete(KEYS[first], range_end), covers)
+}
+
+/// The same operation, or a transaction that executes it in one of two cases.
+fn perhaps_inside(fate: Fate, operation: RequestOp) -> RequestOp {
+    let list = vec![operation.clone()];
+    match fate.named("inside").below(12) {
+        0 => inside(TxnRequest { success: list, ..TxnRequest::default() }),
+        1 => inside(TxnRequest { failure: list, ..TxnRequest::default() }),
+        _ => operation,
+    }
+}

@@ -1,0 +1,129 @@
+//! Invalid transactions (TX-8 to TX-11).
+
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::{
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
+use quorate_core::router::Request;
+
+use super::keys::{NO_LEASE, NOWHERE};
+use super::{InvalidRequest, conflicts};
+use crate::fate::Fate;
+use crate::spec::{MAX_TXN_DEPTH, MAX_TXN_OPS};
+
+/// One of them, sometimes inside another one.
+pub fn draw(fate: Fate) -> InvalidRequest {
+    let (mut txn, refusal) = if fate.named("txn").below(2) == 0 {
+        let list =
+            if fate.named("drawn").below(3) == 0 { twice(fate) } else { conflicts::draw(fate) };
+        (of_list(list), "etcdserver: duplicate key given in txn request")
+    } else {
+        malformed(fate)
+    };
+    if fate.named("inside").below(4) == 0 {
+        txn = of_list(vec![inside(txn)]);
+    }
+    (Request::Txn(txn), refusal)
+}
+
+/// Operations of which one changes a key that another one changes as well.
+fn twice(fate: Fate) -> Vec<RequestOp> {
+    let among = |list| inside(of_list(list));
+    let otherwise = |failure| inside(TxnRequest { failure, ..TxnRequest::default() });
+    match fate.named("twice").below(9) {
+        0 => vec![put("b"), put("a"), put("b")],
+        1 => vec![put("b"), delete("a", "c")],
+        2 => vec![delete("a", "\0"), put("b")],
+        3 => vec![delete("b", ""), put("b")],
+        4 => vec![among(vec![put("b")]), delete("b", "")],
+        5 => vec![otherwise(vec![delete("a", "\0")]), among(vec![put("b")])],
+        // The deletes make one span, and nothing is in the empty one.
+        6 => vec![delete("a", "c"), delete("b", "e"), delete("d", "d"), put("d")],
+        7 => vec![delete("d", "e"), delete("a", "\0"), delete("b", ""), put("f")],
+        _ => vec![delete("b", "c"), delete("a", "d"), among(vec![put("c")])],
+    }
+}
+
+fn malformed(fate: Fate) -> (TxnRequest, &'static str) {
+    let compares =
+        |keys: &[&'static str]| keys.iter().map(|key| compare(key)).collect::<Vec<Compare>>();
+    let one = |operation| of_list(vec![RequestOp { request: Some(operation) }]);
+    let unknown = || PutRequest { key: NOWHERE.into(), ..PutRequest::default() };
+    match fate.named("malformed").below(12) {
+        0 => (
+            TxnRequest { compare: compares(&["a", ""]), ..of_list(vec![]) },
+            "etcdserver: key is not provided",
+        ),
+        1 => (of_list(vec![RequestOp { request: None }]), "etcdserver: key not found"),
+        2 => (one(Op::RequestRange(RangeRequest::default())), "etcdserver: key is not provided"),
+        3 => (one(Op::RequestPut(PutRequest::default())), "etcdserver: key is not provided"),
+        4 => (
+            one(Op::RequestDeleteRange(DeleteRangeRequest::default())),
+            "etcdserver: key is not provided",
+        ),
+        5 => {
+            let compare = compares(&["a"; MAX_TXN_OPS + 1]);
+            (
+                TxnRequest { compare, ..of_list(vec![put("a")]) },
+                "etcdserver: too many operations in txn request",
+            )
+        }
+        6 => (
+            of_list(vec![delete("a", ""); MAX_TXN_OPS + 1]),
+            "etcdserver: too many operations in txn request",
+        ),
+        7 => {
+            let nested = (0..=MAX_TXN_DEPTH)
+                .fold(of_list(vec![put("a")]), |txn, _| of_list(vec![inside(txn)]));
+            (nested, "etcdserver: too many operations in txn request")
+        }
+        8 => (
+            one(Op::RequestPut(PutRequest { ignore_value: true, ..unknown() })),
+            "etcdserver: key not found",
+        ),
+        9 => (
+            one(Op::RequestPut(PutRequest { lease: NO_LEASE, ..unknown() })),
+            "etcdserver: requested lease not found",
+        ),
+        // What comes before it must have no effect either.
+        10 => {
+            let lost = PutRequest { lease: NO_LEASE, ..unknown() };
+            let lost = RequestOp { request: Some(Op::RequestPut(lost)) };
+            (
+                of_list(vec![put("a"), delete("k", "l"), lost]),
+                "etcdserver: requested lease not found",
+            )
+        }
+        _ => {
+            let range = RangeRequest { key: "a".into(), revision: i64::MAX, ..Default::default() };
+            (
+                one(Op::RequestRange(range)),
+                "etcdserver: mvcc: required revision is a future revision",
+            )
+        }
+    }
+}
+
+fn of_list(success: Vec<RequestOp>) -> TxnRequest {
+    TxnRequest { success, ..TxnRequest::default() }
+}
+
+pub fn inside(txn: TxnRequest) -> RequestOp {
+    RequestOp { request: Some(Op::RequestTxn(txn)) }
+}
+
+fn compare(key: &'static str) -> Compare {
+    // Whoever asks for the version of no key at all gets 0.
+    Compare { key: key.into(), ..Compare::default() }
+}
+
+pub fn put(key: &'static str) -> RequestOp {
+    let put = PutRequest { key: key.into(), value: "1".into(), ..PutRequest::default() };
+    RequestOp { request: Some(Op::RequestPut(put)) }
+}
+
+pub fn delete(key: &'static str, range_end: &'static str) -> RequestOp {
+    let (key, range_end) = (key.into(), range_end.into());
+    let delete = DeleteRangeRequest { key, range_end, ..DeleteRangeRequest::default() };
+    RequestOp { request: Some(Op::RequestDeleteRange(delete)) }
+}

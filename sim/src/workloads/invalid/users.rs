@@ -1,0 +1,93 @@
+//! Invalid requests about users and roles (AU-1, AU-4, AU-11, AU-17).
+
+use quorate_core::api::authpb::Permission;
+use quorate_core::api::etcdserverpb::{
+    AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest,
+    AuthRoleRevokePermissionRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
+    AuthUserDeleteRequest, AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest,
+};
+use quorate_core::api::wire::AuthCommand;
+use quorate_core::api::wire::auth_command::Change;
+use quorate_core::router::Request;
+
+use super::InvalidRequest;
+use crate::fate::Fate;
+use crate::plan::Settings;
+
+/// A user and a role that nobody adds.
+const NOBODY: &str = "nobody";
+
+/// One of them.
+pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
+    let user = NOBODY.to_owned();
+    let (change, refusal) = match fate.named("users").below(10) {
+        0 => return (Request::User(user), "etcdserver: user name not found"),
+        1 => return (Request::Role(user), "etcdserver: role name not found"),
+        // Where there are no users at all.
+        2 if settings.users == 0 => {
+            return (
+                Request::LogIn { user, token: None },
+                "etcdserver: authentication is not enabled",
+            );
+        }
+        3 if settings.users == 0 => {
+            (Change::Enable(AuthEnableRequest::default()), "etcdserver: root user does not exist")
+        }
+        2..7 => of_users(fate),
+        _ => of_roles(fate),
+    };
+    (Request::Auth(AuthCommand { change: Some(change) }), refusal)
+}
+
+fn of_users(fate: Fate) -> (Change, &'static str) {
+    let (name, role) = (NOBODY.to_owned(), "root".to_owned());
+    match fate.named("user").below(6) {
+        0 => (Change::UserAdd(AuthUserAddRequest::default()), "etcdserver: user name is empty"),
+        1 => {
+            let password = "as it is".to_owned();
+            let add = AuthUserAddRequest { name, password, ..AuthUserAddRequest::default() };
+            (Change::UserAdd(add), "etcdserver: invalid auth management")
+        }
+        2 => {
+            (Change::UserDelete(AuthUserDeleteRequest { name }), "etcdserver: user name not found")
+        }
+        3 => {
+            let change = AuthUserChangePasswordRequest { name, ..Default::default() };
+            (Change::UserChangePassword(change), "etcdserver: user name not found")
+        }
+        4 => {
+            let grant = AuthUserGrantRoleRequest { user: name, role };
+            (Change::UserGrantRole(grant), "etcdserver: user name not found")
+        }
+        _ => {
+            let revoke = AuthUserRevokeRoleRequest { name, role };
+            (Change::UserRevokeRole(revoke), "etcdserver: user name not found")
+        }
+    }
+}
+
+fn of_roles(fate: Fate) -> (Change, &'static str) {
+    let (name, role) = (NOBODY.to_owned(), NOBODY.to_owned());
+    let grant = |key: &'static str, range_end: &'static str| {
+        let (key, range_end) = (key.into(), range_end.into());
+        let perm = Some(Permission { key, range_end, ..Permission::default() });
+        Change::RoleGrantPermission(AuthRoleGrantPermissionRequest { name: NOBODY.into(), perm })
+    };
+    match fate.named("role").below(7) {
+        0 => (Change::RoleAdd(AuthRoleAddRequest::default()), "etcdserver: role name is empty"),
+        1 => {
+            (Change::RoleDelete(AuthRoleDeleteRequest { role }), "etcdserver: role name not found")
+        }
+        2 => {
+            let grant = AuthRoleGrantPermissionRequest { name, perm: None };
+            (Change::RoleGrantPermission(grant), "etcdserver: permission not given")
+        }
+        3 => (grant("", "b"), "etcdserver: invalid auth management"),
+        4 => (grant("b", "a"), "etcdserver: invalid auth management"),
+        5 => (grant("a", "b"), "etcdserver: role name not found"),
+        _ => {
+            let revoke = AuthRoleRevokePermissionRequest { role, ..Default::default() };
+            (Change::RoleRevokePermission(revoke), "etcdserver: role name not found")
+        }
+    }
+}

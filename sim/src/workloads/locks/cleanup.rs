@@ -1,0 +1,78 @@
+//! Asserts that a finished lock call has deleted its own key and no other (X1, X2).
+
+use bytes::Bytes;
+use quorate_core::api::etcdserverpb::RangeRequest;
+use quorate_core::api::etcdserverpb::response_op::Response as Part;
+use quorate_core::api::mvccpb::KeyValue;
+use quorate_core::api::{Failure, Unavailable};
+use quorate_core::lock::Place;
+use quorate_core::store::Step;
+
+use super::contenders::LockClients;
+use super::{LockCall, Steps};
+use crate::cluster::Cluster;
+use crate::cluster::reply::Reply;
+use crate::verdict::{Invariant, Violation};
+
+impl LockClients {
+    /// X2: the key that was removed in revision `at` is not that of a client who relies on it. He may have put
+    /// it anew since then.
+    pub fn check_removed(&mut self, cluster: &mut Cluster, place: &Place, at: i64) {
+        let held = self.holder(&place.key);
+        if let Some(held) = held.filter(|held| held.token() <= at) {
+            let what =
+                format!("{held} held a lock, and a call that had given up has removed its key");
+            cluster.fail(Violation { invariant: Invariant::OneHolder, what });
+        }
+    }
+}
+
+/// X1: a call has ended.
+pub fn check_nothing_left(cluster: &mut Cluster, call: &LockCall) {
+    let Steps::Work(work) = &call.steps else { return };
+    // Whoever was told of a lock has it; and what failed may be left to the lease.
+    let Some(place) = work.place().filter(|_| !call.is_granted && !call.has_failed) else {
+        return;
+    };
+    if place.granted.is_some() && place.created < place.written {
+        return; // An earlier call has made the key, and its client may rely on it.
+    }
+    if has_pair(cluster, call.member, &place.key, |kv| kv.mod_revision == place.written) {
+        let what = format!("{place:?} is still there after its call has ended");
+        cluster.fail(Violation { invariant: Invariant::NothingLeft, what });
+    }
+}
+
+/// Whether a member that runs has this key, and `is_it` says that it is the one that is meant.
+pub fn has_pair(
+    cluster: &mut Cluster,
+    member: usize,
+    key: &Bytes,
+    is_it: impl Fn(&KeyValue) -> bool,
+) -> bool {
+    let Some(running) = cluster.hosts[member].running() else { return false };
+    let range = RangeRequest { key: key.clone(), ..RangeRequest::default() };
+    let found = running.store.find(&range, None, running.limits.page.max(1));
+    let Ok(Step::Done(found)) = found else { return false };
+    found.response().kvs.iter().any(is_it)
+}
+
+/// Whether a failure may leave a key to its lease. One that only says that there was no leader in time does not (LO-6).
+pub fn excuses(failure: &Failure) -> bool {
+    use Unavailable::{LeaderChanged, NeverProposed, Timeout, TimeoutLeaderLost};
+    !matches!(
+        failure,
+        Failure::Unavailable(Timeout | TimeoutLeaderLost | NeverProposed | LeaderChanged)
+    )
+}
+
+/// Whether a reply says that a key was deleted.
+pub fn removes(reply: &Reply) -> bool {
+    match reply {
+        Reply::DeleteRange(deleted) => deleted.deleted > 0,
+        Reply::Txn(txn) => txn.responses.iter().any(|part| {
+            matches!(&part.response, Some(Part::ResponseDeleteRange(deleted)) if deleted.deleted > 0)
+        }),
+        _ => false,
+    }
+}

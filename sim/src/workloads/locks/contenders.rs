@@ -1,0 +1,372 @@
+//! Clients that acquire locks, write under them, pause, and lose their leases.
+//!
+//! Each write is conditional on the create revision of the lock's key, the *fencing token*, unless
+//! the plan sets `unfenced`. The plan gives the number of these clients, and the seed their
+//! behavior.
+
+use std::fmt;
+
+use bytes::Bytes;
+use quorate_checks::history::{
+    ByteString, ClientId, HeldLock, Lease, Micros as Moment, OpNumber, Revision,
+};
+use quorate_core::api::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use quorate_core::api::etcdserverpb::request_op::Request as Inner;
+use quorate_core::api::etcdserverpb::{
+    Compare, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RequestOp, TxnRequest,
+};
+use quorate_core::api::v3electionpb::{CampaignRequest, LeaderKey, ProclaimRequest, ResignRequest};
+use quorate_core::api::v3lockpb::{LockRequest, UnlockRequest};
+use quorate_core::lock::{Place, Request as ServiceCall};
+use quorate_core::router::Request;
+
+use super::{Asker, LockCalls, Told};
+use crate::clock::{MILLI, Micros, SECOND};
+use crate::cluster::Cluster;
+use crate::cluster::event::Event;
+use crate::cluster::timeline::Phase;
+use crate::counters::Counter;
+use crate::fate::Fate;
+use crate::workloads::client_count;
+
+/// Names of locks: before all keys of plans, so that no client of a plan deletes them. The second one begins like
+/// the first, and its keys come before those.
+pub const NAMES: [&[u8]; 2] = [b"a0", b"a0-"];
+/// Their leases are numbered from here, so many for each client.
+const LEASES: i64 = 500_000;
+const LEASES_EACH: i64 = 1000;
+
+/// All of them.
+#[derive(Debug, Default)]
+pub struct LockClients {
+    list: Vec<LockClient>,
+    pub held: Vec<HeldLock>,
+}
+
+#[derive(Debug, Default)]
+struct LockClient {
+    sessions: u64,
+    /// How many leases it has had.
+    round: u64,
+    attempts: u64,
+    stage: Stage,
+    /// The call that it waits for.
+    call: Option<u64>,
+    since: Micros,
+    held: Option<Held>,
+}
+
+/// What a client believes to hold.
+#[derive(Debug)]
+struct Held {
+    place: Place,
+    /// Where it is recorded.
+    record: usize,
+    writes: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Stage {
+    #[default]
+    Grant,
+    Lock,
+    Write,
+    Leave,
+}
+
+/// A client that holds a lock, for messages.
+pub struct Holder<'a>(usize, &'a Place);
+
+impl Holder<'_> {
+    /// The revision that created its key.
+    pub fn token(&self) -> i64 {
+        self.1.created
+    }
+}
+
+impl fmt::Display for Holder<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Place { key, created, .. } = self.1;
+        write!(f, "lock client {} (key {}, token {created})", self.0, key.escape_ascii())
+    }
+}
+
+impl LockClients {
+    /// The client that relies on a key.
+    pub fn holder(&self, key: &Bytes) -> Option<Holder<'_>> {
+        let mut all = self.list.iter().enumerate();
+        all.find_map(|(number, client)| {
+            let held = client.held.as_ref().filter(|held| held.place.key == *key)?;
+            Some(Holder(number, &held.place))
+        })
+    }
+
+    pub fn open_lock_clients(&mut self, cluster: &mut Cluster) {
+        for client in 0..cluster.plan.settings.lock_clients as usize {
+            self.list.push(LockClient::default());
+            let first = self.lock_fate(cluster, client, "first").below(SECOND);
+            cluster.schedule_after(first, Event::LockClient { client });
+        }
+    }
+
+    fn lock_fate(&self, cluster: &Cluster, client: usize, what: &str) -> Fate {
+        let state = &self.list[client];
+        let writes = state.held.as_ref().map_or(0, |held| held.writes);
+        let fate = cluster.fate("lock clients").named(what).of(client as u64);
+        fate.of(state.round).of(state.attempts).of(writes)
+    }
+
+    /// Which member a client calls, and how long it waits for this call.
+    pub fn lock_client_waits(
+        &mut self,
+        cluster: &mut Cluster,
+        client: usize,
+        call: u64,
+    ) -> (usize, Micros) {
+        let fate = self.lock_fate(cluster, client, "call");
+        let member = fate.named("member").below(cluster.plan.settings.members) as usize;
+        let patience = match self.list[client].stage {
+            Stage::Lock => 100 * MILLI + fate.named("patience").below(3 * SECOND),
+            Stage::Write if self.locks_again(cluster, client) => {
+                1 + fate.named("patience").below(10 * MILLI)
+            }
+            Stage::Grant | Stage::Write | Stage::Leave => {
+                cluster.plan.settings.patience.max(SECOND)
+            }
+        };
+        let state = &mut self.list[client];
+        (state.call, state.since) = (Some(call), cluster.now);
+        (member, patience)
+    }
+
+    /// Whether a client asks once more for the lock that it has or waits for, and hardly waits for that answer.
+    fn locks_again(&self, cluster: &Cluster, client: usize) -> bool {
+        cluster.plan.settings.locks_again > 0
+            && self.lock_fate(cluster, client, "locks again").happens(300_000)
+    }
+
+    fn lease_of_lock(&self, client: usize) -> i64 {
+        let round = self.list[client].round.cast_signed();
+        LEASES + client as i64 * LEASES_EACH + round % LEASES_EACH
+    }
+
+    fn lock_session(&self, cluster: &Cluster, client: usize) -> u64 {
+        let number = client_count(cluster) + client;
+        number as u64 * 100_000 + self.list[client].sessions
+    }
+
+    /// A call of a client has ended.
+    pub fn tell_lock_client(&mut self, cluster: &mut Cluster, client: usize, told: Told) {
+        let state = &mut self.list[client];
+        state.call = None;
+        let answered = match &told {
+            Told::Plain(reply) => reply.is_an_answer(),
+            Told::Granted(_) | Told::Done => true,
+            Told::Failed => false,
+        };
+        if !answered {
+            state.sessions += 1;
+        }
+        let think = self.lock_fate(cluster, client, "think");
+        let mut pause = think.below(200 * MILLI);
+        match (self.list[client].stage, told) {
+            (Stage::Grant, Told::Plain(_)) if answered => self.set_lock_stage(client, Stage::Lock),
+            (Stage::Lock, Told::Granted(place)) => {
+                self.hold_lock(cluster, client, place);
+                pause = pause_of_holder(cluster, think, pause);
+            }
+            // It repeats the call with the same lease, often while the last one is still under way.
+            (Stage::Lock, _) if think.named("again").happens(700_000) => {
+                self.list[client].attempts += 1;
+                pause = think.below(5 * MILLI);
+            }
+            (Stage::Write, _) => {
+                self.list[client].attempts += u64::from(self.locks_again(cluster, client));
+                let held = self.list[client].held.as_ref();
+                let is_over = held.is_none_or(|held| held.writes > 3);
+                if is_over || think.named("leave").happens(300_000) {
+                    self.set_lock_stage(client, Stage::Leave);
+                }
+                pause = pause_of_holder(cluster, think, pause);
+            }
+            (Stage::Grant | Stage::Lock | Stage::Leave, _) => {
+                return self.next_round(cluster, client);
+            }
+        }
+        cluster.schedule_after(pause, Event::LockClient { client });
+    }
+
+    fn hold_lock(&mut self, cluster: &mut Cluster, client: usize, place: Place) {
+        cluster.out.count(Counter::LocksGranted);
+        let lease = Lease::new(self.lease_of_lock(client)).expect("it is not 0");
+        let held = HeldLock {
+            client: ClientId(self.lock_session(cluster, client)),
+            key: ByteString::from(&place.key[..]),
+            lease,
+            created: Revision(place.created),
+            revision: Revision(place.granted.unwrap_or(place.created)),
+            invoked: Moment(self.list[client].since),
+            returned: Moment(cluster.now),
+            operations: Vec::new(),
+        };
+        cluster.log(format_args!("lock client {client} has {}", held.key));
+        let record = self.held.len();
+        self.held.push(held);
+        self.list[client].held = Some(Held { place, record, writes: 0 });
+        self.set_lock_stage(client, Stage::Write);
+    }
+
+    fn set_lock_stage(&mut self, client: usize, stage: Stage) {
+        self.list[client].stage = stage;
+    }
+
+    fn next_round(&mut self, cluster: &mut Cluster, client: usize) {
+        let pause = self.lock_fate(cluster, client, "rest").below(100 * MILLI);
+        let state = &mut self.list[client];
+        (state.stage, state.held, state.attempts) = (Stage::Grant, None, 0);
+        state.round += 1;
+        cluster.schedule_after(pause, Event::LockClient { client });
+    }
+}
+
+impl LockCalls {
+    /// A client does the next thing, until the faults are over.
+    pub fn lock_client(&mut self, cluster: &mut Cluster, client: usize) {
+        if cluster.timeline.phase != Phase::Safety || self.clients.list[client].call.is_some() {
+            return;
+        }
+        let stage = self.clients.list[client].stage;
+        cluster.log(format_args!("lock client {client}: {stage:?}"));
+        match stage {
+            Stage::Grant => self.grant_for_lock(cluster, client),
+            Stage::Lock => self.lock(cluster, client),
+            Stage::Write if self.clients.locks_again(cluster, client) => self.lock(cluster, client),
+            Stage::Write => self.write_under_lock(cluster, client),
+            Stage::Leave => self.leave_lock(cluster, client),
+        }
+    }
+
+    fn grant_for_lock(&mut self, cluster: &mut Cluster, client: usize) {
+        let ttl = 1 + self.clients.lock_fate(cluster, client, "ttl").below(2).cast_signed();
+        let grant = LeaseGrantRequest { id: self.clients.lease_of_lock(client), ttl };
+        self.begin_plain(
+            cluster,
+            Asker::Contender(client),
+            self.clients.lock_session(cluster, client),
+            Request::LeaseGrant(grant),
+        );
+    }
+
+    fn lock(&mut self, cluster: &mut Cluster, client: usize) {
+        let round = self.clients.list[client].round;
+        let fate = cluster.fate("lock").of(client as u64).of(round);
+        let name = Bytes::from_static(NAMES[usize::from(fate.named("name").happens(300_000))]);
+        let lease = self.clients.lease_of_lock(client);
+        let request = if fate.named("campaign").happens(300_000) {
+            let value = Bytes::from(format!("{client}"));
+            ServiceCall::Campaign(CampaignRequest { name, lease, value })
+        } else {
+            ServiceCall::Lock(LockRequest { name, lease })
+        };
+        self.begin_work(cluster, Asker::Contender(client), request.clone());
+        let state = &self.clients.list[client];
+        if state.stage == Stage::Lock
+            && state.call.is_some()
+            && self.clients.locks_again(cluster, client)
+        {
+            self.begin_and_leave(cluster, Asker::Contender(client), request);
+        }
+    }
+
+    /// Writes to a key that the lock protects, or tells observers something.
+    fn write_under_lock(&mut self, cluster: &mut Cluster, client: usize) {
+        if is_observed(cluster)
+            && self.clients.lock_fate(cluster, client, "proclaim").happens(400_000)
+        {
+            return self.proclaim(cluster, client);
+        }
+        let unfenced = cluster.plan.settings.unfenced > 0;
+        let session = self.clients.lock_session(cluster, client);
+        let Some(held) = &mut self.clients.list[client].held else { return };
+        held.writes += 1;
+        let (key, created, record) = (held.place.key.clone(), held.place.created, held.record);
+        let protected = [b"b".as_slice(), key.split(|byte| *byte == b'/').next().unwrap_or(&[])];
+        let put = PutRequest {
+            key: protected.concat().into(),
+            value: Bytes::from(format!("{client}.{created}.{}", held.writes)),
+            ..PutRequest::default()
+        };
+        let is_mine = Compare {
+            target: CompareTarget::Create.into(),
+            key,
+            target_union: Some(TargetUnion::CreateRevision(created)),
+            ..Compare::default()
+        };
+        let request = if unfenced {
+            Request::Put(put)
+        } else {
+            let put = RequestOp { request: Some(Inner::RequestPut(put)) };
+            let (compare, success) = (vec![is_mine], vec![put]);
+            Request::Txn(TxnRequest { compare, success, failure: Vec::new() })
+        };
+        let number = self.begin_plain(cluster, Asker::Contender(client), session, request);
+        self.clients.held[record].operations.push(OpNumber(u64::from(number)));
+    }
+
+    /// Changes the value of its own key.
+    fn proclaim(&mut self, cluster: &mut Cluster, client: usize) {
+        let Some(held) = &mut self.clients.list[client].held else { return };
+        held.writes += 1;
+        let value = Bytes::from(format!("{client}.{}", held.writes));
+        let leader = Some(leader_key(&held.place));
+        let request = ServiceCall::Proclaim(ProclaimRequest { leader, value });
+        self.begin_work(cluster, Asker::Contender(client), request);
+    }
+
+    fn leave_lock(&mut self, cluster: &mut Cluster, client: usize) {
+        let way = self.clients.lock_fate(cluster, client, "leave").below(10);
+        // From here on it does not rely on the lock any more.
+        let held = self.clients.list[client].held.take();
+        match held {
+            Some(held) if way < 3 && is_observed(cluster) => {
+                let leader = Some(leader_key(&held.place));
+                let resign = ServiceCall::Resign(ResignRequest { leader });
+                self.begin_work(cluster, Asker::Contender(client), resign);
+            }
+            Some(held) if way < 6 => {
+                let unlock = UnlockRequest { key: held.place.key };
+                self.begin_work(cluster, Asker::Contender(client), ServiceCall::Unlock(unlock));
+            }
+            Some(_) if way < 8 => {
+                let revoke = LeaseRevokeRequest { id: self.clients.lease_of_lock(client) };
+                self.begin_plain(
+                    cluster,
+                    Asker::Contender(client),
+                    self.clients.lock_session(cluster, client),
+                    Request::LeaseRevoke(revoke),
+                );
+            }
+            Some(_) | None => self.clients.next_round(cluster, client),
+        }
+    }
+}
+
+fn is_observed(cluster: &Cluster) -> bool {
+    cluster.plan.settings.observers > 0
+}
+
+/// One holder in four is paused, for longer than most leases live.
+fn pause_of_holder(cluster: &mut Cluster, think: Fate, pause: Micros) -> Micros {
+    if !think.named("pause").happens(250_000) {
+        return pause;
+    }
+    cluster.out.count(Counter::HoldersPaused);
+    SECOND + think.named("long").below(3 * SECOND)
+}
+
+/// How the service Election names a leader. Without a lease, the key keeps the one that it has.
+fn leader_key(place: &Place) -> LeaderKey {
+    let Place { key, created, .. } = place;
+    let name = key.split(|byte| *byte == b'/').next().unwrap_or(&[]);
+    LeaderKey { name: key.slice_ref(name), key: key.clone(), rev: *created, lease: 0 }
+}

@@ -1,0 +1,472 @@
+//! Drives the core's state machine for calls of the Lock and Election services.
+//!
+//! Each call dies with its member's process. The requests that it makes are recorded as those of a
+//! separate client, so that the linearizability checker sees every write.
+//!
+//! - X1. An abandoned call leaves no key that it was the last to put.
+//! - X2. An abandoned call does not delete the key of a client that holds the lock.
+//! - X3. A client whose resignation succeeded no longer leads.
+//! - X4. A call whose watch was compacted does not watch from that revision again.
+//! - X5. An abandoned call waits for no other client.
+//! - X6. An abandoned call does not begin.
+
+mod cleanup;
+mod contenders;
+mod observers;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_checks::history::{Operation, Outcome};
+use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use quorate_core::api::v3electionpb::ResignRequest;
+use quorate_core::api::{Credentials, Subject};
+use quorate_core::lock::{Next, Place, Request as LockRequest, Response as LockResponse, Work};
+use quorate_core::router::{Call, Caller, Request};
+use quorate_core::watch::{Ending, StreamId, WatchInput};
+
+use self::cleanup::{excuses, removes};
+use self::contenders::LockClients;
+use self::observers::ElectionObservers;
+use crate::clock::{MILLI, Micros};
+use crate::cluster::event::Event;
+use crate::cluster::hooks::CallResult;
+use crate::cluster::reply::Reply;
+use crate::cluster::router::CallOrigin;
+use crate::cluster::timeline::Phase;
+use crate::cluster::{Cluster, watch_hub};
+use crate::counters::Counter;
+use crate::record::{self, OpenCall};
+use crate::verdict::{Invariant, Violation};
+
+/// Operations of lock clients and their calls are numbered from here.
+const OPERATIONS: u32 = 3_000_000;
+/// The sessions of the services are numbered from here.
+const SESSIONS: u64 = 1_000_000_000;
+/// Their streams, too: those of clients come first.
+const STREAMS: u64 = 1 << 40;
+/// How long it may take until a member notices that a client has gone.
+const GONE: Micros = 1500 * MILLI;
+
+/// All calls of lock clients, and these.
+#[derive(Debug, Default)]
+pub struct LockCalls {
+    open: BTreeMap<u64, LockCall>,
+    by_stream: BTreeMap<StreamId, u64>,
+    begun: u64,
+    operations: u32,
+    streams: u64,
+    pub record: Vec<Operation>,
+    pub clients: LockClients,
+    pub observers: ElectionObservers,
+}
+
+#[derive(Debug)]
+pub struct LockCall {
+    steps: Steps,
+    member: usize,
+    /// Who waits for it; none when he has gone.
+    client: Option<Asker>,
+    observes: bool,
+    session: u64,
+    asked: Option<OpenCall>,
+    watches: Option<(StreamId, Vec<WatchCreateRequest>)>,
+    /// Whether its member knows that he has gone.
+    is_given_up: bool,
+    /// Whether he was told that he has the lock.
+    is_granted: bool,
+    /// Whether its last call has failed for good: then it may leave something behind.
+    has_failed: bool,
+    /// The compact revision that ended its last watch.
+    compacted: i64,
+    /// The key of a leader who resigns, and the revision that made it.
+    resigns: Option<(Bytes, i64)>,
+}
+
+/// Who makes a call.
+#[derive(Clone, Copy, Debug)]
+pub enum Asker {
+    /// A client that takes locks.
+    Contender(usize),
+    /// One that observes an election.
+    Observer(usize),
+}
+
+/// What a call consists of.
+#[derive(Debug)]
+pub enum Steps {
+    /// One call that is no lock's.
+    Once(Request),
+    Work(Box<Work>),
+}
+
+/// What a lock client is told.
+#[derive(Debug)]
+pub enum Told {
+    /// What became of a plain call.
+    Plain(Box<Reply>),
+    /// It has a lock.
+    Granted(Place),
+    /// Any other answer of the services.
+    Done,
+    /// A failure, or none in time.
+    Failed,
+}
+
+impl LockCalls {
+    /// Whether nothing is under way, other than observing.
+    pub fn are_idle(&self) -> bool {
+        self.open.values().all(|call| call.observes)
+    }
+
+    /// A client makes a plain call. Returns the number of the operation.
+    pub fn begin_plain(
+        &mut self,
+        cluster: &mut Cluster,
+        client: Asker,
+        session: u64,
+        request: Request,
+    ) -> u32 {
+        let number = OPERATIONS + self.operations + 1;
+        self.begin_lock_call(cluster, client, session, Steps::Once(request));
+        number
+    }
+
+    /// A client calls one of the two services.
+    pub fn begin_work(&mut self, cluster: &mut Cluster, client: Asker, request: LockRequest) {
+        let session = SESSIONS + self.begun;
+        let resigns = match &request {
+            LockRequest::Resign(ResignRequest { leader: Some(it) }) => {
+                Some((it.key.clone(), it.rev))
+            }
+            _ => None,
+        };
+        let work = Box::new(Work::new(request, cluster.planted));
+        self.begin_lock_call(cluster, client, session, Steps::Work(work));
+        if let Some(call) = self.open.get_mut(&self.begun) {
+            call.resigns = resigns;
+        }
+    }
+
+    fn begin_lock_call(
+        &mut self,
+        cluster: &mut Cluster,
+        client: Asker,
+        session: u64,
+        steps: Steps,
+    ) {
+        self.begun += 1;
+        let id = self.begun;
+        let (member, patience) = match client {
+            Asker::Contender(client) => self.clients.lock_client_waits(cluster, client, id),
+            Asker::Observer(observer) => self.observers.observer_waits(cluster, observer, id),
+        };
+        let call = LockCall {
+            steps,
+            member,
+            client: Some(client),
+            observes: matches!(client, Asker::Observer(_)),
+            session,
+            asked: None,
+            watches: None,
+            is_given_up: false,
+            is_granted: false,
+            has_failed: false,
+            compacted: 0,
+            resigns: None,
+        };
+        self.open.insert(id, call);
+        cluster.schedule_after(patience, Event::LockPatienceOver { call: id });
+        self.go_on_with_lock(cluster, id);
+    }
+
+    /// Whether an observer waits on, since all that is left is to hear who leads in the end: another call
+    /// would tell it what this one has missed.
+    pub fn waits_for_the_last(&self, cluster: &Cluster, id: u64) -> bool {
+        let client = self.open.get(&id).and_then(|call| call.client);
+        let Some(Asker::Observer(observer)) = client else { return false };
+        cluster.timeline.phase != Phase::Safety && self.observers.has_put(observer)
+    }
+
+    /// A client does not wait any longer. The member hears of it later.
+    pub fn lock_patience_over(&mut self, cluster: &mut Cluster, id: u64) {
+        self.leave_call(cluster, id)
+            .into_iter()
+            .for_each(|client| self.tell_asker(cluster, client, Told::Failed));
+    }
+
+    /// Makes a call whose client does not wait for it at all.
+    pub fn begin_and_leave(&mut self, cluster: &mut Cluster, client: Asker, request: LockRequest) {
+        self.begin_work(cluster, client, request);
+        self.leave_call(cluster, self.begun);
+    }
+
+    /// Returns who has waited for it.
+    fn leave_call(&mut self, cluster: &mut Cluster, id: u64) -> Option<Asker> {
+        let client = self.open.get_mut(&id)?.client.take()?;
+        let delay = cluster.fate("lock client gone").of(id).below(GONE);
+        cluster.schedule_after(delay, Event::LockClientGone { call: id });
+        Some(client)
+    }
+
+    fn tell_asker(&mut self, cluster: &mut Cluster, client: Asker, told: Told) {
+        match client {
+            Asker::Contender(client) => self.clients.tell_lock_client(cluster, client, told),
+            Asker::Observer(observer) => self.observers.tell_observer(cluster, observer, &told),
+        }
+    }
+
+    /// A member hears that a client has gone.
+    pub fn lock_client_gone(&mut self, cluster: &mut Cluster, id: u64) {
+        if let Some(call) = self.open.get_mut(&id)
+            && let Steps::Work(work) = &mut call.steps
+        {
+            work.give_up();
+            call.is_given_up = true;
+            cluster.out.count(Counter::LocksGivenUp);
+            self.go_on_with_lock(cluster, id);
+        }
+    }
+
+    /// Does what a call needs next, until it has to wait.
+    fn go_on_with_lock(&mut self, cluster: &mut Cluster, id: u64) {
+        while let Some(call) = self.open.get_mut(&id) {
+            if call.asked.is_some() {
+                return;
+            }
+            let next = match &call.steps {
+                Steps::Once(request) => Next::Call(request.clone()),
+                Steps::Work(work) => work.next(),
+            };
+            match next {
+                // It waits at the member like any other call, and `lock_admitted` hears of its turn.
+                Next::Admit(request) | Next::Call(request) => {
+                    return self.call_for_lock(cluster, id, request);
+                }
+                Next::Watch(requests) => return self.watch_for_lock(cluster, id, requests),
+                Next::Tell(result) => {
+                    let Steps::Work(work) = &mut call.steps else { return };
+                    // An observer is told more than once.
+                    if let (Some(Asker::Observer(observer)), Ok(LockResponse::Leader(news))) =
+                        (call.client, &result)
+                    {
+                        work.told(true);
+                        self.hear_of_leader(cluster, observer, news);
+                        continue;
+                    }
+                    if let Err(why) = &result {
+                        let (code, text) = why.status();
+                        let line = format_args!("lock call {id} fails: {code:?}, {text}");
+                        cluster.log(line);
+                        if text.ends_with("leader changed") && work.place().is_some() {
+                            let what =
+                                format!("lock call {id} does not outlive a change of the leader");
+                            cluster.fail(Violation { invariant: Invariant::Liveness, what });
+                            return;
+                        }
+                    }
+                    let place = work.place().filter(|place| place.granted.is_some());
+                    let resigned = call.resigns.take().filter(|_| result.is_ok());
+                    let member = call.member;
+                    let client = call.client.take();
+                    work.told(client.is_some());
+                    call.is_granted = client.is_some();
+                    let told = match (result, place) {
+                        (Ok(_), Some(place)) => Told::Granted(place),
+                        (Ok(_), None) => Told::Done,
+                        (Err(_), _) => Told::Failed,
+                    };
+                    if let Some((key, created)) = resigned
+                        && cleanup::has_pair(cluster, member, &key, |kv| {
+                            kv.create_revision == created
+                        })
+                    {
+                        let what = format!("{key:?} of {created} still leads, and has resigned");
+                        cluster.fail(Violation { invariant: Invariant::NothingLeft, what });
+                    }
+                    if let Some(client) = client {
+                        self.tell_asker(cluster, client, told);
+                    }
+                }
+                Next::Done => return self.end_lock_call(cluster, id),
+            }
+        }
+    }
+
+    fn call_for_lock(&mut self, cluster: &mut Cluster, id: u64, request: Request) {
+        self.operations += 1;
+        let number = OPERATIONS + self.operations;
+        let invoked = cluster.now;
+        let Some(call) = self.open.get_mut(&id) else { return };
+        let asked =
+            OpenCall { number, session: call.session, invoked, request: record::request(&request) };
+        call.asked = Some(asked);
+        let member = call.member;
+        let caller = Caller::Client { needs_leader: false, credentials: Credentials::None };
+        if !cluster.submit(member, CallOrigin::Lock(id, number), Call { caller, request }) {
+            self.lose_lock_call(cluster, id, "connection refused");
+        }
+    }
+
+    /// A member lets a call for a lock in, or refuses it. Returns whether that is still wanted.
+    pub fn lock_admitted(&mut self, cluster: &mut Cluster, id: u64) -> bool {
+        let Some(call) = self.open.get_mut(&id) else { return true };
+        let Steps::Work(work) = &mut call.steps else { return true };
+        match work.next() {
+            Next::Admit(_) if call.is_given_up => {
+                let what = format!("lock call {id} begins, though its client has gone");
+                cluster.fail(Violation { invariant: Invariant::NothingLeft, what });
+                return false;
+            }
+            Next::Admit(_) => work.admitted(Ok(())), // A refusal follows as its answer.
+            Next::Done => {
+                self.end_lock_call(cluster, id);
+                return false;
+            }
+            Next::Call(_) | Next::Watch(_) | Next::Tell(_) => {}
+        }
+        true
+    }
+
+    /// A member answers a call that was made for a lock.
+    pub fn lock_answered(&mut self, cluster: &mut Cluster, id: u64, told: CallResult) {
+        let now = cluster.now;
+        let Some(call) = self.open.get_mut(&id) else { return };
+        let Some(asked) = call.asked.take() else { return };
+        let member = call.member;
+        let reply = told.clone().map_or_else(Reply::Failed, Reply::of);
+        call.has_failed = told.as_ref().is_err_and(excuses);
+        let endpoint = cluster.hosts[member].boot().map(|boot| (member, boot));
+        let operation = record::outcome(&reply, now)
+            .and_then(|outcome| asked.into_record(outcome, endpoint))
+            .map(record::without_sorted);
+        self.record.extend(operation);
+        match &mut call.steps {
+            Steps::Work(work) => {
+                let removed = work.place().filter(|_| removes(&reply)).zip(reply.revision());
+                work.answered(told);
+                if let Some((place, at)) = removed {
+                    self.clients.check_removed(cluster, &place, at);
+                }
+                self.go_on_with_lock(cluster, id);
+            }
+            Steps::Once(_) => {
+                let client = call.client;
+                self.open.remove(&id);
+                if let Some(client) = client {
+                    self.tell_asker(cluster, client, Told::Plain(Box::new(reply)));
+                }
+            }
+        }
+    }
+
+    fn watch_for_lock(
+        &mut self,
+        cluster: &mut Cluster,
+        id: u64,
+        requests: Vec<WatchCreateRequest>,
+    ) {
+        let Some(call) = self.open.get(&id) else { return };
+        if call.is_given_up {
+            let what = format!("lock call {id} waits for others, though its client has gone");
+            return cluster.fail(Violation { invariant: Invariant::Thrift, what });
+        }
+        if call.watches.as_ref().is_some_and(|(_, open)| *open == requests) {
+            return;
+        }
+        let member = call.member;
+        self.close_lock_watches(cluster, id);
+        self.streams += 1;
+        let stream = StreamId(STREAMS + self.streams);
+        self.by_stream.insert(stream, id);
+        let subject = Subject::Anonymous;
+        watch_hub::send(cluster, member, WatchInput::Open { stream, needs_leader: false, subject });
+        for request in &requests {
+            watch_hub::send(cluster, member, WatchInput::Create(stream, request.clone()));
+        }
+        if let Some(call) = self.open.get_mut(&id) {
+            call.watches = Some((stream, requests));
+        }
+        cluster.out.count(Counter::LocksAwaited);
+    }
+
+    fn close_lock_watches(&mut self, cluster: &mut Cluster, id: u64) {
+        let Some(call) = self.open.get_mut(&id) else { return };
+        let Some((stream, _)) = call.watches.take() else { return };
+        let member = call.member;
+        self.by_stream.remove(&stream);
+        watch_hub::send(cluster, member, WatchInput::Close(stream));
+    }
+
+    /// A message of the hub, if it is for a lock. Returns whether it is.
+    pub fn lock_watched(
+        &mut self,
+        cluster: &mut Cluster,
+        stream: StreamId,
+        message: &WatchResponse,
+        bytes: usize,
+    ) -> bool {
+        let Some(id) = self.by_stream.get(&stream).copied() else { return false };
+        let Some(call) = self.open.get_mut(&id) else { return true };
+        let member = call.member;
+        if let Steps::Work(work) = &mut call.steps {
+            work.watched(message);
+        }
+        if message.canceled {
+            let before = std::mem::replace(&mut call.compacted, message.compact_revision);
+            if message.compact_revision > 0 && before == message.compact_revision {
+                let what = format!("lock call {id} watches again from before revision {before}");
+                cluster.fail(Violation { invariant: Invariant::Thrift, what });
+            }
+            self.close_lock_watches(cluster, id);
+        } else {
+            watch_hub::send(cluster, member, WatchInput::Drained { stream, bytes });
+        }
+        self.go_on_with_lock(cluster, id);
+        true
+    }
+
+    /// The hub has ended a stream, if it is one of a lock. Returns whether it is.
+    pub fn lock_unwatched(&mut self, cluster: &mut Cluster, stream: StreamId, why: Ending) -> bool {
+        let Some(id) = self.by_stream.remove(&stream) else { return false };
+        let Some(call) = self.open.get_mut(&id) else { return true };
+        call.watches = None;
+        // As in the server, a call that asks something meanwhile hears of it when it watches again.
+        if call.asked.is_none()
+            && let Steps::Work(work) = &mut call.steps
+        {
+            work.unwatched(why.unavailable().into());
+        }
+        self.go_on_with_lock(cluster, id);
+        true
+    }
+
+    /// A member is gone, and all calls with it.
+    pub fn break_locks(&mut self, cluster: &mut Cluster, member: usize) {
+        let calls = self.open.iter().filter(|(_, call)| call.member == member);
+        let lost: Vec<u64> = calls.map(|(id, _)| *id).collect();
+        lost.into_iter().for_each(|id| self.lose_lock_call(cluster, id, "connection lost"));
+    }
+
+    fn lose_lock_call(&mut self, cluster: &mut Cluster, id: u64, why: &str) {
+        let Some(call) = self.open.remove(&id) else { return };
+        self.by_stream.retain(|_, owner| *owner != id);
+        if let Some(asked) = call.asked {
+            let unknown = Outcome::Unknown { why: why.to_owned() };
+            let endpoint = cluster.hosts[call.member].boot().map(|boot| (call.member, boot));
+            self.record.extend(asked.into_record(unknown, endpoint));
+        }
+        if let Some(client) = call.client {
+            self.tell_asker(cluster, client, Told::Failed);
+        }
+    }
+
+    fn end_lock_call(&mut self, cluster: &mut Cluster, id: u64) {
+        self.close_lock_watches(cluster, id);
+        let Some(call) = self.open.remove(&id) else { return };
+        if let Some(client) = call.client {
+            self.tell_asker(cluster, client, Told::Done);
+        }
+        cleanup::check_nothing_left(cluster, &call);
+    }
+}

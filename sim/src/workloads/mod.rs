@@ -1,0 +1,211 @@
+//! The clients and operators that send requests to the cluster.
+//!
+//! [`Clients`] follow the plan, and [`LockCalls`] use the Lock and Election services. Both record a
+//! history that is checked when the run ends. The other modules send additional requests alongside
+//! the clients' calls, and invariants check those responses immediately.
+
+pub mod alarms;
+pub mod auth_queries;
+pub mod clients;
+pub mod invalid;
+mod locks;
+pub mod operator;
+mod range_probes;
+pub mod tokens;
+pub mod v2;
+
+use quorate_core::api::etcdserverpb::WatchResponse;
+use quorate_core::request::Answer;
+use quorate_core::router::{Call, Caller, Request, Route};
+use quorate_core::types::{NodeId, RequestId};
+use quorate_core::watch::{Ending, StreamId};
+
+use self::clients::{Clients, identity, range_streams};
+use self::locks::LockCalls;
+use crate::cluster::Cluster;
+use crate::cluster::checker::{Checker, ClientCall};
+use crate::cluster::hooks::{CallResult, Callers};
+use crate::cluster::reply::Reply;
+use crate::cluster::router::CallOrigin;
+use crate::cluster::timeline::Phase;
+
+/// All workloads of a run.
+#[derive(Debug)]
+pub struct Workloads {
+    pub clients: Clients,
+    pub locks: LockCalls,
+    /// The number of the last interval in which the operator requested a downgrade.
+    downgrades: u64,
+}
+
+impl Workloads {
+    /// Creates the workloads and schedules their first requests.
+    pub fn start(cluster: &mut Cluster) -> Self {
+        let (mut clients, mut locks) = (Clients::new(&cluster.plan), LockCalls::default());
+        clients.open_clients(cluster);
+        locks.clients.open_lock_clients(cluster);
+        locks.observers.open_election_observers(cluster);
+        Self { clients, locks, downgrades: 0 }
+    }
+
+    /// Delivers a client's call. Returns the member if the call is a linearizable range.
+    pub fn arrive(
+        &mut self,
+        cluster: &mut Cluster,
+        checker: &mut dyn Checker,
+        client: usize,
+        number: u32,
+    ) -> Option<usize> {
+        let (member, request, credentials) = self.clients.call(client, number)?;
+        // A client that wants to move leadership finds the leader first.
+        let moves = matches!(request, Request::MoveLeader(_));
+        let member = cluster.leader().filter(|_| moves).unwrap_or(member);
+        let asks = matches!(&request, Request::Range(range) if !range.serializable);
+        let request = range_streams::perhaps_streamed(cluster, number, request);
+        let boot = cluster.hosts[member].boot();
+        let origin = CallOrigin::Client(client, number);
+        let caller = Caller::Client { needs_leader: false, credentials };
+        cluster.report(checker.on_client_request(cluster, member, number, &request));
+        tokens::log_in_meanwhile(cluster, number, &request);
+        if cluster.submit(member, origin, Call { caller, request }) {
+            self.clients.connected(client, member, boot.unwrap_or_default());
+            if cluster.plan.settings.only_clients == 0 {
+                operator::observe_sometimes(cluster, member, number);
+                range_probes::read_fields_sometimes(cluster, checker, member, number);
+                v2::use_v2_sometimes(cluster, member, number);
+            }
+            if cluster.plan.settings.oddities > 0 {
+                invalid::send_sometimes(cluster, member, number);
+                auth_queries::look_at_roles_sometimes(cluster, member, number);
+                alarms::raise_alarm_sometimes(cluster, member, number);
+            }
+        } else {
+            self.clients.reply(cluster, origin, Reply::NoMember);
+        }
+        asks.then_some(member)
+    }
+
+    /// Sends a downgrade request if the next one is due.
+    fn downgrade_if_due(&mut self, cluster: &mut Cluster, member: usize) {
+        let turn = cluster.now / cluster.plan.settings.versions;
+        if cluster.timeline.phase == Phase::Safety && turn > self.downgrades {
+            self.downgrades = turn;
+            operator::ask_for_downgrade(cluster, member, turn);
+        }
+    }
+}
+
+impl Callers for Workloads {
+    fn client_call(&self, client: usize, number: u32) -> ClientCall<'_> {
+        self.clients.client_call(client, number)
+    }
+
+    fn on_response(
+        &mut self,
+        cluster: &mut Cluster,
+        checker: &mut dyn Checker,
+        member: usize,
+        origin: CallOrigin,
+        result: CallResult,
+    ) {
+        if let CallOrigin::Client(client, number) = origin {
+            self.clients.respond_to_client(cluster, checker, member, (client, number), result);
+        } else if let CallOrigin::Stream(client, stream) = origin {
+            self.clients.streams.stream_opened(
+                cluster,
+                &mut self.clients.list,
+                member,
+                (client, stream),
+                &result,
+            );
+        } else if let CallOrigin::Lock(call, _) = origin {
+            self.locks.lock_answered(cluster, call, result);
+        } else if let CallOrigin::NewToken(number) = origin {
+            tokens::report_rejected_token(
+                cluster,
+                checker,
+                member,
+                &identity::token(number),
+                number,
+                &result,
+            );
+        } else {
+            assert!(matches!(origin, CallOrigin::Roles(_)), "no workload waits for {origin:?}");
+            tokens::use_signed_token(cluster, member, &result);
+        }
+    }
+
+    fn on_page(
+        &mut self,
+        cluster: &mut Cluster,
+        checker: &mut dyn Checker,
+        member: usize,
+        origin: CallOrigin,
+        route: Route,
+    ) {
+        self.clients.send_page(cluster, checker, member, origin, route);
+    }
+
+    fn admit_lock_call(&mut self, cluster: &mut Cluster, id: u64) -> bool {
+        self.locks.lock_admitted(cluster, id)
+    }
+
+    fn on_keep_alive(
+        &mut self,
+        cluster: &mut Cluster,
+        member: usize,
+        id: RequestId,
+        answer: &Answer,
+    ) -> bool {
+        self.clients.keepers.answer_keeper(cluster, &mut self.clients.record, member, id, answer)
+    }
+
+    fn on_watch_response(
+        &mut self,
+        cluster: &mut Cluster,
+        checker: &mut dyn Checker,
+        member: usize,
+        stream: StreamId,
+        message: (WatchResponse, usize),
+    ) {
+        if !self.locks.lock_watched(cluster, stream, &message.0, message.1) {
+            self.clients.streams.put_into_stream(cluster, checker, member, stream, message);
+        }
+    }
+
+    fn on_watch_end(&mut self, cluster: &mut Cluster, stream: StreamId, ending: Ending) {
+        if !self.locks.lock_unwatched(cluster, stream, ending) {
+            self.clients.streams.end_stream(cluster, stream, ending.reason());
+        }
+    }
+
+    fn on_crash(&mut self, cluster: &mut Cluster, member: usize, lost: &[CallOrigin]) {
+        self.clients.streams.break_streams(cluster, member);
+        self.clients.keepers.break_keepers(cluster, &mut self.clients.record, member);
+        self.locks.break_locks(cluster, member);
+        for origin in lost {
+            self.clients.reply(cluster, *origin, Reply::Lost);
+        }
+    }
+
+    fn on_retired(&mut self, member: usize) {
+        self.clients.give_up_member(member);
+    }
+
+    fn on_learner_tick(&mut self, cluster: &mut Cluster, member: usize) {
+        operator::read_at_early_learner(cluster, member);
+    }
+
+    fn on_release_tick(&mut self, cluster: &mut Cluster, member: usize) {
+        self.downgrade_if_due(cluster, member);
+    }
+
+    fn on_timeout_now(&mut self, cluster: &mut Cluster, to: NodeId) {
+        operator::ask_next_leader(cluster, to);
+    }
+}
+
+/// The number of clients: those of the plan, a keeper for each, and a prober for each machine.
+pub fn client_count(cluster: &Cluster) -> usize {
+    2 * cluster.plan.settings.clients as usize + cluster.hosts.len()
+}

@@ -1,0 +1,123 @@
+//! Requests from operators, dashboards and health checks. They are not part of the history.
+
+use quorate_core::api::etcdserverpb::downgrade_request::DowngradeAction;
+use quorate_core::api::etcdserverpb::{DowngradeRequest, LeaseTimeToLiveRequest, RangeRequest};
+use quorate_core::router::{Call, Caller, Request};
+use quorate_core::types::NodeId;
+
+use super::alarms;
+use super::clients::identity;
+use super::invalid::keys::NO_LEASE;
+use crate::cluster::Cluster;
+use crate::cluster::host::Running;
+use crate::cluster::router::CallOrigin;
+use crate::fate::Fate;
+use crate::ids::index_of;
+
+/// One in so many calls of clients is accompanied by such a request.
+const EVERY: u64 = 12;
+
+/// Somebody asks for a lease at a member that the leader asks to lead: so the question comes to a leader
+/// that follows already.
+pub fn ask_next_leader(cluster: &mut Cluster, to: NodeId) {
+    let member = index_of(to);
+    if cluster.ledger.oldest_lease_request(to, cluster.hosts[member].boots).is_some() {
+        return;
+    }
+    let request = Request::TimeToLive(LeaseTimeToLiveRequest { id: NO_LEASE, keys: false });
+    send(cluster, member, request);
+}
+
+/// Sometimes sends such a request next to the call of this number.
+pub fn observe_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
+    let fate = cluster.fate("observer").of(u64::from(number));
+    let client = Caller::Client {
+        needs_leader: fate.named("leader").below(2) == 0,
+        credentials: identity::credentials_of_root(cluster),
+    };
+    let health = |serializable| {
+        let key = "health".into();
+        Request::Range(RangeRequest { key, serializable, limit: 1, ..Default::default() })
+    };
+    let (caller, request) = match fate.below(8 * EVERY) {
+        0 => (client, Request::Status),
+        1 => (client, Request::Hash),
+        2 => (client, Request::HashKv(hashed_revision(cluster, member, fate))),
+        3 => (client, Request::Members { linearizable: true }),
+        4 => (client, Request::Members { linearizable: false }),
+        5 if cluster.plan.settings.quota > 0 => (client, Request::Alarms(0)),
+        5 => (client, Request::Status),
+        6 => (Caller::Health, health(true)),
+        7 => (Caller::Health, health(false)),
+        8 => return alarms::disarm_alarm(cluster, member),
+        // A compaction must come while a member hashes, which takes several steps.
+        9..12 => (client, Request::HashKv(0)),
+        _ => return,
+    };
+    cluster.submit(member, CallOrigin::Observer, Call { caller, request });
+}
+
+/// An operator, who may do everything, asks a member for this.
+pub fn send(cluster: &mut Cluster, member: usize, request: Request) {
+    let call = root_call(cluster, request);
+    cluster.submit(member, CallOrigin::Observer, call);
+}
+
+/// A call with all rights.
+pub fn root_call(cluster: &Cluster, request: Request) -> Call {
+    let credentials = identity::credentials_of_root(cluster);
+    Call { caller: Caller::Client { needs_leader: false, credentials }, request }
+}
+
+/// Clients of a plan leave learners alone. Somebody reads at one that has just started.
+pub fn read_at_early_learner(cluster: &mut Cluster, member: usize) {
+    let is_early = |it: &mut Running| !it.waiters.is_ready() && it.waiters.is_empty();
+    if cluster.hosts[member].running().is_some_and(is_early) {
+        let range = RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
+        send(cluster, member, Request::Range(range));
+    }
+}
+
+/// The present or an earlier revision.
+fn hashed_revision(cluster: &Cluster, member: usize, fate: Fate) -> i64 {
+    let newest = cluster.hosts[member].store().map_or(0, |store| store.revision());
+    let back = fate.named("revision").below(12).cast_signed();
+    if back < 6 { 0 } else { (newest - back).max(0) }
+}
+
+pub fn ask_for_downgrade(cluster: &mut Cluster, member: usize, turn: u64) {
+    let Some(store) = cluster.hosts[member].store() else { return };
+    let previous = store.version().release.previous();
+    let previous = previous.map_or_else(String::new, |release| {
+        if turn.is_multiple_of(2) { release.whole() } else { release.to_string() }
+    });
+    let (action, version) = match cluster.fate("downgrade").of(turn).below(8) {
+        0..=3 => (DowngradeAction::Enable, previous),
+        4 => (DowngradeAction::Validate, previous),
+        5 => (DowngradeAction::Enable, "3.1".to_owned()),
+        _ => (DowngradeAction::Cancel, String::new()),
+    };
+    if cluster.plan.settings.oddities > 0 && cluster.fate("downgrade twice").of(turn).below(4) == 0
+    {
+        call_about_downgrade(cluster, member, action, version.clone());
+    }
+    call_about_downgrade(cluster, member, action, version);
+}
+
+fn call_about_downgrade(
+    cluster: &mut Cluster,
+    member: usize,
+    action: DowngradeAction,
+    version: String,
+) {
+    let request = Request::Downgrade(DowngradeRequest { action: action.into(), version });
+    send(cluster, member, request);
+}
+
+/// Cancels a downgrade that a member knows of.
+pub fn cancel_downgrade(cluster: &mut Cluster, member: usize) {
+    let store = cluster.hosts[member].store();
+    if store.is_some_and(|store| store.version().target.is_some()) {
+        call_about_downgrade(cluster, member, DowngradeAction::Cancel, String::new());
+    }
+}

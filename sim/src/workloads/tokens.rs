@@ -1,0 +1,90 @@
+//! Uses new tokens immediately, and authenticates while a password changes.
+//!
+//! Another member may not have applied the authentication yet. It must catch up before it rejects
+//! the token (AU-7, AU-13).
+
+use quorate_core::api::etcdserverpb::RangeRequest;
+use quorate_core::api::wire::AuthCommand;
+use quorate_core::api::wire::auth_command::Change;
+use quorate_core::api::{Credentials, Failure, Refusal, TokenId};
+use quorate_core::router::{Call, Caller, Request, Response};
+
+use super::clients::identity::token;
+use super::clients::requests::key_name;
+use crate::cluster::Cluster;
+use crate::cluster::checker::{Checker, ClientCall};
+use crate::cluster::hooks::CallResult;
+use crate::cluster::reply::Reply;
+use crate::cluster::router::CallOrigin;
+
+/// Log-ins that no client needs are numbered from here.
+const LOG_INS: u32 = 100_000_000;
+
+/// A client's call was answered. If that was a log-in, somebody reads with its token at all other members.
+pub fn use_new_token(cluster: &mut Cluster, member: usize, call: ClientCall<'_>, reply: &Reply) {
+    if cluster.plan.settings.new_tokens == 0 || !matches!(reply, Reply::Auth(_)) {
+        return;
+    }
+    let number = call.number;
+    if !matches!(call.pending, Some((Request::LogIn { .. }, _))) {
+        return;
+    }
+    for other in (0..cluster.hosts.len()).filter(|other| *other != member) {
+        let credentials = Credentials::Token(token(number));
+        let caller = Caller::Client { needs_leader: false, credentials };
+        let serializable =
+            cluster.fate("new token").of(number.into()).of(other as u64).below(2) == 0;
+        let read = RangeRequest { key: key_name(0), serializable, ..RangeRequest::default() };
+        let call = Call { caller, request: Request::Range(read) };
+        cluster.submit(other, CallOrigin::NewToken(number), call);
+    }
+}
+
+/// While a client changes a password, its user logs in at each member. Whichever the log puts first, a password
+/// that was checked before counts no longer (AU-18).
+pub fn log_in_meanwhile(cluster: &mut Cluster, number: u32, request: &Request) {
+    let Request::Auth(AuthCommand { change: Some(Change::UserChangePassword(change)) }) = request
+    else {
+        return;
+    };
+    for member in 0..cluster.hosts.len() {
+        let token = Some(token(LOG_INS + number * 16 + member as u32));
+        let request = Request::LogIn { user: change.name.clone(), token };
+        let caller = Caller::Client { needs_leader: false, credentials: Credentials::None };
+        cluster.submit(member, CallOrigin::NewToken(number), Call { caller, request });
+    }
+}
+
+/// Reports to the checker if a member rejected a token that it knows. The lookup refreshes the
+/// token's TTL, so the checker cannot do it.
+pub fn report_rejected_token(
+    cluster: &mut Cluster,
+    checker: &mut dyn Checker,
+    member: usize,
+    token: &TokenId,
+    number: u32,
+    result: &CallResult,
+) {
+    if matches!(result, Err(Failure::Refused(Refusal::InvalidToken)))
+        && let Some(login) = cluster.hosts[member].running().and_then(|it| it.tokens.find(token))
+    {
+        cluster.report(checker.on_token_rejected(cluster, member, number, &login));
+    }
+}
+
+/// A log-in was answered. Whoever has a token reads with it at once.
+pub fn use_signed_token(cluster: &mut Cluster, member: usize, told: &CallResult) {
+    let Ok(Response::LoggedIn(_, login)) = told else { return };
+    let number = login.user.strip_prefix('u').and_then(|number| number.parse().ok());
+    let (Some(number), Some(revision)) = (number, login.revision) else {
+        panic!("nobody has asked to be {login:?}")
+    };
+    let credentials = Credentials::Signed(login.clone());
+    let caller = Caller::Client { needs_leader: false, credentials };
+    let call = Call { caller, request: Request::Range(signed_read()) };
+    cluster.submit(member, CallOrigin::Signed(number, revision), call);
+}
+
+pub fn signed_read() -> RangeRequest {
+    RangeRequest { key: key_name(0), ..RangeRequest::default() }
+}

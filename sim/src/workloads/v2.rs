@@ -1,0 +1,91 @@
+//! Operators who change, read and wait for v2 keys.
+
+use quorate_core::api::wire::v2_change::Change;
+use quorate_core::api::wire::{V2Change, V2Delete, V2Put};
+use quorate_core::router::{Request, V2Get, V2Wait};
+
+use super::operator;
+use crate::clock::{MILLI, TICK};
+use crate::cluster::router::CallOrigin;
+use crate::cluster::{Cluster, v2_expiry};
+use crate::fate::Fate;
+
+/// One in so many calls of clients is accompanied by such a request.
+const EVERY: u64 = 3;
+/// Some keys end at multiples of this, in milliseconds.
+const COARSE: i64 = 500;
+
+/// Sometimes changes a key, reads one, or waits for a change, next to the call of this number.
+pub fn use_v2_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
+    let fate = cluster.fate("v2").of(u64::from(number));
+    if cluster.plan.settings.v2_keys == 0 || fate.below(EVERY) > 0 {
+        return;
+    }
+    let (now, index) = (v2_expiry::v2_clock(cluster, member), cluster.ledger.v2_index);
+    let request = match fate.named("kind").below(8) {
+        0 | 1 => Request::V2Get(draw_get(fate)),
+        2..5 => Request::V2Wait(draw_wait(fate, index)),
+        _ => {
+            let change = Some(draw_change(fate, now, index));
+            Request::V2Change(V2Change { path: path(fate), change })
+        }
+    };
+    // What is judged depends on what was asked, and not on how the model goes on.
+    let since = if let Request::V2Wait(wait) = &request { wait.since } else { 0 };
+    let call = operator::root_call(cluster, request);
+    cluster.submit(member, CallOrigin::V2(number, since), call);
+}
+
+fn path(fate: Fate) -> String {
+    let paths = ["/a", "/a/b", "/a/_c", "/d/e", "/a/b", "/d/e", "/a/b/f", "/"];
+    paths[fate.named("path").below(8) as usize].to_owned()
+}
+
+pub fn draw_get(fate: Fate) -> V2Get {
+    let recursive = fate.named("recursive").below(2) == 0;
+    V2Get { path: path(fate), recursive, serializable: fate.named("local").below(2) == 0 }
+}
+
+/// Mostly for anything, from one of the last changes on.
+pub fn draw_wait(fate: Fate, newest: u64) -> V2Wait {
+    let since = match fate.named("since").below(6) {
+        5 => 0,
+        back => newest.saturating_sub(back).max(1),
+    };
+    if fate.named("some").below(2) == 0 {
+        return V2Wait { path: "/".to_owned(), recursive: true, since };
+    }
+    V2Wait { path: path(fate), recursive: fate.named("recursive").below(2) == 0, since }
+}
+
+fn draw_change(fate: Fate, now: i64, newest: u64) -> Change {
+    let one_in = |name: &str, many| fate.named(name).below(many) == 0;
+    let previous_index = if one_in("previous index", 8) {
+        newest.saturating_sub(fate.named("back").below(4))
+    } else {
+        0
+    };
+    let previous_value = if one_in("previous value", 8) {
+        fate.named("was").below(4).to_string()
+    } else {
+        String::new()
+    };
+    if one_in("delete", 5) {
+        let (dir, recursive) = (one_in("dir", 3), one_in("recursive", 2));
+        return Change::Delete(V2Delete { dir, recursive, previous_value, previous_index });
+    }
+    let lives = (fate.named("ttl").below(300) * TICK / MILLI).cast_signed();
+    // Some keys end at the same moment, and some get their own moment again.
+    let end = if one_in("full", 2) { (now + lives) / COARSE * COARSE } else { now + lives };
+    let dir = one_in("dir", 8);
+    let put = V2Put {
+        value: if dir { String::new() } else { fate.named("value").below(4).to_string() },
+        dir,
+        exists: one_in("exists", 3).then(|| one_in("must", 2)),
+        previous_value,
+        previous_index,
+        expiration: one_in("ends", 2).then_some(end),
+        refresh: one_in("refresh", 8),
+    };
+    if one_in("append", 6) { Change::Append(put) } else { Change::Put(put) }
+}
