@@ -58,7 +58,7 @@ pub fn judge(
             match first(&with_log_outcomes(history, reveal)?) {
                 Verdict::Linearizable(_) => {}
                 verdict @ (Verdict::Illegal(_) | Verdict::Unknown(_)) => {
-                    return broken(format!("with the log's outcomes told: {verdict}"));
+                    return broken(format!("with the outcomes from the Raft log: {verdict}"));
                 }
             }
         }
@@ -111,7 +111,9 @@ fn first(history: &History) -> Verdict {
 
 fn second(history: &History, counters: &mut Counters) -> Result<(), Violation> {
     match wgl::judge(history, SECOND_BUDGET) {
-        Verdict::Illegal(rejection) => return broken(format!("second opinion: {rejection}")),
+        Verdict::Illegal(rejection) => {
+            return broken(format!("the second checker reports: {rejection}"));
+        }
         Verdict::Linearizable(_) => counters.count(Counter::SecondOpinions),
         Verdict::Unknown(_) => {}
     }

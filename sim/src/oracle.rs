@@ -290,21 +290,24 @@ impl Oracle {
                 && let next = Configuration::of(counts.voters.iter().copied())
                 && !contact.has_heard(&next, id, Ticks(2 * election.0 + 1))
             {
-                let what = format!("n{id} begins a change to {next}, of whom it hears no quorum");
+                let what =
+                    format!("n{id} starts a change to {next} without an active quorum of it");
                 return Violation::of(Invariant::Membership, what);
             }
             if !contact.has_quorum(id, Ticks(2 * election.0)) {
                 let (n, term) = (member + 1, turn.after.term);
                 let what = format!(
-                    "n{n} leads term {term}, two election timeouts after it heard a quorum"
+                    "n{n} still leads term {term} two election timeouts after losing its quorum"
                 );
                 return Violation::of(Invariant::LeaderIsHeard, what);
             }
             let [log, store] = contact.standstill(&turn.after);
             if log.max(store.saturating_sub(Ticks::from_millis(3000).0)) > 3 * election.0 + 1 {
                 let n = member + 1;
-                let what =
-                    format!("n{n} leads; its log has stood for {log} ticks, its store for {store}");
+                let what = format!(
+                    "n{n} still leads; its WAL has stalled for {log} ticks, its store for \
+                         {store}"
+                );
                 return Violation::of(Invariant::LeaderKeepsUp, what);
             }
         }
@@ -323,7 +326,7 @@ impl Oracle {
         if known.is_some_and(|committed| committed.digest.term == snapshot.term) {
             return Ok(());
         }
-        let what = format!("n{} goes on behind {snapshot}, which nobody committed", member + 1);
+        let what = format!("n{} installs snapshot {snapshot}, which is not committed", member + 1);
         Violation::of(Invariant::StateMachineSafety, what)
     }
 
@@ -334,7 +337,7 @@ impl Oracle {
         self.check_once(n, entry)?;
         match self.committed.get(entry.index.0 as usize - 1) {
             None => {
-                let what = format!("n{n} applies {entry}, which nobody committed");
+                let what = format!("n{n} applies {entry}, which is not committed");
                 Violation::of(Invariant::AppliedIsCommitted, what)
             }
             Some(committed) if committed.digest != EntryDigest::of(entry) => {
@@ -366,7 +369,7 @@ impl Oracle {
         let Some(id) = requester_of(&entry.command) else { return Ok(()) };
         let place = *self.requests.entry(id).or_insert(entry.index);
         if place != entry.index {
-            let what = format!("n{n} applies {entry}, and {place} was the same request");
+            let what = format!("n{n} applies {entry}, which repeats the request of entry {place}");
             return Violation::of(Invariant::AppliedOnce, what);
         }
         Ok(())
@@ -382,7 +385,7 @@ impl Oracle {
         prev: Option<Term>,
     ) -> Check {
         let Some(prev) = prev else {
-            let what = format!("n{}: entry {index}@{} follows no entry", member + 1, digest.term);
+            let what = format!("n{}: entry {index}@{} has no predecessor", member + 1, digest.term);
             return Violation::of(Invariant::LogMatching, what);
         };
         let known = *self.entries.entry((index, digest.term.0)).or_insert((digest.hash, prev));
@@ -409,7 +412,7 @@ impl Oracle {
         }
         let id = NodeId(n as u64);
         if self.members[member].durable_vote(term) != Some(id) {
-            let what = format!("n{n} leads term {term} and its own vote is not durable");
+            let what = format!("n{n} leads term {term} before its own vote is durable");
             return Violation::of(Invariant::Durability, what);
         }
         let votes = |voter: NodeId| self.members[index_of(voter)].cannot_vote_otherwise(term, id);
@@ -424,7 +427,7 @@ impl Oracle {
         if !spec::is_voter(counts, id)
             && self.voters.is_settled(member_model, &self.committed, commit)
         {
-            let what = format!("n{n} leads term {term}, and does not count itself: {counts}");
+            let what = format!("n{n} leads term {term}, but is not a voter in {counts}");
             return Violation::of(Invariant::Membership, what);
         }
         let earlier = self.committed.partition_point(|entry| entry.by < term);
@@ -449,7 +452,7 @@ impl Oracle {
             let mut new = counts.all().filter(|node| !spec::is_voter(&before, *node));
             let missing = new.find(|node| !self.members[index_of(*node)].holds_any(entry.term));
             if let Some(node) = missing {
-                let what = format!("{entry} counts n{node}, which holds nothing");
+                let what = format!("{entry} makes n{node} a voter before it has any entries");
                 return Violation::of(Invariant::Membership, what);
             }
         }

@@ -125,7 +125,7 @@ fn look(runs: &mut Vec<Watched>, looked: &mut Looked, used: Option<Duration>) ->
     }
     let report =
         runs.iter().filter(|run| run.still >= PATIENCE).find_map(|run| run.report.upgrade())?;
-    let what = format!("a step has not ended after {PATIENCE} s or more: an endless loop");
+    let what = format!("a step has not finished after {PATIENCE} s: probably an infinite loop");
     Some(report(Violation { invariant: Invariant::Liveness, what }))
 }
 

@@ -122,7 +122,7 @@ const CHINESE = {
   "Write with the lease": "带租约写入", "Lock with the lease": "带租约加锁", "Give the lease back": "交还租约",
   "Violation of": "违反", "Everything held": "一切成立", "The same plan has the same hash in a terminal": "同一计划在终端里有同样的哈希",
   "the plan of this run": "这次运行的计划", "it never arrived": "没有到达", none: "无", "The link is in the address line": "链接已在地址栏",
-  "Click: show or hide. Double click: only this, or all.": "单击：显示或隐藏。双击：只显示这个，或全部。",
-  "Drag to move, turn the wheel to zoom, click something to see what it says. Heartbeats are hidden until you ask for them. Keys: ← → step, shift: in the same lane, + − 0 zoom, v verdict, / search, Esc.":
+  "Click to show or hide. Double-click to show only this, or all.": "单击：显示或隐藏。双击：只显示这个，或全部。",
+  "Drag to pan, scroll to zoom, click an event for details. Heartbeats are hidden by default. Keys: ← → step, shift: in the same lane, + − 0 zoom, v verdict, / search, Esc.":
     "拖动可移动，滚轮可缩放，单击可查看内容。心跳默认隐藏。按键：← → 前后事件，加 shift 在同一泳道，+ − 0 缩放，v 裁决，/ 搜索，Esc。",
 };

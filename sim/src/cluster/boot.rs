@@ -268,5 +268,5 @@ pub fn setting_or(setting: u64, real: usize) -> usize {
 }
 
 pub fn must_start<T>(member: usize, why: &dyn std::fmt::Display) -> Result<T, Violation> {
-    Violation::of(Invariant::MemberMustStart, format!("{} does not start: {why}", Name(member)))
+    Violation::of(Invariant::MemberMustStart, format!("{} fails to start: {why}", Name(member)))
 }

@@ -61,7 +61,7 @@ fn step_comparison(cluster: &mut Cluster, member: usize, input: ComparisonInput)
             ComparisonOutput::Compared(2..) => cluster.out.count(Counter::Comparisons),
             ComparisonOutput::Compared(_) => {}
             ComparisonOutput::Differs(wrong) => {
-                let what = format!("{} finds that {wrong} holds other keys", Name(member));
+                let what = format!("{} finds that the keyspace of {wrong} differs", Name(member));
                 cluster.fail(Violation { invariant: Invariant::SameKeys, what });
             }
         }

@@ -62,7 +62,7 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64)
     running.lifecycle.stopping += ticks;
     let late = running.lifecycle.stopping > STOP_TICKS;
     if step_resign(cluster, member, ResignInput::Tick(Ticks(ticks))) && late {
-        let what = format!("{} is to stop, and goes on", Name(member));
+        let what = format!("{} does not shut down in time", Name(member));
         return Violation::of(Invariant::Liveness, what);
     }
     Ok(())
@@ -97,7 +97,7 @@ pub fn on_response(cluster: &mut Cluster, member: usize, origin: CallOrigin, tol
 /// Consensus answers a member's publication. A store that lags is no reason to refuse it (KV-35).
 pub fn check_publication(cluster: &mut Cluster, member: usize, answer: &Answer) {
     if *answer == Answer::Failed(Unavailable::TooManyRequests) {
-        let what = format!("{} is too busy to publish its own name", Name(member));
+        let what = format!("{} throttles the publication of its own name", Name(member));
         cluster.fail(Violation { invariant: Invariant::Liveness, what });
     }
 }

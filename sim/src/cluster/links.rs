@@ -100,7 +100,7 @@ pub fn route(cluster: &mut Cluster, member: usize, to: usize) -> Route {
     cluster.out.add(Counter::OverPeers, end.side as u64);
     if cluster.network.connections.is_unanswered(end) {
         let (from, to) = (Name(member), Name(to));
-        let what = format!("{from} speaks on a connection that {to} was never told is open");
+        let what = format!("{from} sends to {to} on a connection whose handshake did not complete");
         cluster.fail(Violation { invariant: Invariant::Liveness, what });
     }
     Route::Over(end)

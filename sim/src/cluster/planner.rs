@@ -109,7 +109,7 @@ fn check_notice(cluster: &mut Cluster, member: usize, notice: &Notice) -> Check 
     let host = &mut cluster.hosts[member];
     match notice {
         Notice::Bootstrapping | Notice::Joining(_) if host.founded => {
-            return must_start(member, &"its log is gone");
+            return must_start(member, &"its WAL is missing");
         }
         Notice::RepairingWal(damage, _) if !host.rotten => return must_start(member, damage),
         Notice::RepairingWal(_, lost) => {

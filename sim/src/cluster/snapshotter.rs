@@ -145,7 +145,7 @@ fn finish_keeping(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
     if let Input::Kept { kept: Kept::Whole(_), .. } = input
         && !durable
     {
-        let what = format!("{} counts on a snapshot that is not on its disk", Name(member));
+        let what = format!("{} relies on a snapshot that is not durable", Name(member));
         return Violation::of(Invariant::Durability, what);
     }
     running.inbox.push(input);
@@ -191,7 +191,10 @@ fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check 
             Some(Order::Forget(snapshot)) => {
                 snapshots.snapshotter.forget(snapshot, &mut ops);
                 if snapshots.holds_store() {
-                    let what = format!("{} keeps a store of snapshot {snapshot}", Name(member));
+                    let what = format!(
+                        "{} still holds the store of discarded snapshot {snapshot}",
+                        Name(member)
+                    );
                     return Violation::of(Invariant::NothingKept, what);
                 }
             }
@@ -214,7 +217,7 @@ fn keep_part(
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let snapshots = &mut running.snapshots;
     if !snapshots.follows(piece) {
-        let what = format!("{} keeps {} behind a gap", Name(member), piece.chunk);
+        let what = format!("{} accepts {} after a gap", Name(member), piece.chunk);
         return Violation::of(Invariant::ReplicaEquality, what);
     }
     let (unkept, damage) = snapshots.snapshotter.keep(piece, room, ops);

@@ -128,17 +128,15 @@ impl fmt::Display for Phase {
         f.write_str(match self {
             Self::Safety => "faults do not end",
             Self::Leader(_) => "members do not agree on a leader",
-            Self::Pending(_) => "clients of the plan are not answered, or members not known",
-            Self::Probing(_) => "a put and a read through each member are not answered",
-            Self::Disturbed(_) => {
-                "a disturbed follower, or who writes at the others, does not come to rest"
+            Self::Pending(_) => {
+                "pending calls, membership changes or URL publications do not complete"
             }
-            Self::CatchingUp(_) => {
-                "a follower that was cut off does not catch up while others write"
-            }
-            Self::Lapsing(_) => "leases that nobody renews do not end",
-            Self::Watching(..) => "watchers do not see everything",
-            Self::Settling(_) => "stores do not become equal",
+            Self::Probing(_) => "a put and a read at each member do not complete",
+            Self::Disturbed(_) => "the cluster does not stabilize after a disturbance",
+            Self::CatchingUp(_) => "a partitioned follower does not catch up under load",
+            Self::Lapsing(_) => "unrenewed leases do not expire",
+            Self::Watching(..) => "watchers do not receive all events",
+            Self::Settling(_) => "stores do not converge",
         })
     }
 }

@@ -171,7 +171,8 @@ fn begin_plan(cluster: &mut Cluster, member: usize) {
     let removal = ops.iter().find(removes).cloned();
     process.ops = ops.into();
     if let Some(op) = removal {
-        let what = format!("{} acknowledges what it writes only after {op}", Name(member));
+        let what =
+            format!("{} delays the acknowledgment of a WAL write until after {op}", Name(member));
         cluster.fail(Violation { invariant: Invariant::Promptness, what });
     }
 }

@@ -230,12 +230,13 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
         !dispatch.more && hub.watching.drain(&mut inputs, &store) != Dispatch::default();
     hub.inputs = inputs;
     if let Some((bytes, most)) = store.excess.get() {
-        let what = format!("{} reads {bytes} bytes of history at once, not {most}", Name(member));
+        let what =
+            format!("{} reads {bytes} bytes of history at once; the limit is {most}", Name(member));
         return Violation::of(Invariant::BoundedMemory, what);
     }
     hooks.checker.on_hub_turn(cluster, member, taken, &dispatch)?;
     if left_work {
-        let what = format!("the hub of {} rests, and has something to do", Name(member));
+        let what = format!("the watch hub of {} goes idle with work pending", Name(member));
         return Violation::of(Invariant::WorkIsDone, what);
     }
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };

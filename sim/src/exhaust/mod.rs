@@ -53,7 +53,8 @@ const MOST_MEMBERS: u8 = 6;
 const MOST_TIMEOUTS: u8 = 6;
 
 /// What is wrong with bounds that are not sound.
-pub const UNSOUND: &str = "at least one member must stay; 6 members and 6 timeouts are the most";
+pub const UNSOUND: &str =
+    "at least one member must remain; the maximum is 6 members and 6 timeouts";
 
 /// What the search is limited to.
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -241,8 +242,8 @@ impl fmt::Display for Report {
         writeln!(f, ", {reads} of them reads, {snapshots} snapshots")?;
         let verdict = match (&self.violation, self.is_exhausted) {
             (Some(_), _) => "a violation ended the search",
-            (None, true) => "everything held, and there is nothing else within these bounds",
-            (None, false) => "everything held so far, but there is MORE within these bounds",
+            (None, true) => "no violation; every state within these bounds was checked",
+            (None, false) => "no violation so far, but the search is INCOMPLETE",
         };
         write!(f, "{verdict}; {:.1} s", self.took.as_secs_f64())
     }

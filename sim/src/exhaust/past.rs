@@ -56,7 +56,7 @@ impl Past {
         if let Some(shown) = shown.filter(|shown| *shown < due.into()) {
             let n = node + 1;
             let what = format!(
-                "a client of n{n} reads the state after entry {shown}; {due} were committed before it asked"
+                "a client of n{n} reads at entry {shown}, although {due} was already committed"
             );
             return Violation::of(Invariant::Linearizability, what);
         }
@@ -104,6 +104,7 @@ impl Past {
 pub fn match_logs(one: &[LogEntry], other: &[LogEntry]) -> Result<(), Violation> {
     let last = one.iter().zip(other).rposition(|(one, other)| one.term == other.term);
     let Some(last) = last.filter(|last| one[..=*last] != other[..=*last]) else { return Ok(()) };
-    let what = format!("two logs hold {}@{}, and differ up to there", last + 1, one[last].term);
+    let what =
+        format!("two logs contain {}@{}, but differ up to that entry", last + 1, one[last].term);
     Violation::of(Invariant::LogMatching, what)
 }

@@ -289,7 +289,8 @@ fn check_configurations(log: &[Entry]) -> Result<(), Violation> {
     let Some(pair) = all.windows(2).find(|pair| !overlap(&pair[0], &pair[1])) else {
         return Ok(());
     };
-    let what = format!("{}, and then {}: two quorums need not share a voter", pair[0], pair[1]);
+    let what =
+        format!("{} is followed by {}, and their quorums need not overlap", pair[0], pair[1]);
     Violation::of(Invariant::Membership, what)
 }
 
@@ -298,7 +299,7 @@ fn check_requests(log: &[Entry]) -> Result<(), Violation> {
     let mut seen = HashSet::new();
     let mut ids = log.iter().filter_map(|entry| requester_of(&entry.command));
     let Some(twice) = ids.find(|id| !seen.insert(*id)) else { return Ok(()) };
-    Violation::of(Invariant::AppliedOnce, format!("a log holds request {twice} twice"))
+    Violation::of(Invariant::AppliedOnce, format!("a log contains request {twice} twice"))
 }
 
 impl Known {

@@ -59,7 +59,7 @@ impl Checker for Availability {
             return Ok(());
         }
         let what = format!(
-            "{} turns {} in term {}, though nobody asked for another leader than that of term {term}",
+            "{} becomes {} in term {}, although the leader of term {term} was healthy",
             Name(member),
             after.role,
             after.term
@@ -145,7 +145,7 @@ impl Checker for Availability {
                 false => Invariant::CallsSucceed,
             };
             let since = cluster.now - call.since;
-            let what = format!("{} answers call {number} after {since} us: {why}", Name(member));
+            let what = format!("{} fails call {number} after {since} us: {why}", Name(member));
             return Err(Violation { invariant, what });
         }
         Ok(())
@@ -169,7 +169,7 @@ fn check_lease_question(cluster: &Cluster, call: &JudgedCall, new_files: Micros)
         && took > most
         && timeline::transfers_in_vain(cluster, call.member, call.since)
     {
-        let what = format!("{} answers about a lease after {took} us", Name(call.member));
+        let what = format!("{} takes {took} us to answer a lease request", Name(call.member));
         return Violation::of(Invariant::Promptness, what);
     }
     Ok(())

@@ -19,8 +19,10 @@ impl Checker for BoundedQueues {
         };
         let waiting = bytes(running.inbox.all());
         if waiting > limit {
-            let what =
-                format!("{waiting} bytes wait for consensus of {}, not {limit}", Name(member));
+            let what = format!(
+                "{waiting} bytes are queued for consensus at {}; the limit is {limit}",
+                Name(member)
+            );
             return Violation::of(Invariant::BoundedMemory, what);
         }
         Ok(())
@@ -37,7 +39,10 @@ impl Checker for BoundedQueues {
         });
         let waiting: usize = changes.flatten().map(|change| change.record.as_ref().len()).sum();
         if waiting > limit {
-            let what = format!("{waiting} bytes wait for the hub of {}, not {limit}", Name(member));
+            let what = format!(
+                "{waiting} bytes are queued for the watch hub of {}; the limit is {limit}",
+                Name(member)
+            );
             return Violation::of(Invariant::BoundedMemory, what);
         }
         Ok(())

@@ -47,7 +47,7 @@ impl Checker for VersionRules {
         };
         if command.action.as_ref().is_some_and(unknown) {
             let what =
-                format!("{} stops at {entry}, which its release does not know", Name(member));
+                format!("{} exits at {entry}, which its release does not support", Name(member));
             return Violation::of(Invariant::MemberMustStart, what);
         }
         Ok(())
@@ -66,9 +66,9 @@ impl Checker for VersionRules {
         let what = if known != version {
             format!("{name} at entry {at}: version {version}; another member has {known}")
         } else if version.release < before.release && before.target != Some(version.release) {
-            format!("entry {at} takes version {before} back to {version}")
+            format!("entry {at} lowers version {before} to {version} without a downgrade")
         } else if version.release > before.release && before.target.is_some() {
-            format!("entry {at} raises version {before} to {version}")
+            format!("entry {at} raises version {before} to {version} during a downgrade")
         } else {
             return Ok(());
         };
@@ -100,7 +100,7 @@ impl Checker for VersionRules {
         if *after == right {
             return Ok(());
         }
-        let what = format!("entry {at} takes version {before} to {after}, and not to {right}");
+        let what = format!("entry {at} changes version {before} to {after}, expected {right}");
         Violation::of(Invariant::ClusterVersion, what)
     }
 
@@ -132,7 +132,7 @@ impl Checker for VersionRules {
             let members = cluster.hosts[member].store().map(|store| store.members().to_vec());
             let mut members = members.into_iter().flatten().map(|it| it.id as usize - 1);
             if let Some(other) = members.find(wrong) {
-                let what = format!("{entry} says that {} runs {earliest} or later", Name(other));
+                let what = format!("{entry} claims that {} runs {earliest} or later", Name(other));
                 return Violation::of(Invariant::ClusterVersion, what);
             }
         }
@@ -144,7 +144,7 @@ impl Checker for VersionRules {
         let to = index_of(envelope.to);
         let is_new = matches!(envelope.message, Message::AskState { .. } | Message::State { .. });
         if is_new && cluster.is_former(to) {
-            let what = format!("{} does not know {envelope}", Name(to));
+            let what = format!("the release of {} does not support {envelope}", Name(to));
             return Violation::of(Invariant::MemberMustStart, what);
         }
         Ok(())

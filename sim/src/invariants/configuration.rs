@@ -38,7 +38,7 @@ impl Learners {
         }
         let counts = store.configuration();
         if let Some(learner) = self.0.iter().find(|id| spec::is_voter(counts, NodeId(**id))) {
-            let what = format!("n{learner} is a learner, and counts: {counts}");
+            let what = format!("learner n{learner} is a voter in {counts}");
             return Violation::of(Invariant::Membership, what);
         }
         let learners = store.members().iter().filter(|member| member.is_learner);
@@ -46,7 +46,7 @@ impl Learners {
         if learners == self.0 {
             return Ok(());
         }
-        let what = format!("learners are {learners:x?}; by the log they are {:x?}", self.0);
+        let what = format!("the learners are {learners:x?}, but the log implies {:x?}", self.0);
         Violation::of(Invariant::Membership, what)
     }
 }
@@ -64,7 +64,7 @@ impl Checker for Learners {
         if counts == right || *counts == Configuration::default() {
             return Ok(());
         }
-        let what = format!("{} counts {counts}, and its log says {right}", Name(member));
+        let what = format!("{} uses configuration {counts}, but its log has {right}", Name(member));
         Violation::of(Invariant::Membership, what)
     }
 

@@ -113,7 +113,7 @@ impl Checker for Efficiency {
         if asked.times <= repeats + span / every && asked.together <= HELD {
             return Ok(());
         }
-        let what = format!("{envelope} leaves {} times in {span} us", asked.times);
+        let what = format!("{envelope} is sent {} times in {span} us", asked.times);
         Violation::of(Invariant::Thrift, what)
     }
 
@@ -170,7 +170,7 @@ impl Checker for Efficiency {
         let is_due = settled && cluster.plan.settings.disturbance == 0;
         if is_due {
             let (from, to) = (Name(member), Name(peer));
-            let what = format!("{from} dials {to} though they are connected");
+            let what = format!("{from} dials {to} although they are connected");
             return Violation::of(Invariant::Thrift, what);
         }
         Ok(())
@@ -188,7 +188,10 @@ impl Checker for Efficiency {
         if peace.sent <= most {
             return Ok(());
         }
-        let what = format!("{} messages in {span} us of peace, not {most}", peace.sent);
+        let what = format!(
+            "a stable cluster sends {} messages in {span} us; the limit is {most}",
+            peace.sent
+        );
         Violation::of(Invariant::Thrift, what)
     }
 }
@@ -262,7 +265,7 @@ impl Efficiency {
             return Ok(());
         }
         let what = format!(
-            "{} takes entries while {waiting} bytes wait for its store, not {most}",
+            "{} accepts entries with {waiting} bytes unapplied; the limit is {most}",
             Name(member)
         );
         Violation::of(Invariant::BoundedMemory, what)
@@ -295,7 +298,8 @@ impl Efficiency {
             }
             if !is_new {
                 let command = Command::decode(entry.command.clone()).map(|command| command.action);
-                let what = format!("{} writes {entry} once more: {command:?}", Name(member));
+                let what =
+                    format!("{} appends the redundant entry {entry}: {command:?}", Name(member));
                 return Violation::of(Invariant::Thrift, what);
             }
         }

@@ -56,7 +56,8 @@ impl ElectionTimeout {
         *silent = named.map(|it| (it, before.map_or(0, |(_, ticks)| ticks + u64::from(counts))));
         match silent {
             Some((leader, ticks)) if *ticks > most => {
-                let what = format!("{} names {leader}, silent for {ticks} ticks", Name(member));
+                let what =
+                    format!("{} still follows {leader} after {ticks} silent ticks", Name(member));
                 Violation::of(Invariant::Patience, what)
             }
             _ => Ok(()),
@@ -99,7 +100,7 @@ impl Checker for ElectionTimeout {
             return Ok(());
         }
         let what = format!(
-            "{} turns away from the leader of term {} after {silence} ticks of silence, not {least}",
+            "{} abandons the leader of term {} after {silence} ticks; the timeout is {least}",
             Name(member),
             after.term
         );

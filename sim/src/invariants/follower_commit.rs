@@ -66,6 +66,6 @@ fn check(member: usize, turn: &Turn, told: Option<Told>) -> Check {
         return Ok(());
     }
     let (name, commit) = (Name(member), after.commit);
-    let what = format!("{name} commits {commit}, and knows that its log is right up to {most}");
+    let what = format!("{name} commits {commit}, but the leader confirmed only up to {most}");
     Violation::of(Invariant::StateMachineSafety, what)
 }

@@ -38,7 +38,8 @@ impl Checker for JoinQuorum {
         let is_in_time = !newcomer.answers().any(|(_, answer)| is_late(answer));
         if !is_let_in(&others, remembered.unwrap_or(&BTreeSet::new()), is_founder, is_in_time) {
             let what = format!(
-                "{} joins, and of the members {others:?} only {remembered:?} remember its directory",
+                "{} joins, but of members {others:?} only {remembered:?} recorded its data \
+                 directory",
                 Name(member)
             );
             return Violation::of(Invariant::JoinsByQuorum, what);
@@ -47,8 +48,11 @@ impl Checker for JoinQuorum {
             |answer| matches!(answer, Some(JoinReply::Remembered { joined: true, .. }));
         let founds = !newcomer.answers().any(|(_, answer)| has_joined(answer));
         if let Some(other) = others.iter().find(|it| founds && !process.tried.contains(it)) {
-            let what =
-                format!("{} founds the cluster before {} could answer", Name(member), Name(*other));
+            let what = format!(
+                "{} bootstraps the cluster before {} could respond",
+                Name(member),
+                Name(*other)
+            );
             return Violation::of(Invariant::JoinsByQuorum, what);
         }
         Ok(())

@@ -20,7 +20,7 @@ const ENOUGH: usize = 12;
 /// Calls that also wait for disks.
 const PUTS: &str = "puts";
 /// Calls that need no entry, and so no leader that takes any.
-pub const LEASES: &str = "questions about leases";
+pub const LEASES: &str = "lease requests";
 
 /// How prompt members are.
 #[derive(Debug, Default)]
@@ -82,7 +82,8 @@ impl Latency {
             let half = took.len() / 2;
             let (_, median, _) = took.select_nth_unstable(half);
             if *median > most {
-                let what = format!("half of the {kind} take {median} us or more, not {most}");
+                let what =
+                    format!("the median latency of {kind} is {median} us; the limit is {most}");
                 return Violation::of(Invariant::Promptness, what);
             }
         }

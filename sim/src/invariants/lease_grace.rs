@@ -52,8 +52,8 @@ impl LeaseGrace {
                     let written = written_for(command, id);
                     if written != self.grants.get(&id).copied() {
                         let what = format!(
-                            "a checkpoint of the lease {id} that entry {written:?} has granted counts for \
-                             that of {:?}",
+                            "a checkpoint of lease {id}, granted by entry {written:?}, affects the \
+                             lease granted by {:?}",
                             self.grants.get(&id)
                         );
                         return Violation::of(Invariant::OwnCheckpoint, what);
@@ -102,8 +102,8 @@ impl LeaseGrace {
                     judged = true;
                     if now + TICKS < due {
                         let what = format!(
-                            "lease {id} ends at {now} us under the leader of term {term}, which has led since \
-                             {began} us: not before {due} us"
+                            "lease {id} expires at {now} us, before {due} us; the leader of term \
+                             {term} was elected at {began} us"
                         );
                         return Violation::of(Invariant::LeaseGrace, what);
                     }
@@ -153,8 +153,7 @@ fn check_shortest(cluster: &Cluster, facts: &[Fact]) -> Check {
     });
     match granted {
         Some((id, ttl)) if settings.former + settings.older == 0 => {
-            let what =
-                format!("lease {id} is granted for {ttl} s, and the shortest is {shortest} s");
+            let what = format!("lease {id} is granted for {ttl} s; the minimum is {shortest} s");
             Violation::of(Invariant::LeaseGrace, what)
         }
         Some(_) | None => Ok(()),

@@ -47,7 +47,7 @@ impl Checker for LeaseRequests {
         }
         if let Some((id, committed)) = wrong {
             let what = format!(
-                "{} answers {id} as of entry {applied}, and {committed} was committed before",
+                "{} answers {id} at entry {applied}, although {committed} was already committed",
                 Name(member)
             );
             return Violation::of(Invariant::AnswersHold, what);
@@ -87,7 +87,7 @@ impl Checker for LeaseRequests {
             None => Ok(()),
             Some((id, (since, _))) => {
                 let what =
-                    format!("{} leads, and has not answered {id} since {since} us", Name(member));
+                    format!("leader {} has not answered {id} since {since} us", Name(member));
                 Violation::of(Invariant::Promptness, what)
             }
         }

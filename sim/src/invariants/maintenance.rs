@@ -49,7 +49,12 @@ impl Checker for Maintenance {
                 let named = list.members.iter().map(|member| member.id);
                 let changed = cluster.plan.settings.reserve > 0;
                 let all = changed || named.eq((0..cluster.hosts.len()).map(|member| id(member).0));
-                (!all).then(|| (Invariant::ReplicaEquality, format!("lists {:?}", list.members)))
+                (!all).then(|| {
+                    (
+                        Invariant::ReplicaEquality,
+                        format!("returns the wrong member list {:?}", list.members),
+                    )
+                })
             }
             Ok(
                 Response::Range(_)
@@ -70,9 +75,10 @@ impl Checker for Maintenance {
             // Operators ask for what cannot be as well.
             Err(Failure::Refused(_)) if cluster.plan.settings.reserve > 0 => None,
             Err(Failure::Refused(Refusal::InvalidTarget | Refusal::DowngradeRuns)) => None,
-            other @ (Ok(_) | Err(Failure::Refused(_))) => {
-                Some((Invariant::Assertion, format!("tells an observer {other:?}")))
-            }
+            other @ (Ok(_) | Err(Failure::Refused(_))) => Some((
+                Invariant::Assertion,
+                format!("unexpectedly returns {other:?} to an operator"),
+            )),
         };
         if let Some((invariant, what)) = wrong {
             return Err(Violation { invariant, what: format!("{} {what}", Name(member)) });
@@ -86,18 +92,19 @@ impl Maintenance {
     fn wrong_hash(&mut self, told: &HashKvResponse) -> Option<(Invariant, String)> {
         let place = (told.hash_revision, told.compact_revision);
         let known = *self.hashes.entry(place).or_insert(told.hash);
-        let what = || format!("hashes {place:?} to {:08x}, another one to {known:08x}", told.hash);
+        let what =
+            || format!("hashes {place:?} to {:08x}, but another member to {known:08x}", told.hash);
         (known != told.hash).then(|| (Invariant::ReplicaEquality, what()))
     }
 }
 
 fn wrong_status(status: &StatusResponse) -> Option<(Invariant, String)> {
     let (applied, committed) = (status.raft_applied_index, status.raft_index);
-    let what = || format!("says that {applied} is applied, and {committed} committed");
+    let what = || format!("reports applied index {applied} above commit index {committed}");
     if applied > committed {
         return Some((Invariant::AppliedIsCommitted, what()));
     }
     let unled = Unavailable::NoLeader.to_string();
     let led = (status.leader == 0) == status.errors.contains(&unled);
-    (!led).then(|| (Invariant::Assertion, format!("speaks of {status:?}")))
+    (!led).then(|| (Invariant::Assertion, format!("reports an inconsistent status: {status:?}")))
 }

@@ -29,7 +29,10 @@ impl Checker for MonotonicRevision {
         let newest = self.newest.entry((member, boot)).or_default();
         *newest = revision.max(*newest);
         if revision < before {
-            let what = format!("{} showed revision {before}, and {revision} since", Name(member));
+            let what = format!(
+                "{} returned revision {before}, and {revision} after a restart",
+                Name(member)
+            );
             return Violation::of(Invariant::RevisionMonotonicity, what);
         }
         Ok(())

@@ -177,7 +177,7 @@ fn check_remaining_log(
     let cannot_start = |why: String| Violation::of(Invariant::MemberMustStart, why);
     let recovered = match wal::recover(&data.log, cluster.layout()) {
         Ok(Found::Log(recovered)) => recovered,
-        Ok(Found::Nothing) => return cannot_start("its log would be gone".to_owned()),
+        Ok(Found::Nothing) => return cannot_start("its WAL would be missing".to_owned()),
         Err(_) if host.rot_unread && !host.mended => return Ok(None), // Nobody has looked at it yet.
         Err(damage) if host.rot_unread => {
             let mending = wal::mend(&data.log, cluster.layout(), data.stored(), &damage);
@@ -185,7 +185,7 @@ fn check_remaining_log(
                 Ok(mending) => mending,
                 // What it has promised was only in what its killed process had not synced.
                 Err(_) if host.data.log.has_unsynced(".wal") => return Ok(None),
-                Err(why) => return cannot_start(format!("its log is half mended: {why}")),
+                Err(why) => return cannot_start(format!("its WAL is partially repaired: {why}")),
             };
             let (write, base) = (&mending.write, mending.write.discard.unwrap_or_default());
             let back = LogModel::new(write.hard, base, &write.entries);

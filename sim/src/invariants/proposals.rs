@@ -74,6 +74,6 @@ fn is_denial(answer: &Answer) -> bool {
 
 /// What is wrong with a request that was applied.
 fn denied(id: RequestId) -> Violation {
-    let what = format!("{id} is in the log, and its client was told that no leader took it");
+    let what = format!("{id} is in the Raft log, but was reported as never proposed");
     Violation { invariant: Invariant::AnswersHold, what }
 }

@@ -55,7 +55,7 @@ impl Checker for ReadIndexes {
         self.check_permission(
             cluster,
             member,
-            &"a call that has just come",
+            &"a read without a read index",
             (cluster.now, cluster.oracle.committed()),
         );
         Ok(())
@@ -108,10 +108,10 @@ impl ReadIndexes {
         let name = Name(member);
         let what = if applied < committed {
             format!(
-                "{name} reads for {id} as of entry {applied}; {committed} was committed before the question"
+                "{name} serves {id} at entry {applied}, although {committed} was already committed"
             )
         } else if !self.quorum.is_confirmed(cluster, at) {
-            format!("{name} reads for {id}, and no quorum has heard a leader since {at} us")
+            format!("{name} serves {id}, but no quorum has confirmed a leader since {at} us")
         } else {
             return;
         };

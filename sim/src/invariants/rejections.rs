@@ -33,7 +33,7 @@ impl Checker for Rejections {
             }
             told => {
                 let what = format!(
-                    "{} answers {told:?} to what must be refused ({refusal}): {request:?}",
+                    "{} returns {told:?} instead of the error \"{refusal}\" for {request:?}",
                     Name(member)
                 );
                 return Violation::of(Invariant::Refusals, what);

@@ -86,7 +86,7 @@ impl Checker for Replies {
         let Some(fact) = fact(cluster, member, question, reply) else { return Ok(()) };
         cluster.out.tally(Counter::AnswersJudged, 1);
         if let Some(what) = contradiction(question, fact) {
-            let what = format!("{} answers call {number}, and {what}", Name(member));
+            let what = format!("{} responds to call {number} and {what}", Name(member));
             return Violation::of(Invariant::AnswersHold, what);
         }
         Ok(())
@@ -120,7 +120,8 @@ impl Replies {
             None => false,
         };
         if !is_right || told.keys != keys {
-            let what = format!("{} tells {told:?} of {span:?} with {keys:?}", Name(member));
+            let what =
+                format!("{} returns {told:?} for lease {span:?} with keys {keys:?}", Name(member));
             return Violation::of(Invariant::AnswersHold, what);
         }
         Ok(())
@@ -141,7 +142,8 @@ fn check_refusal(
     };
     if is_denial(*why) && applied < newest {
         let what = format!(
-            "{} refuses call {number} ({why}) as of entry {applied}, though {newest} was applied before",
+            "{} rejects call {number} ({why}) at entry {applied}, although entry {newest} was \
+             already applied",
             Name(member)
         );
         return Violation::of(Invariant::AnswersHold, what);
@@ -196,7 +198,7 @@ fn check_header(member: usize, reply: &Reply) -> Check {
     let names = (header.cluster_id, NodeId(header.member_id));
     // A range gets its header when it is encoded.
     if names != (CLUSTER.0, id(member)) && !matches!(reply, Reply::Range(_)) {
-        let what = format!("{} answers with the header {header:?}", Name(member));
+        let what = format!("{} responds with the wrong header {header:?}", Name(member));
         return Violation::of(Invariant::AnswersHold, what);
     }
     Ok(())
@@ -215,13 +217,13 @@ fn keys_that_name(store: &Store, lease: i64) -> Vec<Bytes> {
 fn contradiction(question: Question, fact: i64) -> Option<String> {
     match question {
         Question::Reads(newest) if fact < newest => {
-            Some(format!("shows revision {fact}, though {newest} was there before the question"))
+            Some(format!("returns revision {fact}, although {newest} existed before the request"))
         }
         Question::Renews(..) if fact > 0 => {
             Some(format!("renews a lease that a checkpoint shortens by {fact} s"))
         }
         Question::Removes(revision) if fact < revision => {
-            Some(format!("has removed history up to {fact} on its disk, and not up to {revision}"))
+            Some(format!("has compacted its backend only to {fact}, not to {revision}"))
         }
         Question::Reads(_) | Question::Renews(..) | Question::Removes(_) => None,
     }

@@ -124,11 +124,11 @@ impl LedStreams {
         for (stream, why) in ended {
             let needed_one = self.open.remove(stream);
             if *why == Ending::NoLeader && (was_led || !needed_one) {
-                return Some(format!("ends {stream} for want of a leader, and there is one"));
+                return Some(format!("closes {stream} with a no-leader error that does not apply"));
             }
         }
         let stays = late.intersection(&self.open).next();
-        stays.map(|stream| format!("knows no leader, and keeps {stream}, whose client needs one"))
+        stays.map(|stream| format!("has no leader, but keeps {stream}, which requires one"))
     }
 }
 

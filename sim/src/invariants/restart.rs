@@ -18,12 +18,12 @@ impl Checker for Restart {
     fn on_roster_saved(&mut self, cluster: &Cluster, member: usize, roster: &Roster) -> Check {
         let disk = &cluster.hosts[member].data.identity;
         if startup::read(disk).as_ref() != Ok(&Some(roster.clone())) {
-            let what = format!("{} reads another memory than it has saved", Name(member));
+            let what = format!("{} cannot read back its identity file", Name(member));
             return Violation::of(Invariant::Durability, what);
         }
         let without_log = Roster::start(Some(roster.clone()), None, Incarnation(1), 1);
         if roster.has_joined() && without_log.is_ok() {
-            let what = format!("{} would take part again without its log", Name(member));
+            let what = format!("{} would rejoin the cluster without its WAL", Name(member));
             return Violation::of(Invariant::Durability, what);
         }
         Ok(())
@@ -37,7 +37,7 @@ impl Checker for Restart {
         repaired: &Recovered,
     ) -> Check {
         if !cluster.hosts[member].data.log.is_durable() {
-            let what = format!("{} starts from bytes that are not synced", Name(member));
+            let what = format!("{} starts from WAL data that was not fsynced", Name(member));
             return Violation::of(Invariant::Durability, what);
         }
         if repaired.torn == 0 {
@@ -49,7 +49,7 @@ impl Checker for Restart {
             Ok(Found::Nothing) => "no log".to_owned(),
             Err(damage) => damage.to_string(),
         };
-        let what = format!("{} has repaired its log, and would find {why}", Name(member));
+        let what = format!("{} repaired its WAL, but a restart would find {why}", Name(member));
         Violation::of(Invariant::MemberMustStart, what)
     }
 
@@ -57,7 +57,8 @@ impl Checker for Restart {
     fn on_settled(&mut self, cluster: &Cluster) -> Check {
         for (member, host) in cluster.hosts.iter().enumerate().filter(|(_, host)| !host.retired) {
             if let Err(why) = comes_back(cluster, member, host) {
-                let what = format!("{} is at rest, and would not come back: {why}", Name(member));
+                let what =
+                    format!("{} is idle, but would not survive a power loss: {why}", Name(member));
                 return Violation::of(Invariant::MemberMustStart, what);
             }
         }
@@ -78,13 +79,13 @@ fn comes_back(cluster: &Cluster, member: usize, host: &Host) -> Result<(), Strin
     data.log.lose_power(fate.named("log"));
     data.snapshots.lose_power(fate.named("snapshots"));
     let found = wal::recover(&data.log, cluster.layout()).map_err(|damage| damage.to_string())?;
-    let Found::Log(back) = found else { return Err("its log is gone".to_owned()) };
+    let Found::Log(back) = found else { return Err("its WAL is missing".to_owned()) };
     let last = back.entries.last().map_or(back.base, quorate_core::raft::Entry::id);
     let view = running.view;
     let now = (HardState { term: view.term, vote: view.vote }, view.base, view.last);
     if (back.hard, back.base, last) != now {
         let (hard, base) = (back.hard, back.base);
-        return Err(format!("its log is {hard} {base} to {last}, and was {now:?}"));
+        return Err(format!("its WAL has {hard} {base} to {last}, expected {now:?}"));
     }
     let files = SnapshotFiles::open(&data.snapshots)?;
     files.decide(back.base, Some(host.data.synced_position())).map(|_| ())

@@ -43,13 +43,13 @@ impl Checker for Restore {
         watched?;
         let what = match restored {
             Ok((_, store)) if Content::of(&store).as_ref() != Some(content) => {
-                format!("holds {:?}, not {:?}", Content::of(&store), content)
+                format!("contains {:?}, expected {content:?}", Content::of(&store))
             }
             Ok((told, _))
                 if (told.keys, told.size) != (content.keys, size)
                     || told.revision > content.hash.current =>
             {
-                format!("is told to be {told:?}, and has {size} bytes and {content:?}")
+                format!("is reported as {told:?}, but has {size} bytes and {content:?}")
             }
             Ok(_) => return Ok(()),
             Err(why) => format!("cannot be restored: {why}"),
@@ -71,7 +71,10 @@ fn watch_raised(cluster: &Cluster, member: usize, store: &Store) -> Check {
     let told = watching.drain(&mut inputs, store).messages;
     // It is created, or refused for want of a right, and that is all.
     if told.len() != 1 || watching.hub().counts().slow > 0 {
-        let what = format!("a raised backup of {} tells a watcher {told:?}", Name(member));
+        let what = format!(
+            "a backup of {} restored with a revision bump sends a watcher {told:?}",
+            Name(member)
+        );
         return Violation::of(Invariant::Backups, what);
     }
     Ok(())

@@ -99,7 +99,7 @@ impl Checker for HistoryRetention {
         }
         let what = match *step {
             CompactionStep::Wait(_) if window.is_overdue => {
-                format!("{} leads, and keeps history that is too old", Name(member))
+                format!("leader {} keeps history beyond the retention", Name(member))
             }
             CompactionStep::Wait(_) | CompactionStep::Look => return Ok(()),
             CompactionStep::Compact(revision) if window.may_compact(revision) => {
@@ -107,7 +107,7 @@ impl Checker for HistoryRetention {
                 return Ok(());
             }
             CompactionStep::Compact(revision) => {
-                format!("{} gives up history before {revision}", Name(member))
+                format!("{} compacts to revision {revision}, within the retention", Name(member))
             }
         };
         Violation::of(Invariant::Retention, what)
@@ -140,7 +140,7 @@ impl Checker for HistoryRetention {
         if cluster.now < since + 6 * kept + SECOND || compacted >= revision {
             return Ok(());
         }
-        let what = format!("history from before {revision} is still there, up to {compacted}");
+        let what = format!("history before revision {revision} is compacted only to {compacted}");
         Violation::of(Invariant::Retention, what)
     }
 }

@@ -94,7 +94,7 @@ impl Checker for SnapshotTransfer {
             return Ok(());
         };
         if last.unanswered == SILENT {
-            let what = format!("{} does not say whether it has kept {chunk}", Name(member));
+            let what = format!("{} does not acknowledge {chunk}", Name(member));
             return Violation::of(Invariant::Promptness, what);
         }
         last.unanswered += u32::from(last.is_kept || may_speak);
@@ -119,7 +119,7 @@ impl Checker for SnapshotTransfer {
             None => Ok(()),
             Some(ticks) => {
                 let what =
-                    format!("{} gives up a snapshot {ticks} ticks after a part", Name(member));
+                    format!("{} abandons a snapshot {ticks} ticks after a chunk", Name(member));
                 Violation::of(Invariant::Thrift, what)
             }
         }

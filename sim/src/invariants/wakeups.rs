@@ -40,7 +40,8 @@ impl Checker for Wakeups {
         match round.answers.iter().find(reads).filter(|_| only_applied && !woken) {
             None => Ok(()),
             Some((id, _)) => {
-                let what = format!("{id} could go on earlier, and {} was not told", Name(member));
+                let what =
+                    format!("{id} was ready earlier, but {} did not wake consensus", Name(member));
                 Violation::of(Invariant::Promptness, what)
             }
         }

@@ -43,7 +43,7 @@ impl Checker for WatchProgress {
         let progress = !response.created && !response.canceled && response.events.is_empty();
         if progress && shown > received {
             let what = format!(
-                "{} promises that all is told up to {shown}; it was handed {received}",
+                "{} reports watch progress at revision {shown}, but its hub has only {received}",
                 Name(member)
             );
             return Violation::of(Invariant::WatchBookmarkable, what);

@@ -149,7 +149,8 @@ fn has_after(cluster: &Cluster, member: usize, last: Index) -> bool {
 /// what the other one lacked.
 fn check_leads(cluster: &mut Cluster, leader: usize, asked: usize, last: Index) {
     if leader != asked && has_after(cluster, leader, last) {
-        let what = format!("{} was asked to lead, but {} does", Name(asked), Name(leader));
+        let what =
+            format!("leadership was transferred to {}, but {} leads", Name(asked), Name(leader));
         cluster.fail(Violation { invariant: Invariant::HandoverHappens, what });
     }
 }

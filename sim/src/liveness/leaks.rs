@@ -26,37 +26,37 @@ fn held_for_somebody(cluster: &mut Cluster, workloads: &mut Workloads) -> Option
     }
     (0..cluster.hosts.len()).find_map(|member| {
         let what = held_by(cluster, member)?;
-        Some(format!("{} holds {what}", Name(member)))
+        Some(format!("{} still holds {what}", Name(member)))
     })
 }
 
 fn held_by(cluster: &mut Cluster, member: usize) -> Option<&'static str> {
     if v2_expiry::keeps_ended_v2_keys(cluster, member) {
-        return Some("keys of version 2 of the API whose time is over");
+        return Some("expired v2 keys");
     }
     let room = router::wait_limits(cluster, member);
     let running = cluster.hosts[member].running()?;
     if running.snapshots.captures() > 0 {
-        return Some("a capture of its store, though nobody gets a snapshot");
+        return Some("an outgoing snapshot that no member is receiving");
     }
     if running.snapshots.holds_store() {
-        return Some("a second store, though it gets no snapshot");
+        return Some("a second store, although it is not receiving a snapshot");
     }
     if running.store.has_to_sweep() {
-        return Some("history that was compacted");
+        return Some("compacted history");
     }
     if running.store.has_to_archive() {
-        return Some("replaced pairs in memory that its durable copy has");
+        return Some("old values in memory that are already in the backend");
     }
     if running.store.readers() > 0 {
-        return Some("its history for a read that is over");
+        return Some("history for a finished read");
     }
     // The largest call that it ever takes must have room.
     let id = running.waiters.id();
     let call = PendingCall::New(CallOrigin::Observer, Call::of_client(Request::Status));
     let has_room = running.waiters.wait(id, room.bytes, call).is_ok();
     running.waiters.take(id);
-    (!has_room).then_some("room for calls that do not wait any more")
+    (!has_room).then_some("queue capacity for finished calls")
 }
 
 /// Something that a member still holds, if there is anything.
@@ -74,7 +74,7 @@ fn left_over_at(cluster: &Cluster, host: &Host) -> Option<(&'static str, u64)> {
         return Some((what, count as u64));
     }
     if running.inbox.all().is_empty() && !running.received.is_empty() {
-        return Some(("messages that count and do not wait", 1));
+        return Some(("messages that are accounted for but not queued", 1));
     }
     let view = running.view;
     // Entries that changed nothing may wait for the next ones that do.
@@ -84,8 +84,8 @@ fn left_over_at(cluster: &Cluster, host: &Host) -> Option<(&'static str, u64)> {
     }
     let Ok(snapshots) = host.data.snapshots.list();
     if !snapshots.is_empty() {
-        return Some(("files of snapshots", snapshots.len() as u64));
+        return Some(("snapshot files", snapshots.len() as u64));
     }
     let spare = spare_files(&host.data.log, cluster.layout());
-    (spare > 0).then_some(("spare files of its log", spare))
+    (spare > 0).then_some(("unneeded WAL files", spare))
 }

@@ -83,7 +83,7 @@ impl Liveness {
             let mut what = format!("{} in time: {}", cluster.timeline.phase, situation(cluster,));
             if let Phase::Watching(_, newest) = cluster.timeline.phase {
                 if workloads.clients.streams.have_seen(newest) {
-                    let what = "an observer does not hear who leads in the end".to_owned();
+                    let what = "an election observer never learns the final leader".to_owned();
                     return Violation::of(Invariant::TrueLeader, what);
                 }
                 what.extend(
@@ -96,7 +96,7 @@ impl Liveness {
             }
             let unlisted = lifecycle::unlisted(cluster);
             if !unlisted.is_empty() {
-                what = format!("{what}; not known where: {}", unlisted.join(", "));
+                what = format!("{what}; URLs not published: {}", unlisted.join(", "));
             }
             return Violation::of(cluster.timeline.phase.invariant(), what);
         }
@@ -233,7 +233,9 @@ fn check_progress(cluster: &Cluster, workloads: &Workloads) -> Check {
         cluster.timeline.revision_then.unwrap_or(0),
         since,
     ) {
-        Some(what) => Violation::of(Invariant::WatchProgress, format!("no news for {what}")),
+        Some(what) => {
+            Violation::of(Invariant::WatchProgress, format!("no progress notification for {what}"))
+        }
         None => Ok(()),
     }
 }
@@ -247,7 +249,7 @@ fn compare_stores(cluster: &mut Cluster, checker: &mut dyn Checker) -> Check {
         .collect();
     cluster.log(format_args!("equal? {hashes:016x?}"));
     if hashes.windows(2).any(|pair| pair[0] != pair[1]) {
-        let what = format!("rolling and full hashes at the end: {hashes:016x?}");
+        let what = format!("the final rolling and full hashes differ: {hashes:016x?}");
         return Violation::of(Invariant::ReplicaEquality, what);
     }
     checker.on_settled(cluster)?;
@@ -257,7 +259,7 @@ fn compare_stores(cluster: &mut Cluster, checker: &mut dyn Checker) -> Check {
 
 fn situation(cluster: &Cluster) -> String {
     let show = |(member, host): (usize, &Host)| match host.view() {
-        None => format!("n{} does not run", member + 1),
+        None => format!("n{} is not running", member + 1),
         Some(view) => {
             let leader = view.leader.map_or_else(|| "-".to_owned(), |id| id.to_string());
             let role = view.role;

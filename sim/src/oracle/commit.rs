@@ -27,7 +27,7 @@ impl Oracle {
             turn.before.commit.next().0.max(self.members[member].requested.base.index.0 + 1);
         for index in (first..=commit.0).map(Index) {
             let Some(digest) = self.members[member].requested.at(index) else {
-                let what = format!("n{} commits {index}, which its log does not hold", member + 1);
+                let what = format!("n{} commits {index}, which is not in its log", member + 1);
                 return Violation::of(Invariant::AppliedIsCommitted, what);
             };
             self.commit(member, index, digest, turn)?;
@@ -39,8 +39,10 @@ impl Oracle {
         let own = self.members[member].requested.term_at(commit);
         if own != Some(term) {
             let own = own.unwrap_or_default();
-            let what =
-                format!("n{} leads term {term} and commits entry {commit}@{own}", member + 1);
+            let what = format!(
+                "n{} leads term {term} and commits entry {commit}@{own} of an older term",
+                member + 1
+            );
             return Violation::of(Invariant::CommitRule, what);
         }
         Ok(())
@@ -75,9 +77,8 @@ impl Oracle {
             return Ok(());
         }
         let holders: Vec<NodeId> = counts.all().filter(|voter| holds(*voter)).collect();
-        let what = format!(
-            "entry {index}@{term} counts as committed; the disks of {holders:?} hold it; {counts}"
-        );
+        let what =
+            format!("entry {index}@{term} is committed, but durable only on {holders:?}; {counts}");
         Violation::of(Invariant::Durability, what)
     }
 }

@@ -69,7 +69,7 @@ impl MemberModel {
     pub fn check_start(&self, back: &LogModel, promised: Option<LogId>) -> Check {
         if !self.comes_to(|state| state.matches_recovered(back)) {
             let what = format!(
-                "{} came back with {} up to entry {}; {} up to entry {} was durable",
+                "{} restarted with {} up to entry {}, but {} up to entry {} was durable",
                 self.name(),
                 back.hard,
                 back.last(),
@@ -92,8 +92,8 @@ impl MemberModel {
             Some(owed) => {
                 let (name, last) = (self.name(), back.last_id());
                 let what = format!(
-                    "{name} came back with entries up to {last}, and knows of {promised:?}; it had \
-                     acknowledged {owed}"
+                    "{name} restarted with entries up to {last} and loss marker {promised:?}, but \
+                     had acknowledged {owed}"
                 );
                 Violation::of(Invariant::Durability, what)
             }
@@ -122,7 +122,8 @@ impl MemberModel {
             return self.check_owed(back, promised);
         }
         let what = format!(
-            "{} mended its log to {} up to entry {}, and knows of {promised:?}; {} up to {last} was durable",
+            "{} repaired its WAL to {} up to entry {} with loss marker {promised:?}, but {} up to \
+             {last} was durable",
             self.name(),
             back.hard,
             back.last(),
@@ -178,7 +179,7 @@ impl MemberModel {
 
     pub fn on_receipt(&mut self, number: u64, disk: bool) -> Check {
         if !disk {
-            let what = format!("{} has a receipt for w{number} and unsynced bytes", self.name());
+            let what = format!("{} confirms write w{number} before fsync", self.name());
             return Violation::of(Invariant::Durability, what);
         }
         while let Some(change) = self.pending.pop_front_if(|change| change.number <= number) {
@@ -233,7 +234,7 @@ impl MemberModel {
             return Ok(());
         }
         let (hard, last) = (self.durable.hard, self.durable.last());
-        let what = format!("{envelope} leaves; durable is {hard} up to entry {last}");
+        let what = format!("{envelope} is sent, but only {hard} up to entry {last} is durable");
         Violation::of(Invariant::Durability, what)
     }
 
@@ -280,7 +281,10 @@ impl MemberModel {
         };
         if !held {
             let (name, durable) = (self.name(), self.durable.last());
-            let what = format!("{name} counts on entry {}; on disk is {durable}", after.durable);
+            let what = format!(
+                "{name} treats entry {} as durable, but its disk has {durable}",
+                after.durable
+            );
             return Violation::of(Invariant::Durability, what);
         }
         if after.applied > after.commit {

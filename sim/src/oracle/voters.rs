@@ -102,7 +102,7 @@ impl Voters {
         if before == Configuration::default() || overlap(&before, next) {
             return Ok(());
         }
-        let what = format!("{before}, and then {next}: two quorums need not share a voter");
+        let what = format!("{before} is followed by {next}, and their quorums need not overlap");
         Violation::of(Invariant::Membership, what)
     }
 }
@@ -115,9 +115,10 @@ pub fn check_author(member: usize, write: &Write, turn: &Turn) -> Check {
         .filter_map(|it| Configuration::in_command(&it.command))
         .find(|it| !spec::is_voter(it, id))
     {
-        Some(next) => {
-            Violation::of(Invariant::Membership, format!("n{id} leads, and writes {next}"))
-        }
+        Some(next) => Violation::of(
+            Invariant::Membership,
+            format!("leader n{id} appends {next}, in which it is not a voter"),
+        ),
         None => Ok(()),
     }
 }

@@ -43,7 +43,7 @@ impl Candidacies {
             return Ok(());
         }
         let what = format!(
-            "{envelope} leaves for a log that lacks {owed}, which n{from} had acknowledged"
+            "{envelope} is sent to a candidate that lacks {owed}, which n{from} had acknowledged"
         );
         Violation::of(Invariant::LeaderCompleteness, what)
     }

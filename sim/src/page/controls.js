@@ -87,8 +87,8 @@ function describe(event) {
   const add = (tag, text) => detail.appendChild(Object.assign(document.createElement(tag), { textContent: text }));
   if (!event) {
     if (story.explanation) add("pre", story.explanation).className = "columns";
-    add("div", say("Drag to move, turn the wheel to zoom, click something to see what it says. "
-      + "Heartbeats are hidden until you ask for them. Keys: ← → step, shift: in the same lane, + − 0 zoom, v verdict, / search, Esc."));
+    add("div", say("Drag to pan, scroll to zoom, click an event for details. "
+      + "Heartbeats are hidden by default. Keys: ← → step, shift: in the same lane, + − 0 zoom, v verdict, / search, Esc."));
     const plan = detail.appendChild(document.createElement("details"));
     plan.append(Object.assign(document.createElement("summary"), { textContent: say("the plan of this run") }),
       Object.assign(document.createElement("pre"), { textContent: story.plan }));
@@ -225,7 +225,7 @@ function chips() {
       const button = box.appendChild(document.createElement("button"));
       const press = () => { chips(); filter(); };
       button.setAttribute("aria-pressed", thing.shown);
-      button.title = say("Click: show or hide. Double click: only this, or all.");
+      button.title = say("Click to show or hide. Double-click to show only this, or all.");
       if (thing.message) button.appendChild(document.createElement("i")).style.background = kindColour(thing);
       button.append(thing.name);
       if (thing.count) button.appendChild(document.createElement("small")).textContent = thing.count;

@@ -80,5 +80,5 @@ impl fmt::Display for Expect {
 
 fn named<T: Copy>(all: &[T], name: impl Fn(T) -> &'static str, text: &str) -> Read<T> {
     let found = all.iter().copied().find(|each| name(*each) == text);
-    found.ok_or_else(|| format!("\"{text}\" is not known"))
+    found.ok_or_else(|| format!("unknown name \"{text}\""))
 }

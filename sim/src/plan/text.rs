@@ -61,7 +61,7 @@ impl FromStr for Plan {
             .and_then(|version| version.parse::<u32>().ok())
             .is_none_or(|it| it == 0 || it > VERSION)
         {
-            let why = format!("a plan begins with the line \"quorate plan {VERSION}\"");
+            let why = format!("a plan must begin with the line \"quorate plan {VERSION}\"");
             return Err(PlanError(why));
         }
         for (at, line) in lines {
@@ -95,25 +95,27 @@ impl Plan {
             }
         }
         if settings.machines() > 9 || settings.members > 7 {
-            return Err("at most 7 members, and 9 with those in reserve".to_owned());
+            return Err("the maximum is 7 members, or 9 including the reserve".to_owned());
         }
         if settings.clients > 32 || !settings.segment.is_multiple_of(512) {
-            return Err("at most 32 clients, segments of whole sectors".to_owned());
+            return Err(
+                "the maximum is 32 clients, and segment must be a multiple of the sector size"
+                    .to_owned(),
+            );
         }
         if settings.undialled > settings.members {
-            return Err("the member that nobody can dial is none of this cluster".to_owned());
+            return Err("the undialable member is not in this cluster".to_owned());
         }
         let without_client = |op: &&Op| u64::from(op.client) >= settings.clients;
-        self.ops
-            .iter()
-            .find(without_client)
-            .map_or(Ok(()), |op| Err(format!("op {} has no client", op.number)))
+        self.ops.iter().find(without_client).map_or(Ok(()), |op| {
+            Err(format!("op {} names a client that does not exist", op.number))
+        })
     }
 }
 
 impl Settings {
     fn read(&mut self, name: &str, words: &mut Words<'_>) -> Read<()> {
-        let (value, unit) = self.value_mut(name).ok_or("no such setting")?;
+        let (value, unit) = self.value_mut(name).ok_or("unknown setting")?;
         *value = match unit {
             Unit::Number => words.number()?,
             Unit::Span => words.span()?,
@@ -278,7 +280,7 @@ impl FaultKind {
             "members" => {
                 Self::Members(Target::read(words)?, words.choice(MemberOp::ALL, |op| op.word())?)
             }
-            other => return Err(format!("no fault is called {other}")),
+            other => return Err(format!("unknown fault {other}")),
         })
     }
 
@@ -307,11 +309,11 @@ impl fmt::Display for Span {
 
 impl<'a> Words<'a> {
     pub(super) fn word(&mut self) -> Read<&'a str> {
-        self.0.next().ok_or_else(|| "something is missing at the end".to_owned())
+        self.0.next().ok_or_else(|| "unexpected end of line".to_owned())
     }
 
     fn end(&mut self) -> Read<()> {
-        self.0.next().map_or(Ok(()), |word| Err(format!("\"{word}\" does not belong here")))
+        self.0.next().map_or(Ok(()), |word| Err(format!("unexpected \"{word}\"")))
     }
 
     pub(super) fn expect(&mut self, word: &str) -> Read<()> {
@@ -321,7 +323,7 @@ impl<'a> Words<'a> {
     pub(super) fn expect_one_of(&mut self, choices: &[&str]) -> Read<usize> {
         let word = self.word()?;
         let place = choices.iter().position(|choice| *choice == word);
-        place.ok_or_else(|| format!("\"{word}\" should be {}", choices.join(" or ")))
+        place.ok_or_else(|| format!("found \"{word}\", expected {}", choices.join(" or ")))
     }
 
     pub(super) fn choice<T: Copy>(
@@ -331,7 +333,7 @@ impl<'a> Words<'a> {
     ) -> Read<T> {
         let word = self.word()?;
         let found = all.iter().copied().find(|each| name(*each) == word);
-        found.ok_or_else(|| format!("\"{word}\" is not known"))
+        found.ok_or_else(|| format!("unknown word \"{word}\""))
     }
 
     /// Takes the next word if it is this one, and returns whether it is.
@@ -360,7 +362,7 @@ impl<'a> Words<'a> {
             "s" => SECOND,
             "ms" => MILLI,
             "us" => 1,
-            _ => return Err(format!("\"{word}\" is no span: s, ms, us")),
+            _ => return Err(format!("\"{word}\" is not a duration in s, ms or us")),
         };
         number::<u64>(digits)?.checked_mul(unit).ok_or_else(|| format!("\"{word}\" is too long"))
     }
@@ -368,7 +370,7 @@ impl<'a> Words<'a> {
     fn links(&mut self) -> Read<Vec<(u8, u8)>> {
         let mut links = Vec::new();
         for word in self.0.by_ref() {
-            let (from, to) = word.split_once('>').ok_or("a link is written 1>2")?;
+            let (from, to) = word.split_once('>').ok_or("expected a link such as 1>2")?;
             links.push((number(from)?, number(to)?));
         }
         Ok(links)
@@ -376,5 +378,5 @@ impl<'a> Words<'a> {
 }
 
 pub(super) fn number<T: FromStr>(word: &str) -> Read<T> {
-    word.parse().map_err(|_| format!("\"{word}\" is no number that fits here"))
+    word.parse().map_err(|_| format!("\"{word}\" is not a number in the valid range"))
 }

@@ -84,7 +84,9 @@ impl Name {
             "root" => Ok(Self::Root),
             word => {
                 let digits = word.strip_prefix(['u', 'r']);
-                Ok(Self::Number(number(digits.ok_or("users are written u1, roles r1, or root")?)?))
+                Ok(Self::Number(number(
+                    digits.ok_or("expected a user such as u1, a role such as r1, or root")?,
+                )?))
             }
         }
     }

@@ -222,7 +222,7 @@ impl Cluster {
             machine.member_mut().map(|it| mem::take(&mut it.acknowledged)).unwrap_or_default();
         match (machine.role, &machine.process) {
             (Role::Member, Process::Rejected(rejection)) => {
-                let what = format!("n{n} has the latest data, and exits: {rejection:?}");
+                let what = format!("n{n} has the latest data but exits: {rejection:?}");
                 Violation::of(Invariant::MemberMustStart, what)
             }
             (Role::Member, Process::Failed(error)) => {

@@ -179,7 +179,7 @@ impl Operator {
         self.cluster.machines[at].start(Role::Stale);
         self.cluster.pass(20)?;
         if self.cluster.machines[at].member().is_some() {
-            let what = format!("n{} was removed, and does not exit", at + 1);
+            let what = format!("n{} was removed but does not exit", at + 1);
             return Violation::of(Invariant::Membership, what);
         }
         check_stays_rejected(&mut self.cluster, at)?;

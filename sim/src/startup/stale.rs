@@ -65,7 +65,7 @@ pub(super) fn check_stays_rejected(cluster: &mut Cluster, at: usize) -> Check {
         .member()
         .is_some_and(|it| it.admission.state() != AdmissionState::Joining)
     {
-        let what = format!("n{} was rejected, and takes part after a restart", at + 1);
+        let what = format!("n{} was rejected but rejoins after a restart", at + 1);
         return Violation::of(Invariant::Durability, what);
     }
     Ok(())

@@ -74,7 +74,7 @@ impl World {
         let result = catch_unwind(AssertUnwindSafe(|| self.dispatch(event)));
         self.cluster.report(result.unwrap_or_else(|panic| Err(assertion(panic.as_ref()))));
         if self.cluster.now > self.cluster.plan.settings.duration + GRACE {
-            let what = format!("no end after {GRACE} us of peace");
+            let what = format!("the run has not ended {GRACE} us after the faults");
             self.cluster.fail(Violation { invariant: Invariant::Liveness, what });
         }
     }
@@ -218,7 +218,7 @@ impl World {
     pub fn close(self) -> Outcome {
         let Self { mut cluster, workloads, mut invariants, .. } = self;
         let verdict = cluster.out.verdict.take().unwrap_or_else(|| {
-            let what = "the run came to nothing: no event is left".to_owned();
+            let what = "the run stalled: no event is scheduled".to_owned();
             Violation::of(Invariant::Liveness, what)
         });
         let verdict =

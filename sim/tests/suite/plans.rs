@@ -17,12 +17,12 @@ fn a_plan_reads_back_as_itself() {
 fn a_plan_says_what_is_wrong_with_it() {
     let good = Plan::draw(1).to_string();
     let refusals = [
-        (String::new(), "a plan begins with the line"),
-        (good.replace("members", "membres"), "no such setting"),
-        (good.clone() + "fault 99 at 1s for 1s flood 1\n", "no fault is called flood"),
-        (good.clone() + "op 9999 client 31 think 1s put k1 size 3\n", "has no client"),
-        (good.clone() + "fault 99 at soon for 1s crash 1\n", "is no span"),
-        (good.clone() + "fault 99 at 1s for 1s crash 1 2\n", "does not belong here"),
+        (String::new(), "a plan must begin with the line"),
+        (good.replace("members", "membres"), "unknown setting"),
+        (good.clone() + "fault 99 at 1s for 1s flood 1\n", "unknown fault flood"),
+        (good.clone() + "op 9999 client 31 think 1s put k1 size 3\n", "names a client"),
+        (good.clone() + "fault 99 at soon for 1s crash 1\n", "is not a duration"),
+        (good.clone() + "fault 99 at 1s for 1s crash 1 2\n", "unexpected \"2\""),
     ];
     for (text, why) in refusals {
         let error = text.parse::<Plan>().expect_err(why).to_string();

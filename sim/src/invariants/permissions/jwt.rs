@@ -42,7 +42,7 @@ impl Permissions {
             {
                 return Ok(());
             }
-            told => format!("{} answers a log-in with {told:?}", Name(member)),
+            told => format!("{} responds to authentication with {told:?}", Name(member)),
         };
         Violation::of(Invariant::Rights, what)
     }
@@ -71,7 +71,7 @@ impl Permissions {
         let expected = users.refuses_signed(&Login { user, revision: Some(revision) });
         if told != expected {
             let what = format!(
-                "{} refuses a token of revision {revision} with {told:?}, which should be {expected:?}",
+                "{} returns {told:?} for a JWT of auth revision {revision}, expected {expected:?}",
                 Name(member)
             );
             return Violation::of(Invariant::Rights, what);

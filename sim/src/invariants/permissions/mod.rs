@@ -97,18 +97,20 @@ impl Checker for Permissions {
         if let Some((_, Answer::Applied(Err(why)))) = answers.first() {
             cluster.out.tally(Counter::CommandsRefused, 1);
             let Some(what) = wrong_refusal(&before, command, leased, *why) else { return Ok(()) };
-            return Violation::of(Invariant::Rights, format!("entry {index} is refused, {what}"));
+            return Violation::of(
+                Invariant::Rights,
+                format!("entry {index} is rejected with {what}"),
+            );
         }
         if before.checked {
             let subject = Subject::of_command(command.caller.as_ref());
             let why = match subject {
-                Subject::System => {
-                    (!is_own(action)).then(|| "no member asks for that by itself".to_owned())
-                }
+                Subject::System => (!is_own(action))
+                    .then(|| "members never propose that command themselves".to_owned()),
                 _ => wrong(&before, subject.login(), action, leased),
             };
             if let Some(why) = why {
-                let what = format!("entry {index} was applied, though {why}");
+                let what = format!("entry {index} was applied although {why}");
                 return Violation::of(Invariant::Rights, what);
             }
         }
@@ -116,14 +118,14 @@ impl Checker for Permissions {
             let Some(store) = cluster.hosts[member].store() else { return Ok(()) };
             let reasons = before.reasons(change);
             if !reasons.is_empty() {
-                let what = format!("entry {index} is applied, and against it speaks {reasons:?}");
+                let what = format!("entry {index} was applied, expected one of {reasons:?}");
                 return Violation::of(Invariant::Rights, what);
             }
             let mut users = before;
             users.change(change, store.auth().revision());
             let tried = || trials::wrong_permit(store, &users, cluster.fate("trials").of(index));
             if let Some(what) = users.difference(store).or_else(tried) {
-                return Violation::of(Invariant::Rights, format!("behind entry {index}, {what}"));
+                return Violation::of(Invariant::Rights, format!("after entry {index}, {what}"));
             }
             self.states.insert(index, users);
             cluster.out.tally(Counter::RightsChanged, 1);
@@ -157,7 +159,7 @@ impl Checker for Permissions {
             _ => named.login() == shown.as_ref(),
         };
         if !is_right {
-            let what = format!("the command of call {number} is of {named:?}, not of {shown:?}");
+            let what = format!("the command of call {number} names {named:?}, expected {shown:?}");
             return Violation::of(Invariant::Rights, what);
         }
         Ok(())
@@ -193,7 +195,7 @@ impl Checker for Permissions {
         if users.checked
             && let Some(why) = denied(&users, login, touched)
         {
-            let what = format!("{} answered at entry {index}, though {why}", Name(member));
+            let what = format!("{} served a read at entry {index} although {why}", Name(member));
             return Violation::of(Invariant::Rights, what);
         }
         Ok(())
@@ -220,7 +222,7 @@ impl Checker for Permissions {
         let users = self.at(index);
         if users.has(Some(&login)) && denied(&users, Some(&login), touched).is_none() {
             let what = format!(
-                "{} denies {} call {number} at entry {index}, though he may read all that",
+                "{} denies user {} call {number} at entry {index}, although the read is permitted",
                 Name(member),
                 login.user
             );
@@ -240,7 +242,7 @@ impl Checker for Permissions {
         let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
         let index = running.store.applied().index.0;
         if self.at(index).counts(login) {
-            let what = format!("{} refuses a token that it knows in call {number}", Name(member));
+            let what = format!("{} rejects a valid token in call {number}", Name(member));
             return Violation::of(Invariant::Rights, what);
         }
         Ok(())
@@ -261,7 +263,8 @@ impl Checker for Permissions {
         for pair in told.events.iter().filter_map(|event| event.kv.as_ref()) {
             if !self.might_see(user, &pair.key, pair.mod_revision) {
                 let (key, at) = (pair.key.escape_ascii(), pair.mod_revision);
-                let what = format!("{} tells {user} of {key} at revision {at}", Name(member));
+                let what =
+                    format!("{} leaks an event for {key} at revision {at} to {user}", Name(member));
                 return Violation::of(Invariant::Rights, what);
             }
         }
@@ -273,7 +276,7 @@ impl Checker for Permissions {
 fn check_own(member: usize, told: &CallResult) -> Check {
     let Err(Failure::Refused(why)) = told else { return Ok(()) };
     if is_denial(*why) {
-        let what = format!("{} may not do what it asks for itself: {why:?}", Name(member));
+        let what = format!("{} denies its own request: {why:?}", Name(member));
         return Violation::of(Invariant::Rights, what);
     }
     Ok(())
@@ -313,12 +316,12 @@ fn wrong_refusal(
     match (why, action) {
         (_, _) if is_denial(why) && !matches!(action, Action::Auth(_)) => (!users.checked
             || is_allowed())
-        .then(|| format!("{why:?}, though its caller may do it")),
+        .then(|| format!("{why:?}, although its caller has permission")),
         (_, Action::Auth(AuthCommand { change: Some(Change::LogIn(_)) })) => None,
         (_, Action::Auth(AuthCommand { change: Some(change) })) => {
             let reasons = users.reasons(change);
             let is_right = reasons.contains(&why) || (users.checked && !is_allowed());
-            (!is_right).then(|| format!("{why:?}, though against it speaks {reasons:?}"))
+            (!is_right).then(|| format!("{why:?}, expected one of {reasons:?}"))
         }
         _ => None,
     }
@@ -383,9 +386,9 @@ fn wrong(
 
 /// Why somebody may not touch all of these keys.
 pub fn denied(users: &Users, login: Option<&Login>, touched: Touched) -> Option<String> {
-    let Some(login) = login else { return Some("nobody was named".to_owned()) };
+    let Some(login) = login else { return Some("the caller is not authenticated".to_owned()) };
     if !users.counts(login) {
-        return Some(format!("the log-in of {} counts no longer", login.user));
+        return Some(format!("the token of {} is no longer valid", login.user));
     }
     touched.into_iter().find_map(|(access, key, end)| {
         let range = KeyRange::new(&key, &end);

@@ -96,7 +96,7 @@ impl Permissions {
         let expected = users.list(&asker, &request);
         if told != expected {
             let what = format!(
-                "{} tells {asker} {told:?} about {request:?}, which should be {expected:?}",
+                "{} returns {told:?} to {asker} for {request:?}, expected {expected:?}",
                 Name(member)
             );
             return Violation::of(Invariant::Rights, what);

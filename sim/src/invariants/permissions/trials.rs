@@ -72,8 +72,8 @@ fn wrong(
     request: &dyn Debug,
 ) -> Option<String> {
     match (permitted, denied) {
-        (true, Some(why)) => Some(format!("it would be permitted though {why}: {request:?}")),
-        (false, None) => Some(format!("{user} would be denied what he may do: {request:?}")),
+        (true, Some(why)) => Some(format!("{request:?} would be permitted although {why}")),
+        (false, None) => Some(format!("{user} would be denied a permitted request: {request:?}")),
         (true, None) | (false, Some(_)) => None,
     }
 }

@@ -194,18 +194,18 @@ impl Users {
     pub fn difference(&self, store: &Store) -> Option<String> {
         let shown = store.auth_status().enabled;
         if shown != self.checked {
-            return Some(format!("users are checked: {shown}"));
+            return Some(format!("the store wrongly reports auth enabled={shown}"));
         }
         let (users, roles) = (store.users().users, store.roles().roles);
         if !users.iter().eq(self.users.keys()) || !roles.iter().eq(self.roles.keys()) {
-            return Some(format!("there are the users {users:?} and the roles {roles:?}"));
+            return Some(format!("the store has users {users:?} and roles {roles:?}"));
         }
         let user = self.users.iter().find_map(|(name, user)| {
             let roles = store.user(name).map(|it| it.roles).unwrap_or_default();
             let password = store.auth().password(name).ok().flatten();
             let same = password.is_none_or(|it| it.0 == user.password.as_bytes());
             (!same || !roles.iter().eq(&user.roles))
-                .then(|| format!("{name} has the roles {roles:?}; the right password: {same}"))
+                .then(|| format!("{name} has roles {roles:?}; password matches: {same}"))
         });
         let named = self.roles.iter().filter(|(name, _)| *name != ROOT);
         let mut roles = named.filter_map(|(name, given)| {

@@ -79,11 +79,11 @@ impl Checker for RangeOptions {
                 let Some(Answered::ResponseRange(found)) = first else { return Ok(()) };
                 (found, revision)
             }
-            Ok(other) => panic!("a range is answered with {other:?}"),
+            Ok(other) => panic!("unexpected response to a range: {other:?}"),
             // It may have been compacted since it was the present one.
             Err(Failure::Unavailable(_) | Failure::Refused(Refusal::Compacted)) => return Ok(()),
             Err(Failure::Refused(Refusal::FutureRevision)) if asked.revision > 0 => return Ok(()),
-            Err(Failure::Refused(why)) => panic!("{asked:?} is refused: {why}"),
+            Err(Failure::Refused(why)) => panic!("{asked:?} is rejected: {why}"),
         };
         let at = if asked.revision > 0 { asked.revision } else { revision };
         let Some(all) = all_pairs(cluster, member, (&asked.key, &asked.range_end), at) else {
@@ -95,7 +95,7 @@ impl Checker for RangeOptions {
             (&found.kvs, found.more, found.count) == (&expected.kvs, expected.more, expected.count);
         if !same {
             let what = format!(
-                "{} answers {asked:?} with {found:?}, which should be {expected:?}",
+                "{} responds to {asked:?} with {found:?}, expected {expected:?}",
                 Name(member)
             );
             return Violation::of(Invariant::ReadFields, what);
@@ -133,7 +133,7 @@ fn check_compares(
     let each: Option<Vec<bool>> = compares.iter().map(holds).collect();
     let expected = each.map(|each| each.into_iter().all(|holds| holds));
     if expected.is_some_and(|expected| expected != told) {
-        let what = format!("{} says {told} of {compares:?} at revision {at}", Name(member));
+        let what = format!("{} evaluates {compares:?} to {told} at revision {at}", Name(member));
         return Violation::of(Invariant::ReadFields, what);
     }
     Ok(())
@@ -152,7 +152,7 @@ fn check_encoded(
     assert_eq!(
         (length, bytes),
         (response.encoded_len(), response.encode_to_vec()),
-        "a client reads another answer"
+        "the encoded response differs"
     );
 }
 

@@ -95,7 +95,7 @@ impl Reference {
             .or_else(|| self.difference_of_rest(action, told, store));
         self.is_downgrading = store.version().target.is_some();
         if let Some(what) = difference {
-            let mut what = format!("entry {index}: {what}; it asks for {action:?}");
+            let mut what = format!("entry {index}: {what}; its command is {action:?}");
             what.truncate(what.floor_char_boundary(LONGEST));
             self.doubt(Violation { invariant: Invariant::EntryEffects, what });
         }
@@ -217,21 +217,21 @@ impl Reference {
     ) -> Option<String> {
         match (action, told) {
             (Action::MemberChange(change), _) if change.heard.is_empty() => {
-                Some("the leader has not told whom it hears".to_owned())
+                Some("the leader did not record its active peers".to_owned())
             }
             (_, Some(Err(_))) => None,
             (Action::LeaseEnd(end), _)
                 if !self.ended.1.contains(&(LeaseId(end.id), Index(end.since))) =>
             {
-                Some("that lease had ended before this leader's term".to_owned())
+                Some("that lease was gone before this leader's term".to_owned())
             }
             (Action::Downgrade(ask), Some(Ok(_)))
                 if ask.target.is_some() && self.is_downgrading =>
             {
-                Some("it begins a downgrade while one runs".to_owned())
+                Some("it starts a downgrade while one is in progress".to_owned())
             }
             (Action::MemberChange(change), Some(Ok(_))) if self.members.is_unfinished(change) => {
-                Some("it is answered while that member still counts".to_owned())
+                Some("it succeeds while that member is still a voter".to_owned())
             }
             (
                 Action::MemberChange(_)
@@ -326,13 +326,13 @@ fn difference(expected: &Expected, told: Option<&Result<Response, Refusal>>) -> 
     let reasons = &expected.reasons;
     // Whatever may be refused is answered at once.
     let Some(told) = told else {
-        return (!reasons.is_empty()).then(|| format!("no answer, though {reasons:?}"));
+        return (!reasons.is_empty()).then(|| format!("no response, expected one of {reasons:?}"));
     };
     match (told, &expected.answer) {
         (Err(why), _) if reasons.contains(why) => None,
-        (_, _) if !reasons.is_empty() => Some(format!("{told:?}, though {reasons:?}")),
+        (_, _) if !reasons.is_empty() => Some(format!("{told:?}, expected one of {reasons:?}")),
         (Ok(told), Some(answer)) if told != answer => Some(format!("{told:?}, not {answer:?}")),
-        (Err(why), Some(_)) => Some(format!("refused without a reason: {why:?}")),
+        (Err(why), Some(_)) => Some(format!("unexpectedly rejected with {why:?}")),
         (Ok(_) | Err(_), _) => None,
     }
 }
@@ -348,7 +348,7 @@ fn difference_of_leases(expected: &[Fact], told: &[Fact]) -> Option<String> {
         }
     };
     let same = told.iter().filter(is_of_lease).eq(expected);
-    (!same).then(|| format!("consensus hears {told:?}, not {expected:?}"))
+    (!same).then(|| format!("consensus receives {told:?}, expected {expected:?}"))
 }
 
 /// Whether the caller may not do it. That is judged elsewhere.

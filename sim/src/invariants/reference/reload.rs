@@ -27,7 +27,7 @@ impl Reference {
         }
         let loader = Loader::with_planted(cluster.planted, id(member));
         if let Some(what) = difference(store, loader) {
-            let what = format!("the rows behind entry {index} make another store: {what}");
+            let what = format!("a snapshot at entry {index} restores a different store: {what}");
             self.doubt(Violation { invariant: Invariant::RowsSuffice, what });
         }
     }
@@ -56,9 +56,9 @@ fn difference(store: &Store, loader: Loader) -> Option<String> {
         ("leases", leases(store) != leases(&again)),
         ("users", store.auth() != again.auth()),
         ("facts for consensus", store.facts() != again.facts()),
-        ("keys of API version 2", store.v2_get("/", true) != again.v2_get("/", true)),
-        ("the next end of one of them", store.v2_next_end() != again.v2_next_end()),
-        ("all of it", store.full_hash() != again.full_hash()),
+        ("v2 keys", store.v2_get("/", true) != again.v2_get("/", true)),
+        ("v2 expiration times", store.v2_next_end() != again.v2_next_end()),
+        ("hashes", store.full_hash() != again.full_hash()),
     ];
     differs.iter().find(|(_, differs)| *differs).map(|(what, _)| format!("{what} differ"))
 }

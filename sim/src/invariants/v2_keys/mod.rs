@@ -52,7 +52,7 @@ impl Checker for V2Keys {
             cluster.out.tally(Counter::V2Events, u64::from(expected.is_ok()));
             return Ok(());
         }
-        let what = format!("{change:?} comes to {outcome:?}, which should be {expected:?}");
+        let what = format!("{change:?} results in {outcome:?}, expected {expected:?}");
         Violation::of(Invariant::ReplicaEquality, what)
     }
 
@@ -74,7 +74,8 @@ impl Checker for V2Keys {
             let V2Get { path, recursive, .. } = draw_get(fate);
             let expected = self.model.read(&path, recursive, index);
             let told = outcome.map(|event| all(event.and_then(|event| event.node)));
-            (told != expected).then(|| format!("shows {told:?} at {index}, and not {expected:?}"))
+            (told != expected)
+                .then(|| format!("returns {told:?} at {index}, expected {expected:?}"))
         } else {
             let V2Wait { path, recursive, .. } = draw_wait(fate, 0);
             let from = if since == 0 { index + 1 } else { since };
@@ -91,7 +92,8 @@ impl Checker for V2Keys {
             let same = outcome == expected && next == behind.unwrap_or(from.max(index + 1));
             (!same).then(|| {
                 format!(
-                    "tells {outcome:?} from {from} to {index}, and then {next}; not {expected:?}"
+                    "returns {outcome:?} from {from} to {index}, next index {next}; expected \
+                     {expected:?}"
                 )
             })
         };

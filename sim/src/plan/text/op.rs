@@ -135,7 +135,7 @@ impl TxnOp {
             "delete" => Self::Delete(Delete { keys: Keys::read(words)?, prev: words.flag("prev") }),
             "range" => Self::Range(Range::read(words)?),
             "txn" => Self::Txn(Txn::read(words)?),
-            other => return Err(format!("no operation is called {other}")),
+            other => return Err(format!("unknown operation {other}")),
         })
     }
 }
@@ -287,7 +287,7 @@ impl fmt::Display for RevisionRef {
 
 impl RevisionRef {
     fn read(words: &mut Words<'_>) -> Read<Self> {
-        let what = "a revision is told by back, ahead, tombstone or mark";
+        let what = "expected a revision: back, ahead, tombstone or mark";
         Self::read_if_any(words)?.ok_or_else(|| what.to_owned())
     }
 
@@ -319,7 +319,9 @@ impl Lease {
     fn read(words: &mut Words<'_>) -> Read<Self> {
         match words.word()? {
             "own" => Ok(Self::Own),
-            word => Ok(Self::Id(number(word.strip_prefix('l').ok_or("a lease is written l7")?)?)),
+            word => {
+                Ok(Self::Id(number(word.strip_prefix('l').ok_or("expected a lease such as l7")?)?))
+            }
         }
     }
 }
@@ -365,7 +367,7 @@ impl fmt::Display for Stream {
 
 impl Stream {
     fn read(words: &mut Words<'_>) -> Read<Self> {
-        number(words.word()?.strip_prefix('s').ok_or("a stream is written s1")?).map(Self)
+        number(words.word()?.strip_prefix('s').ok_or("expected a stream such as s1")?).map(Self)
     }
 }
 
@@ -391,5 +393,5 @@ impl Keys {
 }
 
 fn key(word: &str) -> Read<u8> {
-    number(word.strip_prefix('k').ok_or("a key is written k7")?)
+    number(word.strip_prefix('k').ok_or("expected a key such as k7")?)
 }

@@ -105,7 +105,7 @@ impl Clients {
         let (told, whole) = ((kvs, last.more, last.count), found.response());
         if told != (whole.kvs.clone(), whole.more, whole.count) {
             let what = format!(
-                "{} tells in pages {told:?}, and at once {whole:?}: {range:?} at {revision}",
+                "{} streams {told:?}, but a single read returns {whole:?}: {range:?} at {revision}",
                 Name(member)
             );
             cluster.fail(Violation { invariant: Invariant::ReadFields, what });

@@ -317,7 +317,7 @@ impl Streams {
         let statuses = take_in(&mut client_stream.watchers, &told, now);
         let Some(Link { id, member, .. }) = client_stream.link else { return };
         if reused {
-            let what = format!("n{} gives {id} the watch id {} again", member + 1, told.watch_id);
+            let what = format!("n{} reuses watch ID {} on {id}", member + 1, told.watch_id);
             return cluster.fail(Violation { invariant: Invariant::WatchIds, what });
         }
         // No record would have it. Only progress is told to a stream as a whole.
@@ -325,7 +325,7 @@ impl Streams {
             let invariant =
                 if told.created { Invariant::WatchCreated } else { Invariant::WatchCancel };
             let what = format!(
-                "n{} tells {id} of watch {}, which it does not have",
+                "n{} sends {id} a response for unknown watch {}",
                 member + 1,
                 told.watch_id
             );

@@ -221,6 +221,6 @@ impl Watcher {
 impl fmt::Display for Watcher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let next = self.next.map_or_else(|| "now".to_owned(), |next| next.to_string());
-        write!(f, "watch of operation {}, which must see {next} next", self.op)
+        write!(f, "watch of operation {}, whose next revision is {next}", self.op)
     }
 }

@@ -20,8 +20,7 @@ impl LockClients {
     pub fn check_removed(&mut self, cluster: &mut Cluster, place: &Place, at: i64) {
         let held = self.holder(&place.key);
         if let Some(held) = held.filter(|held| held.token() <= at) {
-            let what =
-                format!("{held} held a lock, and a call that had given up has removed its key");
+            let what = format!("{held} held a lock, but an abandoned call deleted its key");
             cluster.fail(Violation { invariant: Invariant::OneHolder, what });
         }
     }
@@ -38,7 +37,7 @@ pub fn check_nothing_left(cluster: &mut Cluster, call: &LockCall) {
         return; // An earlier call has made the key, and its client may rely on it.
     }
     if has_pair(cluster, call.member, &place.key, |kv| kv.mod_revision == place.written) {
-        let what = format!("{place:?} is still there after its call has ended");
+        let what = format!("{place:?} still exists after its call finished");
         cluster.fail(Violation { invariant: Invariant::NothingLeft, what });
     }
 }

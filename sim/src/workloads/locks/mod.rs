@@ -259,8 +259,7 @@ impl LockCalls {
                         let line = format_args!("lock call {id} fails: {code:?}, {text}");
                         cluster.log(line);
                         if text.ends_with("leader changed") && work.place().is_some() {
-                            let what =
-                                format!("lock call {id} does not outlive a change of the leader");
+                            let what = format!("lock call {id} fails because the leader changed");
                             cluster.fail(Violation { invariant: Invariant::Liveness, what });
                             return;
                         }
@@ -281,7 +280,8 @@ impl LockCalls {
                             kv.create_revision == created
                         })
                     {
-                        let what = format!("{key:?} of {created} still leads, and has resigned");
+                        let what =
+                            format!("{key:?} (revision {created}) still leads after resigning");
                         cluster.fail(Violation { invariant: Invariant::NothingLeft, what });
                     }
                     if let Some(client) = client {
@@ -314,7 +314,7 @@ impl LockCalls {
         let Steps::Work(work) = &mut call.steps else { return true };
         match work.next() {
             Next::Admit(_) if call.is_given_up => {
-                let what = format!("lock call {id} begins, though its client has gone");
+                let what = format!("lock call {id} begins after its client disconnected");
                 cluster.fail(Violation { invariant: Invariant::NothingLeft, what });
                 return false;
             }
@@ -368,7 +368,7 @@ impl LockCalls {
     ) {
         let Some(call) = self.open.get(&id) else { return };
         if call.is_given_up {
-            let what = format!("lock call {id} waits for others, though its client has gone");
+            let what = format!("lock call {id} keeps waiting after its client disconnected");
             return cluster.fail(Violation { invariant: Invariant::Thrift, what });
         }
         if call.watches.as_ref().is_some_and(|(_, open)| *open == requests) {

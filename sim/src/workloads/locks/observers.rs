@@ -81,7 +81,8 @@ impl ElectionObservers {
                 let led = |(since, other): &(i64, KeyValue)| since <= revision && other == leader;
                 if !leaders.iter().any(led) {
                     let what = format!(
-                        "observer {observer} was told at revision {revision} that {leader:?} leads"
+                        "observer {observer} received the wrong leader {leader:?} at revision \
+                         {revision}"
                     );
                     return Violation::of(Invariant::TrueLeader, what);
                 }
@@ -178,8 +179,8 @@ impl LockCalls {
         state.knows_last = is_last.is_some_and(|rest| rest.starts_with(LAST.as_bytes()));
         let leaves = state.call.filter(|_| state.knows_last);
         if !is_news || skips {
-            let why = if skips { "and not of the value before" } else { "again, or too late" };
-            let what = format!("observer {observer} was told {leader:?} {why}");
+            let why = if skips { "but missed the previous value" } else { "twice or out of order" };
+            let what = format!("observer {observer} received {leader:?} {why}");
             cluster.fail(Violation { invariant: Invariant::TrueLeader, what });
         }
         self.observers.news.push(News { observer, revision, leader });
