@@ -33,37 +33,37 @@ pub struct Cluster {
 /// How often something may happen.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, clap::Args)]
 pub struct Budget {
-    /// Election timeouts of members that do not lead. Each may begin a term.
+    /// Maximum number of election timeouts. Each may start a new term.
     #[arg(long, default_value_t = 2)]
     pub timeouts: u8,
-    /// Timeouts of leaders: a heartbeat, and a check whether a quorum was heard.
+    /// Maximum number of leader timeouts. Each sends heartbeats and checks for a quorum.
     #[arg(long, default_value_t = 0)]
     pub heartbeats: u8,
-    /// Linearizable reads, at any member.
+    /// Maximum number of linearizable reads, at any member.
     #[arg(long, default_value_t = 0)]
     pub reads: u8,
-    /// Logs that are forgotten up to where the store is. Whoever needs more then gets a snapshot.
+    /// Maximum number of Raft log compactions, after which a lagging follower needs a snapshot.
     #[arg(long, default_value_t = 0)]
     pub discards: u8,
-    /// Keys that clients put.
+    /// Maximum number of puts.
     #[arg(long, default_value_t = 0)]
     pub puts: u8,
-    /// Members that are removed, the last one first.
+    /// Maximum number of members to remove, starting with the last one.
     #[arg(long, default_value_t = 1)]
     pub removals: u8,
-    /// Members that are added.
+    /// Maximum number of members to add.
     #[arg(long, default_value_t = 0)]
     pub additions: u8,
-    /// Crashes, each with a restart. Writes that are not durable are lost.
+    /// Maximum number of crashes and restarts. A crash loses writes that were not fsynced.
     #[arg(long, default_value_t = 1)]
     pub crashes: u8,
-    /// Messages that are lost before a later one arrives on the same link.
+    /// Maximum number of messages lost before a later one arrives on the same link.
     #[arg(long, default_value_t = 0)]
     pub lost: u8,
-    /// Messages that overtake earlier ones.
+    /// Maximum number of reordered messages.
     #[arg(long, default_value_t = 0)]
     pub early: u8,
-    /// Messages that arrive once more.
+    /// Maximum number of duplicated messages.
     #[arg(long, default_value_t = 0)]
     pub repeated: u8,
 }

@@ -59,20 +59,20 @@ pub const UNSOUND: &str =
 /// What the search is limited to.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct Bounds {
-    /// Members that found the cluster.
+    /// Number of initial members.
     #[arg(long, default_value_t = 3)]
     pub members: u8,
     /// What may happen to them.
     #[command(flatten)]
     pub budget: Budget,
-    /// Disks lose in a crash what they called durable. No member survives that: it shows that the search
-    /// finds something.
+    /// Lose fsynced writes in a crash. Raft cannot tolerate that, so this demonstrates that the
+    /// search finds violations.
     #[arg(long)]
     pub lying_disks: bool,
-    /// Give up after so many states.
+    /// Stop after visiting this many states.
     #[arg(long, default_value_t = 100_000_000)]
     pub states: usize,
-    /// Give up after so many seconds.
+    /// Time limit for the search, in seconds.
     #[arg(long, default_value_t = 600)]
     pub seconds: u64,
 }
