@@ -58,7 +58,7 @@ impl<E: LogEntry, M> Node<E, M> {
 
     /// Returns the next committed entries for the state machine, in log order (§5.3).
     pub(crate) fn take_committed(&mut self) -> Vec<E> {
-        let limit = self.last_applied.0 + self.config.limits.max_applying_entries;
+        let limit = self.last_applied.0.saturating_add(self.config.limits.max_applying_entries);
         self.log.take_applicable(limit.saturating_sub(self.log.applying_index().0))
     }
 }
