@@ -23,8 +23,8 @@
 //! - N2. A snapshot's file is removed only when the store's durable copy holds it, or when nothing
 //!   relies on it.
 //!
-//! Not here: what is in a snapshot (`store/snapshot.rs`), when one is sent (`raft/outgoing.rs`) and
-//! when it is installed (`raft/install.rs`).
+//! Not here: what is in a snapshot (`store/snapshot.rs`), when one is sent (`snapshot/sender.rs`) and
+//! when it is installed (`snapshot/receiver.rs`).
 
 use alloc::collections::BTreeSet;
 use alloc::format;

@@ -9,7 +9,7 @@
 //! It does not wait for long: the other members may be down, or about to stop themselves. If a
 //! member is killed instead, the cluster needs an election, and that is all.
 //!
-//! Not here: the choice of the next leader (`member.rs`), and the hand-over (`raft/handover.rs`).
+//! Not here: the choice of the next leader (`member.rs`), and the hand-over (`extensions/transfer.rs`).
 
 use crate::api::Unavailable;
 use crate::planted::Bug;

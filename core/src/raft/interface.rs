@@ -1,4 +1,4 @@
-//! The interface of a node: its config and bounds, what it starts from, its outputs, its status.
+//! The settings, initial state, outputs and status of a member's Raft instance.
 
 use alloc::vec::Vec;
 use core::fmt;

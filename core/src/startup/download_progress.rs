@@ -3,7 +3,7 @@
 //! Most of them are over before there is anything to say. A long one gets a line after 5 s, then after
 //! twice the time each: nobody waits for news without an end, and no log is filled.
 //!
-//! Not here: from whom it comes, and what is done with it (`raft/install.rs`; the server's
+//! Not here: from whom it comes, and what is done with it (`snapshot/receiver.rs`; the server's
 //! `node/server/src/startup/load.rs`).
 
 use alloc::format;

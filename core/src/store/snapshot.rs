@@ -26,7 +26,7 @@
 //! - Y2. A reader refuses parts whose checksum does not match, and rows that are not those of a
 //!   store.
 //!
-//! Not here: files (`snap.rs`), the transfer between members (`raft/outgoing.rs`).
+//! Not here: files (`snap.rs`), the transfer between members (`snapshot/sender.rs`).
 
 use alloc::vec::Vec;
 use core::mem::take;

@@ -4,7 +4,7 @@
 //! elsewhere. Time is counted as a member counts it for elections, so that a pause is one tick, however
 //! long it was. Whatever arrives from a voter counts, so a member may be stricter, but never laxer.
 //!
-//! Not here: when exactly a leader gives up (core's `raft/replication.rs`).
+//! Not here: when exactly a leader gives up (core's `extensions/check_quorum.rs`).
 
 use std::collections::BTreeMap;
 
