@@ -79,6 +79,7 @@ printf '%s\n' "${all[@]}" | LC_ALL=C awk '
   }
 
   { gsub(/https?:[^ )>]*/, "", line) } # Other sites are not looked at.
+  FILENAME ~ /\.rs$/ { gsub(/[.][a-z_]+[(]/, "(", line) } # A method call is not a file name.
   FILENAME ~ /\.rs$/ && match(line, /\/\//) { note(substr(line, RSTART), file_name, named) }
 
   FILENAME !~ /\.md$/ { next }

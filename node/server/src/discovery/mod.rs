@@ -3,7 +3,7 @@
 //! ```text
 //!   no data yet --+-- --discovery-srv ------- DNS (dns.rs, records.rs) ----------+--> founding members
 //!                 +-- --discovery-endpoints - another cluster (registry.rs) -----+
-//!                 +-- --discovery ----------- etcd's v2 API (service.rs) --------+
+//!                 +-- --discovery ----------- etcd's v2 API (v2_discovery.rs) --------+
 //! ```
 //! A member that has data asks nobody.
 //!
