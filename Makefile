@@ -21,7 +21,7 @@ BY_CARGO = cargo run --release -q -p quorate-sim --
 UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",$(BY_CARGO))
 SIMULATE = $(if $(BUG),$(PLANTED),$(UNPLANTED))
 
-.PHONY: help run play test check fix traces sim mutants startup exhaust shrink sweep explore bugs fuzz coverage bench counts torment upgrade kubernetes dist
+.PHONY: help run play exercise test check fix traces sim mutants startup exhaust shrink sweep explore bugs fuzz coverage bench counts torment upgrade kubernetes dist
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "make %-10s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -31,6 +31,9 @@ run: ## show three members losing their leader, then stay up (ONCE=1: stop; BASE
 
 play: ## a cluster in the browser, to learn Raft with (PORT=8000; ONCE=1: only build target/play/index.html)
 	@sim/play/play.sh
+
+exercise: ## write one function of Raft in exercises/N, and have the simulator grade it (N=1..6)
+	@$(BUGS) exercise "$(N)" exercises $(WORKSPACE)
 
 test: ## run all tests, the simulated clusters among them (FEATURES=package/feature)
 	cargo test $(WORKSPACE)

@@ -4,7 +4,7 @@ use crate::Result;
 
 /// All bugs and their edits.
 pub struct Catalog {
-    /// In the order of `Bug::ALL`.
+    /// In the order of `Bug::ALL`, followed by the typical mistakes of the exercises.
     pub bugs: Vec<Bug>,
     pub edits: Vec<Edit>,
 }
@@ -70,6 +70,10 @@ impl Catalog {
                     bug =
                         Some(self.bugs.iter().position(|it| it.name == rest).ok_or_else(unknown)?);
                     first_edit = self.edits.len();
+                }
+                ("mistake", _) => {
+                    (bug, first_edit) = (Some(self.bugs.len()), self.edits.len());
+                    self.bugs.push(Bug { name: rest.into(), about: String::new() });
                 }
                 ("about", Some(bug)) => self.bugs[bug].about += &format!(" {rest}"),
                 ("origin", Some(bug)) => self.bugs[bug].about += &format!(" Origin: {rest}."),

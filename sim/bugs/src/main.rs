@@ -1,8 +1,10 @@
-//! Applies the planted bugs to a copy of the source, and runs cargo on that copy.
+//! Applies the planted bugs to a copy of the source, and grades the Raft exercises.
 //!
 //! `sim/bugs/README.md` describes the bug files and the commands.
 
 mod catalog;
+mod exercise;
+mod grader;
 mod patch;
 #[cfg(test)]
 mod tests;
@@ -14,6 +16,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use crate::catalog::Catalog;
+use crate::exercise::Exercise;
+use crate::grader::Grader;
 use crate::workspace::{Variant, read, read_tree};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -22,33 +26,49 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 const CRATES: &[(&str, &str)] = &[("raft", "core/raft"), ("core", "core"), ("sim", "sim")];
 
 const USAGE: &str = "Usage, from the workspace root:
-  quorate-bugs check          Check that every bug has an edit and that every edit applies
-  quorate-bugs cargo ARGS...  Run cargo on a copy of the source that contains all bugs";
+  quorate-bugs check              Check that every bug has an edit and that every edit applies
+  quorate-bugs cargo ARGS...      Run cargo on a copy of the source that contains all bugs
+  quorate-bugs exercise N DIR     Start exercise N in DIR/N, or grade the solution there;
+                                  further arguments go to `cargo build`
+  quorate-bugs grade N SIMULATOR  Run the plans of exercise N with an existing simulator";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    run(&args.iter().map(String::as_str).collect::<Vec<_>>()).unwrap_or_else(|error| {
-        eprintln!("error: {error}");
-        ExitCode::from(2)
-    })
+    match run(&args.iter().map(String::as_str).collect::<Vec<_>>()) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::from(2)
+        }
+    }
 }
 
-fn run(args: &[&str]) -> Result<ExitCode> {
+/// Returns false for a failing grade.
+fn run(args: &[&str]) -> Result<bool> {
     match args {
         ["check"] => {
             let catalog = read_catalog()?;
             plant(&catalog)?;
             catalog.check_complete()?;
-            println!("{} planted bugs, {} edits apply", catalog.bugs.len(), catalog.edits.len());
+            Exercise::all().try_for_each(|exercise| exercise.template().map(drop))?;
+            println!("all {} edits in sim/bugs apply", catalog.edits.len());
         }
         ["cargo", subcommand, args @ ..] => {
             let error = plant(&read_catalog()?)?.cargo(subcommand)?.args(args).exec();
             return Err(format!("cannot run cargo: {error}").into());
         }
+        ["exercise", number, work, cargo_args @ ..] => {
+            return Exercise::find(number)?.run(Path::new(work), cargo_args);
+        }
+        ["grade", number, simulator] => {
+            let grader = Grader::new(simulator.into(), Exercise::find(number)?.number)?;
+            return Ok(grader.find_failure()?.is_none());
+        }
         ["-h" | "--help"] => println!("{USAGE}"),
         _ => return Err(format!("invalid arguments\n{USAGE}").into()),
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(true)
 }
 
 fn read_catalog() -> Result<Catalog> {
@@ -69,7 +89,10 @@ fn bug_names(source: &str) -> Vec<&str> {
 /// The workspace with all edits applied, a `switch` module in each crate, and `cfg(planted)` set.
 fn plant(catalog: &Catalog) -> Result<Variant> {
     let mut variant = Variant::new("planted")?;
-    CRATES.iter().try_for_each(|(name, directory)| variant.fork(name, directory))?;
+    for (name, directory) in CRATES {
+        variant.fork(name, directory)?;
+        variant.files.extend(read_tree(&Path::new(directory).join("src"))?);
+    }
     patch::apply(&catalog.edits, &mut variant.files)?;
 
     let bugs: Vec<_> = catalog.bugs.iter().map(|bug| (&bug.name, &bug.about)).collect();

@@ -26,7 +26,7 @@ pub struct Variant {
 impl Variant {
     /// A variant without changes of the workspace in the current directory.
     pub fn new(name: &'static str) -> Result<Self> {
-        let target = path::absolute(env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()))?;
+        let target = path::absolute(target_directory())?;
         let mut variant = Self { name, target, files: Files::new() };
         variant.file("Cargo.toml")?;
         Ok(variant)
@@ -37,9 +37,8 @@ impl Variant {
         Ok(self.files.entry(path.into()).or_insert(read(path)?))
     }
 
-    /// Copies the sources of the package `quorate-{name}`, and gives it its own version.
+    /// Gives the package `quorate-{name}` its own version, so that it may be modified.
     pub fn fork(&mut self, name: &str, directory: &str) -> Result<()> {
-        self.files.extend(read_tree(&Path::new(directory).join("src"))?);
         let old = format!("\nversion = \"{}\"", env!("CARGO_PKG_VERSION"));
         let new = format!("\nversion = \"{}+{}\"", env!("CARGO_PKG_VERSION"), self.name);
         self.replace(&format!("{directory}/Cargo.toml"), "\nversion.workspace = true", &new)?;
@@ -57,7 +56,7 @@ impl Variant {
 
     /// The directory for the copy and its binaries.
     pub fn directory(&self) -> PathBuf {
-        self.target.join(self.name)
+        target_directory().join(self.name)
     }
 
     /// Updates the copy on disk, and returns a cargo command for it. The command runs in the real
@@ -119,6 +118,10 @@ impl Variant {
         }
         Ok(())
     }
+}
+
+pub fn target_directory() -> PathBuf {
+    env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()).into()
 }
 
 pub fn read(path: impl AsRef<Path>) -> Result<String> {

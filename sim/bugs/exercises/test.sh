@@ -1,0 +1,44 @@
+#!/bin/sh
+# Tests that the real code passes the exercises and that each typical mistake fails.
+#
+#   sim/bugs/exercises/test.sh [PLANTED_SIMULATOR [CARGO_BUILD_ARGS...]]
+set -eu
+cd "$(dirname "$0")/../../.."
+TARGET=${CARGO_TARGET_DIR:-target}
+bugs() { cargo run -q -p quorate-bugs -- "$@"; }
+fails() {
+  status=0
+  "$@" || status=$?
+  [ $status = 1 ] || { echo "error: expected a failing grade, got exit code $status: $*" >&2; exit 1; }
+}
+
+# The planted build has a switch for each mistake, so this part compiles nothing per exercise.
+simulator=${1:-$TARGET/planted/debug/quorate-sim}
+if [ $# = 0 ]; then bugs cargo build -q --bin quorate-sim; else shift; fi
+bugs grade 1 "$simulator" # All exercises run the same plans, in different orders.
+for number in 1 2 3 4 5 6; do
+  for plan in sim/bugs/exercises/"$number"-*.plan; do
+    mistake=$(basename "$plan" .plan)
+    echo "With the mistake $mistake:"
+    (export QUORATE_MISTAKE="$mistake" && fails bugs grade $number "$simulator")
+  done
+done
+
+# One exercise as a learner does it: start, make a mistake, and correct it.
+work=$TARGET/exercise/test
+rm -rf "$work" "$TARGET/exercise/5"
+bugs exercise 5 "$work" "$@"
+file=$(grep -rl 'todo!' "$work/5/src")
+cp "$file" "$work/template"
+solve() {
+  index='let index = self.membership().quorum_index(|id| self.match_index(id));'
+  sed "s/todo!(.*)/$index if $1 { self.log.commit_to(index); }/" "$work/template" | tee "$work/solution" >"$file"
+}
+solve true
+fails bugs exercise 5 "$work" "$@"
+grep -q 'shrunk to' "$TARGET/exercise/5/counterexample.plan"
+grep -q 'make exercise N=5' "$TARGET/exercise/5/counterexample.html"
+cmp "$file" "$work/solution"
+solve 'self.log.term(index) == Some(self.current_term)'
+bugs exercise 5 "$work" "$@" | grep PASSED
+echo "The real code passes the exercises, and every typical mistake fails."

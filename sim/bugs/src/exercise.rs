@@ -1,0 +1,132 @@
+//! `make exercise`: a learner writes one function of `quorate-raft`, and the simulator grades it.
+//!
+//! The learner's copy of the crate is created once and never written again. A variant of the
+//! workspace compiles that copy in place, so compiler errors and failed assertions name its files.
+
+use std::fs;
+use std::path::{self, Path, PathBuf};
+
+use crate::Result;
+use crate::grader::Grader;
+use crate::tokens::{find_items, tokenize};
+use crate::workspace::{Files, Variant, read, read_tree};
+
+/// The topic of each exercise, and the function to write.
+const EXERCISES: [(&str, &str); 6] = [
+    ("granting a vote", "Node::grant_vote"),
+    ("winning an election", "Node::count_vote"),
+    ("the consistency check", "Node::check_consistency"),
+    ("truncating conflicts", "Log::truncate_conflicts"),
+    ("the commit rule", "Node::maybe_commit"),
+    ("ReadIndex", "Node::advance_read_round"),
+];
+
+const RAFT: &str = "core/raft";
+const PLACEHOLDER: &str = "todo!(\"write this function\")";
+
+/// The crates that every edit recompiles. Optimizing them would take minutes.
+const UNOPTIMIZED: [&str; 5] = ["raft", "core", "testkit", "worlds", "sim"];
+
+pub struct Exercise {
+    pub number: usize,
+    topic: &'static str,
+    function: &'static str,
+}
+
+impl Exercise {
+    pub fn all() -> impl Iterator<Item = Self> {
+        (1..).zip(EXERCISES).map(|(number, (topic, function))| Self { number, topic, function })
+    }
+
+    pub fn find(number: &str) -> Result<Self> {
+        Self::all().find(|it| it.number.to_string() == number).ok_or_else(|| {
+            let list =
+                Self::all().map(|it| format!("\n  make exercise N={}  {}", it.number, it.topic));
+            format!("choose an exercise:{}", list.collect::<String>()).into()
+        })
+    }
+
+    /// Starts the exercise in a subdirectory of `work`, or grades it. Returns false if the learner's
+    /// solution is wrong.
+    pub fn run(&self, work: &Path, cargo_args: &[&str]) -> Result<bool> {
+        let Self { number, topic, function } = self;
+        let directory = work.join(number.to_string());
+        println!("Exercise {number}: {topic}");
+        if !directory.exists() {
+            self.create(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+        }
+        if let Some(location) = find_placeholder(&read_tree(&directory.join("src"))?) {
+            println!("Write {function} at {location}. Its comment states the rule.");
+            println!("Meanwhile, the simulator is being built, so that grading will be quick.");
+            build(&directory, cargo_args)?;
+            println!("Edit {location}, then run `make exercise N={number}` again.");
+            return Ok(true);
+        }
+        let grader = Grader::new(build(&directory, cargo_args)?, *number)?;
+        if let Some(plan) = grader.find_failure()? {
+            grader.explain(&plan)?;
+            return Ok(false);
+        }
+        println!("Compare your solution with {function} in {RAFT}/src.");
+        Ok(true)
+    }
+
+    /// The files of `quorate-raft` without the body of the function.
+    pub fn template(&self) -> Result<Files> {
+        let mut files = read_tree(&Path::new(RAFT).join("src"))?;
+        let found = files.values_mut().find_map(|source| {
+            let tokens = tokenize(source);
+            let item = find_items(&tokens, self.function).pop()?;
+            Some((tokens[item.open].end()..tokens[item.whole.end - 1].start, source))
+        });
+        let missing = || format!("exercise {}: {RAFT} has no {}", self.number, self.function);
+        let (body, source) = found.ok_or_else(missing)?;
+        source.replace_range(body, &format!("\n        {PLACEHOLDER}\n    "));
+        let readme = Path::new(RAFT).join("README.md");
+        files.insert(readme.clone(), read(readme)?);
+        Ok(files)
+    }
+
+    /// Creates the learner's copy atomically.
+    fn create(&self, directory: &Path) -> Result<()> {
+        let draft = directory.with_extension(format!("{}.tmp", std::process::id()));
+        for (file, text) in self.template()? {
+            let file = draft.join(file.strip_prefix(RAFT)?);
+            file.parent().map(fs::create_dir_all).transpose()?;
+            fs::write(file, text)?;
+        }
+        Ok(fs::rename(draft, directory)?)
+    }
+}
+
+/// The file and line of the placeholder, unless the learner has replaced it.
+fn find_placeholder(files: &Files) -> Option<String> {
+    files.iter().find_map(|(file, source)| {
+        let line = source.lines().position(|line| line.trim() == PLACEHOLDER)?;
+        Some(format!("{}:{}", file.display(), line + 1))
+    })
+}
+
+/// Builds the simulator against the learner's copy, and returns its path.
+fn build(directory: &Path, cargo_args: &[&str]) -> Result<PathBuf> {
+    let mut variant = Variant::new("exercise")?;
+    variant.fork("raft", RAFT)?;
+    let (manifest, root) =
+        (format!("{RAFT}/Cargo.toml"), path::absolute(directory)?.join("src/lib.rs"));
+    variant.replace(&manifest, "[lib]", &format!("[lib]\npath = {root:?}"))?;
+    variant.replace(&manifest, "[lints]\nworkspace = true", "[lints.rust]\nunused = \"allow\"")?;
+    let mut cargo = variant.cargo("build")?;
+    cargo.args(["--bin", "quorate-sim"]).args(cargo_args);
+    for name in UNOPTIMIZED {
+        for setting in ["opt-level=0", "debug=0", "incremental=true"] {
+            cargo.arg(format!("--config=profile.dev.package.quorate-{name}.{setting}"));
+        }
+    }
+    if !cargo.status()?.success() {
+        let directory = directory.display();
+        return Err(
+            format!("the build failed; fix {directory}, or move it away to start over").into()
+        );
+    }
+    Ok(variant.directory().join("debug/quorate-sim"))
+}

@@ -1,0 +1,97 @@
+//! Grades an exercise by running a simulator that contains the learner's code.
+//!
+//! Short plans that expose typical mistakes run first, because they shrink quickly even without
+//! optimization. Random plans follow, for the mistakes that nobody anticipated.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::Result;
+use crate::workspace::{read, target_directory};
+
+/// The short plans. The name of each starts with the number of the exercise that it targets.
+const PLANS: &str = "sim/bugs/exercises";
+const RANDOM_PLANS: u64 = 16;
+const SHRINK_SECONDS: &str = "10";
+
+pub struct Grader {
+    simulator: PathBuf,
+    exercise: usize,
+    /// The directory for generated plans and the timeline page.
+    output: PathBuf,
+}
+
+impl Grader {
+    pub fn new(simulator: PathBuf, exercise: usize) -> Result<Self> {
+        let output = target_directory().join(format!("exercise/{exercise}"));
+        fs::create_dir_all(&output)?;
+        Ok(Self { simulator, exercise, output })
+    }
+
+    /// Returns the first plan that violates an invariant.
+    pub fn find_failure(&self) -> Result<Option<PathBuf>> {
+        let plans = self.plans()?;
+        println!("Running {} simulations...", plans.len());
+        for plan in &plans {
+            if !self.simulate(&["run", "--quiet", "--plan", &plan.to_string_lossy()])?.0 {
+                println!("FAILED: {} violates an invariant.", plan.display());
+                return Ok(Some(plan.clone()));
+            }
+        }
+        println!("PASSED: no simulation violated an invariant.");
+        Ok(None)
+    }
+
+    /// Shrinks a failing plan, prints the result, and writes its timeline page.
+    pub fn explain(&self, failing: &Path) -> Result<()> {
+        let failing = failing.to_string_lossy();
+        let file = |extension| format!("{}/counterexample.{extension}", self.output.display());
+        let (plan, page) = (file("plan"), file("html"));
+        println!("Shrinking it...\n");
+        let shrink = ["shrink", "--plan", &failing, "--out", &plan, "--seconds", SHRINK_SECONDS];
+        let (is_shrunk, text) = self.simulate(&shrink)?;
+        if !is_shrunk {
+            return Err(text.into());
+        }
+        let is_story = |line: &&str| ["#", "fault ", "op "].iter().any(|it| line.starts_with(it));
+        text.lines().filter(is_story).for_each(|line| println!("  {line}"));
+        self.simulate(&["run", "--quiet", "--plan", &plan, "--html", &page])?;
+        // The page suggests `make sim`, which would run the real code.
+        let usual = format!("make sim PLAN={plan} ENGINE=raw");
+        fs::write(
+            &page,
+            read(&page)?.replace(&usual, &format!("make exercise N={}", self.exercise)),
+        )?;
+        println!("\ntimeline: {page}\nreplay:   {} run --plan {plan}", self.simulator.display());
+        Ok(())
+    }
+
+    fn plans(&self) -> Result<Vec<PathBuf>> {
+        let mut plans =
+            fs::read_dir(PLANS)?.map(|it| Ok(it?.path())).collect::<Result<Vec<_>>>()?;
+        plans.retain(|file| file.extension().is_some_and(|it| it == "plan"));
+        let own = format!("{PLANS}/{}-", self.exercise);
+        plans.sort_by_key(|file| (!file.to_string_lossy().starts_with(&own), file.clone()));
+        for seed in 1..=RANDOM_PLANS {
+            let (_, plan) = self.simulate(&["plan", "--seed", &seed.to_string()])?;
+            let file = self.output.join(format!("seed-{seed}.plan"));
+            // A failure in a small world has no plan to shrink and no timeline.
+            fs::write(&file, plan.replace("\nsmall-worlds 1\n", "\n"))?;
+            plans.push(file);
+        }
+        Ok(plans)
+    }
+
+    /// Runs the simulator. Returns whether it succeeded, and its output.
+    fn simulate(&self, args: &[&str]) -> Result<(bool, String)> {
+        let mut command = Command::new(&self.simulator);
+        let output =
+            command.args(args).output().map_err(|error| format!("{command:?}: {error}"))?;
+        if !matches!(output.status.code(), Some(0 | 1)) {
+            let reason = String::from_utf8_lossy(&output.stderr);
+            return Err(format!("{command:?} failed ({}):\n{reason}", output.status).into());
+        }
+        Ok((output.status.success(), String::from_utf8(output.stdout)?))
+    }
+}
