@@ -3,7 +3,7 @@
 //! `QUORATE_MUTANT=7` makes one. `QUORATE_REACHED=file` makes none, and writes a line `who 7` for each that a thread
 //! comes by first: tests have threads with their names.
 //!
-//! This becomes a module of the core in a copy of the project (`src/weave.rs`).
+//! This becomes a module of the Raft crate in a copy of the project (`src/weave.rs`).
 
 extern crate std;
 

@@ -7,8 +7,8 @@
 //! ```
 //! Nothing knows types here, so some changes do not compile: `weave.rs` drops these.
 //!
-//! What is left alone: tests, constants, types, text for people, what macros hold (assertions among
-//! them), and what only a planted bug does.
+//! What is left alone: tests, constants, types, text for people, and what macros hold (assertions among
+//! them).
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -61,31 +61,17 @@ pub struct Change {
     pub new: String,
 }
 
-/// The functions of a source file.
-pub fn functions(source: &str) -> syn::Result<BTreeSet<String>> {
-    struct Functions(BTreeSet<String>);
-    impl<'ast> Visit<'ast> for Functions {
-        fn visit_signature(&mut self, it: &'ast syn::Signature) {
-            self.0.insert(it.ident.to_string());
-        }
-    }
-    let mut functions = Functions(BTreeSet::new());
-    functions.visit_file(&syn::parse_file(source)?);
-    Ok(functions.0)
-}
-
-/// Finds all changes of a source file. Where `bugs` are called, only a planted bug does anything.
-pub fn find(source: &str, bugs: &BTreeSet<String>) -> syn::Result<Vec<Change>> {
+/// Finds all changes of a source file.
+pub fn find(source: &str) -> syn::Result<Vec<Change>> {
     let file = syn::parse_file(source)?;
     let mut finder =
-        Finder { source, bugs, changes: Vec::new(), locals: Vec::new(), fields: fields(&file) };
+        Finder { source, changes: Vec::new(), locals: Vec::new(), fields: fields(&file) };
     finder.visit_file(&file);
     Ok(finder.changes)
 }
 
 struct Finder<'a> {
     source: &'a str,
-    bugs: &'a BTreeSet<String>,
     changes: Vec<Change>,
     /// The variables of the function so far.
     locals: Vec<String>,
@@ -96,13 +82,6 @@ struct Finder<'a> {
 impl Finder<'_> {
     fn text(&self, at: Span) -> &str {
         &self.source[at.byte_range()]
-    }
-
-    /// Whether a piece of code has to do with a planted bug.
-    fn speaks_of_bugs(&self, at: Span) -> bool {
-        let text = self.text(at);
-        let calls = |name: &String| text.contains(&format!("{name}("));
-        text.contains("planted") || self.bugs.iter().any(calls)
     }
 
     fn change(&mut self, kind: Kind, at: Span, new: impl Into<String>) {
@@ -287,7 +266,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
                 Expr::Binary(it) => !is_chain(&it.op),
                 _ => false,
             };
-            if has_effect && !self.speaks_of_bugs(it.span()) {
+            if has_effect {
                 self.change(Kind::Statement, it.span(), "");
             }
         }
@@ -295,14 +274,6 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_expr(&mut self, it: &'ast Expr) {
-        let judged = match it {
-            Expr::Binary(_) | Expr::MethodCall(_) => Some(it.span()),
-            Expr::If(it) => Some(it.cond.span()),
-            _ => None,
-        };
-        if judged.is_some_and(|judged| self.speaks_of_bugs(judged)) {
-            return;
-        }
         match it {
             Expr::Binary(binary) => {
                 self.visit_operator(binary);
@@ -349,7 +320,7 @@ fn is_chain(operator: &BinOp) -> bool {
 fn is_left_alone(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|it| {
         let list = it.meta.require_list().map(|list| list.tokens.to_string()).unwrap_or_default();
-        it.path().is_ident("cfg") && (list.contains("test") || list.contains("planted"))
+        it.path().is_ident("cfg") && list.contains("test")
     })
 }
 
@@ -399,7 +370,7 @@ mod tests {
 
     /// What is replaced by what, on one line each.
     fn changes(kind: Kind) -> Vec<String> {
-        let found = find(SOURCE, &BTreeSet::new()).expect("it is a program");
+        let found = find(SOURCE).expect("it is a program");
         let found = found.into_iter().filter(|change| change.kind == kind);
         found.map(|it| format!("{} -> {}", &SOURCE[it.range], it.new)).collect()
     }

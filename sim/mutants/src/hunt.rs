@@ -55,8 +55,10 @@ impl Hunters {
         let core = tree.root.join("core");
         let built = tree.build(&[
             "test",
-            "--package",
-            "quorate-core",
+            "--package=quorate-core",
+            "--package=quorate-raft",
+            "--lib",
+            "--test=*",
             "--no-run",
             "--message-format",
             "json",

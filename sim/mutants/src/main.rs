@@ -18,7 +18,6 @@ mod reach;
 mod report;
 mod weave;
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::fs;
 use std::ops::Range;
@@ -54,7 +53,7 @@ struct Options {
     #[arg(long, value_delimiter = ',')]
     only: Vec<usize>,
     /// Where the changed copy is built.
-    #[arg(long, default_value = "target-mutants")]
+    #[arg(long, default_value = "target/mutants")]
     folder: PathBuf,
 }
 
@@ -142,17 +141,12 @@ fn possible(tree: &Tree, within: &str) -> Result<Vec<Mutant>, Failed> {
     let is_meant = |file: &Path| {
         let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let path = file.to_string_lossy();
-        let is_code =
-            name.ends_with(".rs") && !["tests.rs", "bugs.rs", "planted.rs"].contains(&name);
+        let is_code = name.ends_with(".rs") && !["tests.rs", "planted.rs"].contains(&name);
         is_code && !path.contains("/tests/") && path.contains(within)
     };
-    let mut bugs = BTreeSet::new();
-    for (file, source) in tree.sources.iter().filter(|(file, _)| file.ends_with("bugs.rs")) {
-        bugs.extend(changes::functions(source).map_err(|why| Failed::file(file, &why))?);
-    }
     let mut possible = Vec::new();
     for (file, source) in tree.sources.iter().filter(|(file, _)| is_meant(file)) {
-        let changes = changes::find(source, &bugs).map_err(|why| Failed::file(file, &why))?;
+        let changes = changes::find(source).map_err(|why| Failed::file(file, &why))?;
         possible.extend(changes.into_iter().map(|change| Mutant { file: file.clone(), change }));
     }
     Ok(possible)

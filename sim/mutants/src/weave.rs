@@ -29,9 +29,11 @@ pub const SWITCH: &str = "QUORATE_MUTANT";
 /// The variable that names a file for who comes by which change.
 pub const REACHED: &str = "QUORATE_REACHED";
 
-const LIBRARY: &str = "core/src/lib.rs";
-/// Added to the core, which knows no environment otherwise.
-const CHOSEN: (&str, &str) = ("core/src/mutant.rs", include_str!("../switch.rs"));
+/// The sources that are mutated.
+const RAFT: &str = "core/raft/src";
+const CORE: &str = "core/src";
+/// The switch, which is added to the Raft crate and re-exported by the core.
+const CHOSEN: (&str, &str) = ("core/raft/src/mutant.rs", include_str!("../switch.rs"));
 
 /// The copies of the workspace.
 pub struct Tree {
@@ -58,7 +60,7 @@ impl Tree {
         let listed = run(Command::new("git").arg("ls-files").current_dir(workspace))?;
         for file in listed.lines().map(Path::new).filter(|file| workspace.join(file).is_file()) {
             let content = fs::read(workspace.join(file)).map_err(|why| Failed::file(file, &why))?;
-            if file.starts_with("core/src") {
+            if file.starts_with(RAFT) || file.starts_with(CORE) {
                 let text = String::from_utf8(content).map_err(|why| Failed::file(file, &why))?;
                 sources.insert(file.to_owned(), text);
             } else {
@@ -101,7 +103,9 @@ impl Tree {
                 end = range.end;
             }
             text += &source[end..];
-            if file == Path::new(LIBRARY) {
+            if *file == Path::new(CORE).join("lib.rs") {
+                text += "\npub use quorate_raft::mutant;\n";
+            } else if *file == Path::new(RAFT).join("lib.rs") {
                 let count = mutants.len();
                 text += &format!(
                     "\npub mod mutant;\n/// How many there are.\npub const MUTANTS: usize = {count};\n"
