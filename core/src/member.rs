@@ -180,7 +180,7 @@ impl Member {
             window: config.window,
             retention: config.retention,
             seed: config.seed,
-            planted: config.planted,
+            planted: None,
         };
         Self {
             raft: Raft::new(raft, start),

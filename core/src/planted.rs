@@ -38,22 +38,15 @@ macro_rules! bugs {
 }
 
 bugs! {
-    /// A vote is sent before it is durable: a voter that loses power votes twice in one term. Raft
-    /// paper §5.2, figure 2 ("updated on stable storage before responding"). Caught by: nothing
-    /// acknowledged before it is durable; election safety.
+    /// A vote is sent before it is durable, so a node that loses power can vote twice in a term.
     VoteBeforeDurable = "vote-before-durable",
-    /// An append is acknowledged before its sync: power loss takes a committed entry back.
-    /// Raft paper figure 2; etcd #14370. Caught by: nothing acknowledged before it is durable;
-    /// leader completeness.
+    /// A follower acknowledges entries before fsync, so a power loss can undo a commit.
     AppendBeforeSync = "append-before-sync",
-    /// The leader commits an entry of an older term by counting copies. Raft paper §5.4.2,
-    /// figure 8. Caught by: leader completeness; state-machine safety.
+    /// A leader commits an entry of an earlier term by counting replicas.
     CommitOlderTerm = "commit-older-term",
-    /// A read is served without asking a quorum whether the leader still leads. etcd #741 (Jepsen
-    /// 2014). Caught by: linearizability; K3, for renewals ask the quorum as reads do.
+    /// A leader serves a read without confirming its leadership with a quorum.
     ReadWithoutQuorum = "read-without-quorum",
-    /// A leader takes itself for the only voter, and serves reads from its store without asking
-    /// anybody. etcd #741 (Jepsen 2014). Caught by: linearizability.
+    /// A leader serves reads locally, as if it were the only voter.
     LeaderReadsAlone = "leader-reads-alone",
     /// The only voter serves a linearizable read before it has applied all committed entries.
     LoneReadBeforeApply = "lone-read-before-apply",
@@ -123,26 +116,17 @@ bugs! {
     HashCountsRemoved = "hash-counts-removed",
     /// A compaction is persisted only when it finishes, so a restart can undo it.
     CompactionForgotten = "compaction-forgotten",
-    /// A leader tells the target of a transfer to campaign before it holds the whole log, and the
-    /// target claims to hold it. Thesis §3.10 (step 2), §3.6.1. Caught by: leader completeness.
+    /// Leadership is transferred to a lagging follower, which claims to have the entire log.
     HandoverToStaleLog = "handover-to-stale-log",
-    /// A vote is granted to a candidate whose log lacks entries of the voter's. Raft paper §5.4.1.
-    /// Caught by: leader completeness; state-machine safety.
+    /// A node votes for a candidate whose log is less up-to-date than its own.
     VoteIgnoresLog = "vote-ignores-log",
-    /// Every append truncates the log behind what it brings: a late one takes acknowledged entries
-    /// away. Raft paper §5.3 ("if an existing entry conflicts"). Caught by: nothing acknowledged
-    /// before it is durable; leader completeness; the member's own checks (L2).
+    /// Every AppendEntries truncates the log, so a delayed one deletes acknowledged entries.
     StaleAppendTruncates = "stale-append-truncates",
-    /// Heartbeats carry the leader's commit index uncapped: a follower commits what it never
-    /// acknowledged, or stops. etcd #21178. Caught by: the member's own checks; state-machine
-    /// safety.
+    /// A heartbeat tells a follower to commit entries that it has not acknowledged.
     HeartbeatCommitsAll = "heartbeat-commits-all",
-    /// A late rejection moves the next index to where it was, below what is matched. raft #149.
-    /// Caught by: the member's own checks (P1).
+    /// A stale rejection moves nextIndex back to entries that are already acknowledged.
     NextBelowMatch = "next-below-match",
-    /// A new leader confirms read indexes before it has committed an entry of its own. etcd #7331,
-    /// #14258. Caught by: linearizability; the member's own checks (leases rely on a read index,
-    /// too: N1 of `member/lease.rs`).
+    /// A new leader confirms reads before it has committed an entry of its own term.
     ReadBeforeOwnEntry = "read-before-own-entry",
     /// A late ReadIndex response is accepted for the current round.
     StaleReadAnswer = "stale-read-answer",
@@ -156,11 +140,9 @@ bugs! {
     TornTailWrittenOver = "torn-tail-written-over",
     /// Recovery treats what it reads as durable, although it may be only in the page cache.
     RecoveredNotSynced = "recovered-not-synced",
-    /// The log begins behind a snapshot that is not whole on the disk. etcd #11888.
-    /// Caught by: a member starts after every crash; the member's own checks.
+    /// A follower discards its log before the snapshot that replaces it is durable.
     LogResetBeforeSnapshot = "log-reset-before-snapshot",
-    /// The file of a snapshot is removed when the store has taken it over, and the durable copy has
-    /// not. etcd #7628, #7834. Caught by: a member starts after every crash.
+    /// A snapshot file is deleted before the backend has persisted its contents.
     SnapshotForgottenEarly = "snapshot-forgotten-early",
     /// A snapshot file gets its final name without an fsync.
     SnapshotNamedBeforeSync = "snapshot-named-before-sync",
@@ -174,16 +156,11 @@ bugs! {
     RowsOutliveTheirStore = "rows-outlive-their-store",
     /// A restart treats an interrupted physical compaction as finished.
     RemovalTakenForFinished = "removal-taken-for-finished",
-    /// A second snapshot that arrives while one is being installed removes the file of that one.
-    /// etcd #18055. Caught by: the member's own checks; a member starts after every crash.
+    /// A second snapshot deletes the file of one that is still being installed.
     SecondSnapshotRemovesFirst = "second-snapshot-removes-first",
-    /// A snapshot takes the place of a log that holds its last entry, and more behind it.
-    /// Raft paper figure 13, step 6. Caught by: the member's own checks (J2); nothing acknowledged
-    /// before it is durable.
+    /// A snapshot replaces a log that already contains its last entry and later ones.
     SnapshotOverNewerLog = "snapshot-over-newer-log",
-    /// The log that a peer needs behind its snapshot is forgotten when it has taken the snapshot
-    /// over: it needs another one, and so on. Thesis §5.1.2. Caught by: a follower that was away
-    /// catches up while others write (liveness).
+    /// A leader compacts the entries that follow a snapshot, so the follower needs another one.
     LogForgottenBehindSnapshot = "log-forgotten-behind-snapshot",
     /// A deposed leader returns a duplicate of a proposal that it has already appended.
     ReturnedThoughTaken = "returned-though-taken",
@@ -197,20 +174,13 @@ bugs! {
     RepeatJoinsTheAsked = "repeat-joins-the-asked",
     /// A restarted member serves clients as soon as it knows a leader, before it has caught up.
     ReadyWithoutCatchingUp = "ready-without-catching-up",
-    /// A candidate counts votes and not voters: a vote that the network repeats makes a majority in
-    /// a cluster of five. Raft paper §5.2. Caught by: election safety (a leader has a majority's
-    /// votes); nothing counted before it is durable.
+    /// A candidate counts a duplicated vote twice, which can make a majority of five nodes.
     VoteCountedTwice = "vote-counted-twice",
-    /// The target of a hand-over counts the leader's request to campaign as its vote, which the
-    /// leader may still give to another candidate. Thesis §3.10. Caught by: election safety (a
-    /// leader has a majority's votes).
+    /// The target of a leadership transfer counts TimeoutNow as the old leader's vote.
     TransferCountedAsVote = "wish-counted-as-vote",
-    /// A leader counts its own copy of an entry before that is on its disk. Thesis §10.2.1. Caught
-    /// by: nothing counted before it is durable.
+    /// A leader counts its own copy of an entry before that copy is durable.
     OwnCopyCountedEarly = "own-copy-counted-early",
-    /// The leader takes its applied index for the read index, and not its commit index. Thesis §6.4
-    /// (step 1). Takes: a leader whose store is behind. Caught by: linearizability; K3, since
-    /// renewals use the same index; revision monotonicity, since a restarted member is ready by it.
+    /// A leader uses its applied index as the read index, instead of its commit index.
     ReadIndexFromApplied = "read-index-from-applied",
     /// A read is served when its index is committed but not yet applied.
     ReadBeforeApplied = "read-before-applied",
@@ -218,13 +188,9 @@ bugs! {
     ForwardTakenTwice = "forward-taken-twice",
     /// Pending proposals are resent to a new leader whose log may already contain them.
     ProposedAgainAtOnce = "proposed-again-at-once",
-    /// A node grants a pre-vote though it hears a leader: one broken link unseats a leader that all others
-    /// hear. Thesis §9.6 (step 2); etcd without pre-votes and check-quorum (Cloudflare, November 2020).
-    /// Takes: a follower that does not hear the leader, and reaches the others. Caught by: a healthy leader
-    /// stays.
+    /// A node grants a pre-vote while it hears from a leader.
     PreVoteThoughLed = "pre-vote-though-led",
-    /// What a leader has heard once counts for ever: it never notices that it is cut off, and its clients
-    /// wait for it. Thesis §6.2. Caught by: a leader hears a quorum.
+    /// A leader treats followers as active forever, so it never notices a network partition.
     HeardOnceForAll = "heard-once-for-all",
     /// A new ReadIndex round replaces the one in progress, whose reads never complete.
     RoundReplacesRound = "round-replaces-round",
@@ -242,8 +208,7 @@ bugs! {
     StreamedPagesAreNewer = "streamed-pages-are-newer",
     /// Each page of a streamed range repeats the last key of the previous page.
     PageBeginsWithTheLastKey = "page-begins-with-the-last-key",
-    /// A follower acknowledges a snapshot before its log begins behind it on the disk. Raft paper
-    /// figure 13. Caught by: nothing acknowledged before it is durable.
+    /// A follower acknowledges a snapshot before the new base of its log is durable.
     SnapshotAcknowledgedEarly = "snapshot-acknowledged-early",
     /// The queue of changes for a slow watch hub grows without limit.
     BacklogNeverFull = "backlog-never-full",
@@ -303,18 +268,13 @@ bugs! {
     ChangeBeforeOwnEntry = "change-before-own-entry",
     /// Several voters change in one step, without a joint configuration.
     ChangeWithoutJoint = "change-without-joint",
-    /// A configuration is in force only when it is applied, so that a member that lags behind counts by
-    /// an old one. etcd #7625, #12359. Caught by: election safety; durability (entries counted as
-    /// committed).
+    /// A membership change takes effect only when applied, so a lagging node uses old quorums.
     ConfigurationAtApply = "configuration-at-apply",
-    /// Who does not count by its own log gives no vote, though the others may need it. etcd #10998.
-    /// Caught by: progress after the faults.
+    /// A node that has not learned of its promotion denies votes that the cluster needs.
     LearnerGivesNoVote = "learner-gives-no-vote",
-    /// After a snapshot a member goes on with the voters that it knew before. etcd #9087. Caught by:
-    /// election safety; durability; the member's own checks (B2).
+    /// A follower ignores the membership in a snapshot.
     SnapshotKeepsOldVoters = "snapshot-keeps-old-voters",
-    /// A member refuses a snapshot in which it does not count. etcd #13741. Caught by: progress after
-    /// the faults.
+    /// A follower rejects a snapshot in which it is not a voter.
     SnapshotFromBeforeRefused = "snapshot-from-before-refused",
     /// A new member becomes a voter before it has started or caught up.
     VoterCountsAtOnce = "voter-counts-at-once",
@@ -330,9 +290,7 @@ bugs! {
     RemovedIdComesBack = "removed-id-comes-back",
     /// A member that has lost its backend also forgets its vote.
     RepairForgetsVote = "repair-forgets-vote",
-    /// Such a member takes all entries of its log to be in the state that it has got, also those behind it,
-    /// which nobody may have committed. Takes: the same. Caught by: state-machine safety; what is applied
-    /// is committed; the member's own checks.
+    /// A node that lost its backend assumes that the snapshot it receives covers its entire log.
     RepairSkipsLog = "repair-skips-log",
     /// The leader raises the cluster version although an unreachable member may be older.
     SilentMembersIgnored = "silent-members-ignored",
@@ -358,9 +316,7 @@ bugs! {
     WatchIdGivenAgain = "watch-id-given-again",
     /// A compacted watcher's ID is reused, so a late cancellation hits the new watcher.
     CompactedWatchIdGivenAgain = "compacted-watch-id-given-again",
-    /// A member whose log was damaged compares candidates with what is left of it: who lacks a
-    /// committed entry can win. Alagappan et al., "Protocol-Aware Recovery" (FAST 2018), §3.3. Caught
-    /// by: leader completeness; state-machine safety.
+    /// After WAL corruption, a node compares candidates only with the entries that it has left.
     LostEntriesForgotten = "lost-entries-forgotten",
     /// After a WAL repair, a member stays in the term in which it acknowledged lost entries.
     MendedLogKeepsTerm = "mended-log-keeps-term",
@@ -374,21 +330,15 @@ bugs! {
     RefusedCompactionHurries = "refused-compaction-hurries",
     /// A member retries a peer's failed address instead of its next one.
     SameAddressAgain = "same-address-again",
-    /// After a pause a follower counts all of it as silence of its leader, and looks for another one though the
-    /// leader's messages were waiting. Raft thesis §9.6. Takes: a pause as long as an election timeout. Caught
-    /// by: nobody turns away from a leader.
+    /// A follower counts a pause of its own process toward the election timeout.
     PauseTakenForSilence = "pause-taken-for-silence",
-    /// A leader whose snapshots are refused as damaged captures and sends the next one at once, for ever. Takes:
-    /// spoiled snapshots. Caught by: no work without a reason.
+    /// A leader retries rejected snapshots without any backoff.
     RefusedSnapshotAtOnce = "refused-snapshot-at-once",
-    /// What has come of a snapshot stays, though another leader has sent the entries since. Found in this
-    /// project. Takes: a leader that ends while it sends a snapshot. Caught by: nothing is kept without a reason.
+    /// A partial snapshot stays on disk after a new leader has sent its entries instead.
     OvertakenSnapshotStays = "overtaken-snapshot-stays",
     /// A partly loaded store stays in memory after its snapshot is abandoned.
     HalfLoadedStoreStays = "half-loaded-store-stays",
-    /// A read that comes while a leader asks whether it still leads relies on the answers to that question. Raft
-    /// thesis §6.4. Takes: a leader that wakes up with old answers and new reads. Caught by: linearizability; an
-    /// answer holds.
+    /// A read joins a round of heartbeats that started before the read arrived.
     LateReadsJoin = "late-reads-join",
     /// A member never releases a snapshot that it has sent, which blocks physical compaction.
     CaptureKept = "capture-kept",
@@ -404,8 +354,7 @@ bugs! {
     WaitFromOwnKey = "wait-from-own-key",
     /// An observer misses updates that arrive in the same watch response as a new leader.
     ObserverSkipsMessage = "observer-skips-message",
-    /// Between two parts of a snapshot a leader waits until it has nothing to append. Takes: entries in every tick.
-    /// Caught by: a follower that was cut off catches up (liveness).
+    /// A leader sends the next chunk of a snapshot only when it has nothing to append.
     SnapshotAwaitsQuiet = "snapshot-awaits-quiet",
     /// The record of what a repaired WAL lacks is deleted before those entries are written.
     PromiseRemovedEarly = "promise-removed-early",
@@ -417,15 +366,13 @@ bugs! {
     HubForgetsTheRest = "hub-forgets-the-rest",
     /// A streamed range counts the keys beyond its limit at the latest revision.
     StreamCountsWhatIsNow = "stream-counts-what-is-now",
-    /// A member that may not campaign names its leader for ever, however long that is silent. Takes: a member that has
-    /// lost entries, or that does not count. Caught by: nobody turns away from a leader.
+    /// A node that cannot campaign keeps reporting a leader that it no longer hears from.
     SilentLeaderNamed = "silent-leader-named",
     /// Old values are evicted from memory before the backend has them.
     ArchivedBeforeWritten = "archived-before-written",
     /// A key's new value is evicted from memory instead of the value that it replaced.
     NewestArchived = "newest-archived",
-    /// Whoever has kept a part of a snapshot does not say so again when it comes again. Takes: that answer is lost.
-    /// Caught by: calls are prompt.
+    /// A follower ignores a duplicate chunk, so one lost acknowledgment stalls the snapshot.
     KeptPartToldOnce = "kept-part-told-once",
     /// A lock stays with a client that disconnected before it received the response.
     UntoldLockStays = "untold-lock-stays",
@@ -441,45 +388,35 @@ bugs! {
     LateChangeDenied = "late-change-denied",
     /// A waiting lock request fails if the leader changes while it checks the queue.
     WaitEndsWithLeader = "wait-ends-with-leader",
-    /// A member that has lost its store gives up the leader's snapshot after ten election timeouts, though its parts
-    /// come. Found in this project. Takes: a snapshot that takes longer. Caught by: no work without a reason.
+    /// A node that lost its backend times out on the leader's snapshot while chunks still arrive.
     LeadersPartsAreSilence = "leaders-parts-are-silence",
-    /// A follower commits up to the end of its log, and not only what the append has matched. Raft paper, figure 2.
-    /// Takes: a short append to a longer log. Caught by: state-machine safety.
+    /// A follower commits entries that it has not compared with the leader's log.
     CommitBeyondMatch = "commit-beyond-match",
-    /// A member that has lost acknowledged entries campaigns. Takes: a damaged log, and no leader. Caught by: leader
-    /// completeness.
+    /// A node campaigns although it has lost entries that it acknowledged.
     CampaignsWithoutEntries = "campaigns-without-entries",
     /// A range delete with `prev_kv` needs read permission only for its first key.
     DeleteShowsUnchecked = "delete-shows-unchecked",
     /// A write that has timed out stays in memory until there is a leader again.
     TimedOutCommandKept = "timed-out-command-kept",
-    /// Entries without an answer are sent again, and the peer is not asked first. Found in this project. Takes: a slow
-    /// link. Caught by: without faults every call succeeds; liveness.
+    /// A leader resends unacknowledged entries without polling, which congests a slow link.
     LateEntriesCopied = "late-entries-copied",
-    /// A part of a snapshot is sent again after the same time, however long the last one took. Found in this project.
-    /// Takes: a slow link. Caught by: liveness.
+    /// A leader retransmits snapshot chunks after a fixed timeout, which congests a slow link.
     LatePartsCopied = "late-parts-copied",
-    /// Each part of a snapshot waits until the one before it is acknowledged. Found in this project. Takes: a long link.
-    /// Caught by: liveness.
+    /// A leader sends only one snapshot chunk per round trip, however high the latency.
     OnePartPerRoundTrip = "one-part-per-round-trip",
-    /// A follower takes entries however many wait for its store. Found in this project. Takes: a store that stands
-    /// still. Caught by: bounded memory.
+    /// A follower keeps accepting entries however far its state machine lags.
     AppendsPileUp = "appends-pile-up",
     /// Watchers catch up in steps that limit the number of changes but not their size.
     LargeChangesReadAtOnce = "large-changes-read-at-once",
-    /// A leader whose disk hangs leads on. Found in this project. Caught by: a leader keeps up.
+    /// A leader whose disk hangs keeps its leadership.
     LeadsWithoutDisk = "leads-without-disk",
-    /// The same if only its store stands still. Found in this project. Takes: seconds of that. Caught by: a leader
-    /// keeps up.
+    /// A leader whose state machine hangs keeps its leadership.
     LeadsWithoutStore = "leads-without-store",
-    /// A follower says nothing while it makes a whole snapshot durable, and its leader begins another one. Found in this
-    /// project. Takes: a slow disk at the last part. Caught by: calls are prompt.
+    /// A follower is silent while it fsyncs a snapshot, so the leader starts another one.
     SilentAtLastPart = "silent-at-last-part",
     /// All lease requests wait until a leadership transfer finishes.
     LeasesAwaitHandover = "leases-await-handover",
-    /// The leader of three and a member that asks for a read index are taken for a quorum, even if that member does not
-    /// count. Caught by: an answer holds.
+    /// A learner's ReadIndex request counts toward the quorum that confirms the read.
     LearnerConfirmsItsRead = "learner-confirms-its-read",
     /// A leader starts a change to a configuration in which it cannot reach a quorum.
     ChangeNeedsTheAbsent = "change-needs-the-absent",
