@@ -17,7 +17,7 @@ pub const ALL: [World; 30] = [
     ("keyspace", |seed| store::keyspace::run_on_few(seed, 50, 2)),
     ("leases", store::leases::world),
     ("v2 store", store::v2::world),
-    ("watch delivery", |seed| _ = watch::model::play(seed, None)),
+    ("watch delivery", |seed| _ = watch::model::play(seed)),
     ("backup and restore", backup::world),
     ("authentication queue", authentication::world),
     ("keep-alive stream", keep_alive::world),

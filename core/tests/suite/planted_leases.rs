@@ -16,6 +16,7 @@ fn loaded(disk: &Disk, planted: Option<Bug>, member: u64) -> Store {
 }
 
 fn node(planted: Option<Bug>, member: u64) -> Node {
+    Bug::activate(planted);
     Node { store: Store::with_planted(planted, NodeId(member)), ..Node::new() }
 }
 
@@ -97,11 +98,8 @@ fn caused(trace: &str, last: &str, planted: Option<Bug>, tail: &str) -> String {
     let path = format!("{}/../traces/lease/{trace}.trace", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(path).unwrap();
     let (before, _) = text.split_once(&format!("\n{last}\n")).unwrap();
-    let mut text = format!("{before}\n{last}\n{tail}\n----\n");
-    if let Some(bug) = planted {
-        let founds = text.lines().find(|line| line.starts_with("cluster ")).unwrap().to_owned();
-        text = text.replace(&founds, &format!("{founds} planted={}", bug.name()));
-    }
+    let text = format!("{before}\n{last}\n{tail}\n----\n");
+    Bug::activate(planted);
     let transcript = script::replay(&text);
     let transcript = transcript.unwrap_or_else(|(line, why)| panic!("{trace}:{line}: {why}"));
     transcript.rsplit("----\n").next().unwrap().to_owned()

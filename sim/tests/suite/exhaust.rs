@@ -1,7 +1,5 @@
 //! Small clusters are searched to the end, and what is wrong with a member is found.
 
-use quorate_core::planted::Bug;
-use quorate_sim::bugs;
 use quorate_sim::exhaust::{Bounds, Budget, Report, search};
 use quorate_sim::verdict::Invariant;
 
@@ -51,9 +49,11 @@ fn a_disk_that_forgets_a_vote_is_found_by_the_shortest_path() {
     assert_eq!(broken(&report), Some(Invariant::ElectionSafety), "{report}");
 }
 
-/// In a planted build only.
+#[cfg(planted)]
 #[test]
 fn planted_bugs_are_found() {
+    use quorate_core::planted::Bug;
+
     let crash = Budget { timeouts: 2, crashes: 1, ..Budget::default() };
     let removals = Budget { timeouts: 1, removals: 2, ..Budget::default() };
     let reads = Budget { timeouts: 2, reads: 1, ..Budget::default() };
@@ -68,7 +68,7 @@ fn planted_bugs_are_found() {
         (Bug::AppendBeforeSync, crash, Invariant::LeaderCompleteness),
         (Bug::ChangeWithoutJoint, removals, Invariant::Membership),
     ];
-    for (bug, budget, expected) in bugs.into_iter().filter(|_| bugs::is_planted()) {
+    for (bug, budget, expected) in bugs {
         let report = search(&within(budget), Some(bug));
         assert_eq!(broken(&report), Some(expected), "{bug}: {report}");
     }

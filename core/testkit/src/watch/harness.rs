@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_core::actors::{Dispatch, Watching};
 use quorate_core::api::Subject;
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
-use quorate_core::planted::Bug;
 use quorate_core::store::Written;
 use quorate_core::types::{ClusterId, NodeId, Term, Ticks};
 use quorate_core::watch::{Ending, Hub, Message, Settings, StreamId, WatchId, WatchInput};
@@ -71,10 +70,6 @@ impl Rig {
         };
         rig.input(WatchInput::Leader { term: Term(3), known: true });
         rig
-    }
-
-    pub fn planted(bug: Option<Bug>) -> Self {
-        Self::new(Settings { planted: bug, ..SETTINGS })
     }
 
     pub fn input(&mut self, input: WatchInput) {

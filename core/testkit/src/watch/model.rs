@@ -2,7 +2,6 @@
 //! that read slowly or not at all; judged message by message, and at the end nothing is missing.
 
 use quorate_core::api::etcdserverpb::WatchCreateRequest;
-use quorate_core::planted::Bug;
 use quorate_core::random::Random;
 use quorate_core::types::Ticks;
 use quorate_core::watch::{Settings, StreamId, WatchInput};
@@ -22,14 +21,13 @@ struct Play {
 }
 
 /// Plays one seed and says what happened in it.
-pub fn play(seed: u64, planted: Option<Bug>) -> Counts {
+pub fn play(seed: u64) -> Counts {
     let mut random = Random::new(seed);
     let (all_queues, least_queue) = ([usize::MAX, 1500][random.below(2) as usize], 100);
     let settings = Settings {
         watchers_per_step: 1 + random.below(3) as usize,
         all_queues,
         least_queue,
-        planted,
         ..SETTINGS
     };
     let mut play = Play { rig: Rig::new(settings), random, created: 0 };

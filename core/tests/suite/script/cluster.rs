@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use quorate_core::member::{Config, FORWARDS, Input};
-use quorate_core::planted::Bug;
 use quorate_core::raft::{Envelope, Message, RETENTION_BYTES, WINDOW_BYTES};
 use quorate_core::types::{ClusterId, NodeId, Ticks};
 
@@ -109,9 +108,6 @@ impl Cluster {
             match word.split_once('=') {
                 Some(("heartbeat", ticks)) => config.heartbeat = Ticks(number(ticks)?),
                 Some(("election", ticks)) => config.election = Ticks(number(ticks)?),
-                Some(("planted", name)) => {
-                    config.planted = Bug::ALL.iter().copied().find(|bug| bug.name() == name);
-                }
                 Some(("discard", entries)) => config.discard_batch = number(entries)?,
                 Some(("tail", entries)) => config.kept_tail = number(entries)?,
                 Some(("window", bytes)) => config.window = number(bytes)?,

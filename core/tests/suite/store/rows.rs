@@ -399,7 +399,8 @@ fn a_normal_binary_holds_no_planted_bug() {
 #[test]
 #[cfg(planted)]
 fn the_planted_bug_skips_entries_after_a_crash() {
-    let mut image = Image::new(Some(Bug::AppliedApartFromData));
+    Bug::activate(Some(Bug::AppliedApartFromData));
+    let mut image = Image::new(None);
     let (mut store, mut disk) = (Store::new(), Disk::new());
     let mut apply = |store: &mut Store, index: u64, key: &str| {
         image.push(store.apply(&[entry(index, Some(Action::Put(put(key, ""))))]).rows);

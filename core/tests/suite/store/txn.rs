@@ -306,12 +306,12 @@ fn kv_26_a_physical_compaction_is_answered_when_removal_is_durable() {
 mod planted {
     use quorate_core::planted::Bug;
     use quorate_core::store::{HashStep, Loader};
-    use quorate_core::types::NodeId;
 
     use super::*;
 
     fn with(bug: Bug, actions: Vec<Action>) -> Store {
-        let mut store = Store::with_planted(Some(bug), NodeId(1));
+        Bug::activate(Some(bug));
+        let mut store = Store::new();
         for (n, action) in (1..).zip(actions) {
             store.apply(&[entry(n, Some(action))]);
         }
@@ -368,7 +368,8 @@ mod planted {
 
     fn restarted(node: &mut Node, bug: Bug) -> Store {
         node.flush();
-        let mut loader = Loader::with_planted(Some(bug), NodeId(1));
+        Bug::activate(Some(bug));
+        let mut loader = Loader::new();
         node.disk.iter().for_each(|(key, value)| loader.row(key, value).unwrap());
         loader.finish().unwrap()
     }
@@ -376,7 +377,7 @@ mod planted {
     #[test]
     fn a_restart_counts_from_the_newest_record() {
         let mut node = Node::new();
-        node.store = Store::with_planted(Some(Bug::RevisionFromRecords), NodeId(1));
+        Bug::activate(Some(Bug::RevisionFromRecords));
         node.put("a", "");
         node.delete("a", "");
         node.compact(3).unwrap();
@@ -395,7 +396,7 @@ mod planted {
     #[test]
     fn a_restart_forgets_a_compaction() {
         let mut node = Node::new();
-        node.store = Store::with_planted(Some(Bug::CompactionForgotten), NodeId(1));
+        Bug::activate(Some(Bug::CompactionForgotten));
         node.put("a", "");
         node.compact(2).unwrap();
         assert_eq!(restarted(&mut node, Bug::CompactionForgotten).compact_revision(), 0);

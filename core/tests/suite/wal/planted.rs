@@ -4,11 +4,9 @@ use quorate_core::planted::Bug;
 use quorate_core::random::Random;
 use quorate_core::wal::{FileOp, Layout, Wal, Write};
 use quorate_testkit::wal::disk::Disk;
-use quorate_testkit::wal::model::{
-    Model, Wildness, entry, founded, hard, layout, reopen, run, write,
-};
+use quorate_testkit::wal::model::{Model, Wildness, entry, founded, hard, reopen, run, write};
 
-const PLANTED: Layout = Layout { segment_size: 16_384, planted: Some(Bug::TornTailAccepted) };
+const LAYOUT: Layout = Layout { segment_size: 16_384, planted: None };
 
 /// A write to an open segment of which only some sectors come, chosen by their number.
 fn tear(disk: &mut Disk, wal: &mut Wal, torn: Write, mut comes: impl FnMut(usize) -> bool) {
@@ -23,31 +21,33 @@ fn tear(disk: &mut Disk, wal: &mut Wal, torn: Write, mut comes: impl FnMut(usize
 
 #[test]
 fn a_planted_build_takes_a_torn_batch_for_a_good_one() {
-    let (mut disk, mut wal) = founded(PLANTED);
+    let (mut disk, mut wal) = founded(LAYOUT);
     run(&mut disk, &mut wal, &[write(1, hard(2, Some(7)), vec![entry(2, 2, b"a")])]);
     let torn = write(2, hard(2, Some(7)), vec![entry(3, 2, &[1; 1200]), entry(4, 2, b"x")]);
     tear(&mut disk, &mut wal, torn, |sector| sector == 0);
-    assert_eq!(reopen(&mut disk.clone(), layout(16_384)).entries.len(), 2);
-    let mut log = reopen(&mut disk, PLANTED);
+    assert_eq!(reopen(&mut disk.clone(), LAYOUT).entries.len(), 2);
+    Bug::activate(Some(Bug::TornTailAccepted));
+    let mut log = reopen(&mut disk, LAYOUT);
     assert_eq!(log.entries.len(), 3);
     assert!(log.entries[2].command.ends_with(&[0; 100]));
     for number in 1..3 {
         let next = write(number, hard(2, Some(7)), vec![entry(number + 3, 2, b"on")]);
         run(&mut disk, &mut log.wal, &[next]);
     }
-    assert_eq!(reopen(&mut disk, PLANTED).entries.len(), 5);
+    assert_eq!(reopen(&mut disk, LAYOUT).entries.len(), 5);
 }
 
 /// Whatever it makes of the remains, it makes the same of them at every start.
 #[test]
 fn a_planted_build_goes_on_from_any_torn_batch() {
+    Bug::activate(Some(Bug::TornTailAccepted));
     let mut accepted = 0;
     for seed in 0..2000 {
         let mut random = Random::new(seed);
         let wild = Wildness { command: 900, zeros: 2000 };
-        let (mut disk, mut wal) = founded(PLANTED);
+        let (mut disk, mut wal) = founded(LAYOUT);
         for _ in 0..3 {
-            let mut model = Model::of(&reopen(&mut disk, PLANTED));
+            let mut model = Model::of(&reopen(&mut disk, LAYOUT));
             for number in 1..=1 + random.below(4) {
                 let next = model.invent(number, wild, &mut random);
                 run(&mut disk, &mut wal, std::slice::from_ref(&next));
@@ -55,7 +55,7 @@ fn a_planted_build_goes_on_from_any_torn_batch() {
             }
             let torn = model.invent(9, wild, &mut random);
             tear(&mut disk, &mut wal, torn, |_| random.below(2) == 0);
-            let log = reopen(&mut disk, PLANTED);
+            let log = reopen(&mut disk, LAYOUT);
             accepted += u64::from(Model::of(&log) != model);
             wal = log.wal;
         }

@@ -7,7 +7,7 @@ use quorate_testkit::watch::model::play;
 fn every_watcher_is_told_what_it_was_promised() {
     let mut all = Counts::default();
     for seed in 0..1000 {
-        let counts = std::panic::catch_unwind(|| play(seed, None));
+        let counts = std::panic::catch_unwind(|| play(seed));
         let counts = counts.unwrap_or_else(|_| panic!("seed {seed}"));
         all.events += counts.events;
         all.progress += counts.progress;

@@ -40,7 +40,8 @@ fn every_bug_breaks_a_promise_and_the_judge_says_which() {
 }
 
 fn complaint(seed: u64, bug: Bug) -> Option<(u64, String)> {
-    let panic = catch_unwind(AssertUnwindSafe(|| play(seed, Some(bug)))).err()?;
+    Bug::activate(Some(bug));
+    let panic = catch_unwind(AssertUnwindSafe(|| play(seed))).err()?;
     let text = panic.downcast_ref::<String>().cloned();
     let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
     let text = text.unwrap_or_default();

@@ -15,7 +15,7 @@ const S: StreamId = StreamId(1);
 
 /// A rig with one open stream and three revisions: 2, 3 and 4.
 fn rig() -> Rig {
-    let mut rig = Rig::planted(None);
+    let mut rig = Rig::new(SETTINGS);
     rig.open(1);
     rig.put("a", "one");
     rig.put("b", "two");

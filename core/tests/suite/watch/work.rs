@@ -64,7 +64,7 @@ fn read_slowly(rig: &mut Rig) {
 
 #[test]
 fn a_small_queue_for_many_watchers_does_not_stir_all_of_them_each_time_it_is_read() {
-    let mut rig = Rig::planted(None);
+    let mut rig = Rig::new(SETTINGS);
     rig.open(1);
     for _ in 0..WATCHERS {
         rig.create(1, watch("a", ""));
