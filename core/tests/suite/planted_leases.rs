@@ -115,8 +115,9 @@ fn each_bug_of_consensus_breaks_a_promise() {
         (
             Bug::EndByDeposedLeader,
             "a_deposed_leader_ends_no_lease",
-            "leases n1 n2",
-            "quietly doze n1 500\nquietly stabilize\nleases n2",
+            "renew n2 7",
+            "quietly stabilize\nheal\nquietly tick n2 5\nquietly deliver\nquietly deliver\n\
+             quietly doze n1 500\nquietly stabilize\nleases n2",
             "n2: leases 7: 2s since 3, key",
             "n2: leases none",
         ),

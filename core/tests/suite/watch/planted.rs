@@ -25,7 +25,6 @@ const SEEDS: u64 = 200;
 
 #[test]
 fn every_bug_breaks_a_promise_and_the_judge_says_which() {
-    std::panic::set_hook(Box::new(|_| {}));
     let mut wrong = Vec::new();
     for (bug, promises) in BUGS {
         match (0..SEEDS).find_map(|seed| complaint(seed, bug)) {
