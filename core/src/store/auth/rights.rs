@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn users_with_the_same_roles_share_their_rights_until_the_last_one_goes() {
-        let mut auth = Auth::new(None);
+        let mut auth = Auth::new();
         for (user, role) in [("ann", "dev"), ("bob", "ops"), ("bob", "dev"), ("eve", "qa")] {
             auth.insert_user(user, None, Arc::new([role.into()].into()), 1);
         }
