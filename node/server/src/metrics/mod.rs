@@ -11,7 +11,7 @@
 //!
 //! Each member has its own set. `http/metrics.rs` serves it.
 //!
-//! Not here: metrics of etcd that have nothing behind them here (docs/operations.md lists them). A
+//! Not here: metrics of etcd that have nothing behind them here (docs/limitations.md lists them). A
 //! constant 0 in their place would be wrong.
 
 pub mod calls;
