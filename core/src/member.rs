@@ -328,8 +328,8 @@ impl Member {
         }
         self.forward_again();
         self.reads.repeat_late(self.now);
-        self.repeat_lease_questions();
-        self.leases.give_up_calls(self.now, self.timeout);
+        self.retry_lease_requests();
+        self.leases.drop_timed_out_calls(self.now, self.timeout);
         self.end_farewells();
         self.look_at_releases();
     }

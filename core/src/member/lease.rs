@@ -1,65 +1,65 @@
-//! Leases in consensus: whose deadlines count, and when a leader may renew or end a lease.
+//! Lease renewal and expiry on top of Raft.
 //!
 //! ```text
-//!   KeepAlive, TimeToLive --> calls --leads?---> rounds --confirmed--> clocks --> answer
-//!                                 \--follows? -> AskLeases -> leader -> TellLeases -> answer
-//!   Applied { facts } -----> clocks --over?----> rounds --confirmed--> LeaseEnd into the log
+//!   KeepAlive, TimeToLive --> calls --leader----> rounds --confirmed--> timers --> response
+//!                                 \--follower--> AskLeases -> leader -> TellLeases -> response
+//!   Applied { facts } -----> timers --expired---> rounds --confirmed--> propose LeaseEnd
 //! ```
-//! Deadlines are not replicated (LE-3). Only the leader keeps them, in ticks of its own clock, and
-//! each new leader sets them anew. As in etcd, a member is *primary* for leases while it does so:
-//! while it leads and has applied its no-op. Two members may both believe that they are primary.
-//! Still K3 must hold: *a lease does not end before its TTL is over, counted from the last grant or
-//! renewal that was acknowledged; and no renewal is acknowledged of a lease that had ended when it
-//! was asked for.*
 //!
-//! A client counts from the moment of its request, since the answer takes time. The proof:
+//! Deadlines are not replicated (LE-3). The leader tracks them on its own clock, and every new
+//! leader resets them. As in etcd, a member is the lease *primary* while it leads and has applied
+//! its no-op entry. Two members can both believe that they are primary, yet K3 must hold: *a lease
+//! does not expire until its TTL has elapsed since the last acknowledged grant or renewal, and a
+//! renewal requested after the lease was removed is never acknowledged.* A client measures the TTL
+//! from its request, because the response can be delayed.
 //!
-//! Let a leader L of term t receive a request for a renewal at time a and answer it at time b.
-//! Between a and b a quorum has confirmed, in term t, that it follows L (a round of
-//! `raft/read.rs`).
+//! # Why K3 holds
 //!
-//! - *Ended by L itself.* From b on, L's deadline is b + TTL, and L proposes no end before that. It
-//!   has proposed none earlier either: a lease whose deadline has passed is never renewed (C3).
-//! - *Ended by an earlier leader.* If such an entry is ever committed, it is in L's log before L's
-//!   no-op. L renews leases only when its no-op is applied, and then this lease is gone.
-//! - *Ended by a later leader M.* A quorum voted for M. One of these voters had confirmed after a
-//!   that it follows L, in term t, and entered M's term later; so M began to lead after a. Its
-//!   deadlines begin even later, when its no-op is applied, and with an election timeout on top
-//!   (LE-7): M ends the lease at a + election timeout + TTL at the earliest. And L discards a
-//!   confirmation that took longer than an election timeout, so b is at most a + election timeout.
-//! - *Revoked by a client.* If that was acknowledged before a, the round's index covers it, and L
-//!   has applied it.
+//! Leader L of term t receives a renewal at time a and responds at time b. In between, a ReadIndex
+//! round confirms that a quorum follows L in term t. The lease can be removed in four ways:
+//! - *L expires it.* From b on, L's deadline is b + TTL, and L proposes no expiry before then. It
+//!   proposed none before b either, because it never renews a lease past its deadline (C3).
+//! - *An earlier leader expires it.* If that entry ever commits, it precedes L's no-op. L renews
+//!   only after applying its no-op, when the lease is already gone.
+//! - *A later leader M expires it.* One of M's voters confirmed L after a and only then entered M's
+//!   term, so M was elected after a. M starts its timers when it applies its no-op, and adds an
+//!   election timeout (LE-7), so it expires the lease no earlier than a + election timeout + TTL. L
+//!   discards a confirmation that takes longer than an election timeout, so b is at most
+//!   a + election timeout.
+//! - *A client revokes it.* If the revocation was acknowledged before a, the read index covers it,
+//!   and L has applied it.
 //!
-//! A renewal whose confirmation is discarded, or which has waited for an entry, takes another round.
-//! For a later leader, a is then the beginning of that round; for the other cases the index of the
-//! first round is enough.
+//! A renewal goes through another round if its confirmation was discarded or it had to wait for an
+//! entry. In the case of M, a is then the start of that round. The other cases need only the first
+//! round's read index.
 //!
-//! Each condition is needed. Without the quorum, a leader that was paused renews leases that M has
-//! ended. Without its no-op applied, it renews leases that its own log ends. With a round that
-//! began before a, M may have begun to lead before a, too. And where a checkpoint could shorten the
-//! lease for M, the renewal waits until an entry has made that void (`clocks.rs`, `renew`).
+//! Every condition is necessary. Without the quorum, a paused leader would renew leases that M has
+//! expired. Before applying its no-op, it would renew leases that its own log removes. If the round
+//! started before a, M could have been elected before a too. Finally, if a checkpoint could shorten
+//! the lease under M, the renewal waits for an entry that resets it ([`Timers::renew`]).
 //!
-//! Time during which this member was paused counts: the driver hands in the ticks with the same
-//! batch of inputs, and all decisions are made in `flush`, after them.
+//! Process pauses are accounted for: the driver delivers the elapsed ticks in the same batch as the
+//! other inputs, and every decision is made afterwards, in `flush`. Each deadline depends on a
+//! single clock, so clock drift shortens or extends a lease proportionally.
 //!
-//! To end a lease, the log alone would be enough: a deposed leader cannot commit the entry. The
-//! leader is confirmed by a round all the same, so that one that is cut off does not fill its log
-//! with the ends of leases that its successor renews. The entry names the one that granted the
-//! lease, because the id may be granted again before the end is applied.
+//! # Expiry
 //!
-//! Each deadline is kept by one clock. If the clocks of members run at different speeds, leases
-//! last shorter or longer by as much.
+//! Expiry would be safe without a round, because a deposed leader cannot commit the entry. The
+//! round stops a partitioned leader from filling its log with expiries of leases that its successor
+//! is renewing. The entry carries the index of the grant, because the ID may be reused before the
+//! entry is applied.
 //!
-//! Invariants:
-//! - N1. Only the primary (it leads, and its no-op is applied) renews or ends leases.
-//! - N2. A question about a lease is answered after a round that began after the question arrived.
-//! - N3. A renewal waits only for an entry that is already proposed.
+//! # Invariants
 //!
-//! Not here: the deadlines (`clocks.rs`), the leases in the store (`store/lease.rs`).
+//! - N1. Only the primary renews or expires leases.
+//! - N2. A lease request is served only after a round that started after the request arrived.
+//! - N3. A renewal waits only for an entry that has already been proposed.
+//!
+//! See `lease/timers.rs` for deadlines and `store/lease.rs` for the replicated state.
 
 mod calls;
-mod clocks;
 mod rounds;
+mod timers;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -68,8 +68,8 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use self::calls::Calls;
-use self::clocks::{CHECKPOINTS_PER_ENTRY, Clocks, Renewal};
 use self::rounds::{Batch, Call, Caller, Rounds};
+use self::timers::{CHECKPOINTS_PER_ENTRY, Renewal, Timers};
 use super::{Member, Output};
 use crate::api::wire::command::Action;
 use crate::api::wire::{Command, LeaseCheckpoint, LeaseRemaining};
@@ -77,83 +77,81 @@ use crate::raft::{LeaseAnswer, LeaseQuestion, Message, Reader};
 use crate::store::Fact;
 use crate::types::{Index, LeaseCounts, LeaseId, LeaseLife, NodeId, Term, Ticks};
 
-/// Answers in one message, at most: a store that has lagged leaves more than a message can take.
-const ANSWERS_PER_MESSAGE: usize = 16_384;
+/// Limits the message size, because a lagging store can release many responses at once.
+const RESPONSES_PER_MESSAGE: usize = 16_384;
 
-/// What a member knows and does about leases.
+/// A member's volatile lease state.
 #[derive(Clone, Debug)]
 pub struct Leases {
-    /// Changes of leases in the store since the last flush.
+    /// Lease changes applied since the last flush.
     facts: Vec<Fact>,
-    clocks: Clocks,
+    timers: Timers,
     rounds: Rounds,
     calls: Calls,
-    /// Renewals that wait for an entry about their lease: one that ends it, or one that makes a
-    /// checkpoint void.
+    /// Renewals waiting for an expiry or a checkpoint reset to be applied.
     parked: BTreeMap<LeaseId, BTreeSet<Caller>>,
-    /// Answers for other members, by member and run of its process.
+    /// Unsent responses to peers, by member and boot ID.
     answers: BTreeMap<(NodeId, u64), Vec<LeaseAnswer>>,
     counts: LeaseCounts,
-    /// The election timeout: a new leader adds it to every lease (LE-7), and no round may take
-    /// longer.
-    election: Ticks,
+    /// The grace period that a new leader adds to every lease (LE-7), and the time limit of a
+    /// round.
+    election_timeout: Ticks,
 }
 
 impl Leases {
-    /// Nothing is known yet.
-    pub fn new(election: Ticks, interval: Ticks) -> Self {
+    pub fn new(election_timeout: Ticks, interval: Ticks) -> Self {
         Self {
             facts: Vec::new(),
-            clocks: Clocks::new(interval),
+            timers: Timers::new(interval),
             rounds: Rounds::default(),
             calls: Calls::default(),
             parked: BTreeMap::new(),
             answers: BTreeMap::new(),
             counts: LeaseCounts::default(),
-            election,
+            election_timeout,
         }
     }
 
-    /// Leases changed in the store. The next flush handles that.
+    /// Queues applied lease changes for the next flush.
     pub fn learn(&mut self, facts: Vec<Fact>) {
         self.facts.extend(facts);
     }
 
-    /// A client's call. With `renew` it is a keep-alive.
+    /// Queues a client request: KeepAlive if `renew` is set, otherwise TimeToLive.
     pub fn arrived(&mut self, n: u64, lease: LeaseId, renew: bool) {
         self.calls.arrived(n, lease, renew);
     }
 
-    /// Forgets a call that has timed out. Returns whether it waited here.
+    /// Drops a timed-out request. Returns whether it was pending.
     pub fn forget(&mut self, n: u64) -> bool {
         self.calls.forget(n)
     }
 
-    /// As the leader, forgets the questions of calls that have timed out while its store lags.
-    pub fn give_up_calls(&mut self, now: Ticks, timeout: Ticks) {
-        self.rounds.give_up(now, timeout);
+    /// Drops the requests that timed out on the leader while its store was lagging.
+    pub fn drop_timed_out_calls(&mut self, now: Ticks, timeout: Ticks) {
+        self.rounds.drop_timed_out(now, timeout);
     }
 
-    /// Leases that this member renewed and ended as their leader.
+    /// Returns how many leases this member has renewed and expired as leader.
     pub fn counts(&self) -> LeaseCounts {
         self.counts
     }
 
-    /// How many calls wait at this member, how many it has to answer as the leader, and how many of those
-    /// wait for an entry.
+    /// Returns the numbers of pending local requests, of requests to serve as leader, and of parked
+    /// renewals.
     pub fn open(&self) -> (usize, usize, usize) {
         let parked = self.parked.values().map(BTreeSet::len).sum();
         (self.calls.open(), self.rounds.open() + self.answers.len(), parked)
     }
 
-    /// A quorum confirmed a round.
+    /// Records the read index of a round that a quorum has confirmed.
     pub fn confirmed(&mut self, round: u64, index: Index) {
         self.rounds.confirmed(round, index);
     }
 
-    /// Term or leader changed. Work under the former leader is void; calls that wait are repeated.
+    /// Discards all leader state after a term or leader change, and resends pending requests.
     pub fn leader_changed(&mut self) {
-        self.clocks.demote();
+        self.timers.demote();
         self.rounds.clear();
         self.parked.clear();
         self.answers.clear();
@@ -162,54 +160,53 @@ impl Leases {
 }
 
 impl Member {
-    /// Does everything that is due for leases. The flush of raft that follows emits the proposals
-    /// and messages.
+    /// Runs all lease work that is due. The next Raft flush emits its proposals and messages.
     pub(super) fn process_leases(&mut self) {
         for fact in core::mem::take(&mut self.leases.facts) {
-            self.learn_of_lease(&fact);
+            self.apply_lease_fact(&fact);
         }
-        self.promote_clocks();
-        if self.leases.calls.has_fresh() {
-            self.put_lease_questions();
+        self.maybe_promote();
+        if self.leases.calls.has_unsent() {
+            self.send_lease_requests();
         }
-        self.act_for_leases();
+        self.advance_lease_rounds();
         if self.raft.leads()
-            && let Some(round) = self.leases.rounds.ask(self.now)
+            && let Some(round) = self.leases.rounds.start(self.now)
         {
             self.raft.read_index(Reader::Leases { round });
         }
-        self.tell_peers();
+        self.send_lease_responses();
         for (n, life) in self.leases.calls.take_ready(self.raft.applied_index()) {
-            self.answer_lease(n, life);
+            self.reply_to_lease_client(n, life);
         }
     }
 
     /// Whether [`Member::process_leases`] should run again in this flush.
     pub(super) fn has_lease_work(&self) -> bool {
         let rounds = &self.leases.rounds;
-        rounds.wants_to_ask() || rounds.has_ready(self.raft.applied_index())
+        rounds.should_start() || rounds.has_ready(self.raft.applied_index())
     }
 
-    /// Whether anything about leases waits for the store to apply more.
+    /// Whether any lease work is waiting for the applied index to advance.
     pub(super) fn leases_await_store(&self) -> bool {
-        let Leases { rounds, calls, clocks, .. } = &self.leases;
-        let begins = self.raft.leads() && !clocks.is_primary(self.raft.term());
+        let Leases { rounds, calls, timers, .. } = &self.leases;
+        let begins = self.raft.leads() && !timers.is_primary(self.raft.term());
         begins || rounds.await_store() || calls.await_store()
     }
 
-    fn act_for_leases(&mut self) {
+    fn advance_lease_rounds(&mut self) {
         if !self.raft.is_handing_over() {
             self.leases.rounds.resume();
-            if self.leases.clocks.is_check_due(self.now) && !self.is_overloaded() {
+            if self.leases.timers.is_check_due(self.now) && !self.is_overloaded() {
                 self.check_leases();
             }
         }
         for batch in self.leases.rounds.take_ready(self.raft.applied_index()) {
-            self.act_on(batch);
+            self.handle_lease_batch(batch);
         }
     }
 
-    /// Questions of another member's clients. Only the leader of exactly that term answers them.
+    /// Queues requests forwarded by a follower, provided that this member leads in `term`.
     pub(super) fn on_ask_leases(
         &mut self,
         from: NodeId,
@@ -226,30 +223,30 @@ impl Member {
         }
     }
 
-    /// Answers of the leader, whose store had applied `index`.
+    /// Handles the leader's responses, which reflect its state at applied index `index`.
     pub(super) fn on_tell_leases(&mut self, index: Index, answers: &[LeaseAnswer]) {
         let applied = self.raft.applied_index();
         for LeaseAnswer { n, life } in answers.iter().copied() {
-            if self.leases.calls.answered(n, life, index, applied) {
-                self.answer_lease(n, life);
+            if self.leases.calls.handle_response(n, life, index, applied) {
+                self.reply_to_lease_client(n, life);
             }
         }
     }
 
-    pub(super) fn repeat_lease_questions(&mut self) {
-        // A leader's own clients need no messages, which could be lost.
+    pub(super) fn retry_lease_requests(&mut self) {
+        // The leader's local requests do not cross the network, so they cannot be lost.
         if !self.raft.leads() {
-            self.leases.calls.repeat_late(self.now);
+            self.leases.calls.retry_overdue(self.now);
         }
     }
 
-    fn learn_of_lease(&mut self, fact: &Fact) {
-        self.leases.clocks.learn(fact, self.now);
+    fn apply_lease_fact(&mut self, fact: &Fact) {
+        self.leases.timers.learn(fact, self.now);
         match fact {
             Fact::LeaseRevoked(id) | Fact::LeaseExpired(id) => {
-                self.count_end(fact);
+                self.count_expiry(fact);
                 for caller in self.leases.parked.remove(id).unwrap_or_default() {
-                    self.tell(caller, None); // LE-9
+                    self.respond(caller, None); // LE-9
                 }
             }
             Fact::LeaseRemaining(lease, _) => {
@@ -265,106 +262,108 @@ impl Member {
         }
     }
 
-    /// Counts leases that expired under this leader. Before it is primary, it applies ends that its
-    /// predecessors proposed.
-    fn count_end(&mut self, fact: &Fact) {
-        if matches!(fact, Fact::LeaseExpired(_)) && self.leases.clocks.is_primary(self.raft.term())
+    /// Counts an expiry, unless it was applied before promotion and so came from an earlier leader.
+    fn count_expiry(&mut self, fact: &Fact) {
+        if matches!(fact, Fact::LeaseExpired(_)) && self.leases.timers.is_primary(self.raft.term())
         {
             self.leases.counts.expired += 1;
         }
     }
 
-    /// N1. A leader becomes primary when everything of earlier terms is applied.
-    fn promote_clocks(&mut self) {
+    /// Makes the leader primary once it has applied all entries of earlier terms (N1).
+    fn maybe_promote(&mut self) {
         let term = self.raft.term();
         let Some(own) = self.raft.own_entry() else { return };
-        if self.raft.applied_index() >= own && !self.leases.clocks.is_primary(term) {
-            self.leases.clocks.promote(term, self.now, self.leases.election);
+        if self.raft.applied_index() >= own && !self.leases.timers.is_primary(term) {
+            self.leases.timers.promote(term, self.now, self.leases.election_timeout);
         }
     }
 
     fn check_leases(&mut self) {
-        let due = self.leases.clocks.check(self.now);
+        let due = self.leases.timers.check(self.now);
         if !due.checkpoints.is_empty() {
             self.propose_checkpoint(due.checkpoints);
         }
-        self.leases.rounds.over(due.over);
+        self.leases.rounds.expired(due.expired);
     }
 
-    fn put_lease_questions(&mut self) {
+    fn send_lease_requests(&mut self) {
         let Some(leader) = self.raft.leader() else { return };
-        let questions = self.leases.calls.take_fresh(self.now);
+        let questions = self.leases.calls.take_unsent(self.now);
         if leader != self.raft.id() {
             if questions.is_empty() {
-                return; // Whoever asked has given up.
+                return; // All of the requests have timed out.
             }
             let boot = self.boot;
             return self.raft.send(leader, Message::AskLeases { boot, questions });
         }
         for LeaseQuestion { n, lease, renew } in questions {
-            self.leases.rounds.call(Call::new(Caller::Own(n), lease, renew, self.now));
+            self.leases.rounds.call(Call::new(Caller::Local(n), lease, renew, self.now));
         }
     }
 
-    /// A quorum has confirmed this leader since these calls arrived, and the index of a round since
-    /// then is applied.
-    fn act_on(&mut self, mut batch: Batch) {
+    /// Serves a batch whose round is confirmed and whose read index is applied.
+    fn handle_lease_batch(&mut self, mut batch: Batch) {
         if self.raft.is_handing_over() {
-            // Nothing can be proposed. Other renewals must not wait: if the hand-over fails, no new leader gives time.
-            let Leases { clocks, rounds, .. } = &mut self.leases;
-            let waits = |call: &mut Call| call.renew && clocks.needs_entry(call.lease, self.now);
+            // A leadership transfer blocks proposals, so postpone only the work that needs an
+            // entry. Other renewals must proceed: if the transfer fails, no new leader extends
+            // their leases.
+            let Leases { timers, rounds, .. } = &mut self.leases;
+            let waits = |call: &mut Call| call.renew && timers.needs_entry(call.lease, self.now);
             let calls = batch.calls.extract_if(.., waits).map(Call::covered);
-            rounds.postpone(calls, core::mem::take(&mut batch.over));
+            rounds.postpone(calls, core::mem::take(&mut batch.expired));
         }
-        batch.over.into_iter().for_each(|lease| self.propose_end(lease));
-        if self.now.0 - batch.began.0 > self.leases.election.0 {
+        batch.expired.into_iter().for_each(|lease| self.propose_revocation(lease));
+        if self.now.0 - batch.started_at.0 > self.leases.election_timeout.0 {
             let calls = batch.calls.into_iter().map(Call::covered).collect();
-            return self.leases.rounds.call_again(calls, self.now, self.timeout);
+            return self.leases.rounds.retry(calls, self.now, self.timeout);
         }
-        let mut voids = Vec::new();
-        batch.calls.into_iter().for_each(|call| self.act_on_call(call, &mut voids));
-        voids.chunks(CHECKPOINTS_PER_ENTRY).for_each(|voids| self.propose_checkpoint(voids.into()));
+        let mut resets = Vec::new();
+        batch.calls.into_iter().for_each(|call| self.handle_lease_call(call, &mut resets));
+        resets
+            .chunks(CHECKPOINTS_PER_ENTRY)
+            .for_each(|resets| self.propose_checkpoint(resets.into()));
     }
 
-    fn act_on_call(&mut self, call: Call, voids: &mut Vec<LeaseRemaining>) {
+    fn handle_lease_call(&mut self, call: Call, resets: &mut Vec<LeaseRemaining>) {
         let Call { caller, lease, renew, .. } = call;
         if !renew {
-            let life = self.leases.clocks.life(lease, self.now);
-            return self.tell(caller, life);
+            let life = self.leases.timers.life(lease, self.now);
+            return self.respond(caller, life);
         }
-        match self.leases.clocks.renew(lease, self.now) {
-            Renewal::Gone => self.tell(caller, None),
+        match self.leases.timers.renew(lease, self.now) {
+            Renewal::NotFound => self.respond(caller, None),
             Renewal::Renewed(life) => {
                 self.leases.counts.renewed += 1;
-                self.tell(caller, Some(life));
+                self.respond(caller, Some(life));
             }
-            Renewal::Over => {
-                // Thousands may end before it, and the renewals behind it on its stream wait. Once for
-                // each lease, that is worth an entry even under overload. The round of this call has
-                // confirmed the leader.
-                self.leases.clocks.hurry_end(lease);
-                self.propose_end(lease);
+            Renewal::Expired => {
+                // Skip the expiry queue: it may hold thousands of leases, and this renewal blocks
+                // its stream. One entry per lease is acceptable even under overload, and this
+                // call's round has already confirmed leadership.
+                self.leases.timers.expire_now(lease);
+                self.propose_revocation(lease);
                 self.park(lease, caller);
             }
-            Renewal::Unsettled(void) => {
+            Renewal::Checkpointed(reset) => {
                 self.park(lease, caller);
-                voids.extend(void);
+                resets.extend(reset);
             }
         }
     }
 
     fn park(&mut self, lease: LeaseId, caller: Caller) {
-        let is_due = self.leases.clocks.has_entry_under_way(lease);
+        let is_due = self.leases.timers.has_entry_in_flight(lease);
         assert!(is_due, "N3: a renewal of lease {lease} waits for no entry");
         self.leases.parked.entry(lease).or_default().insert(caller);
     }
 
-    fn tell(&mut self, caller: Caller, life: Option<LeaseLife>) {
+    fn respond(&mut self, caller: Caller, life: Option<LeaseLife>) {
         match caller {
-            Caller::Own(n) => {
+            Caller::Local(n) => {
                 let applied = self.raft.applied_index();
-                if self.leases.calls.answered(n, life, applied, applied) {
-                    self.answer_lease(n, life);
+                if self.leases.calls.handle_response(n, life, applied, applied) {
+                    self.reply_to_lease_client(n, life);
                 }
             }
             Caller::Peer { node, boot, n } => {
@@ -374,23 +373,23 @@ impl Member {
         }
     }
 
-    fn tell_peers(&mut self) {
+    fn send_lease_responses(&mut self) {
         let index = self.raft.applied_index();
         while let Some(((node, boot), answers)) = self.leases.answers.pop_first() {
-            for answers in answers.chunks(ANSWERS_PER_MESSAGE).map(<[_]>::to_vec) {
+            for answers in answers.chunks(RESPONSES_PER_MESSAGE).map(<[_]>::to_vec) {
                 self.raft.send(node, Message::TellLeases { boot, index, answers });
             }
         }
     }
 
-    fn answer_lease(&mut self, n: u64, life: Option<LeaseLife>) {
+    fn reply_to_lease_client(&mut self, n: u64, life: Option<LeaseLife>) {
         if self.pending.remove(n).is_some() {
             self.replies.push(Output::Lease(self.id(n), life));
         }
     }
 
-    fn propose_end(&mut self, lease: LeaseId) {
-        if let Some(end) = self.leases.clocks.end_of(lease) {
+    fn propose_revocation(&mut self, lease: LeaseId) {
+        if let Some(end) = self.leases.timers.take_revocation(lease) {
             self.propose_own(Action::LeaseEnd(end));
         }
     }
@@ -399,7 +398,7 @@ impl Member {
         self.propose_own(Action::LeaseCheckpoint(LeaseCheckpoint { leases }));
     }
 
-    /// Proposes a command of the leader itself, which has no requester.
+    /// Proposes an internal command, for which no client is waiting.
     pub(super) fn propose_own(&mut self, action: Action) {
         let command = Command { member: 0, boot: 0, n: 0, caller: None, action: Some(action) };
         let taken = self.raft.propose(Bytes::from(command.encode_to_vec()));

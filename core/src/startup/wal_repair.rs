@@ -5,7 +5,7 @@
 //!   entries are lost, and there are peers       repaired, the leader sends them again
 //!   no peers, or the hard state is unreadable   rejected
 //! ```
-//! `wal/mend.rs` builds the new WAL, and `extensions/log_repair.rs` restricts the member meanwhile.
+//! `wal/repair.rs` builds the new WAL, and `extensions/log_repair.rs` restricts the member meanwhile.
 
 use alloc::vec;
 use alloc::vec::Vec;

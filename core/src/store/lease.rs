@@ -1,28 +1,24 @@
-//! Leases: their keys, and how long they were granted for (LE).
+//! Replicated lease state: TTLs and attached keys (LE).
 //!
 //! ```text
-//!   lease 7   ttl 60   since 41   keys a, c, d      pair a  value ..  lease 7
-//!   lease -1  ttl 900  since 52   keys b            pair b  value ..  lease -1
+//!   lease 7   ttl 60   since 41   keys a, c, d      key a  value ..  lease 7
+//!   lease -1  ttl 900  since 52   keys b            key b  value ..  lease -1
 //!             remaining 312
 //! ```
-//! The stored pairs decide which keys are attached: each names its lease. The sets of keys here are
-//! an index of that. They are updated with every change of a pair, so the two cannot disagree (etcd
-//! #10686). A set is sorted, because the keys of a lease end in key order on every member (etcd
-//! #6558).
 //!
-//! The TTL of a lease is replicated, and from time to time the remaining time; never a deadline,
-//! which only the leader's clock knows (LE-3).
+//! The lease field of each key-value is the source of truth. The key sets here are an index that
+//! every write updates, so the two cannot diverge (etcd #10686). The sets are sorted so that every
+//! member deletes a lease's keys in the same order (etcd #6558).
 //!
-//! A client may grant an id again after its lease ended. So the leader's entries name a lease by
-//! its id *and* by the index of the entry that granted it: they must not affect a later lease with
-//! the same id.
+//! The TTL and periodic checkpoints of the remaining TTL are replicated. Deadlines exist only on
+//! the leader (LE-3, `member/lease.rs`).
+//!
+//! A client may reuse the ID of a removed lease. The leader's entries therefore identify a lease by
+//! its ID *and* the index of its grant, so that they cannot affect its successor.
 //!
 //! Invariants:
-//! - T1. Every lease that a pair names exists, and its set holds exactly the keys whose pairs name
-//!   it.
-//! - T2. The remaining time is at least one second and at most the TTL.
-//!
-//! Not here: when a lease expires (`member/lease.rs`).
+//! - T1. Every lease that a key refers to exists, and its set contains exactly those keys.
+//! - T2. The remaining TTL is between one second and the granted TTL.
 
 mod apply;
 
@@ -38,7 +34,7 @@ use super::rows::{Damage, Row, RowKey};
 use crate::request::MAX_TTL;
 use crate::types::{Index, LeaseId, Seconds};
 
-/// All leases, and the keys of each.
+/// All leases and their attached keys.
 #[derive(Clone, Debug, Default)]
 pub struct Leases {
     table: BTreeMap<LeaseId, Lease>,
@@ -50,69 +46,68 @@ struct Lease {
     keys: BTreeSet<Box<[u8]>>,
 }
 
-/// The replicated times of a lease.
+/// The replicated timing state of a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Span {
-    /// The index of the entry that granted it.
+    /// The index of the entry that granted the lease.
     pub since: Index,
-    /// The granted time.
+    /// The granted TTL.
     pub ttl: Seconds,
-    /// The remaining time from which the next leader counts, if there was a checkpoint since the
-    /// last renewal (LE-14).
+    /// The remaining TTL, if it was checkpointed since the last renewal (LE-14).
     pub remaining: Option<Seconds>,
 }
 
 impl Leases {
-    /// Whether a lease exists.
     pub fn exists(&self, id: LeaseId) -> bool {
         self.table.contains_key(&id)
     }
 
-    /// The replicated times of a lease.
     pub fn span(&self, id: LeaseId) -> Option<Span> {
         self.table.get(&id).map(|lease| lease.span)
     }
 
-    /// All leases by id.
+    /// Returns all leases in ID order.
     pub fn spans(&self) -> impl Iterator<Item = (LeaseId, Span)> {
         self.table.iter().map(|(id, lease)| (*id, lease.span))
     }
 
-    /// The keys of a lease in order; none if there is no such lease.
+    /// Returns the attached keys in order. An unknown lease has none.
     pub fn keys(&self, id: LeaseId) -> impl Iterator<Item = &[u8]> {
         self.table.get(&id).into_iter().flat_map(|lease| lease.keys.iter().map(|key| &**key))
     }
 
-    /// The first key of a lease that is not before `from`.
+    /// Returns the first attached key at or after `from`.
     pub fn first_key_from(&self, id: LeaseId, from: &[u8]) -> Option<&[u8]> {
         let keys = &self.table.get(&id)?.keys;
         keys.range::<[u8], _>((Bound::Included(from), Bound::Unbounded)).next().map(|key| &**key)
     }
 
-    /// Adds a lease.
     pub fn grant(&mut self, id: LeaseId, span: Span) {
         let before = self.table.insert(id, Lease { span, keys: BTreeSet::new() });
         assert!(before.is_none(), "lease {id} is granted twice");
     }
 
-    /// Removes a lease. Returns its keys in order, which are detached already and must be deleted
-    /// with it.
+    /// Removes a lease and returns its keys in order. They are already detached, and the caller
+    /// must delete them.
     pub fn revoke(&mut self, id: LeaseId) -> Vec<Box<[u8]>> {
         self.table.remove(&id).into_iter().flat_map(|lease| lease.keys).collect()
     }
 
-    /// Sets the remaining time from which the next leader counts; none after a renewal.
+    /// Records a checkpoint, or resets it with `None`.
     pub fn set_remaining(&mut self, id: LeaseId, remaining: Option<Seconds>) {
         let lease = self.table.get_mut(&id).expect("the lease was looked up");
-        assert!(remaining.is_none_or(|left| is_left_of(lease.span.ttl, left)), "T2: lease {id}");
+        assert!(
+            remaining.is_none_or(|left| is_valid_remaining(lease.span.ttl, left)),
+            "T2: lease {id}"
+        );
         lease.span.remaining = remaining;
     }
 
-    /// Updates the sets of keys after a change of a pair (T1). Must be called for every change. The
-    /// lease that the new pair names must exist.
+    /// Updates the key sets after a write (T1). Call it for every change. The new record's lease
+    /// must exist.
     pub fn follow(&mut self, written: &Written) {
         if self.table.is_empty() {
-            return; // No lease exists, so no pair names one (T1).
+            return; // No lease exists, so no key is attached (T1).
         }
         let before = written.previous.as_ref().and_then(lease_of);
         let after = lease_of(&written.record);
@@ -137,31 +132,30 @@ impl Leases {
         lease.map(|lease| lease.keys.insert(key.into())).is_some()
     }
 
-    /// The rows of all leases, in the order of the ids.
+    /// Returns the backend rows of all leases, in ID order.
     pub fn rows(&self) -> impl Iterator<Item = Row> {
         self.spans().map(|(id, span)| span.row(id))
     }
 }
 
-/// The lease that a pair is attached to.
 fn lease_of(record: &Record) -> Option<LeaseId> {
     let lease = record.view().lease;
     (lease != 0).then_some(LeaseId(lease))
 }
 
-/// Whether `left` is a possible remaining time (T2).
-fn is_left_of(ttl: Seconds, left: Seconds) -> bool {
+/// Checks T2.
+fn is_valid_remaining(ttl: Seconds, left: Seconds) -> bool {
     (Seconds(1)..=ttl).contains(&left)
 }
 
 impl Span {
-    /// The time from which a new leader counts (LE-7).
+    /// Returns the TTL that a new leader starts from (LE-7).
     #[must_use]
     pub fn left(&self) -> Seconds {
         self.remaining.unwrap_or(self.ttl)
     }
 
-    /// Encodes it as a row: `since | ttl`, and `| remaining` if there is one; 8 bytes each.
+    /// Encodes the backend row `since | ttl [| remaining]`, with 8 big-endian bytes per field.
     pub fn row(&self, id: LeaseId) -> Row {
         let mut value = [self.since.0.to_be_bytes(), self.ttl.0.to_be_bytes()].concat();
         value.extend(self.remaining.iter().flat_map(|left| left.0.to_be_bytes()));
@@ -178,9 +172,9 @@ impl Span {
         };
         let since = Index(u64::from_be_bytes(*since));
         let ttl = Seconds(i64::from_be_bytes(*ttl));
-        let possible =
-            is_left_of(MAX_TTL, ttl) && remaining.is_none_or(|left| is_left_of(ttl, left));
-        if possible {
+        let valid = is_valid_remaining(MAX_TTL, ttl)
+            && remaining.is_none_or(|left| is_valid_remaining(ttl, left));
+        if valid {
             Ok(Self { since, ttl, remaining })
         } else {
             Err(Damage::row(key, "is not a lease that could have been granted"))

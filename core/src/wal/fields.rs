@@ -1,26 +1,25 @@
-//! Numbers on disk: little-endian, each at a fixed place.
+//! Encodes fixed-size, little-endian fields.
 //!
 //! ```text
 //! log id    | index u64 | term u64 |                              16 bytes; index 0: none
-//! promise   | term u64 | vote u64, 0: none | last log id |       32 bytes
+//! state     | term u64 | vote u64, 0: none | last log id |       32 bytes
 //! ```
-//! [`Put`] fills an array of known size and [`Take`] reads one. Their sizes are fixed in this
-//! source and do not depend on what is on the disk, so neither can overrun.
 //!
-//! Not here: lengths and counts that come from the disk. They are checked where they are used.
+//! [`Encoder`] and [`Decoder`] use sizes fixed at compile time, so corrupt data cannot cause an
+//! overrun. Callers validate the lengths and counts that they read from disk.
 
 use crate::types::{HardState, Index, LogId, NodeId, Term};
 
-/// What a member has promised: its hard state, and where its log ends.
+/// What a member must never forget: its hard state and the ID of its last entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Promise {
+pub(super) struct DurableState {
     pub(super) hard: HardState,
     pub(super) last: LogId,
 }
 
-impl Promise {
-    /// Whether a member that promised `self` may promise `next` (W3): terms never go back, and a
-    /// vote stays for the rest of its term.
+impl DurableState {
+    /// Whether `next` may follow this state: the term never decreases, and a vote is final within
+    /// its term (W3).
     pub(super) fn allows(&self, next: &HardState) -> bool {
         let before = self.hard;
         next.term > before.term
@@ -28,13 +27,13 @@ impl Promise {
     }
 }
 
-/// Writes fields behind each other into `N` bytes.
-pub(super) struct Put<const N: usize> {
+/// Writes consecutive fields into `N` bytes.
+pub(super) struct Encoder<const N: usize> {
     bytes: [u8; N],
     at: usize,
 }
 
-impl<const N: usize> Put<N> {
+impl<const N: usize> Encoder<N> {
     pub(super) fn new() -> Self {
         Self { bytes: [0; N], at: 0 }
     }
@@ -58,22 +57,22 @@ impl<const N: usize> Put<N> {
         self.u64(id.index.0).u64(id.term.0)
     }
 
-    pub(super) fn promise(self, promise: &Promise) -> Self {
-        let HardState { term, vote } = promise.hard;
+    pub(super) fn durable(self, durable: &DurableState) -> Self {
+        let HardState { term, vote } = durable.hard;
         assert!(vote != Some(NodeId(0)), "node 0 means nobody on disk and cannot be voted for");
-        self.u64(term.0).u64(vote.map_or(0, |node| node.0)).id(promise.last)
+        self.u64(term.0).u64(vote.map_or(0, |node| node.0)).id(durable.last)
     }
 
-    /// The bytes; what was not written is zero.
+    /// Returns the bytes, zero-padded.
     pub(super) fn done(self) -> [u8; N] {
         self.bytes
     }
 }
 
-/// Reads fields behind each other.
-pub(super) struct Take<'a>(pub(super) &'a [u8]);
+/// Reads consecutive fields.
+pub(super) struct Decoder<'a>(pub(super) &'a [u8]);
 
-impl Take<'_> {
+impl Decoder<'_> {
     pub(super) fn raw<const N: usize>(&mut self) -> [u8; N] {
         let Some((head, rest)) = self.0.split_first_chunk::<N>() else {
             panic!("a field lies outside of its record: {} bytes left of {N}", self.0.len());
@@ -94,9 +93,9 @@ impl Take<'_> {
         LogId { index: Index(self.u64()), term: Term(self.u64()) }
     }
 
-    pub(super) fn promise(&mut self) -> Promise {
+    pub(super) fn durable(&mut self) -> DurableState {
         let (term, vote) = (Term(self.u64()), self.u64());
         let hard = HardState { term, vote: (vote != 0).then_some(NodeId(vote)) };
-        Promise { hard, last: self.id() }
+        DurableState { hard, last: self.id() }
     }
 }

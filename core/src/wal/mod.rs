@@ -1,8 +1,8 @@
-//! The write-ahead log, as a planner of file operations.
+//! The write-ahead log (WAL), as a sans-I/O planner of file operations.
 //!
-//! The planner turns waiting [`Write`]s into one batch, one sync, one receipt (group commit). It
-//! touches no file: the driver executes the operations in order, and the simulator may cut the
-//! power between any two of them, or in the middle of one.
+//! The planner combines pending [`Write`]s into one batch with one fsync and one [`Receipt`] (group
+//! commit). The driver executes the operations in order. The simulator can cut the power between
+//! any two of them, or during one.
 //!
 //! ```text
 //!   Write, Write, .. --plan--> FileOp .. + Unsynced --all operations done--> Receipt
@@ -11,42 +11,45 @@
 //!   +--------+-----------------+--------+--------+- - - - - - - - - - +
 //!   | header | batch           | batch  | batch  | blank              |
 //!   +--------+-----------------+--------+--------+- - - - - - - - - - +
-//!     |        head: chain, promise, mark | records: index, term, command | tail: promise
-//!     identity, sequence; base and promise so far; end and chain value of segment 29
+//!     |        head: chain, state, mark | records: index, term, command | tail: state
+//!     identity, sequence; base and state so far; end and chain value of segment 29
 //! ```
-//! Reading order: this file (the interface), `record.rs` (a batch, byte by byte), `sector.rs` (its
-//! frame on disk), `segment.rs` (a file), `plan.rs` (writing), `preallocate.rs` (the next file,
-//! made ahead), `survey.rs` (torn or damaged?), `recover.rs` (reading), `salvage.rs`, `mend.rs` and
-//! `promised.rs` (a damaged log). `outline.rs` and `fields.rs` are used for writing and reading. A *promise* is what a member must not forget: its
-//! hard state, and where its log ends.
 //!
-//! Invariants, each asserted when the log is written and checked when it is read:
-//! - W1. A receipt exists only when every operation that it stands for has succeeded.
-//! - W2. Batch `n+1` is written after the sync of batch `n`: only the newest can be torn.
-//! - W3. Terms never go back, and a vote stays for the rest of its term.
-//! - W4. No sector of a batch is blank, so a blank one was never written.
-//! - W5. A segment gets its final name when its header and first batch are durable.
-//! - W6. The log has no gap and its terms never go back; nothing up to the base ever changes.
-//! - W7. Segments are removed oldest first, and only when a durable mark covers them.
-//! - W8. Nothing that was promised is dropped silently: start-up finds the log, or [`Damage`].
-//! - W9. The log and the helper that makes files ahead never use the same file at the same time.
-//! - W10. A batch is written where the disk holds nothing but zeros, durably.
+//! The *durable state* is the hard state plus the ID of the last entry. A discard *mark* compacts
+//! the log up to an entry, which becomes its *base*. The *chain* is a rolling checksum that links
+//! each batch to its predecessor.
 //!
-//! Not here: who executes the operations, and what the entries mean.
+//! Reading order:
+//! - Format: `record.rs` (batches), `sector.rs` (framing), `segment.rs` (files), `fields.rs`.
+//! - Writing: `plan.rs`, `preallocate.rs`, `outline.rs`.
+//! - Recovery: `scan.rs` (torn write or corruption?), `recover.rs`.
+//! - Repair: `salvage.rs`, `repair.rs`, `promised.rs`.
+//!
+//! Invariants, asserted when writing and checked during recovery:
+//! - W1. A receipt exists only after every operation that it covers has succeeded.
+//! - W2. Batch `n+1` is written after batch `n` is synced, so only the last batch can be torn.
+//! - W3. The term never decreases, and a vote is final within its term.
+//! - W4. No sector of a batch is blank (all zeros), so a blank sector was never written.
+//! - W5. A segment gets its final name only after its header and first batch are durable.
+//! - W6. The log has no gaps, its terms never decrease, and nothing up to the base ever changes.
+//! - W7. Segments are removed oldest first, and only once a durable mark covers them.
+//! - W8. Acknowledged data is never dropped silently: recovery returns the log or [`Damage`].
+//! - W9. The writer and the preallocator never use the same file concurrently.
+//! - W10. A batch overwrites only durable zeros.
 
-mod damage;
+mod corruption;
 mod fields;
-mod mend;
 mod outline;
 mod plan;
 mod preallocate;
 mod promised;
 mod record;
 mod recover;
+mod repair;
 mod salvage;
+mod scan;
 mod sector;
 mod segment;
-mod survey;
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -58,27 +61,26 @@ use crate::entry::{Entry, write_span};
 use crate::planted::Bug;
 use crate::types::{ClusterId, HardState, Index, LogId, NodeId, Term};
 
-pub use damage::{Damage, Flaw};
-pub use mend::{Mending, mend};
+pub use corruption::{Damage, Flaw};
 pub use plan::Wal;
 pub use preallocate::{Preallocated, Preallocation};
 pub use recover::{owner, recover};
+pub use repair::{Mending, mend};
 pub use sector::SECTOR;
 
-/// What consensus wants to be durable. Writes are carried out in order.
+/// State that Raft needs persisted. Writes are executed in order.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Write {
-    /// Counts the writes of one run of a member from 1.
+    /// A sequence number that starts at 1 in each process.
     pub number: u64,
-    /// The hard state from here on.
+    /// The new hard state.
     pub hard: HardState,
-    /// Consecutive entries. If the log has an entry at the first one's index, they replace that and
-    /// all behind it (Raft §5.3).
+    /// Consecutive entries. They replace all existing entries from the first one's index on (Raft
+    /// §5.3).
     pub entries: Vec<Entry>,
-    /// Entries up to and including this one may be discarded: the store has them durably and no
-    /// voter needs them. It applies to the log before `entries` are added. If the log does not hold
-    /// this entry (a snapshot was installed), the whole log is discarded, and begins anew behind it
-    /// (Raft §7).
+    /// Discards the log up to and including this entry, which the store has persisted and no voter
+    /// needs. Takes effect before `entries` are appended. If the log lacks this entry because a
+    /// snapshot was installed, the whole log is discarded and restarts after it (Raft §7).
     pub discard: Option<LogId>,
 }
 
@@ -88,7 +90,7 @@ pub struct Receipt {
     number: u64,
 }
 
-/// A receipt that is not valid until file operations planned with it are done.
+/// A receipt that becomes valid once the planned file operations complete.
 #[derive(Debug)]
 #[must_use = "execute the operations, then call synced()"]
 pub struct Unsynced {
@@ -96,27 +98,27 @@ pub struct Unsynced {
     operations: usize,
 }
 
-/// One step for the driver's disk. Names are relative to the log's directory. A failed operation
-/// ends the process: after a failed sync the page cache may not match the disk.
+/// A file operation for the driver. Names are relative to the WAL directory. The process must exit
+/// on failure, because after a failed fsync the page cache may not match the disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FileOp {
-    /// Make a new file of `size` zero bytes that has its room on the disk, replacing a file that has
-    /// the name. If that fails, there is no file of that name.
+    /// Create or replace a file, allocating `size` zero bytes. A failure leaves no file of that
+    /// name.
     Create {
         /// File name.
         name: String,
-        /// Bytes, all zero.
+        /// The size in bytes.
         size: u64,
-        /// Whether the zeros are written, or their room is only reserved.
+        /// Whether to write the zeros, rather than only reserve the space.
         filled: bool,
     },
-    /// Overwrite bytes of a file, or append behind its end.
+    /// Write at an offset, extending the file if necessary.
     Write {
         /// File name.
         name: String,
         /// First byte to overwrite.
         offset: u64,
-        /// What to write.
+        /// The data to write.
         bytes: Bytes,
     },
     /// Make a file's content durable (`fdatasync`).
@@ -124,7 +126,7 @@ pub enum FileOp {
         /// File name.
         name: String,
     },
-    /// Give a file another name, replacing a file that has it.
+    /// Rename a file, replacing the destination if it exists.
     Rename {
         /// Old name.
         from: String,
@@ -140,18 +142,17 @@ pub enum FileOp {
     SyncDir,
 }
 
-/// How start-up reads the directory of the log.
+/// Read access to the WAL directory, for recovery.
 pub trait ReadDisk {
     /// An I/O error.
     type Error: fmt::Display;
-    /// The names of all files, in any order.
+    /// Lists the file names in any order.
     fn list(&self) -> Result<Vec<String>, Self::Error>;
-    /// A whole file.
+    /// Reads a whole file.
     fn read(&self, name: &str) -> Result<Bytes, Self::Error>;
 }
 
-/// The cluster and the member that a log belongs to. Written into every segment and checked at
-/// every start.
+/// The owner of a WAL. Every segment records it, and every startup verifies it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Identity {
     /// The cluster that the member belongs to.
@@ -160,7 +161,7 @@ pub struct Identity {
     pub member: NodeId,
 }
 
-/// How the log is laid out on disk.
+/// The WAL's on-disk configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Layout {
     /// Size of a segment in bytes; a larger batch gets a larger segment of its own.
@@ -169,41 +170,40 @@ pub struct Layout {
     pub planted: Option<Bug>,
 }
 
-/// What start-up found.
+/// The result of recovery.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "there is one, at start-up")]
 pub enum Found {
-    /// No log was ever completed here.
+    /// No WAL was ever fully created in this directory.
     Nothing,
-    /// A log.
+    /// A valid WAL.
     Log(Recovered),
 }
 
-/// A log that was read.
+/// The state recovered from a WAL.
 #[derive(Debug)]
 pub struct Recovered {
-    /// Whose log it is.
+    /// The owner of the WAL.
     pub identity: Identity,
     /// The newest durable hard state.
     pub hard: HardState,
-    /// The entry before the first one kept; 0@0 where nothing was discarded.
+    /// The last discarded entry, or 0@0 if there is none.
     pub base: LogId,
-    /// Every durable entry behind the base.
+    /// All durable entries after `base`.
     pub entries: Vec<Entry>,
-    /// The last entry that the member had acknowledged before its log was damaged; none if the log has
-    /// come as far again.
+    /// The last entry acknowledged before a repair, unless the log has caught up with it.
     pub promised: Option<LogId>,
-    /// Bytes of a torn last batch that were cut off; 0 where the log ended cleanly.
+    /// The size in bytes of the torn batch that was dropped, or 0.
     pub torn: u64,
-    /// The planner that goes on from here.
+    /// The planner for subsequent writes.
     pub wal: Wal,
-    /// To be executed before anything relies on this log, and before the planner's first plan.
+    /// Execute these operations before relying on the recovered state or planning a write.
     pub repairs: Vec<FileOp>,
 }
 
 impl Recovered {
-    /// Plans to append a command in a term of its own, by which this member goes on without the others.
-    /// To be called when the repairs are executed; the log is read anew afterwards.
+    /// Plans to append, in a new term, the command that forces a single-member cluster. Call it
+    /// after executing the repairs, then run recovery again.
     pub fn go_on_alone(mut self, command: Bytes, out: &mut Vec<FileOp>) {
         let last = self.entries.last().map_or(self.base, Entry::id);
         let hard = HardState { term: Term(self.hard.term.0 + 1), vote: None };
@@ -222,7 +222,7 @@ impl Write {
 }
 
 impl Receipt {
-    /// The last write that is durable; all before it are too.
+    /// Returns the number up to which all writes are durable.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.number
@@ -230,14 +230,14 @@ impl Receipt {
 }
 
 impl Unsynced {
-    /// How many operations of the plan must be done before the receipt is valid. Those behind them remove
-    /// files that nobody needs any more, so no promise has to wait for them.
+    /// Returns how many leading operations the receipt depends on. The rest only remove obsolete
+    /// files, so acknowledgments need not wait for them.
     #[must_use]
     pub fn operations(&self) -> usize {
         self.operations
     }
 
-    /// To be called when these operations have succeeded, and never otherwise.
+    /// Returns the receipt. Call it only after those operations have succeeded.
     pub fn synced(self) -> Receipt {
         self.receipt
     }

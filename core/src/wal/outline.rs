@@ -1,49 +1,49 @@
-//! The outline of the log: where it begins and ends, and where each term begins in it.
+//! Tracks the bounds of the Raft log and the first entry of each term.
 //!
 //! ```text
 //!   index  1 .. 4   5   6   7   8   9  10
 //!   term   dropped  2   2   2   5   5   6        base 4@2, last 10@6, terms [3@2, 8@5, 10@6]
 //! ```
-//! The planner needs to know no more of the log to assert that it stays valid. Start-up checks what
-//! it reads with the same functions.
 //!
-//! If old segments were removed, start-up does not see the first entries behind the base. They are
-//! *unknown* until a discard mark covers them, and nothing is asserted about them.
+//! This is enough for the planner to assert that the log stays valid. Recovery validates what it
+//! reads with the same functions.
+//!
+//! After old segments are removed, recovery may not see the first entries after the base. They are
+//! *unknown*, and exempt from checks, until a discard mark covers them.
 //!
 //! Invariants:
-//! - W6. Entries follow each other without a gap, in terms that never go back, and no entry up to
-//!   the base ever changes again (Raft §5.3, §7).
+//! - W6. The log has no gaps, its terms never decrease, and nothing up to the base ever changes
+//!   (Raft §5.3, §7).
 
 use alloc::vec::Vec;
 
 use crate::types::{Index, LogId, Term};
 
-/// What is known of a log without its commands.
+/// The indexes and terms of a log, without its commands.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Outline {
     base: LogId,
     last: LogId,
-    /// The first known entry of each term, in order; from the first one on, all are known.
+    /// The first known entry of each term, in order. No entry after `terms[0]` is unknown.
     terms: Vec<LogId>,
 }
 
 impl Outline {
-    /// A log of which only the ends are known.
+    /// Creates an outline in which the entries between `base` and `last` are unknown.
     pub(super) fn new(base: LogId, last: LogId) -> Self {
         Self { base, last, terms: Vec::new() }
     }
 
-    /// The entry before the first one that is kept.
+    /// Returns the last discarded entry.
     pub(super) fn base(&self) -> LogId {
         self.base
     }
 
-    /// The last entry.
     pub(super) fn last(&self) -> LogId {
         self.last
     }
 
-    /// Whether this entry may be added to the log, where it replaces what is at its index (W6).
+    /// Whether writing `id` at its index would preserve W6.
     pub(super) fn accepts(&self, id: LogId) -> bool {
         id.index > self.base.index
             && id.index.prev() <= self.last.index
@@ -51,7 +51,7 @@ impl Outline {
             && self.term_at(id.index.prev()).is_none_or(|term| term <= id.term)
     }
 
-    /// Adds an entry. It replaces what is at its index and all behind that.
+    /// Truncates the log at `id.index` and appends `id`.
     pub(super) fn push(&mut self, id: LogId) {
         assert!(
             self.accepts(id),
@@ -66,24 +66,24 @@ impl Outline {
         self.last = id;
     }
 
-    /// Whether the log holds the entry of a mark, so that what follows it may stay (Raft §7). An
-    /// unknown entry is taken for the right one.
+    /// Whether the log contains `mark`, so that later entries may be retained (Raft §7). An unknown
+    /// entry is assumed to match.
     pub(super) fn holds(&self, mark: LogId) -> bool {
         mark.index > self.base.index
             && mark.index <= self.last.index
             && self.term_at(mark.index).is_none_or(|term| term == mark.term)
     }
 
-    /// Discards the entries up to a mark, which the log holds.
+    /// Discards the entries up to `mark`, which the log must contain.
     pub(super) fn discard(&mut self, mark: LogId) {
         assert!(self.holds(mark), "W6: {mark} is no entry of a log {} to {}", self.base, self.last);
         self.base = mark;
-        // The term that the mark lies in goes on behind it.
+        // Keep the mark's term, which may continue after it.
         let covering = self.terms.iter().rposition(|start| start.index <= mark.index);
         self.terms.drain(..covering.unwrap_or(0));
     }
 
-    /// Discards the whole log, and begins anew behind a mark (Raft §7, "discard the entire log").
+    /// Discards the entire log and restarts it after `mark` (Raft §7).
     pub(super) fn restart(&mut self, mark: LogId) {
         assert!(self.base.index < mark.index, "W6: a log cannot restart at {mark}");
         *self = Self::new(mark, mark);

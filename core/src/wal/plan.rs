@@ -1,20 +1,19 @@
-//! The planner: waiting writes become one batch, one write and one sync.
+//! Group commit: turns pending writes into one batch, one file write and one fsync.
 //!
 //! ```text
-//! room in the segment    Write  Sync
-//! none, and no draft     Create draft  Write header and batch  Sync  SyncDir  Rename  SyncDir
-//! none, but a draft      Write header and batch  Sync  Rename  SyncDir
-//! a mark allows it       .. then, behind the receipt and oldest first: Remove  SyncDir
+//! the batch fits        Write  Sync
+//! new segment           Create .tmp  Write header and batch  Sync  SyncDir  Rename  SyncDir
+//! preallocated segment  Write header and batch  Sync  Rename  SyncDir
+//! obsolete segments     after the receipt, oldest first: Remove  SyncDir
 //! ```
-//! The draft was made ahead (`preallocate.rs`). After a start the log goes on in its newest
-//! segment: start-up has overwritten the remains of a torn batch there with zeros (W10).
 //!
-//! Invariants: W1 to W6, asserted as the log is written (see `mod.rs`), and
-//! - W7. A segment is removed when a durable mark covers the last index that the log had when the
-//!   segment was closed: then the mark covers all its entries. The oldest goes first, and each
-//!   removal is durable before the next, so a crash never leaves a gap between segments.
+//! After a restart, writing continues in the newest segment, where recovery has zeroed any torn
+//! batch (W10).
 //!
-//! Not here: the order inside a batch (`record.rs`), start-up (`recover.rs`).
+//! The planner asserts W1 to W6 (`mod.rs`) and maintains:
+//! - W7. A segment is removed once a durable mark reaches the log's last index at the time that the
+//!   segment was closed. Removal goes oldest first, and each is durable before the next, so a crash
+//!   never leaves a gap.
 
 use alloc::collections::VecDeque;
 use alloc::vec;
@@ -22,46 +21,46 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::fields::Promise;
+use super::fields::DurableState;
 use super::outline::Outline;
 use super::preallocate::{self, Next, Preallocated, Preallocation};
 use super::promised;
 use super::record::{self, Head};
-use super::sector::{Place, SECTOR, chain};
+use super::sector::{Location, SECTOR, chain};
 use super::segment::{self, Header, LogEnd};
 use super::{FileOp, Identity, Layout, Receipt, Unsynced, Write};
 use crate::entry::Entry;
 use crate::types::{HardState, Index, LogId, Term};
 
-/// The planner.
+/// Plans the file operations that persist Raft's writes.
 #[derive(Debug)]
 pub struct Wal {
     identity: Identity,
     layout: Layout,
     hard: HardState,
     outline: Outline,
-    /// Sequence of the newest segment; 0 before the first one.
+    /// The sequence number of the newest segment, or 0 if there is none.
     sequence: u64,
     /// The end of the valid part of the newest segment.
     log_end: LogEnd,
-    /// The newest segment; none before the first one.
+    /// The segment being written, if any.
     open: Option<Open>,
-    /// The file of the next segment.
+    /// The preallocation state of the next segment.
     next: Next,
-    /// The segments before it, oldest first.
+    /// The closed segments, oldest first.
     closed: VecDeque<Closed>,
-    /// Number of the newest write that was planned in this run.
+    /// The number of the last write planned by this process.
     planned: u64,
-    /// What `promised.wal` says, while it is there (M3).
+    /// The entry recorded in `promised.wal`, while that file exists (M3).
     promised: Option<LogId>,
 }
 
-/// A segment that may be written into.
+/// The segment being written.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Open {
     pub(super) size: u64,
     pub(super) seed: u32,
-    /// Number of the last batch before it.
+    /// The number of the last batch in the previous segment.
     pub(super) before: u64,
 }
 
@@ -79,23 +78,23 @@ struct Pending<'a> {
     entries: Vec<&'a Entry>,
 }
 
-/// The end of a log, as start-up hands it to the planner.
-pub(super) struct Ended {
+/// The state that recovery passes to the planner.
+pub(super) struct ResumeState {
     pub(super) identity: Identity,
     pub(super) hard: HardState,
     pub(super) outline: Outline,
     pub(super) log_end: LogEnd,
-    /// The newest segment, and its sequence.
+    /// The newest segment and its sequence number.
     pub(super) open: Option<(u64, Open)>,
-    /// Those before it, oldest first.
+    /// The earlier segments, oldest first.
     pub(super) closed: VecDeque<Closed>,
-    /// What `promised.wal` says, if the log has not come so far.
+    /// The entry recorded in `promised.wal`, unless the log has caught up with it.
     pub(super) promised: Option<LogId>,
 }
 
 impl Wal {
-    /// The plan of a new log with its founding entry, for a directory in which [`super::recover()`]
-    /// found nothing. A crash anywhere in it leaves no log or a complete one.
+    /// Plans a new WAL with the bootstrap entry, in a directory where [`super::recover()`] found
+    /// none. A crash leaves either no WAL or a complete one.
     pub fn create(identity: Identity, layout: Layout, founding: Entry, out: &mut Vec<FileOp>) {
         let first = LogId { index: Index(1), term: Term(1) };
         assert!(founding.id() == first, "a log is founded by entry {first}, not {founding}");
@@ -104,22 +103,22 @@ impl Wal {
         Self::begin(identity, layout, 0, write, out);
     }
 
-    /// The same for a log that begins behind an entry, because a store holds all up to there.
+    /// Like [`Self::create`], but starts after `base`, which the store already covers.
     pub fn create_behind(identity: Identity, layout: Layout, base: LogId, out: &mut Vec<FileOp>) {
         let hard = HardState { term: base.term, vote: None };
         let write = Write { number: 1, hard, entries: Vec::new(), discard: Some(base) };
         Self::begin(identity, layout, 0, write, out);
     }
 
-    /// The same for an empty log: that of a member that was added to a running cluster.
+    /// Like [`Self::create`], but with no entries, for a member that joins a running cluster.
     pub fn create_empty(identity: Identity, layout: Layout, out: &mut Vec<FileOp>) {
         let hard = HardState::default();
         let write = Write { number: 1, hard, entries: Vec::new(), discard: None };
         Self::begin(identity, layout, 0, write, out);
     }
 
-    /// The same for a log that begins with this write. `newest` is the sequence of the newest segment of
-    /// a damaged log whose place it takes, or 0.
+    /// Plans a new WAL that starts with `write`. `newest` is the last sequence number of the
+    /// corrupt WAL that it replaces, or 0.
     pub(super) fn begin(
         identity: Identity,
         layout: Layout,
@@ -127,7 +126,7 @@ impl Wal {
         write: Write,
         out: &mut Vec<FileOp>,
     ) {
-        let nothing = Ended {
+        let nothing = ResumeState {
             identity,
             hard: HardState::default(),
             outline: Outline::default(),
@@ -136,14 +135,14 @@ impl Wal {
             closed: VecDeque::new(),
             promised: None,
         };
-        // This planner and its receipt are dropped: start-up reads the log and makes another
-        // planner. The segment is as small as can be, so that a cluster is founded quickly.
+        // Recovery reads the new WAL and builds its own planner, so this one is dropped. A minimal
+        // segment keeps bootstrap fast.
         let layout = Layout { segment_size: 0, ..layout };
         let _ = Self { sequence: newest, ..Self::resume(layout, nothing) }.plan(&[write], out);
     }
 
-    pub(super) fn resume(layout: Layout, ended: Ended) -> Self {
-        let Ended { identity, hard, outline, log_end, open, closed, promised } = ended;
+    pub(super) fn resume(layout: Layout, ended: ResumeState) -> Self {
+        let ResumeState { identity, hard, outline, log_end, open, closed, promised } = ended;
         let (sequence, open) = open.map_or((0, None), |(sequence, open)| (sequence, Some(open)));
         let next = Next::default();
         let planned = 0;
@@ -162,8 +161,8 @@ impl Wal {
         }
     }
 
-    /// The next segment for the helper to make, if it is time for that. The receipt proves that the
-    /// newest segment has its final name.
+    /// Returns a job for the preallocator, if one is due. The receipt proves that the newest
+    /// segment has its final name.
     pub fn preallocate(&mut self, newest: &Receipt) -> Option<Preallocation> {
         assert!(newest.number == self.planned, "W9: write {} is under way", self.planned);
         let used = self.log_end.offset;
@@ -172,39 +171,39 @@ impl Wal {
             return None;
         }
         self.next = Next::Filling;
-        Some(Preallocation::new(self.sequence + 1, self.segment_size(), self.is_worth_zeros(0)))
+        Some(Preallocation::new(self.sequence + 1, self.segment_size(), self.should_zero_fill(0)))
     }
 
-    /// The helper is done.
-    pub fn preallocated(&mut self, news: &Preallocated) {
-        let expected = self.next == Next::Filling && news.sequence == self.sequence + 1;
-        assert!(expected, "W9: the log does not wait for the file of segment {}", news.sequence);
-        self.next = if news.made { Next::Ready } else { Next::Failed };
+    /// Records the preallocator's result.
+    pub fn preallocated(&mut self, result: &Preallocated) {
+        let expected = self.next == Next::Filling && result.sequence == self.sequence + 1;
+        assert!(expected, "W9: the log does not wait for the file of segment {}", result.sequence);
+        self.next = if result.created { Next::Ready } else { Next::Failed };
     }
 
-    /// Whether these writes must wait for the helper: they may need the file that it is making.
+    /// Whether `writes` may need the segment that is still being preallocated.
     #[must_use]
     pub fn must_wait(&self, writes: &[Write]) -> bool {
         if self.next != Next::Filling {
             return false;
         }
         let entries: Vec<&Entry> = writes.iter().flat_map(|write| &write.entries).collect();
-        !self.has_room((record::sectors(&entries) * SECTOR) as u64)
+        !self.has_space((record::sectors(&entries) * SECTOR) as u64)
     }
 
-    /// Plans all waiting writes as one batch. `out`, which is empty, gets the operations in order; the
-    /// receipt is good for all the writes once those that it needs have succeeded.
+    /// Plans `writes` as one batch and appends its operations to `out`, which must be empty. The
+    /// receipt covers all the writes.
     pub fn plan(&mut self, writes: &[Write], out: &mut Vec<FileOp>) -> Unsynced {
         assert!(!writes.is_empty(), "a plan of nothing has no receipt");
-        let before = (self.outline.base(), self.promise());
+        let before = (self.outline.base(), self.durable());
         let mut pending = Pending::default();
         for write in writes {
             self.merge(write, &mut pending);
         }
-        pending.head.promise = self.promise();
+        pending.head.durable = self.durable();
         let size = (record::sectors(&pending.entries) * SECTOR) as u64;
         match self.open {
-            Some(open) if self.has_room(size) => self.append(open, pending, out),
+            Some(open) if self.has_space(size) => self.append(open, pending, out),
             Some(_) | None => self.begin_segment(before, size, pending, out),
         }
         let operations = out.len();
@@ -213,29 +212,29 @@ impl Wal {
         Unsynced { receipt: Receipt { number: self.planned }, operations }
     }
 
-    fn has_room(&self, size: u64) -> bool {
+    fn has_space(&self, size: u64) -> bool {
         self.open.is_some_and(|open| self.log_end.offset + size <= open.size)
     }
 
-    /// Whether the next segment is worth its zeros, judged by the newest one and a batch of `size` that
-    /// follows.
-    fn is_worth_zeros(&self, size: u64) -> bool {
+    /// Whether to zero-fill the next segment, given the current one's batches and one more of
+    /// `size` bytes.
+    fn should_zero_fill(&self, size: u64) -> bool {
         let LogEnd { number, offset, .. } = self.log_end;
         let batches = number - self.open.map_or(number, |open| open.before);
-        preallocate::is_worth_zeros(batches + u64::from(size > 0), offset + size)
+        preallocate::should_zero_fill(batches + u64::from(size > 0), offset + size)
     }
 
     fn segment_size(&self) -> u64 {
         self.layout.segment_size.next_multiple_of(SECTOR as u64)
     }
 
-    fn promise(&self) -> Promise {
-        Promise { hard: self.hard, last: self.outline.last() }
+    fn durable(&self) -> DurableState {
+        DurableState { hard: self.hard, last: self.outline.last() }
     }
 
     fn merge<'a>(&mut self, write: &'a Write, pending: &mut Pending<'a>) {
         assert!(write.number > self.planned, "W1: write {} after {}", write.number, self.planned);
-        assert!(self.promise().allows(&write.hard), "W3: {} after {}", write.hard, self.hard);
+        assert!(self.durable().allows(&write.hard), "W3: {} after {}", write.hard, self.hard);
         self.planned = write.number;
         self.hard = write.hard;
         if let Some(mark) = write.discard {
@@ -258,7 +257,7 @@ impl Wal {
 
     fn discard(&mut self, mark: LogId, pending: &mut Pending<'_>) {
         if mark.index <= self.outline.base().index {
-            return; // More than that is discarded already.
+            return; // Already discarded.
         }
         assert!(mark.term <= self.hard.term, "W3: {mark} is of a later term than {}", self.hard);
         if self.outline.holds(mark) {
@@ -268,8 +267,7 @@ impl Wal {
             pending.head.restart = true;
         }
         if pending.head.restart {
-            // Replay restarts the log before it reads any record: drop those that would not fit any
-            // more.
+            // Replay restarts the log before reading records, so drop those outside the new log.
             let (end, keep) = (self.outline.last().index, mark.index);
             pending.entries.retain(|entry| entry.index > keep && entry.index <= end);
         }
@@ -284,44 +282,49 @@ impl Wal {
         out.push(FileOp::Sync { name });
     }
 
-    /// Writes the batch together with the header of a new segment. Both are durable before the
-    /// segment has its final name, so its first batch is never torn (W5).
+    /// Starts a segment with this batch. The header and batch are synced before the rename, so a
+    /// segment's first batch is never torn (W5).
     fn begin_segment(
         &mut self,
-        (base, promise): (LogId, Promise),
+        (base, durable): (LogId, DurableState),
         size: u64,
         mut pending: Pending<'_>,
         out: &mut Vec<FileOp>,
     ) {
-        self.close_segment(promise.last.index);
+        self.close_segment(durable.last.index);
         let (usual, size) = (self.segment_size(), SECTOR as u64 + size);
-        // A batch that fills its segment needs no zeros behind it.
+        // A batch that fills its segment leaves nothing to zero.
         let zeros = if size < usual { usual } else { 0 };
-        let filled = zeros == 0 || self.is_worth_zeros(size);
+        let filled = zeros == 0 || self.should_zero_fill(size);
         let size = size.max(usual);
         let Self { identity, sequence, log_end, .. } = *self;
         let before = log_end.number;
-        let (header, seed) = Header { identity, sequence, size, base, promise, log_end }.encode();
+        let (header, seed) = Header { identity, sequence, size, base, durable, log_end }.encode();
         pending.head.chain = seed;
         self.log_end = LogEnd { offset: SECTOR as u64, chain: seed, ..log_end };
         let bytes = self.seal(&header, seed, &pending);
         self.open = Some(Open { size, seed, before });
-        self.take_into_use((zeros, filled), bytes, out);
+        self.install_segment((zeros, filled), bytes, out);
     }
 
-    fn take_into_use(&mut self, (size, filled): (u64, bool), bytes: Bytes, out: &mut Vec<FileOp>) {
-        let (from, to) = (segment::draft_name(self.sequence), segment::name(self.sequence));
-        let made = self.take_next();
-        out.extend((!made).then(|| FileOp::Create { name: from.clone(), size, filled }));
+    fn install_segment(
+        &mut self,
+        (size, filled): (u64, bool),
+        bytes: Bytes,
+        out: &mut Vec<FileOp>,
+    ) {
+        let (from, to) = (segment::temp_name(self.sequence), segment::name(self.sequence));
+        let created = self.take_next();
+        out.extend((!created).then(|| FileOp::Create { name: from.clone(), size, filled }));
         out.push(FileOp::Write { name: from.clone(), offset: 0, bytes });
         out.push(FileOp::Sync { name: from.clone() });
-        // Without this, the rename could become durable before the creation, and move the draft of
-        // an earlier run.
-        out.extend((!made).then_some(FileOp::SyncDir));
+        // Otherwise the rename could become durable before the creation, and install a stale
+        // temporary file from an earlier process.
+        out.extend((!created).then_some(FileOp::SyncDir));
         out.extend([FileOp::Rename { from, to }, FileOp::SyncDir]);
     }
 
-    /// Whether the file of the newest segment was made ahead.
+    /// Resets the preallocation state, and returns whether the file is ready.
     fn take_next(&mut self) -> bool {
         let next = core::mem::take(&mut self.next);
         assert!(next != Next::Filling, "W9: segment {} is still being filled", self.sequence);
@@ -335,11 +338,11 @@ impl Wal {
         self.sequence += 1;
     }
 
-    fn seal(&mut self, lead: &[u8], seed: u32, pending: &Pending<'_>) -> Bytes {
+    fn seal(&mut self, prefix: &[u8], seed: u32, pending: &Pending<'_>) -> Bytes {
         let LogEnd { number, offset, chain: before } = self.log_end;
-        let framer = record::frame(lead, &pending.head, &pending.entries);
-        let bytes = framer.seal(number + 1, Place { seed, offset });
-        let batch = &bytes[lead.len()..];
+        let framer = record::frame(prefix, &pending.head, &pending.entries);
+        let bytes = framer.seal(number + 1, Location { seed, offset });
+        let batch = &bytes[prefix.len()..];
         self.log_end = LogEnd {
             number: number + 1,
             offset: offset + batch.len() as u64,
@@ -348,7 +351,7 @@ impl Wal {
         Bytes::from(bytes)
     }
 
-    /// M3. The entries that fulfil the promise are durable before it goes.
+    /// Removes `promised.wal` once the log has durably caught up with it (M3).
     fn remove_fulfilled(&mut self, out: &mut Vec<FileOp>) {
         let last = self.outline.last();
         if self.promised.take_if(|promised| last.is_as_recent_as(*promised)).is_some() {

@@ -1,18 +1,16 @@
-//! The file `promised.wal`: where a mended log begins, and up to which entry its member had
-//! acknowledged before.
+//! The repair marker `promised.wal`, which records where a repaired WAL starts and the last entry
+//! that the member acknowledged before the repair.
 //!
 //! ```text
 //!   0         8         12    16        24       32      40                56         508     512
 //!   +---------+---------+-----+---------+--------+-------+-----------------+----------+-------+
 //!   | magic   | version | 0   | cluster | member | first | last index@term | 0 ..     | sum   |
 //!   +---------+---------+-----+---------+--------+-------+-----------------+----------+-------+
-//!   first   sequence of the first file of the mended log; those before it are given up
+//!   first   first segment of the repaired WAL; earlier segments are obsolete
 //! ```
-//! It is there from the moment in which a log is mended until the log has come as far again. Releases
-//! that do not know it take its name for one that the log does not give, and do not start: they would
-//! forget what is in it.
 //!
-//! Not here: how a log is mended (`mend.rs`), what a member may do meanwhile (`raft/forgotten.rs`).
+//! The file exists from the repair (`repair.rs`) until the log catches up. Its name is deliberately
+//! an invalid segment name, so older releases fail to start instead of ignoring it.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -20,39 +18,38 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use crc32c::crc32c;
 
-use super::damage::{Damage, Flaw};
-use super::fields::{Put, Take};
+use super::corruption::{Damage, Flaw};
+use super::fields::{Decoder, Encoder};
 use super::sector::SECTOR;
 use super::{FileOp, Identity, ReadDisk};
 use crate::types::{ClusterId, LogId, NodeId};
 
-/// The name of the file.
 pub(super) const FILE: &str = "promised.wal";
 
-const DRAFT: &str = "promised.tmp";
+const TEMP_FILE: &str = "promised.tmp";
 const MAGIC: &[u8; 8] = b"promised";
 const VERSION: u32 = 1;
-const SUMMED: usize = SECTOR - 4;
+const CHECKSUM_OFFSET: usize = SECTOR - 4;
 
-/// What the file says.
+/// The contents of the marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Promised {
     pub(super) identity: Identity,
-    /// Sequence of the first segment that counts.
+    /// The sequence number of the first valid segment.
     pub(super) first: u64,
     /// The last entry that the member had acknowledged.
     pub(super) last: LogId,
 }
 
 impl Promised {
-    /// Plans to write the file. It is there whole or not at all.
+    /// Plans an atomic write of the marker.
     pub(super) fn write(&self, out: &mut Vec<FileOp>) {
-        let put = Put::<SECTOR>::new().raw(MAGIC).u32(VERSION).u32(0);
+        let put = Encoder::<SECTOR>::new().raw(MAGIC).u32(VERSION).u32(0);
         let put = put.u64(self.identity.cluster.0).u64(self.identity.member.0);
         let mut sector = put.u64(self.first).id(self.last).done();
-        let sum = crc32c(&sector[..SUMMED]);
-        sector[SUMMED..].copy_from_slice(&sum.to_le_bytes());
-        let (from, to) = (DRAFT.to_string(), FILE.to_string());
+        let checksum = crc32c(&sector[..CHECKSUM_OFFSET]);
+        sector[CHECKSUM_OFFSET..].copy_from_slice(&checksum.to_le_bytes());
+        let (from, to) = (TEMP_FILE.to_string(), FILE.to_string());
         out.extend([
             FileOp::Create { name: from.clone(), size: 0, filled: true },
             FileOp::Write { name: from.clone(), offset: 0, bytes: Bytes::copy_from_slice(&sector) },
@@ -63,7 +60,7 @@ impl Promised {
         ]);
     }
 
-    /// Reads the file, which is in the directory.
+    /// Reads the marker, which must exist.
     pub(super) fn read<D: ReadDisk>(disk: &D) -> Result<Self, Damage> {
         let bytes = disk.read(FILE).map_err(|error| Damage::Unreadable {
             file: FILE.to_string(),
@@ -78,9 +75,9 @@ impl Promised {
     }
 
     fn decode(sector: &[u8; SECTOR]) -> Result<Self, Flaw> {
-        let (summed, sum) = sector.split_at(SUMMED);
-        let mut take = Take(summed);
-        if take.raw() != *MAGIC || crc32c(summed) != Take(sum).u32() {
+        let (covered, checksum) = sector.split_at(CHECKSUM_OFFSET);
+        let mut take = Decoder(covered);
+        if take.raw() != *MAGIC || crc32c(covered) != Decoder(checksum).u32() {
             return Err(Flaw::Header);
         }
         let version = take.u32();
@@ -92,7 +89,7 @@ impl Promised {
     }
 }
 
-/// Plans to remove the file: the log holds all that was promised.
+/// Plans the removal of the marker, once the log has caught up.
 pub(super) fn remove(out: &mut Vec<FileOp>) {
     out.extend([FileOp::Remove { name: FILE.to_string() }, FileOp::SyncDir]);
 }

@@ -1,28 +1,28 @@
-//! Start-up: reads the log from its first segment to its last good batch.
+//! Recovery replays the WAL from its first segment to its last valid batch.
 //!
 //! ```text
 //! 03.wal          04.wal          05.wal            06.tmp
-//! [h|b|b|b|torn]  [h|b|b|b|   ]   [h|b|b|torn   ]   a draft: removed
+//! [h|b|b|b|torn]  [h|b|b|b|   ]   [h|b|b|torn   ]   temporary: removed
 //!         ^        |                     ^
-//!         +--------+ "ended here"        what a crash can explain is cut here, and only here
+//!         +--------+ "ended here"        only here may a torn write be dropped
 //! ```
-//! Every segment but the newest must be complete up to the end that its successor names. In the
-//! newest one the last batch may be torn, unless it is the first one (W5).
 //!
-//! What was read may still be in the page cache only: a process can die between a write and its
-//! sync, or of a failed sync. So before anything relies on it, the repairs write the last batch
-//! once more, sync it, and sync the directory. They overwrite the remains of a torn batch with
-//! zeros, because the next batch is written there. If the sync of these zeros fails, the page cache
-//! shows them to the next start, and the disk still holds the remains. So an empty file, `clearing`,
-//! is there until they are durable, and a start that finds it clears all the rest of the segment. That
-//! file needs no sync: only a loss of power can take it, and that empties the page cache, too.
+//! Every segment except the newest must be complete up to the offset in its successor's header. The
+//! newest segment's last batch may be torn, unless it is also the first (W5).
 //!
-//! Invariants: W1 to W7, checked as the log is read (see `mod.rs`), and
-//! - W8. Nothing that was promised is dropped silently: the result is the log, or [`Damage`].
-//! - W10. Behind the last batch there is nothing but zeros, durably, before the next one is
-//!   written.
+//! Recovered data may exist only in the page cache, if the process died before an fsync or because
+//! one failed. Before anything relies on it, recovery rewrites the last batch and syncs the file
+//! and the directory.
 //!
-//! Not here: what becomes of a damaged log (`mend.rs`).
+//! Recovery also zeroes a torn batch, because the next batch goes there. If syncing the zeros
+//! fails, the next startup sees zeros in the page cache while the disk still has the torn data. An
+//! empty marker file, `clearing`, therefore exists until the zeros are durable, and a startup that
+//! finds it zeroes the whole rest of the segment. The marker needs no fsync: only a power failure
+//! can lose it, and that also empties the page cache.
+//!
+//! Recovery checks W1 to W7 (`mod.rs`) and maintains:
+//! - W8. Acknowledged data is never dropped silently: the result is the log or [`Damage`].
+//! - W10. Everything after the last batch is durably zero before the next batch is written.
 
 use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
@@ -31,20 +31,20 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::damage::{Damage, Flaw};
-use super::fields::Promise;
+use super::corruption::{Damage, Flaw};
+use super::fields::DurableState;
 use super::outline::Outline;
-use super::plan::{Closed, Ended, Open, Wal};
+use super::plan::{Closed, Open, ResumeState, Wal};
 use super::promised::{self, Promised};
 use super::record::{self, Batch, Head};
+use super::scan::Next;
 use super::sector::{SECTOR, chain};
-use super::segment::{self, Header, LogEnd, Named, Segment};
-use super::survey::Next;
+use super::segment::{self, FileKind, Header, LogEnd, Segment};
 use super::{FileOp, Found, Identity, Layout, ReadDisk, Recovered};
 use crate::entry::Entry;
 use crate::types::{HardState, Index};
 
-/// Reads a log. [`Found::Nothing`]: no log was ever completed here, [`Wal::create`] may make one.
+/// Reads and validates the WAL. After [`Found::Nothing`], the caller may use [`Wal::create`].
 pub fn recover<D: ReadDisk>(disk: &D, layout: Layout) -> Result<Found, Damage> {
     let files = Files::list(disk)?;
     files.check_gaps()?;
@@ -60,27 +60,31 @@ pub fn recover<D: ReadDisk>(disk: &D, layout: Layout) -> Result<Found, Damage> {
     replay.finish(*first, &newest, &files)
 }
 
-/// Whose log it is, by any file of it that can still be read; none if there is no such one.
+/// Returns the owner recorded in any readable segment header.
 pub fn owner<D: ReadDisk>(disk: &D) -> Option<Identity> {
     let names = disk.list().ok()?;
     names.iter().find_map(|name| match segment::parse_name(name) {
-        Named::Segment(sequence) => {
+        FileKind::Segment(sequence) => {
             Some(read(disk, sequence, Segment::open_part).ok()?.header.identity)
         }
-        Named::Draft(_) | Named::Promised | Named::Clearing | Named::Suspect | Named::Other => None,
+        FileKind::Temp(_)
+        | FileKind::Promised
+        | FileKind::Clearing
+        | FileKind::Suspect
+        | FileKind::Other => None,
     })
 }
 
-/// The names in the directory, each kind in order.
+/// The WAL directory's files, by kind and in sequence order.
 #[derive(Default)]
 pub(super) struct Files {
     pub(super) segments: Vec<u64>,
-    drafts: Vec<u64>,
-    /// What `promised.wal` says, if it is there.
+    temps: Vec<u64>,
+    /// The contents of `promised.wal`, if it exists.
     pub(super) promised: Option<Promised>,
-    /// The segments of a damaged log that was mended.
-    given_up: Vec<u64>,
-    /// Whether an earlier start did not get its zeros to the disk.
+    /// Segments that a repair has replaced.
+    obsolete: Vec<u64>,
+    /// Whether an earlier startup failed to finish zeroing a torn batch.
     clearing: bool,
 }
 
@@ -90,30 +94,31 @@ impl Files {
         let (mut files, mut suspects) = (Self::default(), Vec::new());
         for file in names {
             match segment::parse_name(&file) {
-                Named::Segment(sequence) => files.segments.push(sequence),
-                Named::Draft(sequence) => files.drafts.push(sequence),
-                Named::Promised => files.promised = Some(Promised::read(disk)?),
-                Named::Clearing => files.clearing = true,
-                Named::Suspect => suspects.push(file),
-                Named::Other => (),
+                FileKind::Segment(sequence) => files.segments.push(sequence),
+                FileKind::Temp(sequence) => files.temps.push(sequence),
+                FileKind::Promised => files.promised = Some(Promised::read(disk)?),
+                FileKind::Clearing => files.clearing = true,
+                FileKind::Suspect => suspects.push(file),
+                FileKind::Other => (),
             }
         }
         files.segments.sort_unstable();
-        files.drafts.sort_unstable();
+        files.temps.sort_unstable();
         if let Some(file) = suspects.into_iter().find(|file| !files.is_stray_copy(file)) {
             return Err(Damage::Name { file });
         }
-        if files.is_mended() {
+        if files.is_repaired() {
             let first = files.promised.map_or(0, |promised| promised.first);
             let kept = files.segments.partition_point(|sequence| *sequence < first);
             let segments = files.segments.split_off(kept);
-            files.given_up = core::mem::replace(&mut files.segments, segments);
+            files.obsolete = core::mem::replace(&mut files.segments, segments);
         }
         Ok(files)
     }
 
-    /// Whether a file such as `<segment>.bak` or `._<segment>` is named after a segment that exists or
-    /// precedes the WAL. Any other name may be a renamed newest segment, whose loss nothing would reveal.
+    /// Whether a file such as `<segment>.bak` or `._<segment>` is named after a segment that exists
+    /// or precedes the WAL. Any other name may be a renamed newest segment, whose loss nothing
+    /// would reveal.
     fn is_stray_copy(&self, file: &str) -> bool {
         let mut words = file.split(|char: char| !char.is_ascii_hexdigit());
         let digits = words.find(|word| word.len() == 16);
@@ -123,48 +128,46 @@ impl Files {
         })
     }
 
-    /// Whether a file of a mended log is there: the first one may be gone, as its entries are. If there is
-    /// none, a crash came before it, and the damaged log is as it was (M2).
-    fn is_mended(&self) -> bool {
+    /// Whether any segment of the repaired WAL exists. The first may have been discarded since. If
+    /// none exists, a crash interrupted the repair and the corrupt WAL is unchanged (M2).
+    fn is_repaired(&self) -> bool {
         let newest = self.segments.last().copied();
         self.promised.is_some_and(|promised| newest >= Some(promised.first))
     }
 
-    /// The sequence of the newest segment; none if that may be missing.
+    /// Returns the newest segment's sequence number, or `None` if that segment may be missing.
     pub(super) fn newest(&self) -> Option<u64> {
         let newest = self.segments.last().copied()?;
-        self.drafts.last().is_none_or(|draft| *draft <= newest + 1).then_some(newest)
+        self.temps.last().is_none_or(|temp| *temp <= newest + 1).then_some(newest)
     }
 
-    /// Plans to remove the segments of a log that was mended, the oldest first, so that none is taken
-    /// for the beginning of a log.
-    pub(super) fn remove_given_up(&self, out: &mut Vec<FileOp>) {
-        remove_each(&self.given_up, out);
+    /// Plans to remove the segments replaced by an earlier repair, oldest first, so that none is
+    /// mistaken for the start of a WAL.
+    pub(super) fn remove_obsolete(&self, out: &mut Vec<FileOp>) {
+        remove_each(&self.obsolete, out);
     }
 
-    /// The same for a log that is mended only now.
-    pub(super) fn give_up(&self, out: &mut Vec<FileOp>) {
+    /// Plans to remove the files that the current repair replaces.
+    pub(super) fn remove_replaced(&self, out: &mut Vec<FileOp>) {
         remove_each(&self.segments, out);
         let newest = self.segments.last().copied().unwrap_or(0);
-        let drafts = self.drafts.iter().filter(|draft| **draft <= newest);
-        out.extend(drafts.map(|draft| FileOp::Remove { name: segment::draft_name(*draft) }));
+        let temps = self.temps.iter().filter(|temp| **temp <= newest);
+        out.extend(temps.map(|temp| FileOp::Remove { name: segment::temp_name(*temp) }));
     }
 
-    /// Refuses gaps, which no crash leaves (W7), and drafts of any but the next segment.
+    /// Rejects gaps, which no crash can cause (W7), and temporary files beyond the next segment.
     fn check_gaps(&self) -> Result<(), Damage> {
         let gap = self.segments.windows(2).find(|pair| pair[0] + 1 != pair[1]);
         if let Some(pair) = gap {
             return Err(missing(pair[1] - 1, segment::name(pair[1])));
         }
         let newest = self.segments.last().copied().unwrap_or(0);
-        match self.drafts.last() {
+        match self.temps.last() {
             None if self.segments.is_empty() => match self.promised {
                 Some(promised) => Err(missing(promised.first, promised::FILE.to_string())),
                 None => Ok(()),
             },
-            Some(draft) if draft - 1 > newest => {
-                Err(missing(draft - 1, segment::draft_name(*draft)))
-            }
+            Some(temp) if temp - 1 > newest => Err(missing(temp - 1, segment::temp_name(*temp))),
             Some(_) | None => Ok(()),
         }
     }
@@ -194,13 +197,13 @@ fn missing(sequence: u64, needed_by: String) -> Damage {
     Damage::Missing { file: segment::name(sequence), needed_by }
 }
 
-/// The log as far as it was read.
+/// The state replayed so far.
 struct Replay {
     layout: Layout,
     identity: Identity,
     hard: HardState,
     outline: Outline,
-    /// The known entries behind the base.
+    /// The known entries after the base.
     entries: VecDeque<Entry>,
     log_end: LogEnd,
     closed: VecDeque<Closed>,
@@ -208,7 +211,7 @@ struct Replay {
     unknown: Index,
     /// First sector and number of sectors of the last batch in the newest segment.
     last_batch: (usize, usize),
-    /// Bytes that a torn batch takes behind the last good one.
+    /// The size in bytes of the torn batch, or 0.
     torn: usize,
 }
 
@@ -217,18 +220,18 @@ impl Replay {
         Self {
             layout,
             identity: first.identity,
-            hard: first.promise.hard,
-            outline: Outline::new(first.base, first.promise.last),
+            hard: first.durable.hard,
+            outline: Outline::new(first.base, first.durable.last),
             entries: VecDeque::new(),
             log_end: first.log_end,
             closed: VecDeque::new(),
-            unknown: first.promise.last.index,
+            unknown: first.durable.last.index,
             last_batch: (0, 0),
             torn: 0,
         }
     }
 
-    /// Replays a segment. All but the newest have a successor, whose header says where they end.
+    /// Replays a segment, up to the end offset in its successor's header if it has one.
     fn segment(&mut self, segment: &Segment, successor: Option<&Header>) -> Result<(), Damage> {
         self.enter(segment)?;
         let end = successor.map(|next| next.log_end.offset);
@@ -255,22 +258,22 @@ impl Replay {
         Ok(())
     }
 
-    /// A segment must go on exactly where the one before it ended.
+    /// Checks that `segment` continues exactly where its predecessor ended.
     fn enter(&mut self, segment: &Segment) -> Result<(), Damage> {
-        let Header { identity, base, promise, log_end, .. } = segment.header;
+        let Header { identity, base, durable, log_end, .. } = segment.header;
         if identity != self.identity {
             let (file, expected) = (segment.name.clone(), self.identity);
             return Err(Damage::Stranger { file, found: identity, expected });
         }
-        if (base, promise, log_end) != (self.outline.base(), self.promise(), self.log_end) {
+        if (base, durable, log_end) != (self.outline.base(), self.durable(), self.log_end) {
             return Err(segment.broken(0, Flaw::Link));
         }
         self.log_end = LogEnd { offset: SECTOR as u64, chain: segment.seed, ..log_end };
         Ok(())
     }
 
-    fn promise(&self) -> Promise {
-        Promise { hard: self.hard, last: self.outline.last() }
+    fn durable(&self) -> DurableState {
+        DurableState { hard: self.hard, last: self.outline.last() }
     }
 
     fn replay(&mut self, segment: &Segment, at: usize, count: usize) -> Result<(), Damage> {
@@ -279,13 +282,13 @@ impl Replay {
         if batch.head.chain != self.log_end.chain {
             return Err(segment.broken(at, Flaw::Link));
         }
-        let promise = batch.head.promise;
-        if !self.promise().allows(&promise.hard) {
+        let durable = batch.head.durable;
+        if !self.durable().allows(&durable.hard) {
             return Err(content("it takes back a promise"));
         }
-        self.hard = promise.hard;
-        self.take_in(batch).map_err(content)?;
-        if promise.last != self.outline.last() {
+        self.hard = durable.hard;
+        self.apply_batch(batch).map_err(content)?;
+        if durable.last != self.outline.last() {
             return Err(content("its log ends elsewhere than it promises"));
         }
         self.advance(segment, at, count);
@@ -293,7 +296,7 @@ impl Replay {
     }
 
     /// Replays restart, records and mark, in this order.
-    fn take_in(&mut self, batch: Batch) -> Result<(), &'static str> {
+    fn apply_batch(&mut self, batch: Batch) -> Result<(), &'static str> {
         let Head { mark, restart, .. } = batch.head;
         if let Some(mark) = mark.filter(|_| restart) {
             if mark.index <= self.outline.base().index || mark.term > self.hard.term {
@@ -349,8 +352,8 @@ impl Replay {
         let mut repairs = self.repairs(newest, files);
         match promised {
             None if files.promised.is_some() => promised::remove(&mut repairs),
-            // The damage for which the log was to be mended again has gone by itself: this log goes on.
-            Some(promised) if !files.is_mended() => {
+            // The corruption behind an interrupted repair was transient, so keep using this WAL.
+            Some(promised) if !files.is_repaired() => {
                 Promised { first, ..promised }.write(&mut repairs);
             }
             Some(_) | None => {}
@@ -358,18 +361,19 @@ impl Replay {
         let promised = promised.map(|promised| promised.last);
         let Self { layout, identity, hard, outline, entries, log_end, mut closed, torn, .. } = self;
         let newest = closed.pop_back().map(|last| (last.sequence, open(newest)));
-        let ended = Ended { identity, hard, outline, log_end, open: newest, closed, promised };
+        let ended =
+            ResumeState { identity, hard, outline, log_end, open: newest, closed, promised };
         let wal = Wal::resume(layout, ended);
         let entries = Vec::from(entries);
         let torn = torn as u64;
         Ok(Found::Log(Recovered { identity, hard, base, entries, promised, torn, wal, repairs }))
     }
 
-    /// Makes durable what was read, removes drafts, and clears the place of the next batch.
+    /// Plans to persist the recovered data, remove temporary files and zero any torn batch.
     fn repairs(&self, newest: &Segment, files: &Files) -> Vec<FileOp> {
-        let drafts = files.drafts.iter().map(|draft| segment::draft_name(*draft));
-        let mut repairs: Vec<FileOp> = drafts.map(|name| FileOp::Remove { name }).collect();
-        files.remove_given_up(&mut repairs);
+        let temps = files.temps.iter().map(|temp| segment::temp_name(*temp));
+        let mut repairs: Vec<FileOp> = temps.map(|name| FileOp::Remove { name }).collect();
+        files.remove_obsolete(&mut repairs);
         let (at, count) = self.last_batch;
         let write = |offset, bytes| FileOp::Write { name: newest.name.clone(), offset, bytes };
         let last = Bytes::copy_from_slice(newest.sectors(at, count));
@@ -389,7 +393,6 @@ impl Replay {
     }
 }
 
-/// The newest segment, where the log goes on.
 fn open(newest: &Segment) -> Open {
     Open { size: newest.header.size, seed: newest.seed, before: newest.header.log_end.number }
 }

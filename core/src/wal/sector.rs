@@ -1,36 +1,34 @@
-//! One sector: the unit in which a disk tears.
+//! Sector framing, which makes torn writes detectable.
 //!
-//! When a disk loses power in the middle of a write, each sector is either old or new, in any
-//! combination. In this log, old means blank: segments are zero-filled, never recycled, and a batch
-//! begins in a sector of its own. So each sector of the newest batch is blank or complete, and can
-//! be checked without its neighbours.
+//! After a power failure during a write, each sector is independently either old or new. Here, old
+//! means blank: segments are zero-filled and never recycled, and every batch starts in a fresh
+//! sector. Each sector of the last batch is therefore blank or complete, and can be verified on its
+//! own. `scan.rs` decides which combinations a crash can explain.
 //!
 //! ```text
 //!   0       4       8               16                                             512
 //!   +-------+-------+---------------+------------------------------------------------+
 //!   | sum   | left  | batch number  | 496 bytes of the batch                         |
 //!   +-------+-------+---------------+------------------------------------------------+
-//!   sum    CRC32C of bytes 4..512, begun with the sum of the segment's header and the
-//!          sector's place in the file: a sector that was written to a wrong place fails
+//!   sum    CRC32C of bytes 4..512, seeded with the checksum of the segment's header and the
+//!          sector's file offset, which detects misdirected writes
 //!   left   sectors of the batch from this one to its end: n, n-1, .. 1, never 0
 //!   number batches of this log, counted from 1: never 0
 //! ```
 //!
 //! Invariants:
-//! - W4. No sector of a batch is blank: `left` and `number` are never 0.
-//!
-//! Not here: which combinations of sectors a crash can explain (`survey.rs`).
+//! - W4. No sector of a batch is blank, because `left` and `number` are never 0.
 
 use alloc::vec;
 use alloc::vec::Vec;
 
 use crc32c::crc32c_append;
 
-/// Bytes in a sector. Disks write this much completely or not at all.
+/// The sector size in bytes, which disks write atomically.
 pub const SECTOR: usize = 512;
 
-/// Bytes of a batch that one sector holds.
-pub(super) const ROOM: usize = SECTOR - FRAME;
+/// The payload size of a sector.
+pub(super) const PAYLOAD: usize = SECTOR - FRAME;
 
 const FRAME: usize = 16;
 
@@ -39,42 +37,45 @@ const FRAME: usize = 16;
 pub(super) enum State {
     /// Never written.
     Blank,
-    /// A part of a batch, as it was written.
+    /// A valid part of a batch.
     Part(Part),
-    /// Written, and changed since.
+    /// Corrupt.
     Broken,
 }
 
-/// The frame of a sector whose sum is right.
+/// The frame of a valid sector.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Part {
     pub(super) number: u64,
     pub(super) left: usize,
 }
 
-/// Where a batch lies, which its sums depend on.
+/// A sector's location, which is an input to its checksum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Place {
-    /// Sum of the header of the segment.
+pub(super) struct Location {
+    /// The checksum of the segment header.
     pub(super) seed: u32,
     /// Offset in the file.
     pub(super) offset: u64,
 }
 
-/// Checks the sector at `place`.
-pub(super) fn judge(sector: &[u8], place: Place) -> State {
+/// Verifies a sector that was read from `location`.
+pub(super) fn classify(sector: &[u8], location: Location) -> State {
     if *sector == [0; SECTOR] {
         return State::Blank;
     }
     let left = usize::try_from(number_at::<4>(sector, 4)).unwrap_or(usize::MAX);
     let number = number_at::<8>(sector, 8);
-    if u64::from(sum(sector, place)) != number_at::<4>(sector, 0) || left == 0 || number == 0 {
+    if u64::from(checksum(sector, location)) != number_at::<4>(sector, 0)
+        || left == 0
+        || number == 0
+    {
         return State::Broken;
     }
     State::Part(Part { number, left })
 }
 
-/// Continues the chain value over a batch: it covers the sums of the sectors, and so their content.
+/// Extends the chain value with the sectors' checksums, and thereby with their contents.
 pub(super) fn chain(before: u32, sectors: &[u8]) -> u32 {
     sectors.chunks_exact(SECTOR).fold(before, |chain, sector| crc32c_append(chain, &sector[..4]))
 }
@@ -87,22 +88,22 @@ pub(super) struct Framer {
 }
 
 impl Framer {
-    /// Room for `count` sectors behind `lead`, which stays as it is.
-    pub(super) fn new(lead: &[u8], count: usize) -> Self {
-        assert!(lead.len().is_multiple_of(SECTOR) && count > 0, "sectors are whole");
-        let mut bytes = vec![0; lead.len() + count * SECTOR];
-        bytes[..lead.len()].copy_from_slice(lead);
-        Self { bytes, start: lead.len(), at: lead.len() + FRAME }
+    /// Allocates `count` sectors after `prefix`, which is copied unframed.
+    pub(super) fn new(prefix: &[u8], count: usize) -> Self {
+        assert!(prefix.len().is_multiple_of(SECTOR) && count > 0, "sectors are whole");
+        let mut bytes = vec![0; prefix.len() + count * SECTOR];
+        bytes[..prefix.len()].copy_from_slice(prefix);
+        Self { bytes, start: prefix.len(), at: prefix.len() + FRAME }
     }
 
-    /// Writes behind what was written.
+    /// Appends payload, skipping the frame of each sector.
     pub(super) fn put(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             if self.at.is_multiple_of(SECTOR) {
                 self.at += FRAME;
             }
-            let room = SECTOR - self.at % SECTOR;
-            let (head, rest) = bytes.split_at(room.min(bytes.len()));
+            let space = SECTOR - self.at % SECTOR;
+            let (head, rest) = bytes.split_at(space.min(bytes.len()));
             self.bytes[self.at..self.at + head.len()].copy_from_slice(head);
             self.at += head.len();
             bytes = rest;
@@ -112,13 +113,13 @@ impl Framer {
     /// Writes at the very end of the last sector.
     pub(super) fn put_last(&mut self, bytes: &[u8]) {
         let at = self.bytes.len() - bytes.len();
-        assert!(at >= self.at && bytes.len() <= ROOM, "the tail would overwrite the records");
+        assert!(at >= self.at && bytes.len() <= PAYLOAD, "the tail would overwrite the records");
         self.at = at;
         self.put(bytes);
     }
 
-    /// Frames every sector of batch `number`, whose first one goes to `place`.
-    pub(super) fn seal(mut self, number: u64, mut place: Place) -> Vec<u8> {
+    /// Fills in the frames for batch `number`, which will be written at `location`.
+    pub(super) fn seal(mut self, number: u64, mut location: Location) -> Vec<u8> {
         assert!(number > 0, "W4: batches count from 1");
         let sectors = &mut self.bytes[self.start..];
         let count = sectors.len() / SECTOR;
@@ -126,9 +127,9 @@ impl Framer {
             let Ok(left) = u32::try_from(count - i) else { panic!("a batch of {count} sectors") };
             sector[4..8].copy_from_slice(&left.to_le_bytes());
             sector[8..16].copy_from_slice(&number.to_le_bytes());
-            let sum = sum(sector, place);
-            sector[..4].copy_from_slice(&sum.to_le_bytes());
-            place.offset += SECTOR as u64;
+            let checksum = checksum(sector, location);
+            sector[..4].copy_from_slice(&checksum.to_le_bytes());
+            location.offset += SECTOR as u64;
         }
         self.bytes
     }
@@ -142,21 +143,21 @@ pub(super) struct Unframer<'a> {
 }
 
 impl<'a> Unframer<'a> {
-    /// Reads whole sectors up to `tail` bytes before their end.
+    /// Reads the payload of `sectors`, except for the last `tail` bytes.
     pub(super) fn new(sectors: &'a [u8], tail: usize) -> Self {
-        Self { sectors, at: 0, end: sectors.len() / SECTOR * ROOM - tail }
+        Self { sectors, at: 0, end: sectors.len() / SECTOR * PAYLOAD - tail }
     }
 
-    /// Bytes that can still be read.
+    /// Returns the number of unread bytes.
     pub(super) fn left(&self) -> usize {
         self.end - self.at
     }
 
-    /// The next `N` bytes, if there are so many.
+    /// Reads `N` bytes, if available.
     pub(super) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        if N <= self.left() && self.at % ROOM + N <= ROOM {
-            // Most fields lie in one sector.
-            let bytes = self.sectors[self.place()..].first_chunk().copied();
+        if N <= self.left() && self.at % PAYLOAD + N <= PAYLOAD {
+            // Fast path: the field does not cross a sector boundary.
+            let bytes = self.sectors[self.location()..].first_chunk().copied();
             self.at += N;
             return bytes;
         }
@@ -169,18 +170,17 @@ impl<'a> Unframer<'a> {
         Some(bytes)
     }
 
-    /// The next `len` bytes, if there are so many. The length comes from the disk, so no more is
-    /// allocated than there is left.
+    /// Reads `len` bytes, if available. `len` comes from disk, so the allocation is capped.
     pub(super) fn bytes(&mut self, len: usize) -> Option<Vec<u8>> {
         let mut bytes = Vec::with_capacity(len.min(self.left()));
         self.run(len, |part| bytes.extend_from_slice(part))?;
         Some(bytes)
     }
 
-    /// Reads all that is left. Returns whether it is zero.
+    /// Consumes the remaining bytes and returns whether all are zero.
     pub(super) fn is_blank(&mut self) -> bool {
         let mut is_blank = true;
-        let _ = self.run(self.left(), |part| is_blank &= *part == [0; ROOM][..part.len()]);
+        let _ = self.run(self.left(), |part| is_blank &= *part == [0; PAYLOAD][..part.len()]);
         is_blank
     }
 
@@ -189,7 +189,7 @@ impl<'a> Unframer<'a> {
             return None;
         }
         while len > 0 {
-            let (from, now) = (self.place(), len.min(ROOM - self.at % ROOM));
+            let (from, now) = (self.location(), len.min(PAYLOAD - self.at % PAYLOAD));
             each(&self.sectors[from..from + now]);
             self.at += now;
             len -= now;
@@ -197,14 +197,14 @@ impl<'a> Unframer<'a> {
         Some(())
     }
 
-    /// Where the next byte is.
-    fn place(&self) -> usize {
-        self.at / ROOM * SECTOR + FRAME + self.at % ROOM
+    /// Returns the offset of the next payload byte in `sectors`.
+    fn location(&self) -> usize {
+        self.at / PAYLOAD * SECTOR + FRAME + self.at % PAYLOAD
     }
 }
 
-fn sum(sector: &[u8], place: Place) -> u32 {
-    let seed = crc32c_append(place.seed, &place.offset.to_le_bytes());
+fn checksum(sector: &[u8], location: Location) -> u32 {
+    let seed = crc32c_append(location.seed, &location.offset.to_le_bytes());
     crc32c_append(seed, &sector[4..])
 }
 

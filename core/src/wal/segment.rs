@@ -1,11 +1,11 @@
-//! One file of the log: its name, and the header in its first sector.
+//! Segment file names and headers.
 //!
-//! A segment is written under a draft name, with its header and its first batch, made durable, and
-//! only then given its final name: a file with a final name always has a header and a batch. It is
-//! zero-filled to its whole size, filled from the front, and never used twice.
+//! A segment is created under a temporary name and renamed once its header and first batch are
+//! durable, so every `.wal` segment has both. It starts out as zeros, is written sequentially, and
+//! is never reused.
 //!
 //! ```text
-//! 000000000000002a.wal      segment 42; 000000000000002a.tmp is its draft
+//! 000000000000002a.wal      segment 42; 000000000000002a.tmp is its temporary name
 //!
 //!   0         8         12        16        24        32        40        48
 //!   +---------+---------+---------+---------+---------+---------+---------+
@@ -13,7 +13,7 @@
 //!   +---------+---------+---------+---------+---------+---------+---------+
 //!   48                  64                                                96
 //!   +-------------------+-------------------------------------------------+
-//!   | base: index, term | promise: term, vote, last index, last term      |   before the
+//!   | base: index, term | state: term, vote, last index, last term        |   before the
 //!   +---------+---------+----+--------+-----------------------------------+   first batch
 //!   96        104            112      116                             508     512
 //!   +---------+--------------+--------+-------------------------------+-------+
@@ -21,16 +21,15 @@
 //!   +---------+--------------+--------+-------------------------------+-------+
 //!   magic     "quorate\n"; version 1; numbers are little-endian
 //!   size      of the file, this sector included
-//!   base      the entry before the first one that is kept
+//!   base      the last discarded entry
 //!   batches   number of the last batch before this segment
-//!   ended at  where the valid part of the segment before ends; behind that is at most a torn batch
+//!   ended at  end of the previous segment's valid data; only a torn batch may follow
 //!   chain     the chain value there (`sector.rs`)
-//!   sum       CRC32C of bytes 0..508: it seeds the sums and the chain of this segment
+//!   sum       CRC32C of bytes 0..508: it seeds the checksums and the chain of this segment
 //! ```
-//! Later versions must keep magic, version and sum at these places, so that this one can tell a
-//! newer file from a damaged one.
 //!
-//! Not here: what follows the header (`record.rs`).
+//! Future formats must keep the magic, version and checksum at these offsets, so that this release
+//! can distinguish a newer file from a corrupt one.
 
 use alloc::string::String;
 
@@ -38,17 +37,17 @@ use bytes::Bytes;
 use crc32c::crc32c;
 
 use super::Identity;
-use super::damage::{Damage, Flaw};
-use super::fields::{Promise, Put, Take};
+use super::corruption::{Damage, Flaw};
+use super::fields::{Decoder, DurableState, Encoder};
 use super::promised;
 use super::sector::SECTOR;
 use crate::types::{ClusterId, LogId, NodeId};
 
 const MAGIC: &[u8; 8] = b"quorate\n";
 const VERSION: u32 = 1;
-const SUMMED: usize = SECTOR - 4;
-/// More batches than a log can ever get. Numbers below this can be counted up without overflow.
-const BATCHES: u64 = 1 << 62;
+const CHECKSUM_OFFSET: usize = SECTOR - 4;
+/// An unreachable batch count. Rejecting larger numbers rules out overflow.
+const MAX_BATCHES: u64 = 1 << 62;
 
 /// The header of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,7 +56,7 @@ pub(super) struct Header {
     pub(super) sequence: u64,
     pub(super) size: u64,
     pub(super) base: LogId,
-    pub(super) promise: Promise,
+    pub(super) durable: DurableState,
     pub(super) log_end: LogEnd,
 }
 
@@ -66,36 +65,36 @@ pub(super) struct Header {
 pub(super) struct LogEnd {
     /// Number of the last batch.
     pub(super) number: u64,
-    /// Offset behind that batch.
+    /// The offset just past that batch.
     pub(super) offset: u64,
-    /// Chain value there.
+    /// The chain value after that batch.
     pub(super) chain: u32,
 }
 
-/// An empty file that is there while a start overwrites the remains of a torn batch (`recover.rs`). Releases
-/// that do not know it pass over it.
+/// An empty marker file that exists while recovery zeroes a torn batch (`recover.rs`). Older
+/// releases ignore it.
 pub(super) const CLEARING: &str = "clearing";
 
-/// What kind of file a name stands for.
+/// The kind of a file in the WAL directory, according to its name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Named {
+pub(super) enum FileKind {
     Segment(u64),
-    Draft(u64),
+    Temp(u64),
     /// `promised.wal`.
     Promised,
     /// [`CLEARING`].
     Clearing,
-    /// It looks like a name that the log gives, and is none.
+    /// Resembles a WAL file name, but is not valid.
     Suspect,
-    /// Nothing to do with the log.
+    /// Unrelated to the WAL.
     Other,
 }
 
-/// A segment that was read. Its header is checked, the rest is not.
+/// A loaded segment. Only its header has been validated.
 pub(super) struct Segment {
     pub(super) name: String,
     pub(super) header: Header,
-    /// Sum of the header.
+    /// The header checksum.
     pub(super) seed: u32,
     pub(super) bytes: Bytes,
 }
@@ -106,11 +105,11 @@ pub(super) fn name(sequence: u64) -> String {
 }
 
 /// The name of a segment until it is durable.
-pub(super) fn draft_name(sequence: u64) -> String {
+pub(super) fn temp_name(sequence: u64) -> String {
     name_with(sequence, ".tmp")
 }
 
-/// The same as `format!("{sequence:016x}{end}")`, which takes a good part of the time to plan a write.
+/// Equivalent to `format!("{sequence:016x}{end}")`, which would be a large share of planning time.
 fn name_with(sequence: u64, end: &str) -> String {
     let digits = sequence.to_be_bytes().into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
     let mut name = String::with_capacity(16 + end.len());
@@ -119,41 +118,40 @@ fn name_with(sequence: u64, end: &str) -> String {
     name
 }
 
-/// Recognises the files of the log. Names that only look like theirs are reported, so that a
-/// renamed segment is not overlooked.
-pub(super) fn parse_name(text: &str) -> Named {
+/// Classifies a file name. Near misses are flagged so that a renamed segment is not overlooked.
+pub(super) fn parse_name(text: &str) -> FileKind {
     let stem = text.get(..16).and_then(|stem| u64::from_str_radix(stem, 16).ok());
     match stem {
-        Some(0 | u64::MAX) => Named::Suspect,
-        Some(sequence) if text == name(sequence) => Named::Segment(sequence),
-        Some(sequence) if text == draft_name(sequence) => Named::Draft(sequence),
-        Some(_) => Named::Suspect,
-        None if text == promised::FILE => Named::Promised,
-        None if text == CLEARING => Named::Clearing,
-        None if text.contains(".wal") => Named::Suspect,
-        None => Named::Other,
+        Some(0 | u64::MAX) => FileKind::Suspect,
+        Some(sequence) if text == name(sequence) => FileKind::Segment(sequence),
+        Some(sequence) if text == temp_name(sequence) => FileKind::Temp(sequence),
+        Some(_) => FileKind::Suspect,
+        None if text == promised::FILE => FileKind::Promised,
+        None if text == CLEARING => FileKind::Clearing,
+        None if text.contains(".wal") => FileKind::Suspect,
+        None => FileKind::Other,
     }
 }
 
 impl Header {
-    /// The header as a sector, and its sum.
+    /// Returns the header sector and its checksum.
     pub(super) fn encode(&self) -> ([u8; SECTOR], u32) {
-        let put = Put::<SECTOR>::new().raw(MAGIC).u32(VERSION).u32(0);
+        let put = Encoder::<SECTOR>::new().raw(MAGIC).u32(VERSION).u32(0);
         let put = put.u64(self.identity.cluster.0).u64(self.identity.member.0);
         let put = put.u64(self.sequence).u64(self.size);
-        let put = put.id(self.base).promise(&self.promise);
+        let put = put.id(self.base).durable(&self.durable);
         let put = put.u64(self.log_end.number).u64(self.log_end.offset).u32(self.log_end.chain);
         let mut sector = put.done();
-        let sum = crc32c(&sector[..SUMMED]);
-        sector[SUMMED..].copy_from_slice(&sum.to_le_bytes());
-        (sector, sum)
+        let checksum = crc32c(&sector[..CHECKSUM_OFFSET]);
+        sector[CHECKSUM_OFFSET..].copy_from_slice(&checksum.to_le_bytes());
+        (sector, checksum)
     }
 
     fn decode(sector: &[u8; SECTOR]) -> Result<(Self, u32), Flaw> {
-        let (summed, sum) = sector.split_at(SUMMED);
-        let sum = Take(sum).u32();
-        let mut take = Take(summed);
-        if take.raw() != *MAGIC || crc32c(summed) != sum {
+        let (covered, checksum) = sector.split_at(CHECKSUM_OFFSET);
+        let checksum = Decoder(checksum).u32();
+        let mut take = Decoder(covered);
+        if take.raw() != *MAGIC || crc32c(covered) != checksum {
             return Err(Flaw::Header);
         }
         let version = take.u32();
@@ -162,18 +160,18 @@ impl Header {
         }
         let identity = Identity { cluster: ClusterId(take.u64()), member: NodeId(take.u64()) };
         let (sequence, size) = (take.u64(), take.u64());
-        let (base, promise) = (take.id(), take.promise());
+        let (base, durable) = (take.id(), take.durable());
         let log_end = LogEnd { number: take.u64(), offset: take.u64(), chain: take.u32() };
-        let has_room = size >= 2 * SECTOR as u64; // For a first batch.
-        if base.index > promise.last.index || log_end.number >= BATCHES || !has_room {
+        let has_space = size >= 2 * SECTOR as u64; // For a first batch.
+        if base.index > durable.last.index || log_end.number >= MAX_BATCHES || !has_space {
             return Err(Flaw::Content("the header contradicts itself"));
         }
-        Ok((Self { identity, sequence, size, base, promise, log_end }, sum))
+        Ok((Self { identity, sequence, size, base, durable, log_end }, checksum))
     }
 }
 
 impl Segment {
-    /// Checks the header of a file, and that it is the segment that its name says.
+    /// Validates a file's header, sequence number and size.
     pub(super) fn open(sequence: u64, bytes: Bytes) -> Result<Self, Damage> {
         let found = bytes.len() as u64;
         let segment = Self::open_part(sequence, bytes)?;
@@ -184,7 +182,7 @@ impl Segment {
         Ok(segment)
     }
 
-    /// The same, but the file may be too short or too long.
+    /// Like [`Self::open`], but tolerates a wrong file size.
     pub(super) fn open_part(sequence: u64, mut bytes: Bytes) -> Result<Self, Damage> {
         let name = name(sequence);
         let found = bytes.len() as u64;
@@ -201,8 +199,7 @@ impl Segment {
         Ok(Self { name, header, seed, bytes })
     }
 
-    /// Whether the end of the file is missing.
-    pub(super) fn is_cut(&self) -> bool {
+    pub(super) fn is_truncated(&self) -> bool {
         (self.bytes.len() as u64) < self.header.size
     }
 }

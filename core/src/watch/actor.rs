@@ -1,17 +1,16 @@
-//! The hub of the watchers as an actor: consumes all waiting inputs, reads at most one piece of
-//! history, and returns the messages for the streams.
+//! Drives the watch hub: each drain consumes queued inputs, reads at most one chunk of history, and
+//! returns the messages to send.
 //!
 //! ```text
 //!   published, requests, drained, ticks --drain--> Hub --> messages, endings --> streams
 //!                                           ^       |
 //!                                           +-store-+  one bounded read, then `more`
 //! ```
-//! New changes go first, and then one piece of history for watchers that catch up: so a watcher
-//! that reads the whole history delays the events of the others by one piece at most. Once a drain
-//! has enough messages it consumes no more inputs, so that its memory is bounded, too. Changes
-//! count as waiting until they are consumed here, not until they leave some queue (`backlog.rs`).
 //!
-//! Not here: threads, sockets, and the count of what a client has read.
+//! New changes come first, so a watcher that replays the whole history delays the others by at most
+//! one chunk. A drain stops consuming inputs at a message limit, which bounds its memory. Changes
+//! count against the backlog until they are consumed here, whichever queue they are in
+//! (`backlog.rs`). The driver owns the threads and sockets, and reports what clients have read.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -20,14 +19,14 @@ use crate::limits::Load;
 use crate::store::Store;
 use crate::watch::{Audience, Ending, Fetch, Hub, Message, StreamId, WatchInput, WatchOutput};
 
-/// With so many messages, a drain of a real member consumes no more inputs.
-const ENOUGH: usize = 2048;
+/// The default number of messages at which a drain stops consuming inputs.
+const MAX_MESSAGES: usize = 2048;
 
 /// The actor's access to the store. Each call locks it for a short time.
 pub trait StoreAccess {
-    /// Its present revision, and its users and roles ([`WatchInput::Now`], [`WatchInput::Auth`]).
+    /// Returns the current revision and auth state ([`WatchInput::Now`], [`WatchInput::Auth`]).
     fn now(&self) -> [WatchInput; 2];
-    /// What some watchers need of a piece of its history.
+    /// Reads the changes in a chunk of history that `audience` needs.
     fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput;
 }
 
@@ -45,7 +44,7 @@ impl StoreAccess for Store {
 #[derive(Debug)]
 pub struct Watching {
     hub: Hub,
-    enough: usize,
+    max_messages: usize,
     wanted: Option<Fetch>,
     outputs: Vec<WatchOutput>,
 }
@@ -53,13 +52,13 @@ pub struct Watching {
 /// The outputs of one drain of the actor.
 #[derive(PartialEq, Debug, Default)]
 pub struct Dispatch {
-    /// For the streams, in order.
+    /// Messages to send, in order.
     pub messages: Vec<(StreamId, Message)>,
-    /// Streams to end, behind their messages.
+    /// Streams to close after their messages are sent.
     pub endings: Vec<(StreamId, Ending)>,
-    /// Changes that were consumed, for the [`Backlog`](super::Backlog).
+    /// The consumed load, to release from the [`Backlog`](super::Backlog).
     pub taken: Load,
-    /// There is more to do: drain again soon, with whatever has come by then.
+    /// Whether work remains, so that the driver should drain again soon.
     pub more: bool,
 }
 
@@ -67,32 +66,31 @@ impl Watching {
     /// Wraps a hub.
     #[must_use]
     pub fn new(hub: Hub) -> Self {
-        Self { hub, enough: ENOUGH, wanted: None, outputs: Vec::new() }
+        Self { hub, max_messages: MAX_MESSAGES, wanted: None, outputs: Vec::new() }
     }
 
-    /// The same, but a drain consumes no more inputs once it has so many messages.
+    /// Sets the number of messages at which a drain stops consuming inputs.
     #[must_use]
     pub fn with_enough(self, messages: usize) -> Self {
-        Self { enough: messages, ..self }
+        Self { max_messages: messages, ..self }
     }
 
-    /// Consumes inputs, in order, until there are enough messages; those left over must come first
-    /// the next time. Then reads one piece of history. All inputs must have arrived before the
-    /// call: only then is the revision that `store` shows recent enough for watchers that begin
-    /// now.
+    /// Consumes inputs in order up to the message limit, then reads one chunk of history. Leftover
+    /// inputs must come first in the next call. All inputs must have arrived before this call, so
+    /// that the store's revision is recent enough for new watchers.
     pub fn drain(
         &mut self,
         inputs: &mut VecDeque<WatchInput>,
         store: &impl StoreAccess,
     ) -> Dispatch {
         let mut dispatch = Dispatch::default();
-        let mut glanced = false;
-        while dispatch.messages.len() < self.enough
+        let mut refreshed = false;
+        while dispatch.messages.len() < self.max_messages
             && let Some(input) = inputs.pop_front()
         {
-            if matches!(input, WatchInput::Create(..)) && !glanced {
+            if matches!(input, WatchInput::Create(..)) && !refreshed {
                 store.now().into_iter().for_each(|input| self.step(input, &mut dispatch));
-                glanced = true;
+                refreshed = true;
             }
             dispatch.taken.add(Load::of(&input));
             self.step(input, &mut dispatch);
@@ -116,7 +114,7 @@ impl Watching {
         for output in self.outputs.drain(..) {
             match output {
                 WatchOutput::Send(stream, message) => dispatch.messages.push((stream, message)),
-                WatchOutput::End(stream, why) => dispatch.endings.push((stream, why)),
+                WatchOutput::End(stream, reason) => dispatch.endings.push((stream, reason)),
                 WatchOutput::Fetch(fetch) => {
                     let before = self.wanted.replace(fetch);
                     assert!(

@@ -1,37 +1,37 @@
-//! Who gets the next piece of the history: so the store reads only the changes of keys that they watch.
+//! Restricts a history fetch to the keys that its recipients watch.
 //!
 //! ```text
 //!   changes    a   x   y   a   z   x     the store has their keys in memory
 //!   read       a           a             from the disk, if they are old
 //! ```
-//! Most watchers watch a small part of all keys. Each previous pair is a read of its own, so none is read unless one
-//! of them wants such pairs.
+//!
+//! Most watchers cover a small part of the keyspace. Each previous key-value costs a separate read,
+//! so they are loaded only if a recipient requested `prev_kv`.
 //!
 //! Invariants:
-//! - C4. A piece has every change that a watcher needs of it, if the hub takes no step between this and the piece.
-//!
-//! Not here: which piece is next (`catchup.rs`).
+//! - C4. A chunk contains every change that its recipients need, provided that the hub takes no
+//!   step between computing the audience and receiving the chunk.
 
 use super::index::Index;
 use super::{Fetch, Hub};
 use crate::store::Detail;
 
-/// The watchers that may get a piece of the history.
+/// The potential recipients of a chunk of history.
 #[derive(Debug)]
 pub struct Audience<'a> {
     swept: &'a Index,
-    /// The unsynced watchers whose turn it is.
+    /// The unsynced watchers to serve in this step.
     unsynced: Index,
-    /// Whether one of all these wants previous pairs.
+    /// Whether any recipient requested `prev_kv`.
     wants_previous: bool,
 }
 
 impl Hub {
-    /// Who may get the answer to the fetch that is in progress. That answer must be the next input (C4).
+    /// Returns the recipients of the pending fetch, whose result must be the next input (C4).
     #[must_use]
     pub fn audience(&self, fetch: Fetch) -> Audience<'_> {
         let (mut unsynced, mut wants_previous) = (Index::default(), self.swept_with_previous > 0);
-        // Each revision behind the first has a change, so the budget ends the piece here at the latest.
+        // Every revision after the first has a change, so the budget also bounds the last revision.
         let to = fetch.to.min(fetch.from.saturating_add_unsigned(fetch.budget as u64));
         for (_, id) in self.waiting(to).take(self.settings.watchers_per_step) {
             let watcher = &self.watchers[&id];
@@ -43,7 +43,7 @@ impl Hub {
 }
 
 impl Audience<'_> {
-    /// What they need of a change of this key; none if nobody watches it.
+    /// Returns how much to read of a change to `key`, or `None` if no recipient watches it.
     #[must_use]
     pub fn needs(&self, key: &[u8]) -> Option<Detail> {
         let detail = if self.wants_previous { Detail::WithPrevious } else { Detail::Alone };

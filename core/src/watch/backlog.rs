@@ -1,21 +1,20 @@
-//! Back-pressure for changes that wait for the hub of the watchers.
+//! Bounds the queue of changes between the applier and the watch hub.
 //!
 //! ```text
 //!   applier --changes--> open --yes--> the hub's inbox --> Watching: counted until consumed there
 //!                          \---no----> nothing: the hub reads the history when it opens again
 //! ```
-//! The backlog is closed while there are no watchers, so that batches do not wake the hub's thread
-//! for nothing. It also closes when the hub is far behind: so what waits is bounded, and the
-//! applier never waits. The hub then reads from the store's history what was not handed over, in
-//! bounded pieces that are shared by all watchers.
+//!
+//! The backlog is closed while there are no watchers, to avoid waking the hub's thread. It also
+//! closes when the hub lags too far, which bounds memory without ever blocking the applier. The hub
+//! later reads the skipped changes from the store, in bounded chunks that all watchers share
+//! (`catchup.rs`).
 //!
 //! Invariants:
-//! - B1. Changes are handed over while fewer than `limit` bytes wait. So what waits is bounded by
-//!   that and what one group of entries changed.
-//! - B2. It opens only when nothing waits any more, and while the store is borrowed. So the hub
-//!   gets each revision once and in order, or learns that some are missing.
-//!
-//! Not here: how the hub reads the missing changes (`watch/catchup.rs`).
+//! - B1. Changes are queued only while fewer than `limit` bytes are waiting, so the queue exceeds
+//!   the limit by at most one apply batch.
+//! - B2. The backlog opens only when it is empty and the store is borrowed. The hub therefore gets
+//!   each revision once and in order, or learns of the gap.
 
 use alloc::vec::Vec;
 
@@ -24,28 +23,28 @@ use crate::planted::Bug;
 use crate::store::{Store, Written};
 use crate::watch::WatchInput;
 
-/// Bytes of changes that may wait in a real member. Most of this memory is shared with the store.
+/// The production backlog limit. Most of this memory is shared with the store.
 pub const BACKLOG_BYTES: usize = 64 << 20;
 
-/// Changes that were handed over and not consumed yet.
+/// Accounts for the changes that the hub has not consumed yet.
 #[derive(Debug)]
 pub struct Backlog {
     limit: usize,
     open: bool,
     waiting: Load,
-    /// The compact revision that was handed over last.
+    /// The last compact revision sent to the hub.
     mark: i64,
 }
 
 impl Backlog {
-    /// Closed and empty. `limit` is in bytes.
+    /// Creates a closed, empty backlog. `limit` is in bytes.
     #[must_use]
     pub fn new(limit: usize, _: Option<Bug>) -> Self {
         Self { limit, open: false, waiting: Load::default(), mark: 0 }
     }
 
-    /// Returns the input for the hub about applied entries, if there is one. The caller has just
-    /// applied them and still borrows the store.
+    /// Returns the hub input for newly applied changes, if one should be sent. The caller must have
+    /// held the store since applying them.
     pub fn hand_over(&mut self, changes: Vec<Written>, store: &Store) -> Option<WatchInput> {
         let mark = store.compact_revision();
         if !self.open || (changes.is_empty() && self.mark == mark) {
@@ -61,12 +60,12 @@ impl Backlog {
         Some(input)
     }
 
-    /// The hub has consumed so much.
+    /// Releases load that the hub has consumed.
     pub fn taken(&mut self, load: Load) {
         self.waiting.take(load);
     }
 
-    /// Whether to open it, given whether there are watchers. Closes it if there are none.
+    /// Returns whether the backlog should open now. Closes it if there are no watchers.
     pub fn wants_to_open(&mut self, watched: bool) -> bool {
         if !watched {
             self.open = false;
@@ -74,9 +73,9 @@ impl Backlog {
         watched && !self.open && self.waiting.inputs == 0
     }
 
-    /// Opens it: everything behind the store's present revision will be handed over. The hub must
-    /// get the returned inputs before any of that: with users and roles first, for those on their way
-    /// may be older than the changes that watchers now catch up with.
+    /// Starts forwarding the changes after the store's current revision. The hub must get the
+    /// returned inputs first. They start with the auth state, because an update in flight may be
+    /// older than the changes that watchers will now catch up on.
     pub fn open(&mut self, store: &Store) -> [WatchInput; 2] {
         self.open = true;
         self.mark = store.compact_revision();
@@ -84,12 +83,12 @@ impl Backlog {
         [WatchInput::auth(store), WatchInput::Installed { revision, compacted }]
     }
 
-    /// The store was replaced by another one. Changes that were handed over before may still wait.
+    /// Stops forwarding because the store was replaced. Earlier changes may still be queued.
     pub fn close(&mut self) {
         self.open = false;
     }
 
-    /// Whether changes are handed over.
+    /// Whether changes are being forwarded.
     #[must_use]
     pub const fn is_open(&self) -> bool {
         self.open
@@ -97,15 +96,15 @@ impl Backlog {
 }
 
 impl Load {
-    /// The load of an input; nothing if it contains no changes.
+    /// Returns the load of an input, which is zero unless it publishes changes.
     #[must_use]
     pub fn of(input: &WatchInput) -> Self {
         let WatchInput::Published { changes, .. } = input else { return Self::default() };
-        Self { inputs: 1, bytes: changes.iter().map(weight).sum() }
+        Self { inputs: 1, bytes: changes.iter().map(memory_size).sum() }
     }
 }
 
 /// The memory that a change occupies if the store no longer shares it.
-fn weight(change: &Written) -> usize {
+fn memory_size(change: &Written) -> usize {
     size_of::<Written>() + change.bytes()
 }

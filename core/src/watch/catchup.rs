@@ -1,4 +1,4 @@
-//! Catching up: unsynced watchers get their events from the history, many of them in one step.
+//! Catches up unsynced watchers from the store's history, many at a time.
 //!
 //! ```text
 //!   revision    5 .. 40      41 .. 90                          published
@@ -7,24 +7,24 @@
 //!               w1, w7 from 5, w3 from 41: all are swept, from 61  |
 //!   sweep       ----------------------------------------> ceiling -+
 //! ```
-//! A sweep goes through the unsynced watchers from the lowest next revision up. What one fetch
-//! reads serves all watchers that need a part of it. A sweep ends at the revision that was
-//! published when it began, and the next one begins with the lowest again. So every sweep serves
-//! every watcher, however far behind some of them are, and however fast new events come.
 //!
-//! A watcher that was served once goes along with the sweep. Its next revision is the sweep's *front*, and like a synced
-//! one it is visited only for an event. So the work is that of the history plus that of the watchers, not their product.
-//! If more watchers need a piece than one step takes, it is read again, and the front waits for them.
+//! A *sweep* visits the unsynced watchers in order of their next revision, and each fetch serves
+//! all that need part of it. The sweep stops at the revision that was published when it started,
+//! and the next one starts from the lowest again. No watcher starves, however far others lag and
+//! however fast events arrive.
 //!
-//! A watcher whose stream is full becomes lagging (`lagging.rs`). One whose next revision is compacted is canceled (WA-7).
+//! Once served, a watcher joins the sweep and shares its next revision, the *front*. Like a synced
+//! watcher, it is then visited only for its events, so the cost is history plus watchers rather
+//! than their product. If a chunk has more recipients than one step allows, it is fetched again
+//! while the front waits.
+//!
+//! A watcher whose stream fills up becomes lagging (`lagging.rs`). A watcher whose next revision is
+//! compacted is canceled (WA-7).
 //!
 //! Invariants:
 //! - C1. At most one fetch is in progress.
-//! - C2. A fetch never asks for a revision that is not published: a watcher that needs one is not
-//!   unsynced (T1).
-//! - C3. While watchers are swept, a fetch begins at the front or ends before it.
-//!
-//! Not here: the history itself (`store/mvcc`), which changes of a piece are read (`audience.rs`).
+//! - C2. A fetch covers only published revisions, since unsynced watchers need no others (T1).
+//! - C3. While any watcher is swept, a fetch either starts at the front or ends before it.
 
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_set::Range;
@@ -64,12 +64,12 @@ impl Default for Sweep {
 type Needs = BTreeMap<WatcherId, i64>;
 
 impl Hub {
-    /// The next revision of the swept watchers; none if there are none.
+    /// Returns the next revision of the swept watchers, if there are any.
     pub(super) fn front(&self) -> Option<i64> {
         (self.swept.len() > 0).then_some(self.sweep.front)
     }
 
-    /// Requests the next piece of history, if a watcher needs one.
+    /// Requests the next chunk of history, if a watcher needs one.
     pub(super) fn fetch(&mut self) {
         if self.sweep.fetching {
             return;
@@ -89,7 +89,7 @@ impl Hub {
         self.out.push(WatchOutput::Fetch(Fetch { from: at.0, to, budget: self.settings.fetch }));
     }
 
-    /// Sends a piece of history to the watchers that need it.
+    /// Delivers a fetched chunk and advances the sweep.
     pub(super) fn on_history(&mut self, past: &Past) {
         let (Past { from, changes, to }, next) = (past, past.to + 1);
         assert!(
@@ -102,36 +102,36 @@ impl Hub {
         let needs = self.next_unsynced(*to);
         if self.front().is_none_or(|front| front == *from) {
             let hits = self.swept.hits(keys(changes));
-            self.tell_past(&mut batch, hits, |_| *from);
+            self.deliver_history(&mut batch, hits, |_| *from);
             self.sweep.front = next;
         }
         assert!(next <= self.sweep.front, "C3: {from}..={to} passes the front");
         let mut index = Index::default();
         needs.keys().for_each(|id| _ = index.insert(&self.watchers[id].keys, *id));
-        self.tell_past(&mut batch, index.hits(keys(changes)), |id| needs[&id]);
-        let goes_on = self.sweep.front <= self.sweep.ceiling;
+        self.deliver_history(&mut batch, index.hits(keys(changes)), |id| needs[&id]);
+        let continues = self.sweep.front <= self.sweep.ceiling;
         for id in needs.into_keys() {
             match self.watchers[&id].group() {
-                Group::Unsynced(_) if goes_on && next == self.sweep.front => self.sweep_along(id),
+                Group::Unsynced(_) if continues && next == self.sweep.front => self.join_sweep(id),
                 Group::Unsynced(_) => self.regroup(id, next),
                 Group::Lagging(_) | Group::Synced(_) | Group::Future(_) | Group::Swept(_) => {}
             }
         }
-        if !goes_on {
+        if !continues {
             self.release_swept();
         }
-        self.end_compacted();
+        self.cancel_compacted();
     }
 
-    /// Sends watchers their events of a batch. Those whose streams have no room for them become lagging.
-    fn tell_past(
+    /// Delivers a batch to the watchers in `hits`. Those with full streams become lagging.
+    fn deliver_history(
         &mut self,
         batch: &mut Batch<'_>,
         hits: Vec<Hit>,
         from: impl Fn(WatcherId) -> i64,
     ) {
-        for Hit { places, members } in hits {
-            let mut lists = Lists::new(&places, self.message_limit());
+        for Hit { positions, members } in hits {
+            let mut lists = Lists::new(&positions, self.message_limit());
             for id in members {
                 let filter = self.watchers[&id].filter;
                 if let Some(missed) = self.deliver(id, (from(id), filter), &mut lists, batch) {
@@ -141,8 +141,8 @@ impl Hub {
         }
     }
 
-    /// The unsynced watchers for one step: those whose next revision is at most `to`, up to the
-    /// limit of watchers in a step. The sweep goes on behind them.
+    /// Selects up to `watchers_per_step` unsynced watchers whose next revision is at most `to`, and
+    /// moves the sweep past them.
     fn next_unsynced(&mut self, to: i64) -> Needs {
         let mut waiting = self.waiting(to);
         let served = waiting.by_ref().take(self.settings.watchers_per_step);
@@ -151,18 +151,18 @@ impl Hub {
         served
     }
 
-    /// The unsynced watchers that the sweep has not passed and whose next revision is at most `to`, in turn.
+    /// Iterates over the unsynced watchers from the sweep's position up to revision `to`.
     pub(super) fn waiting(&self, to: i64) -> Copied<Range<'_, (i64, WatcherId)>> {
         self.unsynced.range(self.sweep.at..(to + 1, BOTTOM.1)).copied()
     }
 
-    /// Each swept watcher goes on by itself, from the front.
+    /// Regroups all swept watchers, with the front as their next revision.
     fn release_swept(&mut self) {
         let swept: Vec<WatcherId> = self.swept.all().collect();
         swept.into_iter().for_each(|id| self.regroup(id, self.sweep.front));
     }
 
-    /// The requested history is compacted.
+    /// Handles a fetch that failed because its start was compacted.
     pub(super) fn on_compacted(&mut self, compacted: i64) {
         assert!(self.sweep.fetching, "C1: no history was requested");
         assert!(
@@ -173,14 +173,14 @@ impl Hub {
         self.compact(compacted);
     }
 
-    /// Notes the compact revision, and cancels the watchers that are behind it.
+    /// Records the compact revision and cancels the watchers below it.
     pub(super) fn compact(&mut self, compacted: i64) {
         self.compacted = self.compacted.max(compacted);
-        self.end_compacted();
+        self.cancel_compacted();
     }
 
     /// Cancels the watchers whose next revision is below the compact revision (WA-7).
-    pub(super) fn end_compacted(&mut self) {
+    pub(super) fn cancel_compacted(&mut self) {
         if self.sweep.front < self.compacted {
             self.release_swept();
         }
@@ -188,16 +188,16 @@ impl Hub {
             let behind = [&self.unsynced, &self.lagging].map(|group| group.first().copied());
             let lowest = behind.into_iter().flatten().min();
             let Some((_, id)) = lowest.filter(|(next, _)| *next < self.compacted) else { break };
-            self.end_as_compacted(id);
+            self.cancel_as_compacted(id);
         }
     }
 
-    pub(super) fn end_as_compacted(&mut self, id: WatcherId) {
+    pub(super) fn cancel_as_compacted(&mut self, id: WatcherId) {
         let (stream, name) = (self.watchers[&id].stream, self.watchers[&id].name);
         let open = self.streams.get_mut(&stream).expect("a watcher's stream is open");
         open.end(name);
         self.remove_watcher(id);
-        // The header has no revision: only the compact revision counts.
+        // The header revision is 0, because the client needs only `compact_revision`.
         let response = WatchResponse {
             watch_id: name.0,
             canceled: true,
@@ -207,8 +207,8 @@ impl Hub {
         self.send(stream, Message::bare(response));
     }
 
-    /// The store was replaced by a newer one: synced watchers go on from the first revision that
-    /// was not published (WA-21).
+    /// Handles a jump to a newer store. Synced watchers catch up from the first revision that was
+    /// never published (WA-21).
     pub(super) fn install(&mut self, revision: i64, compacted: i64) {
         assert!(revision >= self.published, "V1: the store went back to {revision}");
         let next = self.published + 1;

@@ -1,4 +1,4 @@
-//! Encodes changes as events, each once, and divides them into messages.
+//! Encodes changes as watch events and groups them into messages.
 //!
 //! ```text
 //!   changes of revisions 5..=7:    5.0   5.1   6.0   7.0
@@ -6,15 +6,13 @@
 //!   its messages                   [ 5.0 ]  [ 6.0  7.0 ]     split where one becomes too long,
 //!                                                            never inside a revision (WA-12)
 //! ```
-//! An event is encoded from the record's bytes when the first watcher needs it, once with the
-//! previous pair and once without; all others share it. Watchers with the same keys and filters
-//! share whole lists.
+//!
+//! An event is encoded from the record's bytes on first use, at most once with `prev_kv` and once
+//! without, and then shared. Watchers with the same keys and filters share whole event lists.
 //!
 //! Invariants:
-//! - E1. All events of a revision are in one piece, in their order (WA-12).
-//! - E2. A piece has at least one event (WA-10).
-//!
-//! Not here: sending them (`synced.rs`, `catchup.rs`).
+//! - E1. All events of a revision are in one chunk, in order (WA-12).
+//! - E2. A chunk is never empty (WA-10).
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -29,8 +27,7 @@ use crate::store::{Kind, Record, Written};
 
 /// Field 11 of `WatchResponse`: an event.
 const EVENT: u8 = 0x5a;
-/// Fields of `Event`: its type (delete; that of a put is zero, and left out), the pair, and the
-/// previous pair.
+/// The fields of `Event`: `type` (omitted for a put, whose value is zero), `kv` and `prev_kv`.
 const DELETE: [u8; 2] = [0x08, 0x01];
 const PAIR: u8 = 0x12;
 const PREVIOUS: u8 = 0x1a;
@@ -38,7 +35,7 @@ const PREVIOUS: u8 = 0x1a;
 const KEY: u8 = 0x0a;
 const MOD: u8 = 0x18;
 
-/// Changes in order, and their encoded events, as far as they were needed.
+/// Ordered changes, with a cache of their encoded events.
 pub struct Batch<'a> {
     changes: &'a [Written],
     without_previous: Vec<Option<Bytes>>,
@@ -46,24 +43,21 @@ pub struct Batch<'a> {
 }
 
 /// Events for one message.
-pub struct Piece {
-    /// The revision of the first one.
+pub struct Chunk {
+    /// The revision of the first event.
     pub first: i64,
-    /// All of them.
     pub events: Events,
 }
 
-/// The messages of a batch for the watchers of one interest: a list of pieces for each combination
-/// of filter and first revision.
+/// Caches the chunks of one batch for one interest, by start revision and filter.
 pub struct Lists<'a> {
     hits: &'a [usize],
-    /// Bytes after which no further revision is added to a piece.
+    /// The size in bytes at which a chunk ends at the next revision boundary.
     limit: usize,
-    made: Vec<((i64, Filter), Vec<Piece>)>,
+    cached: Vec<((i64, Filter), Vec<Chunk>)>,
 }
 
 impl<'a> Batch<'a> {
-    /// Nothing is encoded yet.
     pub fn new(changes: &'a [Written]) -> Self {
         let none = vec![None; changes.len()];
         Self { changes, without_previous: none.clone(), with_previous: none }
@@ -72,47 +66,46 @@ impl<'a> Batch<'a> {
     fn event(&mut self, at: usize, previous: bool) -> Bytes {
         let change = &self.changes[at];
         let before = change.previous.as_ref().filter(|_| previous);
-        // Without a previous pair, both forms are the same.
-        let made = if before.is_some() {
+        // Without a previous key-value, both encodings are identical.
+        let cached = if before.is_some() {
             &mut self.with_previous[at]
         } else {
             &mut self.without_previous[at]
         };
-        made.get_or_insert_with(|| encode(change, before)).clone()
+        cached.get_or_insert_with(|| encode(change, before)).clone()
     }
 }
 
 impl<'a> Lists<'a> {
-    /// Nothing is made yet.
     pub fn new(hits: &'a [usize], limit: usize) -> Self {
-        Self { hits, limit, made: Vec::new() }
+        Self { hits, limit, cached: Vec::new() }
     }
 
-    /// The pieces for a watcher with this filter, from revision `from` on. If they are not made yet,
-    /// that is only done if it `is_of_use`.
-    pub fn pieces(
+    /// Returns the chunks that match `filter` from revision `from` on. On a cache miss, builds them
+    /// only if `is_needed` returns true.
+    pub fn chunks(
         &mut self,
         batch: &mut Batch<'_>,
         (from, filter): (i64, Filter),
-        is_of_use: impl FnOnce() -> bool,
-    ) -> Option<&[Piece]> {
-        // There are few: watchers of one interest mostly have the same filter.
-        let place = self.made.iter().position(|(of, _)| *of == (from, filter));
-        let place = place.or_else(|| {
-            is_of_use().then(|| {
-                self.made.push(((from, filter), self.make(batch, from, filter)));
-                self.made.len() - 1
+        is_needed: impl FnOnce() -> bool,
+    ) -> Option<&[Chunk]> {
+        // A linear search suffices, because the watchers of an interest usually share a filter.
+        let position = self.cached.iter().position(|(of, _)| *of == (from, filter));
+        let position = position.or_else(|| {
+            is_needed().then(|| {
+                self.cached.push(((from, filter), self.make(batch, from, filter)));
+                self.cached.len() - 1
             })
         })?;
-        Some(&self.made[place].1)
+        Some(&self.cached[position].1)
     }
 
-    /// The revision of the first of these pieces. Nothing is encoded for that.
+    /// Returns the revision of the first matching event, without encoding anything.
     pub fn first(&self, batch: &Batch<'_>, from: i64, filter: Filter) -> Option<i64> {
         self.wanted(batch.changes, from, filter).next().map(|at| batch.changes[at].at.main)
     }
 
-    /// The places of the changes that a watcher gets.
+    /// Returns the positions of the matching changes.
     fn wanted(
         &self,
         changes: &[Written],
@@ -125,14 +118,14 @@ impl<'a> Lists<'a> {
         })
     }
 
-    fn make(&self, batch: &mut Batch<'_>, from: i64, filter: Filter) -> Vec<Piece> {
+    fn make(&self, batch: &mut Batch<'_>, from: i64, filter: Filter) -> Vec<Chunk> {
         let changes = batch.changes;
-        let (mut pieces, mut list, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let (mut chunks, mut list, mut bytes) = (Vec::new(), Vec::new(), 0);
         let (mut first, mut last) = (0, 0);
         for at in self.wanted(changes, from, filter) {
             let main = changes[at].at.main;
             if !list.is_empty() && main != last && bytes >= self.limit {
-                pieces.push(Piece { first, events: Events::new(core::mem::take(&mut list)) });
+                chunks.push(Chunk { first, events: Events::new(core::mem::take(&mut list)) });
                 bytes = 0;
             }
             if list.is_empty() {
@@ -144,9 +137,9 @@ impl<'a> Lists<'a> {
             last = main;
         }
         if !list.is_empty() {
-            pieces.push(Piece { first, events: Events::new(list) });
+            chunks.push(Chunk { first, events: Events::new(list) });
         }
-        pieces
+        chunks
     }
 }
 
@@ -159,7 +152,7 @@ impl Filter {
     }
 }
 
-/// Encodes an event as a field of `WatchResponse`, in one allocation of its size.
+/// Encodes an event as a field of `WatchResponse`, in one exactly sized allocation.
 fn encode(change: &Written, before: Option<&Record>) -> Bytes {
     let (delete, pair) = match change.record.kind() {
         Kind::Put => (&[][..], Pair::Stored(&change.record)),
@@ -180,7 +173,7 @@ fn encode(change: &Written, before: Option<&Record>) -> Bytes {
 
 /// A `KeyValue` inside an event.
 enum Pair<'a> {
-    /// A stored record, which is the encoded pair.
+    /// A stored record, which is already encoded.
     Stored(&'a Record),
     /// Only the key, and the revision of the delete (WA-8).
     Deleted(&'a [u8], i64),

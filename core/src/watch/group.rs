@@ -1,14 +1,14 @@
-//! The groups of watchers.
+//! Assigns each watcher to a group.
 //!
 //! ```text
 //!   next revision       <= published              = published + 1      > published + 1
 //!   group               unsynced or swept, or     synced               future
 //!                       lagging if its stream is full
 //! ```
-//! The group of a watcher follows from its next revision and its stream, unless it goes along with a sweep. Every
-//! change goes through this file, so the sets of the hub, the indexes and the counts of the streams always agree (T1).
 //!
-//! Not here: when the next revision of a watcher changes (`synced.rs`, `catchup.rs`).
+//! Unless a watcher has joined a sweep, its next revision and its stream determine its group. All
+//! transitions go through this file, which keeps the hub's sets and indexes consistent with the
+//! streams' counters (T1).
 
 use super::index::InterestId;
 use super::request::{CreateRequest, Filter, Keys};
@@ -17,23 +17,20 @@ use super::{Hub, StreamId, WatchId, WatcherId};
 /// One watcher.
 #[derive(Debug)]
 pub struct Watcher {
-    /// Its stream.
     pub stream: StreamId,
-    /// Its id there.
+    /// The client-visible ID, unique within the stream.
     pub name: WatchId,
-    /// What it watches.
     pub keys: Keys,
-    /// Which changes it gets.
     pub filter: Filter,
     /// The requested start revision, if there was one.
     start: Option<i64>,
-    /// Whether it wants long messages in fragments.
+    /// Whether large responses are fragmented.
     pub fragment: bool,
-    /// Whether it wants progress messages.
+    /// Whether the client requested periodic progress notifications.
     pub progress: bool,
-    /// Whether it got events since the last round of them.
+    /// Whether events were sent since the last notification round.
     pub had_events: bool,
-    /// Its group; none only during a change.
+    /// `None` only during a transition.
     group: Option<Group>,
 }
 
@@ -46,14 +43,14 @@ pub enum Group {
     Future(i64),
     /// Waits for its turn to catch up from the history.
     Unsynced(i64),
-    /// Gets each piece of the history as the sweep reads it.
+    /// Receives each chunk of history that the sweep reads.
     Swept(InterestId),
-    /// Waits until its client has read.
+    /// Waits for its client to drain the stream.
     Lagging(i64),
 }
 
 impl Watcher {
-    /// A watcher that is in no group yet.
+    /// Creates a watcher that is not in a group yet.
     pub fn new(stream: StreamId, name: WatchId, request: CreateRequest) -> Self {
         let CreateRequest { keys, filter, start, fragment, progress, .. } = request;
         Self {
@@ -69,13 +66,12 @@ impl Watcher {
         }
     }
 
-    /// Whether its start revision is published. Before that, it gets no progress messages: they
-    /// would be about revisions that it did not ask for (WA-15, WA-16).
-    pub fn has_begun(&self, published: i64) -> bool {
+    /// Whether the start revision is published. Until then, a progress notification would report a
+    /// revision that the client did not request (WA-15, WA-16).
+    pub fn has_started(&self, published: i64) -> bool {
         self.start.is_none_or(|start| start <= published)
     }
 
-    /// Its group.
     pub fn group(&self) -> Group {
         self.group.expect("T1: a watcher is in a group")
     }
@@ -97,8 +93,8 @@ impl Hub {
         self.join(id, next);
     }
 
-    /// Lets a watcher go along with the sweep, whose front is its next revision.
-    pub(super) fn sweep_along(&mut self, id: WatcherId) {
+    /// Adds a watcher to the sweep. Its next revision must be the front.
+    pub(super) fn join_sweep(&mut self, id: WatcherId) {
         self.leave(id);
         let watcher = &self.watchers[&id];
         let interest = self.swept.insert(&watcher.keys, id);
@@ -106,7 +102,7 @@ impl Hub {
         self.enter(id, Group::Swept(interest));
     }
 
-    /// Removes a watcher. Its stream does not have it any more.
+    /// Removes a watcher that the caller has already removed from its stream.
     pub(super) fn remove_watcher(&mut self, id: WatcherId) {
         self.leave(id);
         self.watchers.remove(&id);
@@ -129,7 +125,7 @@ impl Hub {
         self.enter(id, group);
     }
 
-    /// Tells a watcher and its stream of the group that has taken it.
+    /// Records the new group in the watcher and its stream.
     fn enter(&mut self, id: WatcherId, group: Group) {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
         let before = watcher.group.replace(group);
@@ -145,7 +141,7 @@ impl Hub {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
         let group = watcher.group.take().expect("T1: a watcher is in a group");
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
-        let there = match group {
+        let removed = match group {
             Group::Synced(interest) => self.synced.remove(interest, id),
             Group::Swept(interest) => {
                 self.swept_with_previous -= usize::from(watcher.filter.previous);
@@ -157,7 +153,7 @@ impl Hub {
                 self.lagging.remove(&(next, id)) && stream.lagging.remove(&(next, id))
             }
         };
-        assert!(there, "T1: {id:?} is not in {group:?}");
+        assert!(removed, "T1: {id:?} is not in {group:?}");
         stream.behind -= usize::from(!matches!(group, Group::Synced(_)));
     }
 }

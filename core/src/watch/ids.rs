@@ -1,34 +1,34 @@
-//! The ids of the watchers of one stream, as a member or a proxy chooses them (WA-3).
+//! Allocates the watch IDs of one stream, for a member or a proxy (WA-3).
 //!
 //! ```text
 //!   0 1 2 3 4 5 6 7 8 9 10
-//!   chosen  |     x   x        x: chosen by the client, ended by the server
-//!         next    |---|        passed by
+//!   chosen  |     x   x        x: chosen by the client, canceled by the server
+//!         next    |---|        skipped
 //! ```
-//! Of the ended ones only the lowest and the highest are remembered: a client may have any number of them.
+//!
+//! Only the lowest and highest server-canceled IDs are stored, because their number is unbounded.
 //!
 //! Invariants:
-//! - Q1. An id belongs to one watcher of the stream, and none is chosen twice.
-//! - Q2. Nor is that of a watcher which the server has ended: the client may be canceling that one.
-//!
-//! Not here: the watchers (`stream.rs`).
+//! - Q1. An ID identifies one watcher on the stream, and is never allocated twice.
+//! - Q2. The ID of a server-canceled watcher is not allocated either, because the client's own
+//!   cancel request may still be in flight.
 
 use super::{Refused, WatchId};
 
-/// Ended ids from this one on are not passed by, so that there is always room to count.
-const TOO_HIGH: i64 = i64::MAX / 2;
+/// Canceled IDs from here on are not skipped, so that the counter cannot overflow.
+const MAX_SKIPPED_ID: i64 = i64::MAX / 2;
 
-/// Which ids may still be chosen.
+/// A watch ID allocator.
 #[derive(Debug, Default)]
 pub struct Ids {
-    /// The lowest one that may be free.
+    /// The lowest ID that may be free.
     next: i64,
-    /// The lowest and the highest ended one that counting has not passed (Q2).
+    /// The inclusive range of server-canceled IDs that is still to be skipped (Q2).
     ended: Option<(i64, i64)>,
 }
 
 impl Ids {
-    /// Returns the id for a new watcher: the requested one, or the next free one.
+    /// Returns the ID for a new watcher: the requested one, or the next free one.
     pub fn name(
         &mut self,
         requested: Option<WatchId>,
@@ -48,9 +48,9 @@ impl Ids {
         }
     }
 
-    /// The server has ended a watcher that its client had not canceled.
+    /// Records that the server canceled a watcher on its own initiative.
     pub fn note_ended(&mut self, WatchId(id): WatchId) {
-        if (self.next..TOO_HIGH).contains(&id) {
+        if (self.next..MAX_SKIPPED_ID).contains(&id) {
             let (lowest, highest) = self.ended.unwrap_or((id, id));
             self.ended = Some((lowest.min(id), highest.max(id)));
         }

@@ -4,13 +4,12 @@
 //!   key "a" changes --> exact:     "a" -----------> interest 3: watchers 1, 4, 9 ...
 //!                   \-> intervals: those containing "a" -> interest 7: watchers 2, 8
 //! ```
-//! All watchers of the same keys or range are one *interest*: a thousand of them cost one look-up,
-//! and share the encoded events. Finding the interests of a key costs O(log n) for each of them.
+//!
+//! All watchers of the same key or range form one *interest*, and share one lookup and the encoded
+//! events. A lookup costs O(log n) per matching interest.
 //!
 //! Invariants:
-//! - X1. Every interest has a watcher. No two have the same keys.
-//!
-//! Not here: the encoded events (`events.rs`).
+//! - X1. Every interest has a watcher, and no two interests have the same keys.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -20,7 +19,7 @@ use super::WatcherId;
 use super::intervals::Intervals;
 use super::request::Keys;
 
-/// The watchers of the same keys in one index.
+/// Identifies an interest within one index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct InterestId(pub u64);
 
@@ -40,16 +39,15 @@ struct Interest {
     members: BTreeSet<WatcherId>,
 }
 
-/// An interest in some keys of a list.
+/// An interest that matches some keys of a batch.
 pub struct Hit {
-    /// The places of these keys in the list, rising.
-    pub places: Vec<usize>,
-    /// Its watchers, in the order of their creation.
+    /// The positions of the matching keys, in ascending order.
+    pub positions: Vec<usize>,
+    /// The interest's watchers, oldest first.
     pub members: Vec<WatcherId>,
 }
 
 impl Index {
-    /// Adds a watcher.
     pub fn insert(&mut self, keys: &Keys, watcher: WatcherId) -> InterestId {
         let known = match keys {
             Keys::One(key) => self.exact.get(key).copied(),
@@ -66,10 +64,10 @@ impl Index {
     /// Removes a watcher. Returns whether it was there.
     pub fn remove(&mut self, id: InterestId, watcher: WatcherId) -> bool {
         let interest = self.interests.get_mut(&id).expect("X1: the interest is known");
-        let there = interest.members.remove(&watcher);
-        self.watchers -= usize::from(there);
+        let removed = interest.members.remove(&watcher);
+        self.watchers -= usize::from(removed);
         if !interest.members.is_empty() {
-            return there;
+            return removed;
         }
         match &interest.keys {
             Keys::One(key) => drop(self.exact.remove(key)),
@@ -77,37 +75,36 @@ impl Index {
         }
         self.interests.remove(&id);
         assert!(self.interests.len() <= self.watchers, "X1: an interest without a watcher");
-        there
+        removed
     }
 
-    /// How many watchers there are.
+    /// Returns the number of watchers.
     pub fn len(&self) -> usize {
         self.watchers
     }
 
-    /// All watchers.
     pub fn all(&self) -> impl Iterator<Item = WatcherId> {
         self.interests.values().flat_map(|interest| &interest.members).copied()
     }
 
-    /// Whether somebody watches a key.
+    /// Whether any watcher covers `key`.
     pub fn has(&self, key: &[u8]) -> bool {
         self.exact.contains_key(key) || self.intervals.has(key)
     }
 
-    /// The interests that have some of these keys.
+    /// Returns the interests that match any of `keys`.
     pub fn hits<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) -> Vec<Hit> {
         if self.interests.is_empty() {
             return Vec::new();
         }
         let mut hits: BTreeMap<InterestId, Vec<usize>> = BTreeMap::new();
-        for (place, key) in keys.enumerate() {
-            let mut hit = |id: InterestId| hits.entry(id).or_default().push(place);
+        for (position, key) in keys.enumerate() {
+            let mut hit = |id: InterestId| hits.entry(id).or_default().push(position);
             self.exact.get(key).into_iter().for_each(|id| hit(*id));
             self.intervals.containing(key, &mut hit);
         }
         let members = |id| self.interests[&id].members.iter().copied().collect();
-        hits.into_iter().map(|(id, places)| Hit { places, members: members(id) }).collect()
+        hits.into_iter().map(|(id, positions)| Hit { positions, members: members(id) }).collect()
     }
 
     fn add_interest(&mut self, keys: &Keys) -> InterestId {

@@ -1,6 +1,4 @@
-//! The inputs and outputs of the hub, and how traces and logs show them.
-//!
-//! Not here: how the hub handles them (`mod.rs`).
+//! The hub's inputs and outputs, and their format in traces and log output.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -14,47 +12,46 @@ use crate::api::{Subject, Unavailable};
 use crate::store::{Auth, Events, Revision, Store, Written};
 use crate::types::{Term, Ticks};
 
-/// One client's stream. The driver numbers them; a number is not used again until the member
-/// restarts.
+/// Identifies a watch stream. The driver never reuses an ID within one process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct StreamId(pub u64);
 
-/// A watcher's id on its stream, as the client knows it.
+/// A watcher's ID on its stream, as the client knows it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct WatchId(pub i64);
 
-/// Everything that can happen to the hub.
+/// An input to the hub.
 #[derive(Clone, PartialEq, Debug)]
 pub enum WatchInput {
     /// A client opened a stream.
     Open {
-        /// Its number.
+        /// The new stream's ID.
         stream: StreamId,
-        /// Whether the stream ends when there is no leader for long (NL-2).
+        /// Whether to close the stream after a prolonged loss of the leader (NL-2).
         needs_leader: bool,
-        /// Who the client is.
+        /// The client's identity.
         subject: Subject,
     },
     /// The client closed the stream, or its connection ended.
     Close(StreamId),
-    /// The present state of the store. It is read after the `Create`s that follow had arrived, and
-    /// after everything that was published so far.
+    /// The store's current state, read after all changes published so far and after the following
+    /// `Create` requests arrived.
     Now {
-        /// Its revision.
+        /// The store's revision.
         revision: i64,
-        /// Its compact revision; 0 if there is none. It may be above all published revisions.
+        /// The compact revision, or 0. It may exceed the published revision.
         compacted: i64,
     },
-    /// Users and roles, as of the store's last applied entry or a later one. It comes before the
-    /// first change that was applied after them, and before new watchers.
+    /// The auth state as of the last applied entry or later. It must precede new watchers and any
+    /// change applied after it.
     Auth(Arc<Auth>),
     /// A client creates a watcher.
     Create(StreamId, WatchCreateRequest),
     /// A client cancels a watcher.
     Cancel(StreamId, WatchId),
-    /// A client requests a progress message.
+    /// A client requests a progress notification.
     Progress(StreamId),
-    /// Entries were applied that changed the store: whole transactions, in order.
+    /// Newly applied changes, as whole transactions in order.
     Published {
         /// The changes of every revision since the last input of this kind.
         changes: Vec<Written>,
@@ -65,59 +62,59 @@ pub enum WatchInput {
     },
     /// The store was replaced by a newer one. The changes in between were not published.
     Installed {
-        /// Its revision.
+        /// The new store's revision.
         revision: i64,
-        /// Its compact revision; 0 if there is none.
+        /// The new store's compact revision, or 0.
         compacted: i64,
     },
-    /// The answer to a [`Fetch`].
+    /// The result of a successful [`Fetch`].
     History(Past),
-    /// The other answer to a [`Fetch`]: its first revision is below this compact revision of the
-    /// store.
+    /// A [`Fetch`] failed because it starts below this compact revision.
     Compacted(i64),
-    /// A client has read so many bytes of its messages.
+    /// A client has read queued messages.
     Drained {
         /// The stream.
         stream: StreamId,
         /// Bytes, as [`Message::encoded_len`] counts them.
         bytes: usize,
     },
-    /// Whether consensus knows a leader.
+    /// Raft's term or leader changed.
     Leader {
         /// The term, for headers.
         term: Term,
-        /// Whether there is one.
+        /// Whether a leader is known.
         known: bool,
     },
     /// Time has passed.
     Tick(Ticks),
-    /// The member stops.
+    /// The member is shutting down.
     Stop,
 }
 
-/// Everything that the hub can ask for.
+/// An action for the driver to perform.
 #[derive(Clone, PartialEq, Debug)]
 pub enum WatchOutput {
-    /// Put this message into the queue of the stream.
+    /// Queue a message on the stream.
     Send(StreamId, Message),
-    /// End the stream behind the messages in its queue. The hub does not know it any more.
+    /// Close the stream after its queued messages. The hub has already dropped it.
     End(StreamId, Ending),
     /// Read the history, and return it as an input. At most one fetch is in progress.
     Fetch(Fetch),
 }
 
-/// A request for a piece of the history.
+/// A request for a chunk of history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fetch {
     /// The first revision.
     pub from: i64,
     /// The last revision.
     pub to: i64,
-    /// About how many changes to visit, and KiB to read. At least one revision is read, and none in part.
+    /// The approximate limit on changes visited and KiB read. A fetch reads whole revisions, and at
+    /// least one.
     pub budget: usize,
 }
 
-/// A piece of the history.
+/// A fetched chunk of history.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Past {
     /// The first revision, as requested.
@@ -128,23 +125,24 @@ pub struct Past {
     pub to: i64,
 }
 
-/// Why the server ends a stream.
+/// Why the server closes a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ending {
-    /// The client requires a leader, and there was none for long (NL-2).
+    /// The client requires a leader, and there has been none for too long (NL-2).
     NoLeader,
-    /// The member stops (WA-23).
+    /// The member is shutting down (WA-23).
     Stopped,
-    /// The client sends requests without reading the answers.
+    /// The client keeps sending requests without reading the responses.
     TooManyRequests,
 }
 
 impl Fetch {
-    /// Reads what some watchers need of the history of a store.
+    /// Executes the fetch, reading only the changes that `audience` needs.
     #[must_use]
     pub fn read(self, store: &Store, audience: &Audience<'_>) -> WatchInput {
         let Self { from, to, budget } = self;
-        // A restored store may lack changes at its compact revision: that was raised, or etcd has removed tombstones.
+        // A restored store may lack changes at its compact revision, because the revision was
+        // bumped or etcd removed the tombstones.
         let (whole_from, mut visited) = (from.max(store.compact_revision() + 1), Vec::new());
         let needs = |at: Revision, key: &[u8]| {
             visited.extend((at.main >= whole_from).then_some(at));
@@ -162,21 +160,21 @@ impl Fetch {
 }
 
 impl WatchInput {
-    /// The input after entries were applied. `changes` are all those since the last call, and
-    /// `store` has not changed since the last of them.
+    /// Builds [`Self::Published`] from all changes since the last call. `store` must not have
+    /// changed since the last of them.
     #[must_use]
     pub fn published(changes: Vec<Written>, store: &Store) -> Self {
         let (revision, compacted) = (store.revision(), store.compact_revision());
         Self::Published { changes, revision, compacted }
     }
 
-    /// The input with the present users and roles.
+    /// Builds [`Self::Auth`] from the current users and roles.
     #[must_use]
     pub fn auth(store: &Store) -> Self {
         Self::Auth(Arc::clone(store.auth()))
     }
 
-    /// The input that comes before new watchers.
+    /// Builds [`Self::Now`], which must precede new watchers.
     #[must_use]
     pub fn now(store: &Store) -> Self {
         Self::Now { revision: store.revision(), compacted: store.compact_revision() }
@@ -184,7 +182,7 @@ impl WatchInput {
 }
 
 impl Ending {
-    /// The same for a call that watches.
+    /// Returns the equivalent error for an RPC that watches internally.
     #[must_use]
     pub const fn unavailable(self) -> Unavailable {
         match self {
@@ -194,8 +192,7 @@ impl Ending {
         }
     }
 
-    /// The message for the client. The gRPC code is always `Unavailable`, after which clients try
-    /// again.
+    /// Returns the error message. The gRPC code is always `Unavailable`, so clients retry.
     #[must_use]
     pub const fn reason(self) -> &'static str {
         match self {

@@ -1,23 +1,20 @@
-//! Finds the intervals that contain a key: an interval tree, in which each subtree knows its
-//! largest end.
+//! An interval tree that finds the ranges containing a key.
 //!
 //! ```text
-//!                    [d, k) reach z                 looking for the key "m":
-//!                   /              \                - left of [d, k): reach k, nothing there
-//!          [a, c) reach k       [f, z) reach z      - [d, k) itself: ends before m
-//!               \               /        \          - right: [f, z) holds it; [e, g) reaches only
-//!             [b, k)        [e, g)      [p, q)        g; [p, q) begins behind m
+//!                    [d, k) max z                   looking for the key "m":
+//!                   /              \                - left of [d, k): max k, nothing there
+//!          [a, c) max k         [f, z) max z        - [d, k) itself: ends before m
+//!               \               /        \          - right: [f, z) holds it; [e, g) ends at
+//!             [b, k)        [e, g)      [p, q)        g; [p, q) starts after m
 //! ```
-//! Intervals are sorted by their start. If the reach of a subtree is not beyond the key, no
-//! interval in it contains the key; nor does one that starts behind the key. So a look-up costs
-//! O(log n) for each interval that it finds. The tree is balanced as a treap: each node has at
-//! least the weight of those below it, and weights are pseudo-random.
+//!
+//! Intervals are ordered by start, and each node stores the maximum end in its subtree. A lookup
+//! skips subtrees that end at or before the key or start after it, so it costs O(log n) per match.
+//! The tree is balanced as a treap: nodes form a max-heap on pseudo-random priorities.
 //!
 //! Invariants:
-//! - V1. In order, intervals rise strictly.
-//! - V2. `reach` is the largest end in the subtree.
-//!
-//! Not here: the watchers of an interval (`index.rs`).
+//! - V1. An in-order traversal yields strictly increasing intervals.
+//! - V2. `max_end` is the largest end in the subtree.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -27,12 +24,12 @@ use super::index::InterestId;
 #[cfg(test)]
 mod tests;
 
-/// Where an interval ends.
+/// The upper bound of an interval.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum End {
-    /// Before this key.
+    /// An exclusive bound.
     Before(Arc<[u8]>),
-    /// Nowhere: it contains every key from its start on.
+    /// Unbounded.
     Never,
 }
 
@@ -41,7 +38,7 @@ pub enum End {
 pub struct Interval {
     /// The first key.
     pub start: Arc<[u8]>,
-    /// Its end.
+    /// The upper bound.
     pub end: End,
 }
 
@@ -57,34 +54,33 @@ type Link = Option<Box<Node>>;
 struct Node {
     interval: Interval,
     interest: InterestId,
-    weight: u64,
-    reach: End,
-    lower: Link,
-    upper: Link,
+    priority: u64,
+    max_end: End,
+    left: Link,
+    right: Link,
 }
 
 impl Intervals {
-    /// Adds a new interval.
+    /// Adds an interval, which must not be present.
     pub fn insert(&mut self, interval: Interval, interest: InterestId) {
-        let weight = pseudo_random(interest.0);
-        let reach = interval.end.clone();
-        let node = Node { interval, interest, weight, reach, lower: None, upper: None };
+        let priority = pseudo_random(interest.0);
+        let max_end = interval.end.clone();
+        let node = Node { interval, interest, priority, max_end, left: None, right: None };
         self.root = Some(insert(self.root.take(), Box::new(node)));
     }
 
-    /// Removes an interval.
+    /// Removes an interval, which must be present.
     pub fn remove(&mut self, interval: &Interval) {
         self.root = remove(self.root.take(), interval);
     }
 
-    /// The interest of an interval.
     pub fn get(&self, interval: &Interval) -> Option<InterestId> {
         let mut link = &self.root;
         while let Some(node) = link {
             if *interval == node.interval {
                 return Some(node.interest);
             }
-            link = if *interval < node.interval { &node.lower } else { &node.upper };
+            link = if *interval < node.interval { &node.left } else { &node.right };
         }
         None
     }
@@ -98,15 +94,15 @@ impl Intervals {
     pub fn has(&self, key: &[u8]) -> bool {
         let mut link = self.root.as_deref();
         while let Some(node) = link {
-            let lower = node.lower.as_deref();
+            let left = node.left.as_deref();
             if *node.interval.start > *key {
-                link = lower;
+                link = left;
             } else if node.interval.end.is_beyond(key)
-                || lower.is_some_and(|lower| lower.reach.is_beyond(key))
+                || left.is_some_and(|left| left.max_end.is_beyond(key))
             {
-                return true; // The lower ones begin early enough, too.
+                return true; // Every interval on the left also starts at or before the key.
             } else {
-                link = node.upper.as_deref();
+                link = node.right.as_deref();
             }
         }
         false
@@ -123,48 +119,48 @@ impl End {
 }
 
 impl Node {
-    /// Updates `reach` after a change below (V2).
-    fn update_reach(&mut self) {
-        let below = [&self.lower, &self.upper];
-        let reaches = below.into_iter().flatten().map(|node| &node.reach);
-        self.reach = reaches.fold(&self.interval.end, Ord::max).clone();
+    /// Restores V2 after a child has changed.
+    fn update_max_end(&mut self) {
+        let below = [&self.left, &self.right];
+        let max_ends = below.into_iter().flatten().map(|node| &node.max_end);
+        self.max_end = max_ends.fold(&self.interval.end, Ord::max).clone();
     }
 }
 
 fn visit(link: Option<&Node>, key: &[u8], each: &mut impl FnMut(InterestId)) {
-    let Some(node) = link.filter(|node| node.reach.is_beyond(key)) else { return };
-    visit(node.lower.as_deref(), key, each);
+    let Some(node) = link.filter(|node| node.max_end.is_beyond(key)) else { return };
+    visit(node.left.as_deref(), key, each);
     if *node.interval.start > *key {
         return;
     }
     if node.interval.end.is_beyond(key) {
         each(node.interest);
     }
-    visit(node.upper.as_deref(), key, each);
+    visit(node.right.as_deref(), key, each);
 }
 
 fn insert(link: Link, mut node: Box<Node>) -> Box<Node> {
     let Some(mut here) = link else { return node };
     assert!(node.interval != here.interval, "V1: an interval is there already");
-    if node.weight > here.weight {
-        (node.lower, node.upper) = split(Some(here), &node.interval);
-        node.update_reach();
+    if node.priority > here.priority {
+        (node.left, node.right) = split(Some(here), &node.interval);
+        node.update_max_end();
         return node;
     }
-    let side = if node.interval < here.interval { &mut here.lower } else { &mut here.upper };
+    let side = if node.interval < here.interval { &mut here.left } else { &mut here.right };
     *side = Some(insert(side.take(), node));
-    here.update_reach();
+    here.update_max_end();
     here
 }
 
 fn remove(link: Link, interval: &Interval) -> Link {
     let mut here = link.expect("V1: a removed interval is in the tree");
     if *interval == here.interval {
-        return merge(here.lower, here.upper);
+        return merge(here.left, here.right);
     }
-    let side = if *interval < here.interval { &mut here.lower } else { &mut here.upper };
+    let side = if *interval < here.interval { &mut here.left } else { &mut here.right };
     *side = remove(side.take(), interval);
-    here.update_reach();
+    here.update_max_end();
     Some(here)
 }
 
@@ -172,36 +168,36 @@ fn remove(link: Link, interval: &Interval) -> Link {
 fn split(link: Link, at: &Interval) -> (Link, Link) {
     let Some(mut here) = link else { return (None, None) };
     if here.interval < *at {
-        let (lower, upper) = split(here.upper.take(), at);
-        here.upper = lower;
-        here.update_reach();
-        (Some(here), upper)
+        let (left, right) = split(here.right.take(), at);
+        here.right = left;
+        here.update_max_end();
+        (Some(here), right)
     } else {
-        let (lower, upper) = split(here.lower.take(), at);
-        here.lower = upper;
-        here.update_reach();
-        (lower, Some(here))
+        let (left, right) = split(here.left.take(), at);
+        here.left = right;
+        here.update_max_end();
+        (left, Some(here))
     }
 }
 
-/// Merges two trees. All intervals of `lower` are below those of `upper`.
-fn merge(lower: Link, upper: Link) -> Link {
-    let (mut low, mut high) = match (lower, upper) {
+/// Merges two trees. Every interval in `left` must sort before those in `right`.
+fn merge(left: Link, right: Link) -> Link {
+    let (mut low, mut high) = match (left, right) {
         (Some(low), Some(high)) => (low, high),
-        (lower, upper) => return lower.or(upper),
+        (left, right) => return left.or(right),
     };
-    if low.weight >= high.weight {
-        low.upper = merge(low.upper.take(), Some(high));
-        low.update_reach();
+    if low.priority >= high.priority {
+        low.right = merge(low.right.take(), Some(high));
+        low.update_max_end();
         Some(low)
     } else {
-        high.lower = merge(Some(low), high.lower.take());
-        high.update_reach();
+        high.left = merge(Some(low), high.left.take());
+        high.update_max_end();
         Some(high)
     }
 }
 
-/// A pseudo-random weight, which is the same for the same number (the last steps of splitmix64).
+/// Derives a deterministic priority with the splitmix64 finalizer.
 fn pseudo_random(number: u64) -> u64 {
     let mixed = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -1,33 +1,32 @@
-//! Lagging watchers go on when their client has read: of each stream, as many at a time as it has room for.
+//! Resumes lagging watchers as their client drains the stream.
 //!
 //! ```text
-//!   Drained --> half of the queue is free --> those furthest behind are unsynced
-//!                                             the others wait: a portion for each fetch, while the stream has room
+//!   Drained --> half of the queue is free --> the most lagging become unsynced
+//!                                             more follow with each fetch, while capacity lasts
 //! ```
-//! If all of a large stream went on at once, most would find it full again, each time that its client has read, and their
-//! events would be read and encoded in vain.
+//!
+//! If all watchers of a large stream resumed at once, most would find it full again after every
+//! drain, and the work of reading and encoding their events would be wasted.
 //!
 //! Invariants:
-//! - L1. A stream with lagging watchers waits for its turn, or its client has something to read.
-//!
-//! Not here: how they catch up (`catchup.rs`).
+//! - L1. A stream with lagging watchers is queued to resume, or has unread messages.
 
 use alloc::vec::Vec;
 
 use super::{Hub, StreamId};
 
 impl Hub {
-    /// A client has read.
+    /// Records that a client read `bytes`, and resumes watchers if enough capacity is free.
     pub(super) fn on_drained(&mut self, id: StreamId, bytes: usize) {
         let limit = self.queue_limit();
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.drain(bytes);
-        if stream.has_room(limit) && !stream.is_resuming {
+        if stream.has_capacity(limit) && !stream.is_resuming {
             self.resume(id);
         }
     }
 
-    /// Gives their turn to streams that wait, each at most once, until there are enough watchers for a step.
+    /// Resumes queued streams round-robin, each at most once, until a step has enough watchers.
     pub(super) fn resume_next(&mut self) {
         let (mut turns, mut resumed) = (self.resuming.len(), 0);
         while turns > 0 && resumed < self.settings.watchers_per_step {
@@ -36,12 +35,12 @@ impl Hub {
         }
     }
 
-    /// Lets a portion of a stream's watchers go on, unless it is full. Returns how many.
+    /// Resumes as many watchers as the stream has capacity for, and returns their number.
     fn resume(&mut self, id: StreamId) -> usize {
         let limit = self.queue_limit();
         let Some(stream) = self.streams.get_mut(&id) else { return 0 };
-        let most = stream.messages_until_full(limit).min(self.settings.watchers_per_step);
-        let portion: Vec<_> = stream.lagging.iter().take(most).copied().collect();
+        let max = stream.messages_until_full(limit).min(self.settings.watchers_per_step);
+        let portion: Vec<_> = stream.lagging.iter().take(max).copied().collect();
         stream.is_resuming = (1..stream.lagging.len()).contains(&portion.len());
         if stream.is_resuming {
             self.resuming.push_back(id);

@@ -1,13 +1,12 @@
-//! A message to a stream: a head of its own, and encoded events that many messages share.
+//! A watch response, made of a per-watcher head and shared, pre-encoded events.
 //!
 //! ```text
 //!   WatchResponse   header, watch id, flags | event | event | event
 //!                   this watcher's          | encoded once, shared by all watchers of these keys
 //! ```
-//! In the encoding, the fields of the head come before the events. So a message is the encoded head
-//! followed by the shared bytes, and no event is encoded or copied for a single watcher.
 //!
-//! Not here: the choice of events (`events.rs`).
+//! Protobuf encodes the head's fields before the events, so a response is the encoded head followed
+//! by the shared bytes. Building it encodes and copies no events.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -36,19 +35,18 @@ pub struct Message {
 }
 
 impl Events {
-    /// Combines encoded events.
     pub(super) fn new(list: Vec<Bytes>) -> Self {
         let bytes = list.iter().map(Bytes::len).sum();
         Self { list: list.into(), bytes }
     }
 
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// Splits them into parts below `limit` bytes, or of a single event.
-    pub(super) fn cut(&self, limit: usize) -> Vec<Self> {
+    /// Splits the events into parts smaller than `limit` bytes. An oversized event gets its own
+    /// part.
+    pub(super) fn split(&self, limit: usize) -> Vec<Self> {
         let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
         for event in self.list.iter() {
             if !part.is_empty() && bytes + event.len() >= limit {
@@ -75,7 +73,7 @@ impl Message {
         Self { head, events: Some(events) }
     }
 
-    /// Its size in bytes as [`Message::encode`] writes it.
+    /// Returns the number of bytes that [`Message::encode`] writes.
     #[must_use]
     pub fn encoded_len(&self) -> usize {
         self.head.encoded_len() + self.events.as_ref().map_or(0, |events| events.bytes)
@@ -95,7 +93,7 @@ impl Message {
         &self.head
     }
 
-    /// The encoded events behind the head, each with the tag and length of its field.
+    /// Returns the encoded events, each including its field tag and length.
     #[must_use]
     pub fn segments(&self) -> &[Bytes] {
         self.events.as_ref().map_or(&[], |events| &events.list)

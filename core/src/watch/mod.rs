@@ -1,40 +1,39 @@
-//! The hub sends events to watchers, each in the order of revisions (semantics WA).
+//! The watch hub delivers events to watchers in revision order (WA).
 //!
 //! ```text
 //!   Create --+--> future      its first revision is ahead
 //!            |      |
 //!            |      v         Published: new events, in order
-//!            +--> synced      has got everything that was published ---+
+//!            +--> synced      has received all published events -------+
 //!            |      ^                                                  | its stream is full
-//!            |    swept       gets each piece of the history --------->|
+//!            |    swept       gets each chunk of the history --------->|
 //!            |      ^                                                  |
 //!            |      |         Fetch, History: bounded, in turns        v
-//!            +--> unsynced    waits for its first piece ---------> lagging
+//!            +--> unsynced    waits for its first chunk ---------> lagging
 //!                   ^                                                  |
 //!                   +-------- Drained: its client has read ------------+
 //! ```
-//! Synced watchers get the events of each batch as it is published. All others only have a next
-//! revision, and no events wait for them: those that begin in the past, those whose client reads
-//! too slowly, and all of them after a snapshot was installed. They catch up from the history of
-//! the store, in bounded steps that all share (a *sweep*), until they are synced. If the revision that they
-//! need is compacted, they are canceled.
+//!
+//! Synced watchers receive each batch as it is published. The hub buffers no events for the others,
+//! and stores only the next revision that each needs. That covers watchers that start in the past,
+//! watchers with slow clients, and all watchers after a snapshot is installed. They catch up from
+//! the store's history (`Store::events`) in shared, bounded steps called a *sweep*. A watcher whose
+//! next revision is compacted is canceled.
 //!
 //! Invariants:
-//! - T1. A watcher is in one group. If it is synced, all its events up to `published` are in its
-//!   stream.
-//! - T2. A watcher gets all its events from its start revision on: each once, in order, and the
-//!   events of one revision together.
-//! - T3. A progress message with revision R comes behind all events up to R of the watchers that it
-//!   is about.
-//! - T4. Events go only to a stream whose queue is below its limit. So for a client that does not
-//!   read, at most the limit and one message are kept, and a revision for each watcher. Its
-//!   requests are still answered, but only a limited number of them: then the stream ends.
-//! - T5. One step handles at most one batch, or one bounded piece of the history. It visits the watchers that get an
-//!   event of it. Only an installed snapshot and the end of a sweep visit all of a group.
-//! - T6. A watcher gets no change that was applied after its client had lost the right to read its
-//!   keys.
-//!
-//! Not here: the history itself (`Store::events`); sockets.
+//! - T1. A watcher is in exactly one group. If it is synced, all its events up to `published` have
+//!   been queued on its stream.
+//! - T2. A watcher receives every event from its start revision on exactly once and in order, with
+//!   the events of a revision together.
+//! - T3. A progress notification for revision R follows all events up to R of the watchers that it
+//!   covers.
+//! - T4. Events are queued only on a stream that is below its limit. A client that never reads
+//!   costs at most the limit, one message, and a revision per watcher. It gets a bounded number of
+//!   further responses, and then its stream is closed.
+//! - T5. A step handles at most one batch or one bounded chunk of history, and visits only the
+//!   watchers with events in it. Only a snapshot installation or the end of a sweep visits a whole
+//!   group.
+//! - T6. A watcher receives no change applied after its client lost permission to read its keys.
 
 mod actor;
 mod audience;
@@ -48,9 +47,9 @@ mod input;
 mod intervals;
 mod lagging;
 mod message;
+mod permissions;
 mod progress;
 mod request;
-mod rights;
 mod stream;
 mod synced;
 
@@ -86,30 +85,29 @@ pub struct Settings {
     pub cluster: ClusterId,
     /// The member, for headers.
     pub member: NodeId,
-    /// Bytes in the queue of a stream from which on it is full, and its watchers lag. Less if there are
-    /// many streams.
+    /// The queue size in bytes at which a stream is full and its watchers lag. `all_queues` lowers
+    /// it when there are many streams.
     pub queue: usize,
-    /// Bytes in the queues of all streams together, as long as that leaves `least_queue` for each.
+    /// The combined byte limit of all queues, subject to `least_queue`.
     pub all_queues: usize,
-    /// The smallest limit that a stream has because there are so many.
+    /// The minimum share of `all_queues` that each stream gets.
     pub least_queue: usize,
-    /// How many requests are answered while the stream is full. Then it ends: its client sends
-    /// requests without reading the answers.
+    /// The number of requests served on a full stream before it is closed.
     pub unread_requests: usize,
-    /// Bytes after which no further revision is added to a message.
+    /// The size in bytes at which a message ends at the next revision boundary.
     pub message: usize,
-    /// Bytes from which on a message is split for watchers that want fragments (WA-13).
+    /// The size in bytes at which a message is fragmented, if the watcher allows it (WA-13).
     pub fragment: usize,
-    /// About how many changes, and KiB, are read from the history in one step.
+    /// The approximate limit on changes and KiB per history fetch.
     pub fetch: usize,
-    /// How many unsynced watchers get their turn in one step.
+    /// The maximum number of unsynced watchers served per step.
     pub watchers_per_step: usize,
-    /// Time between two rounds of progress messages. Up to a tenth of it is added at random
-    /// (WA-15).
+    /// The interval between progress notifications, plus up to 10% jitter (WA-15).
     pub progress: Ticks,
-    /// Time without a leader after which streams that need one are ended (NL-2: three elections).
+    /// How long a stream that requires a leader survives without one (NL-2: three election
+    /// timeouts).
     pub leaderless: Ticks,
-    /// The seed for that.
+    /// Seeds the jitter of progress notifications.
     pub seed: u64,
     /// Ignored; see [`mod@crate::planted`].
     pub planted: Option<Bug>,
@@ -118,7 +116,7 @@ pub struct Settings {
 /// The first revision that a change can have: an empty store is at 1.
 const FIRST: i64 = 2;
 
-/// A number that identifies a watcher. It is never used again.
+/// Identifies a watcher within the hub. Never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct WatcherId(u64);
 
@@ -129,17 +127,16 @@ pub struct Hub {
     term: Term,
     /// The newest revision that was published.
     published: i64,
-    /// The compact revision, as far as it is known here. That of the store may be newer. It may be
-    /// above `published`.
+    /// The last known compact revision. It may trail the store's, and may exceed `published`.
     compacted: i64,
-    /// The store's revision when requests came in last. Then, it was at least `published`.
+    /// The revision of the last [`WatchInput::Now`], which was at least `published` at that time.
     now: i64,
     clock: Ticks,
-    /// Whether the member stops: new streams end at once.
+    /// Set at shutdown, after which new streams are closed immediately.
     stopped: bool,
-    /// Users and roles, as far as they are known here; none before the first input about them.
+    /// The latest auth state received, if any.
     auth: Option<Arc<Auth>>,
-    /// Since when no leader is known; none if there is one.
+    /// When the leader was lost, or `None` while one is known.
     leaderless: Option<Ticks>,
     random: Random,
     streams: BTreeMap<StreamId, Stream>,
@@ -150,14 +147,14 @@ pub struct Hub {
     future: BTreeSet<(i64, WatcherId)>,
     unsynced: BTreeSet<(i64, WatcherId)>,
     lagging: BTreeSet<(i64, WatcherId)>,
-    /// Streams whose lagging watchers may go on, in turns.
+    /// The round-robin queue of streams with lagging watchers to resume.
     resuming: VecDeque<StreamId>,
-    /// The watchers that go along with the sweep.
+    /// The watchers that have joined the sweep.
     swept: Index,
-    /// How many of them want previous pairs.
+    /// The number of swept watchers that requested `prev_kv`.
     swept_with_previous: usize,
     sweep: Sweep,
-    /// Streams whose next round of progress messages is due.
+    /// When each stream's next progress notifications are due.
     rounds: BTreeSet<(Ticks, StreamId)>,
     out: Vec<WatchOutput>,
 }
@@ -174,7 +171,7 @@ pub struct WatchCounts {
 }
 
 impl Hub {
-    /// A hub without watchers, for a store with this revision and compact revision.
+    /// Creates an empty hub for a store at `revision`, compacted at `compacted`.
     #[must_use]
     pub fn new(settings: Settings, revision: i64, compacted: i64) -> Self {
         Self {
@@ -204,17 +201,19 @@ impl Hub {
         }
     }
 
-    /// Consumes one input; appends to `out` what the caller must do, in order.
+    /// Handles one input and appends the resulting actions to `out`, in order.
     pub fn step(&mut self, input: WatchInput, out: &mut Vec<WatchOutput>) {
         match input {
             WatchInput::Open { stream, needs_leader, subject } => {
                 self.open(stream, needs_leader, subject);
             }
-            WatchInput::Auth(auth) => self.note_auth(auth),
+            WatchInput::Auth(auth) => self.update_auth(auth),
             WatchInput::Close(stream) => self.close(stream),
-            WatchInput::Now { revision, compacted } => self.note_now(revision, compacted),
+            WatchInput::Now { revision, compacted } => {
+                self.update_store_revision(revision, compacted);
+            }
             WatchInput::Create(stream, _) | WatchInput::Cancel(stream, _)
-                if self.asks_without_reading(stream) =>
+                if self.exceeds_request_limit(stream) =>
             {
                 self.end(stream, Ending::TooManyRequests);
             }
@@ -222,7 +221,7 @@ impl Hub {
                 self.create(stream, CreateRequest::read(&request));
             }
             WatchInput::Cancel(stream, id) => self.cancel(stream, id),
-            WatchInput::Progress(stream) => self.answer_progress(stream),
+            WatchInput::Progress(stream) => self.handle_progress_request(stream),
             WatchInput::Published { changes, revision, compacted } => {
                 self.publish(&changes, revision);
                 self.compact(compacted);
@@ -240,7 +239,7 @@ impl Hub {
         out.append(&mut self.out);
     }
 
-    /// How many streams and watchers there are.
+    /// Returns the current numbers of streams and watchers.
     #[must_use]
     pub fn counts(&self) -> WatchCounts {
         let slow = self.unsynced.len() + self.swept.len() + self.lagging.len();
@@ -253,7 +252,7 @@ impl Hub {
         self.published
     }
 
-    /// Bytes that were sent to a stream and that its client has not read; none if it is not open.
+    /// Returns the number of unread bytes on a stream, if it is open.
     #[must_use]
     pub fn queued(&self, stream: StreamId) -> Option<usize> {
         self.streams.get(&stream).map(Stream::queued)
@@ -279,9 +278,9 @@ impl Hub {
         self.streams.remove(&id);
     }
 
-    fn end(&mut self, id: StreamId, why: Ending) {
+    fn end(&mut self, id: StreamId, reason: Ending) {
         self.close(id);
-        self.out.push(WatchOutput::End(id, why));
+        self.out.push(WatchOutput::End(id, reason));
     }
 
     fn stop(&mut self) {
@@ -290,24 +289,24 @@ impl Hub {
         all.into_iter().for_each(|id| self.end(id, Ending::Stopped));
     }
 
-    fn note_now(&mut self, revision: i64, compacted: i64) {
+    fn update_store_revision(&mut self, revision: i64, compacted: i64) {
         assert!(revision >= self.published, "the store is behind `published`");
         self.now = revision;
         self.compact(compacted);
     }
 
-    /// Bytes in the queue of a stream from which on it is full.
+    /// Returns the queue size in bytes at which a stream is full.
     fn queue_limit(&self) -> usize {
         let Settings { queue, all_queues, least_queue, .. } = self.settings;
         queue.min((all_queues / self.streams.len().max(1)).max(least_queue))
     }
 
-    /// Bytes after which no further revision is added to a message.
+    /// Returns the size in bytes at which a message ends at the next revision boundary.
     fn message_limit(&self) -> usize {
         self.settings.message.min(self.queue_limit())
     }
 
-    fn asks_without_reading(&mut self, id: StreamId) -> bool {
+    fn exceeds_request_limit(&mut self, id: StreamId) -> bool {
         let (queue, unread_requests) = (self.queue_limit(), self.settings.unread_requests);
         self.streams
             .get_mut(&id)
@@ -332,7 +331,7 @@ impl Hub {
             watch_id: name.0,
             created: true,
             canceled: refused.is_some(),
-            cancel_reason: refused.map_or(Default::default(), |why| why.reason().to_string()),
+            cancel_reason: refused.map_or(Default::default(), |reason| reason.reason().to_string()),
             ..self.response(self.now)
         };
         self.send(id, Message::bare(response));
@@ -349,11 +348,10 @@ impl Hub {
             self.schedule_round(stream);
         }
         self.add_watcher(id, Watcher::new(stream, name, request), start.max(FIRST));
-        // The requested revision counts, not the raised one: revision 1 has no changes, but can be
-        // compacted. And if this hub is slow, even a revision that is not published yet can be
-        // (WA-7).
+        // Check the requested revision, not the clamped one: revision 1 has no changes but can be
+        // compacted. If the hub is lagging, even an unpublished revision can be compacted (WA-7).
         if start < self.compacted {
-            self.end_as_compacted(id);
+            self.cancel_as_compacted(id);
         }
     }
 
@@ -366,7 +364,7 @@ impl Hub {
         self.send(id, Message::bare(response));
     }
 
-    /// A response of this member that shows the store at `revision`.
+    /// Builds an empty response with a header at `revision`.
     fn response(&self, revision: i64) -> WatchResponse {
         let Settings { cluster, member, .. } = self.settings;
         let header = Header { cluster, member, term: self.term };

@@ -1,15 +1,14 @@
-//! Progress messages, which tell a client that it has got all events up to a revision.
+//! Progress notifications, which confirm that a client has received all events up to a revision.
 //!
-//! One that was requested is about all watchers of the stream, with watch id -1. It is sent only if
-//! all of them are synced; else there is no answer, and the client must ask again (WA-16). One that
-//! is sent by the timer is about a single watcher that had no events since the last round (WA-15).
-//! A stream that is full gets neither.
+//! A requested notification covers the whole stream and has watch ID -1. It is sent only if all
+//! watchers are synced. Otherwise the request is dropped, and the client must retry (WA-16). A
+//! periodic notification covers one watcher that has had no events since the last round (WA-15). A
+//! full stream gets neither.
 //!
-//! The revision is the last published one, not that of the store, whose newest events may not have
-//! reached the hub yet. The message goes through the same queue as the events, so it cannot
-//! overtake any (T3).
+//! Notifications report the published revision, because the store's latest events may not have
+//! reached the hub. They share the queue with events, so they cannot overtake any (T3).
 //!
-//! This file also ends the streams that need a leader when there was none for long (NL-2).
+//! This file also closes streams that require a leader after a prolonged loss of the leader (NL-2).
 
 use alloc::vec::Vec;
 
@@ -19,11 +18,11 @@ use super::{Ending, Hub, StreamId, WatchId, WatcherId};
 use crate::api::etcdserverpb::WatchResponse;
 use crate::types::{Term, Ticks};
 
-/// The watch id of a requested progress message: it is about all watchers of the stream.
+/// The watch ID of a notification that covers the whole stream.
 const ALL: WatchId = WatchId(-1);
 
 impl Hub {
-    /// How long the hub needs no tick if there is no other input; none if it never needs one.
+    /// Returns the time until the hub's next timer fires, if one is set.
     #[must_use]
     pub fn rest(&self) -> Option<Ticks> {
         let round = self.rounds.first().map(|(due, _)| *due);
@@ -33,17 +32,16 @@ impl Hub {
         Some(Ticks(due.0.saturating_sub(self.clock.0)))
     }
 
-    /// Answers a progress request.
-    pub(super) fn answer_progress(&mut self, id: StreamId) {
+    pub(super) fn handle_progress_request(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get(&id) else { return };
         if stream.is_full(self.queue_limit()) {
             return;
         }
-        let have_begun = || {
+        let have_started = || {
             stream.latest_start <= Some(self.published)
-                || stream.watchers.values().all(|id| self.watchers[id].has_begun(self.published))
+                || stream.watchers.values().all(|id| self.watchers[id].has_started(self.published))
         };
-        if stream.behind == 0 && have_begun() && !stream.watchers.is_empty() {
+        if stream.behind == 0 && have_started() && !stream.watchers.is_empty() {
             self.send_progress(id, ALL, self.published);
         }
     }
@@ -53,7 +51,7 @@ impl Hub {
         self.send(stream, Message::bare(response));
     }
 
-    /// Schedules the first round of progress messages for a stream, if there is none yet.
+    /// Starts a stream's progress timer, unless it is already running.
     pub(super) fn schedule_round(&mut self, id: StreamId) {
         let due = self.next_round();
         let stream = self.streams.get_mut(&id).expect("a watcher's stream is open");
@@ -85,7 +83,6 @@ impl Hub {
 
     fn send_round(&mut self, id: StreamId) {
         let stream = &self.streams[&id];
-        // A full stream gets no progress messages: its client has enough to read.
         if stream.is_full(self.queue_limit()) {
             return;
         }
@@ -94,7 +91,7 @@ impl Hub {
         for (name, watcher) in watchers {
             let watcher = self.watchers.get_mut(&watcher).expect("a stream's watcher is known");
             let quiet = watcher.progress && !core::mem::take(&mut watcher.had_events);
-            let quiet = quiet && watcher.has_begun(self.published);
+            let quiet = quiet && watcher.has_started(self.published);
             if quiet && matches!(watcher.group(), Group::Synced(_)) {
                 self.send_progress(id, name, self.published);
             }
@@ -121,7 +118,7 @@ impl Hub {
         self.streams.values().any(|stream| stream.needs_leader)
     }
 
-    /// Cancels the next round of a stream.
+    /// Stops a stream's progress timer.
     pub(super) fn cancel_round(&mut self, id: StreamId, due: Option<Ticks>) {
         if let Some(due) = due {
             self.rounds.remove(&(due, id));

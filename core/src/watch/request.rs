@@ -1,7 +1,5 @@
-//! The decoded request for a watcher: sentinels of the wire format become cases, and bytes are
-//! copied, so that the receive buffer can be freed.
-//!
-//! Not here: ids, which depend on the stream (`stream.rs`).
+//! Decodes watch create requests. Wire sentinels become enums and options, and keys are copied so
+//! that the receive buffer can be freed.
 
 use alloc::sync::Arc;
 use core::fmt;
@@ -18,15 +16,15 @@ use crate::api::etcdserverpb::watch_create_request::FilterType;
 pub struct CreateRequest {
     /// The keys to watch.
     pub keys: Keys,
-    /// The first revision; none: the next one (WA-5).
+    /// The start revision, or `None` for the next revision (WA-5).
     pub start: Option<i64>,
-    /// Which changes it gets.
+    /// The events to deliver.
     pub filter: Filter,
     /// Whether long messages are split into fragments (WA-13).
     pub fragment: bool,
-    /// Whether it gets progress messages while there are no events (WA-15).
+    /// Whether to send periodic progress notifications while idle (WA-15).
     pub progress: bool,
-    /// The requested id; none: the next free one (WA-3).
+    /// The requested ID, or `None` to allocate one (WA-3).
     pub id: Option<WatchId>,
 }
 
@@ -39,28 +37,28 @@ pub enum Keys {
     Interval(Interval),
 }
 
-/// Which changes a watcher gets, and whether with the previous pair. Watchers with the same filter
-/// and the same keys get the same bytes.
+/// Selects a watcher's events and their contents. Watchers with equal filters and keys receive
+/// identical bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Filter {
-    /// Puts (no filter NOPUT).
+    /// Whether to deliver puts (`NOPUT` is not set).
     pub puts: bool,
-    /// Deletes (no filter NODELETE).
+    /// Whether to deliver deletes (`NODELETE` is not set).
     pub deletes: bool,
-    /// Whether events have the previous pair (WA-9).
+    /// Whether events include `prev_kv` (WA-9).
     pub previous: bool,
 }
 
-/// Why a watcher is refused.
+/// Why a create request is rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refused {
-    /// Its range is empty (WA-4).
+    /// The key range is empty (WA-4).
     EmptyRange,
-    /// Its start revision is negative (WA-6).
+    /// The start revision is negative (WA-6).
     NegativeStart,
-    /// The stream has a watcher with this id (WA-3).
+    /// The stream has a watcher with this ID (WA-3).
     DuplicateId,
-    /// Its client may not read these keys, or has not shown who it is.
+    /// The client is not authenticated, or lacks permission to read the keys.
     Denied(Refusal),
 }
 
@@ -90,7 +88,7 @@ impl CreateRequest {
 }
 
 impl Keys {
-    /// A copy of a range; none if it is empty.
+    /// Copies `range`, unless it is empty.
     fn of(range: KeyRange<'_>) -> Option<Self> {
         let interval = |start: &[u8], end| Interval { start: Arc::from(start), end };
         match range {
@@ -103,7 +101,7 @@ impl Keys {
         }
     }
 
-    /// The same, borrowed.
+    /// Borrows the keys as a range.
     #[must_use]
     pub fn range(&self) -> KeyRange<'_> {
         match self {
@@ -122,7 +120,7 @@ impl Refused {
             Self::EmptyRange => "mvcc: watcher range is empty",
             Self::NegativeStart => Refusal::Compacted.status().1,
             Self::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream",
-            // Clients compare the whole text.
+            // Clients match these strings exactly.
             Self::Denied(Refusal::UserEmpty) => {
                 "rpc error: code = InvalidArgument desc = etcdserver: user name is empty"
             }
@@ -142,8 +140,8 @@ impl Refused {
 impl fmt::Display for CreateRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.keys.range())?;
-        let word = |f: &mut fmt::Formatter<'_>, said, word| {
-            if said { f.write_str(word) } else { Ok(()) }
+        let word = |f: &mut fmt::Formatter<'_>, enabled, word| {
+            if enabled { f.write_str(word) } else { Ok(()) }
         };
         if let Some(start) = self.start {
             write!(f, " from {start}")?;

@@ -1,14 +1,13 @@
-//! One client's stream: its watchers by id, and the bytes that its client has not read yet.
+//! A watch stream's watchers and flow control.
 //!
 //! ```text
 //!   Send --> queued grows ... the client reads ... Drained --> queued shrinks
-//!            at `limit`: full, its watchers lag     at half of it: they go on
+//!            at `limit`: full, its watchers lag     at half of it: they resume
 //! ```
-//! The watchers go on only when half of the limit is free, so that a slow client gets many events
-//! at a time. Many streams have smaller limits, so that clients that never read take a bounded part
-//! of the memory together.
 //!
-//! Not here: watchers of a full stream (`lagging.rs`), how ids are chosen (`ids.rs`).
+//! Watchers resume only once half the queue is free, so a slow client receives events in large
+//! batches. The limit shrinks as the number of streams grows, to bound the total memory held by
+//! clients that never read.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -21,62 +20,60 @@ use crate::types::Ticks;
 /// One stream.
 #[derive(Debug, Default)]
 pub struct Stream {
-    /// The watchers, by the id that the client knows.
+    /// The watchers, by the ID that the client knows.
     pub watchers: BTreeMap<WatchId, WatcherId>,
-    /// Which ids may still be chosen.
     ids: Ids,
-    /// How many of the watchers are not synced.
+    /// The number of watchers that are not synced.
     pub behind: usize,
     /// The watchers that are lagging, by the next revision that they need.
     pub lagging: BTreeSet<(i64, WatcherId)>,
-    /// Whether it waits for its turn to let those go on.
+    /// Whether the stream is in the hub's `resuming` queue.
     pub is_resuming: bool,
-    /// The highest start revision that any of its watchers has ever asked for.
+    /// The highest start revision ever requested on this stream.
     pub latest_start: Option<i64>,
     /// Bytes that were sent and not read.
     queued: usize,
-    /// Bytes of the last message.
+    /// The size of the last message in bytes.
     last_message: usize,
-    /// How many requests came since the stream is full.
+    /// The number of requests received since the stream became full.
     requests: usize,
-    /// Whether the stream ends when there is no leader for long (NL-2).
+    /// Whether to close the stream after a prolonged loss of the leader (NL-2).
     pub needs_leader: bool,
-    /// Who its client is.
+    /// The client's identity.
     pub subject: Subject,
-    /// When the next round of progress messages is due; none if no watcher wants them.
+    /// When the next progress notifications are due, if any watcher has requested them.
     pub due: Option<Ticks>,
 }
 
 impl Stream {
-    /// A stream without watchers.
     pub fn new(needs_leader: bool, subject: Subject) -> Self {
         Self { needs_leader, subject, ..Self::default() }
     }
 
-    /// Returns the id for a new watcher: the requested one, or the next free one.
+    /// Returns the ID for a new watcher: the requested one, or the next free one.
     pub fn name(&mut self, requested: Option<WatchId>) -> Result<WatchId, Refused> {
         self.ids.name(requested, |id| self.watchers.contains_key(&id))
     }
 
-    /// Removes a watcher that its client has not canceled.
+    /// Removes a watcher that the server canceled.
     pub fn end(&mut self, name: WatchId) {
         self.watchers.remove(&name);
         self.ids.note_ended(name);
     }
 
-    /// Notes a request. Returns how many came since the stream is full.
+    /// Counts a request, and returns how many have arrived since the stream became full.
     pub fn count_request(&mut self, limit: usize) -> usize {
         self.requests = if self.is_full(limit) { self.requests + 1 } else { 0 };
         self.requests
     }
 
-    /// Notes that a message was sent.
+    /// Accounts for a queued message.
     pub fn send(&mut self, bytes: usize) {
         self.queued += bytes;
         self.last_message = bytes;
     }
 
-    /// Notes what the client has read.
+    /// Accounts for bytes that the client has read.
     pub fn drain(&mut self, bytes: usize) {
         let left = self.queued.checked_sub(bytes);
         self.queued = left.expect("a client reads no more than it was sent");
@@ -87,17 +84,16 @@ impl Stream {
         self.queued >= limit
     }
 
-    /// Whether lagging watchers may go on.
-    pub fn has_room(&self, limit: usize) -> bool {
+    /// Whether lagging watchers may resume.
+    pub fn has_capacity(&self, limit: usize) -> bool {
         self.queued <= limit / 2
     }
 
-    /// How many messages like the last one it takes until it is full.
+    /// Estimates how many more messages fit, from the size of the last one.
     pub fn messages_until_full(&self, limit: usize) -> usize {
         limit.saturating_sub(self.queued).div_ceil(self.last_message.max(1))
     }
 
-    /// Bytes that were sent and not read.
     pub fn queued(&self) -> usize {
         self.queued
     }

@@ -1,14 +1,13 @@
-//! Sends each batch to the synced watchers as it is published.
+//! Delivers each published batch to the synced watchers.
 //!
 //! ```text
-//!   batch --> interests with changed keys --> their watchers --> room in the stream: a message
+//!   batch --> interests with changed keys --> their watchers --> stream not full: send
 //!                                                            --> full: lagging, from the first
 //!                                                                revision that was not sent
 //! ```
-//! Only watchers that get an event are visited. The others stay synced without being touched,
-//! because that is defined by `published` (T1).
 //!
-//! Not here: lagging watchers (`lagging.rs`).
+//! Only watchers with matching events are visited. The others stay synced implicitly, because their
+//! position is defined by `published` (T1).
 
 use super::events::{Batch, Lists};
 use super::group::Watcher;
@@ -19,18 +18,17 @@ use crate::api::etcdserverpb::WatchResponse;
 use crate::store::{Record, Revision, Written};
 
 impl Hub {
-    /// Sends changes to the synced watchers: all those after the last published revision, up to
-    /// `revision`.
+    /// Publishes `changes`, which must cover every revision after `published` up to `revision`.
     pub(super) fn publish(&mut self, changes: &[Written], revision: i64) {
         let first = self.published + 1;
         check_batch(changes.iter().map(|change| change.at), first, revision);
         self.published = revision;
         let mut batch = Batch::new(changes);
-        for Hit { places, members } in self.synced.hits(keys(changes)) {
-            let mut lists = Lists::new(&places, self.message_limit());
+        for Hit { positions, members } in self.synced.hits(keys(changes)) {
+            let mut lists = Lists::new(&positions, self.message_limit());
             for id in members {
-                let wish = (first, self.watchers[&id].filter);
-                if let Some(missed) = self.deliver(id, wish, &mut lists, &mut batch) {
+                let selection = (first, self.watchers[&id].filter);
+                if let Some(missed) = self.deliver(id, selection, &mut lists, &mut batch) {
                     self.regroup(id, missed);
                 }
             }
@@ -38,8 +36,8 @@ impl Hub {
         self.regroup_future();
     }
 
-    /// Sends a watcher as many pieces as its stream has room for. Returns the first revision that
-    /// was not sent, if there is one.
+    /// Sends chunks to a watcher until its stream is full. Returns the first unsent revision, if
+    /// any.
     pub(super) fn deliver(
         &mut self,
         id: WatcherId,
@@ -48,23 +46,23 @@ impl Hub {
         batch: &mut Batch<'_>,
     ) -> Option<i64> {
         let limit = self.queue_limit();
-        let has_room = || !self.streams[&self.watchers[&id].stream].is_full(limit);
-        let Some(pieces) = lists.pieces(batch, (from, filter), has_room) else {
+        let has_capacity = || !self.streams[&self.watchers[&id].stream].is_full(limit);
+        let Some(chunks) = lists.chunks(batch, (from, filter), has_capacity) else {
             return lists.first(batch, from, filter);
         };
-        for piece in pieces {
+        for chunk in chunks {
             let watcher = self.watchers.get_mut(&id).expect("T1: a watcher of an interest exists");
             let stream = &self.streams[&watcher.stream];
             if stream.is_full(limit) {
-                return Some(piece.first);
+                return Some(chunk.first);
             }
             watcher.had_events = true;
-            self.send_events(id, &piece.events);
+            self.send_events(id, &chunk.events);
         }
         None
     }
 
-    /// Sends a watcher one message, or several fragments if it is long and the watcher wants that.
+    /// Sends one message, fragmented if it is too large and the watcher allows it.
     fn send_events(&mut self, id: WatcherId, events: &Events) {
         let Watcher { stream, name, fragment, .. } = self.watchers[&id];
         let head = WatchResponse { watch_id: name.0, ..self.response(self.published) };
@@ -78,8 +76,9 @@ impl Hub {
 
     fn send_fragments(&mut self, stream: StreamId, head: &WatchResponse, events: &Events) {
         let head = WatchResponse { fragment: true, ..head.clone() };
-        let room = self.settings.fragment.saturating_sub(Message::bare(head.clone()).encoded_len());
-        let parts = events.cut(room);
+        let capacity =
+            self.settings.fragment.saturating_sub(Message::bare(head.clone()).encoded_len());
+        let parts = events.split(capacity);
         let last = parts.len() - 1;
         for (at, part) in parts.into_iter().enumerate() {
             let head = WatchResponse { fragment: at < last, ..head.clone() };
@@ -87,7 +86,7 @@ impl Hub {
         }
     }
 
-    /// Moves on the future watchers whose first revision is published, or is the next one.
+    /// Regroups the future watchers whose start revision is at most `published + 1`.
     pub(super) fn regroup_future(&mut self) {
         while let Some((next, id)) = self.future.first().copied() {
             if next > self.published + 1 {
@@ -98,7 +97,6 @@ impl Hub {
     }
 }
 
-/// The keys of changes.
 pub fn keys(changes: &[Written]) -> impl Iterator<Item = &[u8]> {
     changes.iter().map(|change| Record::key(&change.record))
 }

@@ -1,60 +1,53 @@
-//! Work on leases that needs a confirmed leader, batched into rounds.
+//! Batches lease work into ReadIndex rounds, which confirm leadership.
 //!
 //! ```text
-//!   calls, leases that are over --> waiting --ask--> asked --a quorum confirms--> ready
-//!                                   (next round)     (one at a time)              (apply that far)
+//!   calls, expired leases --> waiting --start--> in_flight --quorum confirms--> ready
+//!                             (next round)       (at most one)                  (awaits apply)
 //! ```
-//! A round is one of `raft/read.rs`. It is confirmed when a quorum has answered this leader after
-//! the round began, and so after everything in it arrived. Its work is done when its index is
-//! applied. A call that needs another round after that does not wait for the store again: one that
-//! lags all the time would make it late in every round. While the store lags, other members go on
-//! repeating their questions: so those that nobody waits for any more are dropped.
 //!
-//! Not here: the work itself (`member/lease.rs`).
+//! A quorum confirms a round after it starts, and therefore after all its calls arrived. The batch
+//! is served once its read index is applied. A call that needs another round does not wait for the
+//! store again, or a constantly lagging store would make it late in every round. Followers keep
+//! retrying while the store lags, so timed-out calls are dropped.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::types::{Index, LeaseId, NodeId, Ticks};
 
-/// The origin of a question about a lease.
+/// The origin of a lease request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Caller {
-    /// A client of this member, by its request number.
-    Own(u64),
+    /// A local client, identified by its request number.
+    Local(u64),
     /// A client of another member.
     Peer {
-        /// The member.
         node: NodeId,
-        /// The run of its process.
+        /// The boot ID of that member's process.
         boot: u64,
-        /// The request number there.
+        /// The request number on that member.
         n: u64,
     },
 }
 
-/// A question about a lease.
+/// A KeepAlive or TimeToLive request on the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Call {
-    /// Its origin.
     pub caller: Caller,
-    /// The lease.
     pub lease: LeaseId,
-    /// Whether it is to be renewed.
+    /// True for KeepAlive.
     pub renew: bool,
-    /// When it came.
-    pub came: Ticks,
-    /// Whether the store has applied the index of an earlier round of this call.
+    pub arrived_at: Ticks,
+    /// Whether the read index of one of this call's earlier rounds is already applied.
     pub is_covered: bool,
 }
 
 impl Call {
-    /// One that has just come.
-    pub fn new(caller: Caller, lease: LeaseId, renew: bool, came: Ticks) -> Self {
-        Self { caller, lease, renew, came, is_covered: false }
+    pub fn new(caller: Caller, lease: LeaseId, renew: bool, arrived_at: Ticks) -> Self {
+        Self { caller, lease, renew, arrived_at, is_covered: false }
     }
 
-    /// The same, after the store has applied the index of its round.
+    /// Marks the call's read index as applied.
     pub fn covered(self) -> Self {
         Self { is_covered: true, ..self }
     }
@@ -63,17 +56,14 @@ impl Call {
 /// The work of one round.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
-    /// Questions.
     pub calls: Vec<Call>,
-    /// Leases whose deadline has passed.
-    pub over: Vec<LeaseId>,
-    /// When the round began.
-    pub began: Ticks,
+    pub expired: Vec<LeaseId>,
+    pub started_at: Ticks,
 }
 
 impl Batch {
     fn is_empty(&self) -> bool {
-        self.calls.is_empty() && self.over.is_empty()
+        self.calls.is_empty() && self.expired.is_empty()
     }
 }
 
@@ -82,84 +72,83 @@ impl Batch {
 pub struct Rounds {
     round: u64,
     waiting: Batch,
-    asked: Option<Batch>,
-    /// The oldest first. Their indexes never fall.
+    in_flight: Option<Batch>,
+    /// Confirmed batches, oldest first. Their read indexes never decrease.
     ready: VecDeque<(Index, Batch)>,
-    /// The calls of confirmed rounds that need no index.
+    /// Confirmed calls that need not wait for the store.
     covered: Vec<Batch>,
-    /// What needs an entry, while a hand-over lets none be proposed.
+    /// Work that needs a proposal and is blocked by a leadership transfer.
     postponed: Batch,
 }
 
 impl Rounds {
-    /// A question for the next round.
+    /// Adds a call to the next round.
     pub fn call(&mut self, call: Call) {
         self.waiting.calls.push(call);
     }
 
-    /// Questions for the next round that have waited before: those that somebody may still wait for.
-    pub fn call_again(&mut self, calls: Vec<Call>, now: Ticks, timeout: Ticks) {
-        let awaited = calls.into_iter().filter(|call| now.0 - call.came.0 <= timeout.0);
+    /// Requeues the calls that have not timed out.
+    pub fn retry(&mut self, calls: Vec<Call>, now: Ticks, timeout: Ticks) {
+        let awaited = calls.into_iter().filter(|call| now.0 - call.arrived_at.0 <= timeout.0);
         self.waiting.calls.extend(awaited);
     }
 
-    /// Leases that are over, for the next round.
-    pub fn over(&mut self, leases: Vec<LeaseId>) {
-        self.waiting.over.extend(leases);
+    /// Adds expired leases to the next round.
+    pub fn expired(&mut self, leases: Vec<LeaseId>) {
+        self.waiting.expired.extend(leases);
     }
 
-    /// Work that waits until a hand-over has failed.
-    pub fn postpone(&mut self, calls: impl Iterator<Item = Call>, over: Vec<LeaseId>) {
+    /// Sets work aside for the duration of a leadership transfer.
+    pub fn postpone(&mut self, calls: impl Iterator<Item = Call>, expired: Vec<LeaseId>) {
         self.postponed.calls.extend(calls);
-        self.postponed.over.extend(over);
+        self.postponed.expired.extend(expired);
     }
 
-    /// There is no hand-over: such work is for the next round.
+    /// Moves postponed work to the next round.
     pub fn resume(&mut self) {
         self.waiting.calls.append(&mut self.postponed.calls);
-        self.waiting.over.append(&mut self.postponed.over);
+        self.waiting.expired.append(&mut self.postponed.expired);
     }
 
-    /// Whether a round should begin.
-    pub fn wants_to_ask(&self) -> bool {
-        self.asked.is_none() && !self.waiting.is_empty()
+    pub fn should_start(&self) -> bool {
+        self.in_flight.is_none() && !self.waiting.is_empty()
     }
 
-    /// Begins a round, if one should.
-    pub fn ask(&mut self, now: Ticks) -> Option<u64> {
-        if !self.wants_to_ask() {
+    /// Starts a round and returns its number, if work is waiting and no round is in flight.
+    pub fn start(&mut self, now: Ticks) -> Option<u64> {
+        if !self.should_start() {
             return None;
         }
         self.round += 1;
         let waiting = core::mem::take(&mut self.waiting);
-        self.asked = Some(Batch { began: now, ..waiting });
+        self.in_flight = Some(Batch { started_at: now, ..waiting });
         Some(self.round)
     }
 
-    /// A quorum confirmed a round. If it is not the open one, it began under an earlier leader.
+    /// Records a quorum's confirmation. Ignores rounds that started before a leader change.
     pub fn confirmed(&mut self, round: u64, index: Index) {
-        let Some(mut batch) = self.asked.take_if(|_| round == self.round) else { return };
+        let Some(mut batch) = self.in_flight.take_if(|_| round == self.round) else { return };
         let calls: Vec<Call> = batch.calls.extract_if(.., |call| call.is_covered).collect();
         if !calls.is_empty() {
-            self.covered.push(Batch { calls, over: Vec::new(), began: batch.began });
+            self.covered.push(Batch { calls, expired: Vec::new(), started_at: batch.started_at });
         }
         if !batch.is_empty() {
             self.ready.push_back((index, batch));
         }
     }
 
-    /// Whether the work of a confirmed round can be done.
+    /// Whether a confirmed batch can be served.
     pub fn has_ready(&self, applied: Index) -> bool {
         !self.covered.is_empty() || self.ready.front().is_some_and(|(index, _)| *index <= applied)
     }
 
-    /// How much work waits.
+    /// Returns the number of queued calls and expired leases.
     pub fn open(&self) -> usize {
         let batches =
-            self.ready.iter().map(|(_, batch)| batch).chain(&self.covered).chain(&self.asked);
+            self.ready.iter().map(|(_, batch)| batch).chain(&self.covered).chain(&self.in_flight);
         batches
             .chain([&self.waiting, &self.postponed])
-            .map(|batch| batch.calls.len() + batch.over.len())
+            .map(|batch| batch.calls.len() + batch.expired.len())
             .sum()
     }
 
@@ -168,36 +157,37 @@ impl Rounds {
         !self.ready.is_empty() || !self.covered.is_empty()
     }
 
-    /// The work of confirmed rounds that can be done.
+    /// Returns the confirmed batches that can be served at `applied`.
     pub fn take_ready(&mut self, applied: Index) -> Vec<Batch> {
         let ready = self.ready.iter().take_while(|(index, _)| *index <= applied).count();
         if ready == 0 && self.covered.is_empty() {
-            return Vec::new(); // As after nearly every input.
+            return Vec::new(); // The common case.
         }
         self.covered.drain(..).chain(self.ready.drain(..ready).map(|(_, batch)| batch)).collect()
     }
 
-    /// Drops questions that came longer ago than a call waits. Leases that are over keep their place: in a later round
-    /// they would wait for a later index.
-    pub fn give_up(&mut self, now: Ticks, timeout: Ticks) {
-        // A round that is not confirmed holds up the next one. That is looked through seldom.
-        if self.waiting.calls.first().is_some_and(|call| now.0 - call.came.0 > 2 * timeout.0) {
+    /// Drops timed-out calls. Expired leases stay in their batch, because a later round would make
+    /// them wait for a higher index.
+    pub fn drop_timed_out(&mut self, now: Ticks, timeout: Ticks) {
+        // Calls pile up while a round is unconfirmed. Doubling the timeout amortizes the scan.
+        if self.waiting.calls.first().is_some_and(|call| now.0 - call.arrived_at.0 > 2 * timeout.0)
+        {
             let calls = core::mem::take(&mut self.waiting.calls);
-            self.call_again(calls, now, timeout);
+            self.retry(calls, now, timeout);
         }
-        let old = self.ready.partition_point(|(_, batch)| now.0 - batch.began.0 > timeout.0);
+        let old = self.ready.partition_point(|(_, batch)| now.0 - batch.started_at.0 > timeout.0);
         if old == 0 {
             return;
         }
-        let ending = self.ready.drain(..old).filter(|(_, batch)| !batch.over.is_empty());
+        let ending = self.ready.drain(..old).filter(|(_, batch)| !batch.expired.is_empty());
         for (index, batch) in ending.rev().collect::<Vec<_>>() {
             self.ready.push_front((index, Batch { calls: Vec::new(), ..batch }));
         }
     }
 
-    /// The leader changed: all rounds are void, and their calls are repeated.
+    /// Discards all rounds after a leader change. The callers retry.
     pub fn clear(&mut self) {
-        // The count goes on, so that a late confirmation matches no round.
+        // Keep counting, so that a late confirmation matches no round.
         *self = Self { round: self.round + 1, ..Self::default() };
     }
 }

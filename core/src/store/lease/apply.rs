@@ -1,16 +1,15 @@
-//! Applies the entries about leases.
+//! Applies lease entries to the store.
 //!
 //! ```text
 //!   entry       proposed by                 effect
 //!   grant       a client                    a new lease, or LeaseExists
-//!   revoke      a client                    the lease ends with its keys, or LeaseNotFound
-//!   end         the leader (LE-4)           the same, or nothing if that lease has ended already
-//!   checkpoint  the leader (LE-14)          sets the remaining time of some leases
+//!   revoke      a client                    deletes the lease and its keys, or LeaseNotFound
+//!   end         the leader (LE-4)           the same, or nothing if that lease is already gone
+//!   checkpoint  the leader (LE-14)          sets the remaining TTL of some leases
 //! ```
-//! A lease ends in one main revision with all its keys, in key order (LE-6). One without keys ends
-//! without a revision.
 //!
-//! Not here: the choice of id and TTL, which are final before the proposal (`request.rs`).
+//! Removing a lease deletes its keys in one main revision, in key order (LE-6). If it has no keys,
+//! the revision does not change. The ID and TTL are chosen before the proposal (`request.rs`).
 
 use super::Span;
 use crate::api::etcdserverpb::{
@@ -24,7 +23,7 @@ use crate::store::rows::Row;
 use crate::types::{Index, LeaseId, Seconds};
 
 impl Store {
-    /// `at` is the index of the entry that grants.
+    /// Applies the grant in the entry at index `at`.
     pub(in crate::store) fn lease_grant(
         &mut self,
         grant: &LeaseGrantRequest,
@@ -56,12 +55,11 @@ impl Store {
         Ok(Response::LeaseRevoke(LeaseRevokeResponse { header: self.header() }))
     }
 
-    /// The leader found that a lease has expired. Has no effect if that lease has ended meanwhile,
-    /// even if its id was granted again.
+    /// Applies an expiry. Does nothing if that lease is already gone, even if its ID was reused.
     pub(in crate::store) fn lease_end(&mut self, end: LeaseEnd, effects: &mut Effects) -> Response {
         let id = LeaseId(end.id);
-        let meant = self.leases.span(id).filter(|span| span.since == Index(end.since));
-        if let Some(span) = meant {
+        let target = self.leases.span(id).filter(|span| span.since == Index(end.since));
+        if let Some(span) = target {
             effects.facts.push(Fact::LeaseExpired(id));
             self.end(id, span, effects);
         }
@@ -81,8 +79,8 @@ impl Store {
 
     fn set_remaining(&mut self, lease: &LeaseRemaining, effects: &mut Effects) {
         let id = LeaseId(lease.id);
-        let meant = self.leases.span(id).filter(|span| span.since == Index(lease.since));
-        let Some(before) = meant else { return };
+        let target = self.leases.span(id).filter(|span| span.since == Index(lease.since));
+        let Some(before) = target else { return };
         let remaining = lease.remaining.map(Seconds);
         self.leases.set_remaining(id, remaining);
         self.tally.remove_row(&before.row(id));

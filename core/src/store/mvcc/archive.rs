@@ -1,4 +1,4 @@
-//! Replaced pairs whose bytes only the durable copy holds: so history takes disk, and little memory.
+//! Evicts superseded key-values from memory, so that old history mostly costs disk space.
 //!
 //! ```text
 //!   revision    3      5      8      9      10     12     14
@@ -6,22 +6,20 @@
 //!               |      |      :      :      :      :      :        | archived   : held in memory
 //!                                  next                            visited up to here
 //! ```
-//! A sweep follows the newest revision at some distance. For each change that it visits, it archives the
-//! pair that this change has replaced. So all that existed at that revision is in memory, and so is
-//! all that was written since, with the pairs that it replaced. Whoever reads the present, or watches
-//! and is a little behind, needs no disk.
 //!
-//! A tombstone or a short value is small, whatever it has replaced. So whenever changes have shrunk pairs by as many bytes
-//! as may stay, the sweep goes on to the last of these changes.
+//! A sweep trails the current revision and, for each change, archives the version that it
+//! superseded. Everything that was live at the sweep's position or written since stays in memory,
+//! so current reads and slightly lagging watchers never touch the disk.
 //!
-//! Of an archived pair, its key stays in memory: compaction needs that, and the sums over all rows.
-//! The rest is read again by who asks for the past.
+//! A tombstone or short value can supersede a large one. Whenever such changes have shrunk the live
+//! data by the whole memory allowance, the sweep advances past the last of them.
+//!
+//! An archived record keeps its key in memory, for compaction and the row checksums. Historical
+//! reads load the rest from the backend, which the driver provides.
 //!
 //! Invariants:
-//! - X1. Only a pair that was replaced is archived, and only after the archive has its row.
-//! - X2. Nothing that anybody sees depends on what is archived. Another member may have archived more.
-//!
-//! Not here: the durable copy itself (the driver).
+//! - X1. A record is archived only after it is superseded and the backend has its row.
+//! - X2. Archiving is not observable. Members may archive different amounts.
 
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
@@ -34,58 +32,59 @@ use super::history::History;
 use super::records::Stored;
 use super::{BYTES_PER_CHANGE, KeySpace, Record, Revision};
 
-/// The durable copy of a store, for who reads its history.
+/// Read access to the history in the backend.
 pub trait Archive: fmt::Debug + Send + Sync {
-    /// The revision up to which it has every record.
+    /// Returns the revision up to which the backend has every record.
     fn written(&self) -> i64;
 
-    /// The stored record of a pair, and as many of those behind it as are read with little more work, at
-    /// most `most` in all. The pair was written, and not removed since.
-    fn read(&self, from: Revision, most: usize) -> Vec<(Revision, Bytes)>;
+    /// Returns the record at `from`, which must exist, and any following records that are cheap to
+    /// read, up to `max` in total.
+    fn read(&self, from: Revision, max: usize) -> Vec<(Revision, Bytes)>;
 }
 
-/// Pairs that are read at once by who reads them in order: so many the first time, since some read only a few,
-/// and each time twice as many, up to the most.
-const AHEAD: (usize, usize) = (4, 256);
-/// Who skips many of them gets at most so many for each one that it has used of the last read.
-const PER_USED: usize = 8;
+/// The initial and maximum read-ahead, in records. It starts small because many scans are short,
+/// and doubles with each read.
+const READ_AHEAD: (usize, usize) = (4, 256);
+/// Limits the read-ahead of sparse scans, per record used from the previous read.
+const READ_AHEAD_PER_HIT: usize = 8;
 
-/// How much replaced history stays in memory: that of the last changes.
+/// Limits on the recent history that stays in memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Recent {
-    /// So many changes.
+    /// The maximum number of changes.
     pub changes: u64,
-    /// Changes of so many bytes.
+    /// Their maximum total size.
     pub bytes: u64,
 }
 
-/// What is left in memory of an archived pair.
+/// The part of an archived record that stays in memory.
 #[derive(Clone, Debug)]
 pub struct Archived {
-    /// Its key, shared with the archived pair that it has replaced.
+    /// Shared with the previous archived version of the key.
     pub key: Arc<[u8]>,
-    /// The length of its record.
+    /// The encoded length of the record.
     pub len: usize,
-    /// The hash of its row.
+    /// The hash of the backend row.
     pub hash: u64,
 }
 
-/// How far replaced pairs are archived.
+/// The state of the archiving sweep.
 #[derive(Clone, Debug)]
 pub struct Archiving {
     archive: Arc<dyn Archive>,
     recent: Recent,
     /// The next change to visit.
     next: Revision,
-    /// The changes from there on, and their bytes.
+    /// The number and total size of the changes from `next` on.
     changes: u64,
     bytes: u64,
-    /// A change that the sweep is to pass, and the bytes by which those behind it have shrunk pairs.
+    /// A change that the sweep must pass, and the bytes by which later changes shrank the live
+    /// data.
     goal: Option<Revision>,
     shrunk: u64,
 }
 
-/// The durable copy while a store is loaded from it: it has every record, and cannot be read yet.
+/// Stands in for the backend during loading, when it has every record but is not yet readable.
 #[derive(Debug)]
 pub struct Loading;
 
@@ -100,13 +99,13 @@ impl Archive for Loading {
 }
 
 impl Archiving {
-    /// A change was written. The pair that it has `replaced` had so many bytes.
+    /// Accounts for a new change. `replaced` is the size of the record that it superseded.
     pub fn note(&mut self, at: Revision, record: &Record, replaced: Option<usize>) {
         let len = record.as_ref().len();
         self.changes += 1;
         self.bytes += len as u64;
         if let Some(replaced) = replaced {
-            // Values that only vary in size add up to nothing.
+            // Growth offsets shrinkage, so values that merely fluctuate in size do not add up.
             self.shrunk = (self.shrunk + replaced as u64).saturating_sub(len as u64);
         }
         if self.shrunk > self.recent.bytes {
@@ -114,7 +113,7 @@ impl Archiving {
         }
     }
 
-    /// A record was removed by compaction.
+    /// Accounts for a record that compaction removed.
     pub fn forget(&mut self, at: Revision, len: usize) {
         if at >= self.next {
             self.changes -= 1;
@@ -122,7 +121,7 @@ impl Archiving {
         }
     }
 
-    /// Whether more is in memory than this part of what is recent.
+    /// Whether the unvisited changes exceed `1 / part` of the limits, or include `goal`.
     fn exceeds(&self, part: u64) -> bool {
         self.changes > self.recent.changes / part
             || self.bytes > self.recent.bytes / part
@@ -131,7 +130,7 @@ impl Archiving {
 }
 
 impl KeySpace {
-    /// From now on, replaced pairs are archived there, but for recent ones.
+    /// Enables archiving of the superseded records that are older than `recent`.
     pub fn archive_in(&mut self, archive: Arc<dyn Archive>, recent: Recent) {
         if let Some(archiving) = &mut self.archiving {
             (archiving.archive, archiving.recent) = (archive, recent);
@@ -147,14 +146,14 @@ impl KeySpace {
         self.archiving = Some(archiving);
     }
 
-    /// Whether it is time to archive replaced pairs.
+    /// Whether an archiving step is due.
     pub fn has_to_archive(&self) -> bool {
         let is_due = |all: &Archiving| all.exceeds(1) && all.next.main <= all.archive.written();
         self.archiving.as_ref().is_some_and(is_due)
     }
 
-    /// Archives replaced pairs, until only half of what is recent stays in memory, and visits at most
-    /// `budget` changes. `hash` tells the hash of a row. Returns how many were visited.
+    /// Archives superseded records until recent history is down to half its limits. `hash` computes
+    /// a row's hash. Returns the number of changes visited, at most `budget`.
     pub fn archive(&mut self, budget: usize, hash: impl Fn(Revision, &Record) -> u64) -> usize {
         let Some(archiving) = &mut self.archiving else { return 0 };
         let written = archiving.archive.written(); // X1
@@ -176,13 +175,13 @@ impl KeySpace {
         visited
     }
 
-    /// A record, read from the archive if it is there.
+    /// Returns a record, loading it from the archive if necessary.
     pub(super) fn record(&self, at: Revision) -> Cow<'_, Record> {
-        let mut reader = Reader { most: 1, ..self.reader() };
+        let mut reader = Reader { max: 1, ..self.reader() };
         reader.load(at, self.records.get(at))
     }
 
-    /// What it takes of a step's budget to read a key at a revision: more if a large pair comes from the archive.
+    /// Returns the budget cost of reading a key at revision `at`. Large archived records cost more.
     pub(super) fn cost_of(&self, history: &History, at: i64) -> usize {
         if history.last().at().main <= at {
             return 1; // X1
@@ -193,27 +192,26 @@ impl KeySpace {
         }
     }
 
-    /// For reading records in order.
     pub(super) fn reader(&self) -> Reader<'_> {
         let archive = self.archiving.as_ref().map(|archiving| &*archiving.archive);
-        Reader { archive, most: AHEAD.0, used: 1, ahead: Vec::new().into_iter(), last: None }
+        Reader { archive, max: READ_AHEAD.0, used: 1, ahead: Vec::new().into_iter(), last: None }
     }
 }
 
-/// Reads one record after the other, and many at a time from the archive.
+/// Reads records in revision order, with read-ahead from the archive.
 #[derive(Debug)]
 pub struct Reader<'a> {
     archive: Option<&'a dyn Archive>,
-    most: usize,
-    /// How many records of the last read were asked for.
+    max: usize,
+    /// The number of records used from the last read.
     used: usize,
     ahead: vec::IntoIter<(Revision, Bytes)>,
-    /// The last one that was read, if it is asked for again.
+    /// Caches the last record loaded.
     last: Option<(Revision, Record)>,
 }
 
 impl<'a> Reader<'a> {
-    /// The record of what is stored at a revision, which is not before the last one.
+    /// Returns the full record for `stored`. `at` must not decrease between calls.
     pub fn load(&mut self, at: Revision, stored: &'a Stored) -> Cow<'a, Record> {
         let archived = match stored {
             Stored::Held(record) => return Cow::Borrowed(record),
@@ -231,15 +229,15 @@ impl<'a> Reader<'a> {
     }
 
     fn read(&mut self, at: Revision) -> Bytes {
-        // Pairs that are in memory are in the archive, too.
+        // Skip ahead, because the archive also returns records that are still in memory.
         let is_next = |(found, _): &(Revision, Bytes)| *found >= at;
         let found = self.ahead.find(is_next).filter(|(found, _)| *found == at);
         self.used += usize::from(found.is_some());
         let found = found.or_else(|| {
             let archive = self.archive.expect("X1: whoever archives has an archive");
-            let most = self.most.min(PER_USED * self.used);
-            self.ahead = archive.read(at, most).into_iter();
-            (self.most, self.used) = ((2 * most).min(AHEAD.1), 1);
+            let max = self.max.min(READ_AHEAD_PER_HIT * self.used);
+            self.ahead = archive.read(at, max).into_iter();
+            (self.max, self.used) = ((2 * max).min(READ_AHEAD.1), 1);
             self.ahead.next().filter(|(found, _)| *found == at)
         });
         found.map(|(_, record)| record).unwrap_or_else(|| panic!("X1: the archive lacks {at}"))

@@ -1,26 +1,25 @@
-//! Compaction: history below a revision becomes unreadable at once, and is removed in steps.
+//! Compaction makes old history unreadable immediately, and removes it incrementally.
 //!
 //! ```text
-//!   compacted   ----------------------------|           reads and watches below it are refused
+//!   compacted   ----------------------------|           reads and watches below it are rejected
 //!   finished    ------------|                           there is nothing left to remove up to here
 //!   changes     a3  b4  a5  |  b7  x8  a9   |  b12
 //!                           |--- sweep ---->|           a9 replaced a5, and b7 replaced b4
 //! ```
-//! Of the changes up to the compact revision, the newest one of each key is kept, unless it is a
-//! tombstone from before that revision (KV-25). A tombstone *at* the compact revision is kept: a
-//! watch from there still sees that delete.
 //!
-//! A record is removed because of a later change of its key, or because it is a tombstone. So a
-//! sweep only visits the changes since the last finished compaction, and removes the older ones of
-//! their keys. Keys that did not change cost nothing.
+//! Each key keeps its latest change at or below the compact revision, unless that is a tombstone
+//! below it (KV-25). A tombstone *at* the compact revision stays, so that a watch starting there
+//! sees the delete.
+//!
+//! Only superseded records and tombstones are removed. A sweep therefore visits just the changes
+//! since the last finished compaction and removes their predecessors. Unchanged keys cost nothing.
 //!
 //! Invariants:
-//! - Z1. What can be read at the compact revision and above does not depend on the progress of
-//!   removal.
-//! - Z2. The oldest changes of a key are removed first.
-//! - Z3. Nothing is removed that a pin keeps (`pins.rs`).
+//! - Z1. Reads at or above the compact revision do not depend on the progress of removal.
+//! - Z2. A key's changes are removed oldest first.
+//! - Z3. Pinned history is never removed (`pins.rs`).
 //!
-//! Not here: the rows of removed records, and answers that wait for removal (`store/compact.rs`).
+//! `store/compact.rs` deletes the backend rows and handles requests that wait for removal.
 
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
@@ -37,25 +36,25 @@ pub struct Removal {
     compacted: Option<i64>,
     /// The newest compact revision up to which removal is finished.
     finished: Option<i64>,
-    /// The compact revision up to which a sweep removes, and the next change to visit.
+    /// The running sweep's target revision, and the next change to visit.
     sweep: Option<(i64, Revision)>,
-    /// The readers that still need history compacted since.
+    /// The readers that delay removal.
     pub pins: Pins,
 }
 
-/// What is left to do after a step of removal.
+/// The work that remains after a removal step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Left {
-    /// Nothing: all compacted history is removed.
+    /// All compacted history is removed.
     Nothing,
-    /// More steps.
+    /// Another step can run now.
     More,
-    /// More steps, but not before a pin or freeze is dropped.
+    /// Removal is blocked until a pin or freeze is dropped.
     Pinned,
 }
 
 impl Removal {
-    /// The state after a restart. A removal that was not finished begins again (KV-28).
+    /// Restores the state after a restart. An unfinished removal starts over (KV-28).
     pub fn at(compacted: Option<i64>, finished: Option<i64>) -> Self {
         assert!(
             finished <= compacted,
@@ -68,12 +67,10 @@ impl Removal {
         removal
     }
 
-    /// The compact revision.
     pub fn compacted(&self) -> Option<i64> {
         self.compacted
     }
 
-    /// The newest compact revision up to which removal is finished.
     pub fn finished(&self) -> Option<i64> {
         self.finished
     }
@@ -83,7 +80,7 @@ impl Removal {
         self.sweep.map(|(target, _)| target).or(self.finished)
     }
 
-    /// Whether the pairs that existed at a revision are still there.
+    /// Whether all records that were live at revision `at` are still stored.
     pub fn keeps(&self, at: i64) -> bool {
         self.begun().is_none_or(|begun| begun <= at)
     }
@@ -92,7 +89,7 @@ impl Removal {
         match self.sweep {
             None if self.finished == self.compacted => Left::Nothing,
             Some(_) | None if self.pins.is_frozen() => Left::Pinned,
-            None if self.pins.hold() => Left::Pinned,
+            None if self.pins.blocks_removal() => Left::Pinned,
             Some(_) | None => Left::More,
         }
     }
@@ -112,7 +109,7 @@ impl KeySpace {
         Ok(())
     }
 
-    /// Removes a part of the compacted history, and visits at most `budget` changes.
+    /// Runs one removal step over at most `budget` changes, and returns the removed records.
     pub fn sweep(&mut self, budget: usize) -> (Vec<(Revision, Stored)>, Left) {
         if self.removal.pins.is_frozen() {
             return (Vec::new(), self.removal.left());
@@ -142,8 +139,8 @@ impl KeySpace {
         (removed, self.removal.left())
     }
 
-    /// Removes the changes of a key before `at`, and also the one at `at` unless removal up to `target`
-    /// keeps it (Z2).
+    /// Removes the predecessors of the change at `at` (Z2), and the change itself if it is a
+    /// tombstone below `target`.
     fn drop_before(&mut self, at: Revision, target: i64, removed: &mut Vec<(Revision, Stored)>) {
         let stored = self.records.get(at);
         let stays = stored.kind() == Kind::Put || at.main == target;
@@ -162,14 +159,14 @@ impl KeySpace {
         }
     }
 
-    /// The records that are left when removal is finished, oldest first.
+    /// Returns the records that survive compaction, oldest first.
     pub fn kept(&self) -> impl Iterator<Item = (Revision, Cow<'_, Record>)> {
         let kept = self.records.iter().filter(|(at, stored)| self.is_kept(*at, stored.key()));
         let mut reader = self.reader();
         kept.map(move |(at, stored)| (at, reader.load(at, stored)))
     }
 
-    /// Whether removal keeps a record (KV-25).
+    /// Whether a record survives compaction (KV-25).
     fn is_kept(&self, at: Revision, key: &[u8]) -> bool {
         let compacted = self.compacted();
         if at.main >= compacted {

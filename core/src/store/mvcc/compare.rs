@@ -1,18 +1,17 @@
-//! The compares of a transaction.
+//! Evaluates the compares of a transaction.
 //!
 //! ```text
-//!   compare   key or range | VERSION CREATE MOD VALUE LEASE | = > < != | wanted
+//!   compare   key or range | VERSION CREATE MOD VALUE LEASE | = > < != | operand
 //!                                     |
-//!   every key that exists there:  its field -------------------+---> holds if it does for all
-//!   no key exists there:          zero; a compare of values does not hold (TX-5)
+//!   every key that exists there:  its field -------------------+---> must hold for all
+//!   no key exists there:          zero; a VALUE compare fails (TX-5)
 //! ```
-//! As in etcd, the wanted value is zero if it is not set, or set for another target; an unknown
-//! target is equal to everything, and an unknown operator always holds.
+//!
+//! As in etcd, the operand is zero if it is unset or set for another target, an unknown target
+//! compares as equal, and an unknown operator always succeeds.
 //!
 //! Invariants:
-//! - Q1. All compares of a transaction see one revision, the one before it (TX-2).
-//!
-//! Not here: the operations of a transaction (`store/txn.rs`).
+//! - Q1. All compares see the revision just before the transaction (TX-2).
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -25,8 +24,8 @@ use crate::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnio
 
 /// The progress of a compare.
 #[derive(Debug, Default)]
-pub struct Compared {
-    /// The next key to visit; none at the beginning.
+pub struct CompareCursor {
+    /// The next key to visit, or `None` at the start.
     next: Option<Vec<u8>>,
     /// Whether one of the visited keys exists.
     found: bool,
@@ -37,45 +36,46 @@ impl KeySpace {
     pub fn holds(&self, compares: &[Compare]) -> bool {
         let now = self.revision();
         compares.iter().all(|compare| {
-            let verdict = self.compare(compare, now, &mut Compared::default(), &mut { usize::MAX });
-            verdict.expect("the budget is unlimited")
+            let outcome =
+                self.compare(compare, now, &mut CompareCursor::default(), &mut { usize::MAX });
+            outcome.expect("the budget is unlimited")
         })
     }
 
-    /// Continues a compare at a revision. Subtracts the visited keys from `budget`. Returns whether
-    /// the compare holds; none if that is not known yet.
+    /// Continues a compare at revision `at`, charging the visited keys to `budget`. Returns whether
+    /// it holds, or `None` if the budget ran out.
     pub fn compare(
         &self,
         compare: &Compare,
         at: i64,
-        compared: &mut Compared,
+        cursor: &mut CompareCursor,
         budget: &mut usize,
     ) -> Option<bool> {
         let keys = KeyRange::new(&compare.key, &compare.range_end);
-        let next = compared.next.take();
+        let next = cursor.next.take();
         let keys = next.as_deref().map_or(keys, |next| keys.going_on_at(next));
         for history in self.index.walk(keys, at) {
             let Some(left) = budget.checked_sub(1) else {
-                compared.next = Some(self.key_of(history).to_vec());
+                cursor.next = Some(self.key_of(history).to_vec());
                 return None;
             };
             *budget = left;
             let Some(at) = history.at(at) else { continue };
-            compared.found = true;
-            if !fits(compare, &self.record(at).view()) {
+            cursor.found = true;
+            if !matches(compare, &self.record(at).view()) {
                 return Some(false);
             }
         }
-        Some(compared.found || (!is_of_value(compare) && fits(compare, &View::default())))
+        Some(cursor.found || (!targets_value(compare) && matches(compare, &View::default())))
     }
 }
 
-fn is_of_value(compare: &Compare) -> bool {
+fn targets_value(compare: &Compare) -> bool {
     compare.target == CompareTarget::Value as i32
 }
 
-fn fits(compare: &Compare, has: &View<'_>) -> bool {
-    let order = order(compare, has);
+fn matches(compare: &Compare, actual: &View<'_>) -> bool {
+    let order = order(compare, actual);
     match CompareResult::try_from(compare.result) {
         Ok(CompareResult::Equal) => order == Ordering::Equal,
         Ok(CompareResult::Greater) => order == Ordering::Greater,
@@ -85,33 +85,35 @@ fn fits(compare: &Compare, has: &View<'_>) -> bool {
     }
 }
 
-/// The order of the field of a key and the wanted value (TX-4, TX-6).
-fn order(compare: &Compare, has: &View<'_>) -> Ordering {
-    let wanted = compare.target_union.as_ref();
+/// Compares the target field with the operand (TX-4, TX-6).
+fn order(compare: &Compare, actual: &View<'_>) -> Ordering {
+    let operand = compare.target_union.as_ref();
     match CompareTarget::try_from(compare.target) {
         Ok(CompareTarget::Version) => {
-            let Some(TargetUnion::Version(wanted)) = wanted else { return has.version.cmp(&0) };
-            has.version.cmp(wanted)
+            let Some(TargetUnion::Version(operand)) = operand else {
+                return actual.version.cmp(&0);
+            };
+            actual.version.cmp(operand)
         }
         Ok(CompareTarget::Create) => {
-            let Some(TargetUnion::CreateRevision(wanted)) = wanted else {
-                return has.create.cmp(&0);
+            let Some(TargetUnion::CreateRevision(operand)) = operand else {
+                return actual.create.cmp(&0);
             };
-            has.create.cmp(wanted)
+            actual.create.cmp(operand)
         }
         Ok(CompareTarget::Mod) => {
-            let Some(TargetUnion::ModRevision(wanted)) = wanted else {
-                return has.modified.cmp(&0);
+            let Some(TargetUnion::ModRevision(operand)) = operand else {
+                return actual.modified.cmp(&0);
             };
-            has.modified.cmp(wanted)
+            actual.modified.cmp(operand)
         }
         Ok(CompareTarget::Value) => {
-            let Some(TargetUnion::Value(wanted)) = wanted else { return has.value.cmp(&[]) };
-            has.value.cmp(wanted.as_ref())
+            let Some(TargetUnion::Value(operand)) = operand else { return actual.value.cmp(&[]) };
+            actual.value.cmp(operand.as_ref())
         }
         Ok(CompareTarget::Lease) => {
-            let Some(TargetUnion::Lease(wanted)) = wanted else { return has.lease.cmp(&0) };
-            has.lease.cmp(wanted)
+            let Some(TargetUnion::Lease(operand)) = operand else { return actual.lease.cmp(&0) };
+            actual.lease.cmp(operand)
         }
         Err(_) => Ordering::Equal,
     }

@@ -6,26 +6,26 @@
 //!
 //!   keys then = keys now - visited keys that exist now + visited keys that existed then
 //! ```
-//! A step counts up to the key at which the next one begins. So what is written between two steps changes no sum.
 //!
-//! Not here: what a node of the index knows (`key_index.rs`).
+//! Each step counts only the keys before the start of the next, so writes between steps do not
+//! affect the total. `key_index.rs` maintains the per-node counts.
 
 use alloc::vec::Vec;
 
 use super::KeySpace;
 use crate::api::KeyRange;
 
-/// The result of a step of counting.
+/// The result of one counting step.
 pub struct Counted {
-    /// How many keys existed before `next`.
+    /// The number of keys counted, all of which sort before `next`.
     pub keys: usize,
-    /// The first key that is not counted yet; none if all are.
+    /// The first uncounted key, if any.
     pub next: Option<Vec<u8>>,
 }
 
 impl KeySpace {
-    /// Counts the keys of a range, from its key `first` on, that existed at a revision. Subtracts the visited keys
-    /// from `budget`.
+    /// Counts the keys of `range` from `first` on that were live at revision `at`, charging the
+    /// visited keys to `budget`.
     pub(super) fn count_at(
         &self,
         range: KeyRange<'_>,

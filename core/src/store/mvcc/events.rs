@@ -1,45 +1,44 @@
-//! The changes since a revision, in bounded steps, for watchers that catch up.
+//! Reads the changes since a revision in bounded steps, for watchers that are catching up.
 //!
 //! ```text
 //!   records   ... 7.0  8.0 8.1 8.2  9.0  10.0 ...
 //!                      |--------------|              from 8, budget 2: 8.0 8.1 8.2, next is 9.0
 //! ```
-//! A change may come with the previous pair, as of the revision before it (WA-9). Revisions below
-//! the compact revision cannot be read any more, so a change at the compact revision itself has no
-//! previous pair.
+//!
+//! A change can include the key-value as of the preceding revision (WA-9). A change at the compact
+//! revision has none, because the preceding revision is no longer readable.
 //!
 //! Invariants:
-//! - V1. Every change from `from` on is visited once, in order, and returned if it is needed.
+//! - V1. Every change from `from` on is visited once, in order, and returned if the caller needs
+//!   it.
 //! - V2. The result depends on the compact revision, never on the progress of removal.
-//!
-//! Not here: the watchers (`watch/`).
 
 use alloc::vec::Vec;
 
 use super::{BYTES_PER_CHANGE, KeySpace, Kind, Record, Revision, Written};
 use crate::api::Refusal;
 
-/// The result of a step.
+/// The changes read in one step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Events {
     /// The changes, in order.
     pub changes: Vec<Written>,
-    /// The next change, where a later step must begin; none if there is none.
+    /// Where the next step starts, or `None` if the read is complete.
     pub next: Option<Revision>,
 }
 
 /// How much of a change is read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Detail {
-    /// Its own record.
+    /// Only the new record.
     Alone,
-    /// Also the pair that it has replaced.
+    /// The new record and the previous key-value.
     WithPrevious,
 }
 
 impl KeySpace {
-    /// What somebody `needs` of the changes of all main revisions in `from..=to`, never a part of one. Ends with the
-    /// revision in which it has visited `budget` changes; a large one counts as many ([`BYTES_PER_CHANGE`]).
+    /// Returns the changes in `from..=to` that `needs` selects. Stops at the first main revision
+    /// boundary after `budget` changes. Large changes cost extra ([`BYTES_PER_CHANGE`]).
     pub fn events(
         &self,
         from: i64,

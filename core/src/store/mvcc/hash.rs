@@ -1,21 +1,22 @@
-//! HashKV: a hash by which clients compare members (KV-32), in bounded steps.
+//! Computes HashKV, which clients use to compare members (KV-32), in bounded steps.
 //!
 //! ```text
-//!   CRC-32C over  "key"  then, in revision order, of every record that counts:
+//!   CRC-32C over  "key"  then, in revision order, every included record:
 //!       main (8) '_' sub (8) ['t']   the record as it is stored        (etcd's own bytes, KV-33)
 //!
-//!   above the compact revision           counts, up to the requested revision
-//!   at or below it                       counts if its pair exists at the requested revision
-//!   a tombstone at the compact revision  never counts: some versions of etcd keep it, some do not
+//!   above the compact revision           included, up to the requested revision
+//!   at or below it                       included if it is live at the requested revision
+//!   a tombstone at the compact revision  excluded: some versions of etcd keep it, some do not
 //! ```
-//! If no key exists at the requested revision, etcd counts whatever its removal has left. Here,
-//! those are the records that removal keeps, so that members agree whatever its progress is.
+//!
+//! If no key is live at the requested revision, etcd hashes whatever compaction has not yet
+//! removed. Quorate hashes the records that survive compaction, so that members always agree.
 //!
 //! Invariants:
-//! - F1. Members with the same revision and compact revision have equal hashes, whatever the
-//!   progress of their removal is.
+//! - F1. Members with the same revision and compact revision have equal hashes, regardless of the
+//!   progress of removal.
 //!
-//! Not here: the hash of a whole state, which only members see (`digest.rs`).
+//! The internal hash of the whole state is in `digest.rs`.
 
 use alloc::vec::Vec;
 
@@ -27,12 +28,11 @@ use super::records::Stored;
 use super::{BYTES_PER_CHANGE, KeySpace, Revision, Window};
 use crate::api::Refusal;
 
-/// The name of etcd's table of records.
+/// The name of etcd's key bucket.
 const TABLE: &[u8] = b"key";
-/// Up to so many bytes are hashed at once.
-const GATHERED: usize = 4096;
+const BUFFER_SIZE: usize = 4096;
 
-/// The result of a step of hashing.
+/// The result of one hashing step.
 #[derive(Debug)]
 pub enum HashStep {
     /// The hash.
@@ -41,7 +41,7 @@ pub enum HashStep {
     More(HashCursor),
 }
 
-/// A hash, and the revisions that it belongs to.
+/// A keyspace hash and the revisions that it covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KvHash {
     /// The CRC-32C.
@@ -54,31 +54,30 @@ pub struct KvHash {
     pub current: i64,
 }
 
-/// A hash between two steps.
+/// The progress of a hash computation.
 #[derive(Debug)]
 pub struct HashCursor {
     window: Window,
     at: i64,
     next: Revision,
     hash: Hasher,
-    /// The hash for the case that no key exists at the revision; none as soon as one is found.
+    /// The hash to use if no key is live at the revision. Dropped when a live key is found.
     hash_if_empty: Option<Hasher>,
-    /// Whether all stored records count, compacted or not.
+    /// Whether to include compacted records that are still stored.
     everything: bool,
     _pin: Pin,
 }
 
-/// A CRC-32C that is several times faster over many bytes than over one short record after the other. So it
-/// gathers them.
+/// A buffered CRC-32C, which is several times faster than hashing short records one by one.
 #[derive(Clone, Debug)]
 struct Hasher {
     hash: u32,
-    gathered: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 impl KeySpace {
-    /// Hashes from the beginning, or continues at `cursor`. Visits at most `budget` records, and about as many KiB. A
-    /// revision of 0 means the current one.
+    /// Starts or resumes a hash up to `revision`, where 0 means the current one. Visits at most
+    /// `budget` records and about `budget` KiB.
     pub fn hash(
         &self,
         revision: i64,
@@ -90,7 +89,7 @@ impl KeySpace {
             Some(cursor) => cursor,
             None => self.begin_hash(revision)?,
         };
-        self.go_on_hashing(cursor, budget)
+        self.continue_hash(cursor, budget)
     }
 
     /// Hashes every stored record, compacted or not.
@@ -104,11 +103,11 @@ impl KeySpace {
             Some(cursor) => cursor,
             None => HashCursor { everything: true, ..self.begin_hash(0)? },
         };
-        self.go_on_hashing(cursor, budget)
+        self.continue_hash(cursor, budget)
     }
 
-    fn go_on_hashing(&self, mut cursor: HashCursor, budget: usize) -> Result<HashStep, Refusal> {
-        // Unlike a range, it needs all history since the compact revision with which it began.
+    fn continue_hash(&self, mut cursor: HashCursor, budget: usize) -> Result<HashStep, Refusal> {
+        // Unlike a range read, a hash needs all history since its initial compact revision.
         if !self.removal.keeps(cursor.window.compacted()) {
             return Err(Refusal::Compacted); // The store was replaced between two steps.
         }
@@ -128,7 +127,7 @@ impl KeySpace {
 
     fn begin_hash(&self, revision: i64) -> Result<HashCursor, Refusal> {
         let window = self.window();
-        // As in etcd, a negative revision is no error: there is nothing to hash up to it.
+        // As in etcd, a negative revision is valid and covers no records.
         let at = if revision > 0 { window.pick(revision)? } else { revision };
         let at = if at == 0 { window.newest } else { at };
         let (hash, next) = (Hasher::new(), Revision { main: 0, sub: 0 });
@@ -187,7 +186,7 @@ impl HashCursor {
 
 impl Hasher {
     fn new() -> Self {
-        Self { hash: crc32c::crc32c(TABLE), gathered: Vec::new() }
+        Self { hash: crc32c::crc32c(TABLE), buffer: Vec::new() }
     }
 
     fn add(&mut self, at: Revision, record: &Record) {
@@ -199,23 +198,23 @@ impl Hasher {
             Kind::Put => 17,
             Kind::Tombstone => 18,
         };
-        self.gathered.extend_from_slice(&key[..len]);
+        self.buffer.extend_from_slice(&key[..len]);
         let record = record.as_ref();
-        if self.gathered.len() + record.len() < GATHERED {
-            self.gathered.extend_from_slice(record);
+        if self.buffer.len() + record.len() < BUFFER_SIZE {
+            self.buffer.extend_from_slice(record);
         } else {
-            self.hash_gathered();
+            self.flush();
             self.hash = crc32c::crc32c_append(self.hash, record);
         }
     }
 
-    fn hash_gathered(&mut self) {
-        self.hash = crc32c::crc32c_append(self.hash, &self.gathered);
-        self.gathered.clear();
+    fn flush(&mut self) {
+        self.hash = crc32c::crc32c_append(self.hash, &self.buffer);
+        self.buffer.clear();
     }
 
     fn finish(mut self) -> u32 {
-        self.hash_gathered();
+        self.flush();
         self.hash
     }
 }

@@ -1,22 +1,19 @@
-//! The history of one key: the revisions of its changes, in order, and its generations.
+//! The revisions at which one key changed.
 //!
 //! ```text
 //!   changes      3.0   5.0   8.2x  11.0  12.1x          x: a tombstone
 //!                |--------------|  |---------|          two generations
 //!   at(2) = none   at(6) = 5.0   at(8) = none   at(11) = 11.0   at(99) = none
 //! ```
-//! A generation begins with the first put and ends with a tombstone. The key exists at a revision
-//! if its newest change up to that one is a put. Create revision and version are in the records, so
-//! a history needs only revisions. Most keys have a single change, which needs no allocation.
+//!
+//! A generation runs from a put to the next tombstone. The key is *live* at a revision if its
+//! latest change up to then is a put. Records store the create revision and version, so a history
+//! needs only revisions. Most keys have a single change, which needs no allocation.
 //!
 //! Invariants:
-//! - H1. The changes have strictly rising main revisions: a key changes at most once in each
-//!   (KV-6).
-//! - H2. A tombstone follows a put (KV-5), unless that was removed by compaction.
-//! - H3. Compaction removes the oldest changes first; a history without changes is removed from the
-//!   index.
-//!
-//! Not here: the keys (`key_index.rs`), the written pairs (`record.rs`).
+//! - H1. Main revisions strictly increase: a key changes at most once per revision (KV-6).
+//! - H2. A tombstone follows a put (KV-5), unless compaction has removed that put.
+//! - H3. Compaction removes the oldest changes first, and drops empty histories from the index.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -26,18 +23,18 @@ use super::Revision;
 /// One change of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Change {
-    // With a `Revision` as a field, padding would cost every key 8 bytes more.
+    // Embedding a `Revision` would add 8 bytes of padding per key.
     main: i64,
     sub: u32,
     tombstone: bool,
 }
 
-/// All changes of one key, oldest first; at least one.
+/// The changes of one key, oldest first. Never empty.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum History {
     /// The common case, without an allocation.
     One(Change),
-    /// Compaction takes them from the front one by one. Boxed: otherwise every history would be as large as a queue.
+    /// A deque, because compaction pops from the front. Boxed to keep the enum small.
     #[expect(clippy::box_collection, reason = "16 bytes instead of 32 for every key")]
     Many(Box<VecDeque<Change>>),
 }
@@ -46,34 +43,29 @@ pub enum History {
 const _: () = assert!(size_of::<History>() == 16, "every key pays for it");
 
 impl Change {
-    /// A put.
     pub fn put(at: Revision) -> Self {
         Self { main: at.main, sub: at.sub, tombstone: false }
     }
 
-    /// A delete.
     pub fn delete(at: Revision) -> Self {
         Self { main: at.main, sub: at.sub, tombstone: true }
     }
 
-    /// Whether it ends a generation.
     pub fn is_delete(&self) -> bool {
         self.tombstone
     }
 
-    /// Its revision.
     pub fn at(&self) -> Revision {
         Revision { main: self.main, sub: self.sub }
     }
 
-    /// The revision of the key's pair after this change, if the key exists then.
+    /// Returns the revision of this change, unless it is a tombstone.
     fn exists(&self) -> Option<Revision> {
         (!self.tombstone).then_some(self.at())
     }
 }
 
 impl History {
-    /// Appends a change.
     pub fn push(&mut self, change: Change) {
         let last = self.last();
         assert!(change.main > last.main, "H1: {} after {}", change.at(), last.at());
@@ -84,31 +76,30 @@ impl History {
         }
     }
 
-    /// The newest change.
     pub fn last(&self) -> Change {
         self.get(self.len() - 1)
     }
 
-    /// The revision of the present pair, if the key exists.
+    /// Returns the revision of the current version, if the key is live.
     pub fn live(&self) -> Option<Revision> {
         self.last().exists()
     }
 
-    /// The revision of the pair at a main revision, if the key existed then.
+    /// Returns the revision of the version visible at `main`, if the key was live then.
     pub fn at(&self, main: i64) -> Option<Revision> {
         let later = self.count_while(|change| change.main <= main);
         self.get(later.checked_sub(1)?).exists()
     }
 
-    /// The changes before the main revision of `at`, oldest first; with `itself`, also the one in
-    /// it.
+    /// Returns the changes before `at.main`, oldest first. `itself` makes the bound inclusive.
     pub fn until(&self, at: Revision, itself: bool) -> impl Iterator<Item = Revision> {
         let before =
             self.count_while(|change| change.main < at.main || (itself && change.main == at.main));
-        (0..before).map(|place| self.get(place).at())
+        (0..before).map(|position| self.get(position).at())
     }
 
-    /// Drops the oldest changes. Returns whether any is left; if not, the history must be removed.
+    /// Drops the first `oldest` changes. Returns false if none remain, in which case the caller
+    /// must remove the history.
     pub fn forget(&mut self, oldest: usize) -> bool {
         let left = self.len() - oldest;
         match self {
@@ -116,7 +107,7 @@ impl History {
             Self::Many(_) if left == 1 => *self = Self::One(self.last()),
             Self::Many(changes) => {
                 changes.drain(..oldest);
-                // Not each time: that moves all which are left.
+                // Shrinking copies the remaining changes, so amortize it.
                 if changes.capacity() > 3 * left {
                     changes.shrink_to(left + left / 2);
                 }
@@ -132,14 +123,14 @@ impl History {
         }
     }
 
-    fn get(&self, place: usize) -> Change {
+    fn get(&self, position: usize) -> Change {
         match self {
             Self::One(change) => *change,
-            Self::Many(changes) => changes[place],
+            Self::Many(changes) => changes[position],
         }
     }
 
-    /// How many changes there are before the first one that is not `early`.
+    /// Returns the number of leading changes that satisfy `early`.
     fn count_while(&self, early: impl Fn(&Change) -> bool) -> usize {
         match self {
             Self::One(change) => usize::from(early(change)),

@@ -1,4 +1,4 @@
-//! The key space with its history: multi-version concurrency control.
+//! The keyspace and its history, under multi-version concurrency control (MVCC).
 //!
 //! ```text
 //!  revision   2        3        4        5        6        7        8
@@ -9,45 +9,47 @@
 //!                               version 1         version 2
 //!                     ^ a reader at 3 sees a (version 2) and no b
 //! ```
-//! Every transaction that changes something takes the next main revision; its changes are numbered
-//! by sub revisions from 0 (KV-2). Nothing is overwritten: a change adds a record, and its revision
-//! to the key's history. So an old revision can be read without a copy of it: each history tells
-//! which record was the newest one then.
+//!
+//! Each transaction that writes gets the next main revision, and numbers its changes with sub
+//! revisions from 0 (KV-2). Nothing is overwritten: a change appends a record and adds its revision
+//! to the key's history. A read at an old revision therefore needs no snapshot. It looks up in each
+//! history which record was current then.
 //!
 //! ```text
 //!  by key       ---> KeyIndex: key -> History (revisions)
 //!                                        |
 //!  by revision  ---------------------> Records: revision -> Record
 //! ```
-//! Of pairs that were replaced some time ago, the bytes may be on the disk alone (`archive.rs`).
+//!
+//! Old superseded records may be stored only on disk (`archive.rs`).
 //!
 //! Invariants:
-//! - M1. The current revision grows by exactly 1 per transaction that changes something, and is 1
-//!   in an empty store (KV-1 to KV-3).
-//! - M2. A put begins a generation with create = mod and version 1, or continues one with the same
-//!   create revision and the next version (KV-4, KV-5).
-//! - M3. The histories and the records have the same revisions.
+//! - M1. The revision starts at 1 and increases by exactly 1 for each transaction that changes
+//!   something (KV-1 to KV-3).
+//! - M2. A put either starts a generation, with create = mod and version 1, or keeps the create
+//!   revision and increments the version (KV-4, KV-5).
+//! - M3. The histories and the records contain the same revisions.
 //!
-//! Not here: rows (`store/rows.rs`), ranges with all their options (`range.rs`).
+//! See `range.rs` for reads and `store/rows.rs` for the backend format.
 
 mod archive;
 mod compact;
 mod compare;
 mod count;
 mod events;
-mod found;
-mod found_txn;
 mod hash;
 mod history;
 mod key_index;
 mod page;
 mod pins;
 mod range;
+mod range_result;
 mod range_stream;
 mod read_txn;
 mod record;
 mod records;
 mod sorter;
+mod txn_result;
 mod window;
 
 use alloc::borrow::Cow;
@@ -59,15 +61,15 @@ pub(super) use self::archive::Loading;
 pub use self::archive::{Archive, Recent};
 pub use self::compact::{Left, Removal};
 pub use self::events::{Detail, Events};
-pub use self::found::{Found, InParts};
-pub use self::found_txn::FoundTxn;
 pub use self::hash::{HashCursor, HashStep, KvHash};
 pub use self::pins::Freeze;
 pub use self::range::{Cursor, Step};
+pub use self::range_result::{Found, InParts};
 pub use self::range_stream::{StreamCursor, StreamStep};
 pub use self::read_txn::{TxnCursor, TxnStep};
 pub use self::record::{Kind, Record, View};
 pub use self::records::Stored;
+pub use self::txn_result::FoundTxn;
 pub use self::window::Window;
 
 use self::archive::Archiving;
@@ -76,7 +78,7 @@ use self::key_index::KeyIndex;
 use self::records::Records;
 use crate::api::KeyRange;
 
-/// The revision of one change: the number of its transaction, and its position in that.
+/// Identifies a change by its transaction and its position within that transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Revision {
     /// Counts transactions. The only part that clients see.
@@ -85,30 +87,29 @@ pub struct Revision {
     pub sub: u32,
 }
 
-/// A put.
+/// The arguments of [`KeySpace::put`].
 #[derive(Clone, Copy, Debug)]
 pub struct Put<'a> {
-    /// The key.
     pub key: &'a [u8],
-    /// The new value; none keeps the old one.
+    /// The new value. `None` keeps the current value.
     pub value: Option<&'a [u8]>,
-    /// The lease to attach to, 0 for none; none keeps the old one.
+    /// The lease to attach, or 0 to detach. `None` keeps the current lease.
     pub lease: Option<i64>,
 }
 
-/// One change as it was written.
+/// An applied change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Written {
-    /// Its revision.
+    /// The revision of the change.
     pub at: Revision,
     /// The new record.
     pub record: Record,
-    /// The pair that it replaced or removed.
+    /// The key-value that the change replaced or deleted.
     pub previous: Option<Record>,
 }
 
 impl Written {
-    /// The size of its records.
+    /// Returns the combined size of both records.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.record.as_ref().len()
@@ -116,14 +117,14 @@ impl Written {
     }
 }
 
-/// So many bytes that are read count for the budget of a step like one more change.
+/// Reading this many bytes costs one extra unit of a step's budget.
 const BYTES_PER_CHANGE: usize = 1024;
 
 /// All keys with their history.
 #[derive(Clone, Debug)]
 pub struct KeySpace {
     revision: i64,
-    /// How many changes the present transaction has made.
+    /// The number of changes in the current transaction.
     written: u32,
     removal: Removal,
     index: KeyIndex,
@@ -134,12 +135,12 @@ pub struct KeySpace {
 }
 
 impl KeySpace {
-    /// No keys, at revision 1 (KV-1).
+    /// Creates an empty keyspace at revision 1 (KV-1).
     pub fn new() -> Self {
         Self::at(1, Removal::default())
     }
 
-    /// The key space at a position, before its records are restored.
+    /// Creates a keyspace at `revision`, ready for [`Self::restore`].
     pub fn at(revision: i64, removal: Removal) -> Self {
         Self {
             revision,
@@ -152,7 +153,7 @@ impl KeySpace {
         }
     }
 
-    /// Adds a loaded record. Records come in order, and the caller has checked them (M2).
+    /// Adds a record from the backend. The caller validates records (M2) and passes them in order.
     pub fn restore(&mut self, at: Revision, record: Record) {
         let change = match record.kind() {
             Kind::Put => Change::put(at),
@@ -162,7 +163,6 @@ impl KeySpace {
         self.push(at, record, before.map(|before| self.records.get(before).len()));
     }
 
-    /// The current revision.
     pub fn revision(&self) -> i64 {
         self.revision
     }
@@ -172,23 +172,22 @@ impl KeySpace {
         self.removal.compacted().unwrap_or(0)
     }
 
-    /// The revisions that may be read. They depend on the compact revision, which is equal on all
-    /// members, never on the progress of removal (TX-14).
+    /// Returns the readable revisions. They depend on the replicated compact revision, never on the
+    /// local progress of removal (TX-14).
     pub fn window(&self) -> Window {
         Window { oldest: self.removal.compacted(), newest: self.revision }
     }
 
-    /// The state of compaction.
     pub fn removal(&self) -> &Removal {
         &self.removal
     }
 
-    /// Keeps what can be read at this moment from being removed, until the pin is dropped.
+    /// Protects the currently readable history from removal until the pin is dropped.
     fn pin(&self) -> pins::Pin {
         self.removal.pins.pin()
     }
 
-    /// How many reads and copies are under way that take several steps.
+    /// Returns the number of multi-step reads and snapshots in progress.
     pub fn readers(&self) -> usize {
         self.removal.pins.readers()
     }
@@ -198,7 +197,7 @@ impl KeySpace {
         self.written = 0;
     }
 
-    /// The revision of the next change.
+    /// Allocates the revision of the next change.
     fn next(&mut self) -> Revision {
         self.revision += i64::from(self.written == 0);
         let at = Revision { main: self.revision, sub: self.written };
@@ -206,19 +205,19 @@ impl KeySpace {
         at
     }
 
-    /// How many keys exist.
+    /// Returns the number of live keys.
     pub fn keys(&self) -> usize {
         self.index.live()
     }
 
-    /// Keeps every record from being removed, until the freeze is dropped.
+    /// Suspends all removal until the freeze is dropped.
     pub fn freeze(&self) -> Freeze {
         self.removal.pins.freeze()
     }
 
-    /// Whether a freeze is of this key space, and not of one that was replaced since.
+    /// Whether `freeze` belongs to this keyspace rather than to one that it replaced.
     pub fn is_kept_by(&self, freeze: &Freeze) -> bool {
-        self.removal.pins.know(freeze)
+        self.removal.pins.owns(freeze)
     }
 
     /// The records from a revision on, oldest first.
@@ -230,18 +229,18 @@ impl KeySpace {
         self.records.since(from).map(move |(at, stored)| (at, reader.load(at, stored)))
     }
 
-    /// The newest pair of a key, if it exists.
+    /// Returns the current version of a live key.
     pub fn get(&self, key: &[u8]) -> Option<&Record> {
         self.index.get(key).and_then(History::live).map(|at| self.records.newest(at))
     }
 
-    /// The newest record of a key, pair or tombstone.
+    /// Returns the latest record of a key, which may be a tombstone.
     pub fn last(&self, key: &[u8]) -> Option<(Revision, &Record)> {
         let at = self.index.get(key)?.last().at();
         Some((at, self.records.newest(at)))
     }
 
-    /// Writes a pair.
+    /// Writes a new version of a key.
     pub fn put(&mut self, put: Put<'_>) -> Written {
         let at = self.next();
         let previous =
@@ -260,7 +259,7 @@ impl KeySpace {
         self.delete_pairs(pairs)
     }
 
-    /// Deletes these keys, which exist and are in order.
+    /// Deletes `keys`, which must be live and sorted.
     pub fn delete_keys(&mut self, keys: &[Box<[u8]>]) -> Vec<Written> {
         assert!(keys.is_sorted(), "LE-6: keys end in key order");
         let pair = |key: &[u8]| self.get(key).expect("a key to delete").clone();
@@ -281,7 +280,7 @@ impl KeySpace {
         Written { at, record, previous: Some(previous) }
     }
 
-    /// The key of a history: every record of it holds the key.
+    /// Looks up a history's key in its latest record.
     fn key_of(&self, history: &History) -> &[u8] {
         self.records.newest(history.last().at()).key()
     }
@@ -294,7 +293,7 @@ impl KeySpace {
     }
 }
 
-/// The pair that a put makes from the previous one (M2).
+/// Builds the version that `put` creates from `previous` (M2).
 fn next_version<'a>(at: Revision, put: Put<'a>, previous: Option<View<'a>>) -> View<'a> {
     let kept = previous.unwrap_or_default();
     assert!(previous.is_some() || (put.value.is_some() && put.lease.is_some()), "nothing to keep");
@@ -309,8 +308,7 @@ fn next_version<'a>(at: Revision, put: Put<'a>, previous: Option<View<'a>>) -> V
 }
 
 impl Revision {
-    /// Whether `next` can be the change right behind this one, in the same transaction or in the
-    /// next one.
+    /// Whether `next` can immediately follow this change, in the same transaction or the next.
     pub fn precedes(self, next: Self) -> bool {
         let same = next.main == self.main && self.sub.checked_add(1) == Some(next.sub);
         same || (self.main.checked_add(1) == Some(next.main) && next.sub == 0)

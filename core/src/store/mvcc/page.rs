@@ -1,22 +1,21 @@
-//! A node of the index: neighbouring keys with a common prefix, packed.
+//! A B+ tree page: sorted keys in one buffer, with prefix compression.
 //!
 //! ```text
 //!   keys   /pods/ns/a7   /pods/ns/a93   /pods/ns/b
 //!
-//!   text   / p o d s / n s /  a 7  a 9 3  b           the common prefix is stored once
+//!   bytes  / p o d s / n s /  a 7  a 9 3  b           the common prefix is stored once
 //!          |-----shared-----| |---|-----|-|
 //!   ends                      .   11    14 15
 //!   items                    [ ]   [ ]  [ ]
 //! ```
-//! A string on the heap for each key would cost 40 bytes more, and a cache miss for every
-//! comparison; here a search touches a few neighbouring cache lines.
+//!
+//! Allocating each key separately would cost 40 more bytes per key and a cache miss per comparison.
+//! A search here touches only a few adjacent cache lines.
 //!
 //! Invariants:
-//! - P1. The keys rise strictly.
-//! - P2. Every key begins with the shared prefix. The rest of key i is the text between
-//!   `ends[i - 1]` and `ends[i]`.
-//!
-//! Not here: the tree of the pages, and what the items are (`key_index.rs`).
+//! - P1. Keys strictly increase.
+//! - P2. Every key starts with the shared prefix. The suffix of key `i` is
+//!   `key_bytes[ends[i - 1]..ends[i]]`.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -24,27 +23,25 @@ use core::ops::Range;
 
 /// A page with more keys than this is split.
 const MAX_KEYS: usize = 128;
-/// So is one with more bytes of text: an insertion moves those behind it.
-const MAX_TEXT: usize = 16 * 1024;
-/// But a page with at most this many keys is never split, however long they are: the tree would
-/// become too deep.
+/// A page with more key bytes than this is split, to bound the bytes that an insertion moves.
+const MAX_KEY_BYTES: usize = 16 * 1024;
+/// A page with at most this many keys is never split, or long keys would make the tree too deep.
 const MIN_KEYS: usize = 8;
 
-/// Neighbouring keys, with an item for each.
+/// Sorted keys, each with an item.
 #[derive(Clone, Debug)]
 pub struct Page<T> {
     shared: usize,
-    text: Vec<u8>,
+    key_bytes: Vec<u8>,
     ends: Vec<u32>,
     items: Vec<T>,
-    /// The place of the key that was inserted last.
+    /// The position of the most recent insertion.
     newest: usize,
 }
 
 impl<T> Page<T> {
-    /// No keys.
     pub fn new() -> Self {
-        Self { shared: 0, text: Vec::new(), ends: Vec::new(), items: Vec::new(), newest: 0 }
+        Self { shared: 0, key_bytes: Vec::new(), ends: Vec::new(), items: Vec::new(), newest: 0 }
     }
 
     /// The items, in key order.
@@ -52,80 +49,79 @@ impl<T> Page<T> {
         &self.items
     }
 
-    /// One item, mutable.
-    pub fn item_mut(&mut self, place: usize) -> &mut T {
-        &mut self.items[place]
+    pub fn item_mut(&mut self, position: usize) -> &mut T {
+        &mut self.items[position]
     }
 
-    /// Whether it should be split.
+    /// Whether the page should be split.
     pub fn is_full(&self) -> bool {
         let keys = self.items.len();
-        keys > MAX_KEYS || (keys > MIN_KEYS && self.text.len() > MAX_TEXT)
+        keys > MAX_KEYS || (keys > MIN_KEYS && self.key_bytes.len() > MAX_KEY_BYTES)
     }
 
-    /// The place of a key, or the one where it would have to be inserted.
+    /// Returns the position of `key`, or its insertion point as the error.
     pub fn find(&self, key: &[u8]) -> Result<usize, usize> {
-        let shared = &self.text[..self.shared];
-        let (head, rest) = key.split_at(key.len().min(self.shared));
+        let shared = &self.key_bytes[..self.shared];
+        let (head, suffix) = key.split_at(key.len().min(self.shared));
         match compare(head, shared) {
             Ordering::Less => Err(0),
             Ordering::Greater => Err(self.ends.len()),
-            Ordering::Equal => self.find_rest(rest),
+            Ordering::Equal => self.find_suffix(suffix),
         }
     }
 
-    /// Whether it should be merged with a neighbour.
+    /// Whether the page should be merged with a neighbor.
     pub fn is_small(&self) -> bool {
-        self.items.len() <= MAX_KEYS / 4 && self.text.len() <= MAX_TEXT / 4
+        self.items.len() <= MAX_KEYS / 4 && self.key_bytes.len() <= MAX_KEY_BYTES / 4
     }
 
-    /// Whether one page can hold these keys and those of the next page without being full.
+    /// Whether merging with `upper` would stay within the page limits.
     pub fn fits_with(&self, upper: &Self) -> bool {
         let keys = self.items.len() + upper.items.len();
         keys <= MIN_KEYS
-            || (keys <= MAX_KEYS && self.unshared_len() + upper.unshared_len() <= MAX_TEXT)
+            || (keys <= MAX_KEYS && self.unshared_len() + upper.unshared_len() <= MAX_KEY_BYTES)
     }
 
-    /// Inserts a new key at the place that `find` returned.
-    pub fn insert(&mut self, place: usize, key: &[u8], item: T) {
-        self.share(key);
-        let rest = &key[self.shared..];
-        let start = self.start(place);
-        make_room(&mut self.text, rest.len());
-        self.text.splice(start..start, rest.iter().copied());
-        make_room(&mut self.ends, 1);
-        self.ends.insert(place, narrow(start));
-        for end in &mut self.ends[place..] {
-            *end += narrow(rest.len());
+    /// Inserts a new key at the position returned by [`Self::find`].
+    pub fn insert(&mut self, position: usize, key: &[u8], item: T) {
+        self.shorten_prefix(key);
+        let suffix = &key[self.shared..];
+        let start = self.start(position);
+        reserve(&mut self.key_bytes, suffix.len());
+        self.key_bytes.splice(start..start, suffix.iter().copied());
+        reserve(&mut self.ends, 1);
+        self.ends.insert(position, to_u32(start));
+        for end in &mut self.ends[position..] {
+            *end += to_u32(suffix.len());
         }
-        make_room(&mut self.items, 1);
-        self.items.insert(place, item);
-        self.newest = place;
-        self.check_neighbours(place);
+        reserve(&mut self.items, 1);
+        self.items.insert(position, item);
+        self.newest = position;
+        self.check_neighbors(position);
     }
 
-    /// Removes a key.
-    pub fn remove(&mut self, place: usize) -> T {
-        let (start, end) = (self.start(place), self.ends[place] as usize);
-        self.text.drain(start..end);
-        self.ends.remove(place);
-        for later in &mut self.ends[place..] {
-            *later -= narrow(end - start);
+    pub fn remove(&mut self, position: usize) -> T {
+        let (start, end) = (self.start(position), self.ends[position] as usize);
+        self.key_bytes.drain(start..end);
+        self.ends.remove(position);
+        for later in &mut self.ends[position..] {
+            *later -= to_u32(end - start);
         }
         if self.ends.is_empty() {
-            (self.text, self.shared) = (Vec::new(), 0);
+            (self.key_bytes, self.shared) = (Vec::new(), 0);
         }
-        let item = self.items.remove(place);
+        let item = self.items.remove(position);
         self.newest = 0;
-        give_room_back(&mut self.text);
-        give_room_back(&mut self.ends);
-        give_room_back(&mut self.items);
+        shrink_if_sparse(&mut self.key_bytes);
+        shrink_if_sparse(&mut self.ends);
+        shrink_if_sparse(&mut self.items);
         item
     }
 
     /// Appends the keys of the next page.
     pub fn append(&mut self, upper: Self) {
-        let keys: Vec<Vec<u8>> = (0..upper.ends.len()).map(|place| upper.key(place)).collect();
+        let keys: Vec<Vec<u8>> =
+            (0..upper.ends.len()).map(|position| upper.key(position)).collect();
         for (key, item) in keys.into_iter().zip(upper.items) {
             self.insert(self.ends.len(), &key, item);
         }
@@ -136,8 +132,7 @@ impl<T> Page<T> {
     pub fn split(&mut self) -> (Vec<u8>, Self) {
         let len = self.items.len();
         assert!(len > 1, "a page of {len} keys cannot be split");
-        // Where keys are inserted in rising order, splitting in the middle would leave half-empty
-        // pages.
+        // With sequential insertions, splitting in the middle would leave every page half empty.
         let middle = if self.newest + 1 == len { len - 1 } else { len / 2 };
         let first = self.key(middle);
         let items = self.items.split_off(middle);
@@ -148,16 +143,15 @@ impl<T> Page<T> {
         (first, upper)
     }
 
-    /// The last key, if there is one.
     pub fn last_key(&self) -> Option<Vec<u8>> {
-        self.ends.len().checked_sub(1).map(|place| self.key(place))
+        self.ends.len().checked_sub(1).map(|position| self.key(position))
     }
 
-    fn find_rest(&self, rest: &[u8]) -> Result<usize, usize> {
+    fn find_suffix(&self, suffix: &[u8]) -> Result<usize, usize> {
         let (mut low, mut high) = (0, self.ends.len());
         while low < high {
             let middle = low.midpoint(high);
-            match compare(self.rest(middle), rest) {
+            match compare(self.suffix(middle), suffix) {
                 Ordering::Less => low = middle + 1,
                 Ordering::Equal => return Ok(middle),
                 Ordering::Greater => high = middle,
@@ -167,63 +161,64 @@ impl<T> Page<T> {
     }
 
     /// Shortens the shared prefix until `key` begins with it too (P2).
-    fn share(&mut self, key: &[u8]) {
+    fn shorten_prefix(&mut self, key: &[u8]) {
         if self.ends.is_empty() {
-            self.text = Vec::from(key);
+            self.key_bytes = Vec::from(key);
             self.shared = key.len();
         }
-        let shared = shared_len(&self.text[..self.shared], key);
+        let shared = shared_len(&self.key_bytes[..self.shared], key);
         if shared < self.shared {
-            (self.text, self.ends) = self.pack(0..self.ends.len(), shared);
+            (self.key_bytes, self.ends) = self.pack(0..self.ends.len(), shared);
             self.shared = shared;
         }
     }
 
-    /// A page of some of these keys, with their longest common prefix.
-    fn part(&self, places: Range<usize>, items: Vec<T>) -> Self {
-        let shared = shared_len(&self.key(places.start), &self.key(places.end - 1));
-        let (text, ends) = self.pack(places, shared);
-        Self { shared, text, ends, items, newest: 0 }
+    /// Builds a page from the keys at `positions`, with their longest common prefix.
+    fn part(&self, positions: Range<usize>, items: Vec<T>) -> Self {
+        let shared = shared_len(&self.key(positions.start), &self.key(positions.end - 1));
+        let (key_bytes, ends) = self.pack(positions, shared);
+        Self { shared, key_bytes, ends, items, newest: 0 }
     }
 
-    /// The text and ends of some of these keys with a shared prefix of `shared` bytes.
-    fn pack(&self, places: Range<usize>, shared: usize) -> (Vec<u8>, Vec<u32>) {
-        let mut ends = Vec::with_capacity(places.len());
-        let mut text = places.clone().next().map_or(Vec::new(), |first| self.key(first));
-        text.truncate(shared);
-        for place in places {
-            text.extend_from_slice(&self.key(place)[shared..]);
-            ends.push(narrow(text.len()));
+    /// Builds `key_bytes` and `ends` for the keys at `positions`, with a prefix of `shared` bytes.
+    fn pack(&self, positions: Range<usize>, shared: usize) -> (Vec<u8>, Vec<u32>) {
+        let mut ends = Vec::with_capacity(positions.len());
+        let mut key_bytes = positions.clone().next().map_or(Vec::new(), |first| self.key(first));
+        key_bytes.truncate(shared);
+        for position in positions {
+            key_bytes.extend_from_slice(&self.key(position)[shared..]);
+            ends.push(to_u32(key_bytes.len()));
         }
-        text.shrink_to_fit();
-        (text, ends)
+        key_bytes.shrink_to_fit();
+        (key_bytes, ends)
     }
 
-    /// The bytes of all keys if none had a shared prefix.
+    /// Returns the total key length without prefix compression.
     fn unshared_len(&self) -> usize {
-        self.text.len() + self.shared * self.ends.len().saturating_sub(1)
+        self.key_bytes.len() + self.shared * self.ends.len().saturating_sub(1)
     }
 
-    fn check_neighbours(&self, place: usize) {
-        let below = place == 0 || self.rest(place - 1) < self.rest(place);
-        let above = place + 1 == self.ends.len() || self.rest(place) < self.rest(place + 1);
+    fn check_neighbors(&self, position: usize) {
+        let below = position == 0 || self.suffix(position - 1) < self.suffix(position);
+        let above =
+            position + 1 == self.ends.len() || self.suffix(position) < self.suffix(position + 1);
         assert!(below && above, "P1: a key is at the wrong place");
     }
 
-    fn key(&self, place: usize) -> Vec<u8> {
-        [&self.text[..self.shared], self.rest(place)].concat()
+    fn key(&self, position: usize) -> Vec<u8> {
+        [&self.key_bytes[..self.shared], self.suffix(position)].concat()
     }
 
-    fn rest(&self, place: usize) -> &[u8] {
-        &self.text[self.start(place)..self.ends[place] as usize]
+    fn suffix(&self, position: usize) -> &[u8] {
+        &self.key_bytes[self.start(position)..self.ends[position] as usize]
     }
 
-    fn start(&self, place: usize) -> usize {
-        place.checked_sub(1).map_or(self.shared, |before| self.ends[before] as usize)
+    fn start(&self, position: usize) -> usize {
+        position.checked_sub(1).map_or(self.shared, |before| self.ends[before] as usize)
     }
 }
 
-/// The order of two strings. Most differ in their first byte or are empty, which takes no call to the C library.
+/// Avoids calling `memcmp` in the common case that a string is empty or the first bytes differ.
 fn compare(a: &[u8], b: &[u8]) -> Ordering {
     match (a.first(), b.first()) {
         (Some(first), Some(other)) if first == other => a.cmp(b),
@@ -236,20 +231,20 @@ pub fn shared_len(a: &[u8], b: &[u8]) -> usize {
     a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }
 
-/// Grows in small steps: doubling would leave a third of all pages empty.
-fn make_room<T>(vec: &mut Vec<T>, more: usize) {
+/// Grows in small increments, because doubling would waste a third of the pages' memory.
+fn reserve<T>(vec: &mut Vec<T>, more: usize) {
     if vec.capacity() - vec.len() < more {
         vec.reserve_exact(more.max(vec.len() / 8).max(4));
     }
 }
 
-/// Shrinks when more than half is empty: seldom, and never far behind.
-fn give_room_back<T>(vec: &mut Vec<T>) {
+/// Shrinks once more than half the capacity is unused, which bounds both copying and waste.
+fn shrink_if_sparse<T>(vec: &mut Vec<T>) {
     if vec.capacity() > 2 * vec.len() {
         vec.shrink_to_fit();
     }
 }
 
-fn narrow(len: usize) -> u32 {
+fn to_u32(len: usize) -> u32 {
     u32::try_from(len).expect("the keys of a page are far shorter than 4 GiB")
 }

@@ -1,4 +1,4 @@
-//! Readers that still need compacted history, and delay its removal.
+//! Pins delay the removal of compacted history while readers still need it.
 //!
 //! ```text
 //!   compactions          at 10        at 25
@@ -8,30 +8,28 @@
 //!   removal up to   10          25           the next compact revision
 //!   waits for       a           a and b      a, b and c
 //! ```
-//! A compaction moves the compact revision at once, but long reads that began before go on. Each of
-//! them holds a ticket, which is a counted reference. A compaction seals the current ticket and
-//! issues a new one; removal up to its revision begins when no ticket sealed until then is held any
-//! more. So readers are not registered anywhere, and cannot forget to sign off: dropping the
-//! reference is enough.
 //!
-//! A snapshot for another member copies every record and the sums over all of them. So while one is
-//! made, nothing at all is removed, however long ago it was compacted: it holds a freeze.
+//! Compaction advances the compact revision immediately, but reads in progress continue. Each holds
+//! a reference-counted ticket. A compaction seals the current ticket and issues a new one, and its
+//! removal starts once all tickets sealed so far are released. Readers need no registry and cannot
+//! forget to unregister, because dropping the reference is enough.
+//!
+//! A snapshot for another member copies every record along with checksums over all of them. It
+//! holds a *freeze*, which suspends all removal, even for earlier compactions.
 //!
 //! Invariants:
-//! - N1. What could be read when a ticket was taken is kept until that ticket is dropped.
-//!
-//! Not here: what is removed (`compact.rs`).
+//! - N1. Everything that was readable when a ticket was taken stays stored until it is dropped.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 
-/// Keeps all that can be read at this moment from being removed, until it is dropped.
+/// A guard that protects the history that was readable at its creation.
 #[derive(Debug)]
 pub struct Pin {
     _ticket: Arc<()>,
 }
 
-/// Keeps every record from being removed, until it is dropped.
+/// A guard that suspends all removal.
 #[derive(Debug)]
 pub struct Freeze {
     ticket: Arc<()>,
@@ -42,11 +40,11 @@ pub struct Freeze {
 pub struct Pins {
     frozen: Arc<()>,
     current: Arc<()>,
-    /// Oldest first: the revision of the compaction that sealed a ticket, and the ticket.
+    /// Sealed tickets with their compact revisions, oldest first.
     sealed: VecDeque<(i64, Arc<()>)>,
 }
 
-/// A clone of a key space has no readers yet.
+/// A cloned keyspace does not inherit readers.
 impl Clone for Pins {
     fn clone(&self) -> Self {
         let sealed = self.sealed.iter().map(|(revision, _)| (*revision, Arc::default()));
@@ -55,7 +53,6 @@ impl Clone for Pins {
 }
 
 impl Pins {
-    /// Takes a ticket.
     pub fn pin(&self) -> Pin {
         Pin { _ticket: Arc::clone(&self.current) }
     }
@@ -72,23 +69,22 @@ impl Pins {
         Freeze { ticket: Arc::clone(&self.frozen) }
     }
 
-    /// Whether this freeze stops the removal here, and not in another key space.
-    pub fn know(&self, freeze: &Freeze) -> bool {
+    /// Whether `freeze` belongs to this keyspace.
+    pub fn owns(&self, freeze: &Freeze) -> bool {
         Arc::ptr_eq(&self.frozen, &freeze.ticket)
     }
 
-    /// Whether there is a freeze.
     pub fn is_frozen(&self) -> bool {
         Arc::strong_count(&self.frozen) > 1
     }
 
-    /// Seals the current ticket: there was a compaction at `revision`.
+    /// Seals the current ticket for a compaction at `revision`.
     pub fn seal(&mut self, revision: i64) {
         let ticket = core::mem::take(&mut self.current);
         self.sealed.push_back((revision, ticket));
     }
 
-    /// The newest compact revision up to which history may be removed. Each is returned once.
+    /// Pops the leading unused tickets, and returns the revision up to which removal may proceed.
     pub fn release(&mut self) -> Option<i64> {
         let mut released = None;
         while let Some((revision, _)) = self.sealed.pop_front_if(|(_, ticket)| is_free(ticket)) {
@@ -98,12 +94,12 @@ impl Pins {
     }
 
     /// Whether a reader delays removal up to the next compact revision.
-    pub fn hold(&self) -> bool {
+    pub fn blocks_removal(&self) -> bool {
         self.sealed.front().is_some_and(|(_, ticket)| !is_free(ticket))
     }
 }
 
-/// Whether no reader holds a ticket: the only reference left is our own.
+/// Whether no reader holds `ticket`.
 fn is_free(ticket: &Arc<()>) -> bool {
     Arc::strong_count(ticket) == 1
 }

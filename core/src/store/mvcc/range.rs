@@ -1,31 +1,31 @@
-//! Reads ranges, with all options of the API, in bounded steps.
+//! Range reads with all API options, in bounded steps.
 //!
 //! ```text
 //!  request --> Plan     keys, revision, filters, order, limit as types
 //!                |
-//!   walk the index at one revision --> filter --> collect ------------------------------> answer
-//!                                        +------> sorter, up to the limit --> collect --> answer
+//!   walk the index at one revision --> filter --> collect ------------------------------> result
+//!                                        +------> sorter, up to the limit --> collect --> result
 //!   |<----- one step: at most `budget` keys ---->|                        |<- as many ->|
 //!                        Cursor carries it to the next step
 //! ```
-//! The first step fixes the revision, and all later ones read at the same, whatever is written in
-//! between. So a long read locks the store only for short times.
+//!
+//! The first step fixes the revision, and later steps read at that revision regardless of
+//! concurrent writes. A long read therefore locks the store only briefly each time.
 //!
 //! Invariants:
-//! - G1. All steps of a read see one revision; the header shows the one that was current when the
-//!   read began (KV-11), so that a watch from the next revision on misses nothing.
-//! - G2. `count` is the number of keys at that revision, whatever limit and filters say (KV-12).
-//! - G3. A compaction between two steps does not end a read: its cursor pins what it reads.
+//! - G1. All steps see one revision. The header reports the revision that was current at the start
+//!   (KV-11), so a watch from the next revision misses nothing.
+//! - G2. `count` is the number of keys at the read revision, ignoring limit and filters (KV-12).
+//! - G3. A compaction between steps does not fail the read, because the cursor holds a pin.
 //!
-//! Not here: when the store is recent enough for a linearizable read (`raft/read.rs`); the order of pairs
-//! (`sorter.rs`).
+//! For a linearizable read, the caller first waits for ReadIndex (`member/reads.rs`).
 
 use alloc::vec::Vec;
 use core::mem;
 
-use super::found::{Found, Pairs};
 use super::history::History;
 use super::pins::Pin;
+use super::range_result::{Found, Pairs};
 use super::record::Record;
 use super::sorter::{Order, Sorter};
 use super::{KeySpace, Window};
@@ -37,32 +37,30 @@ use crate::request::{check_range, has_revision_filters};
 /// The result of a step of a range read.
 #[derive(Debug)]
 pub enum Step<T = RangeResponse> {
-    /// The answer. Its header holds the revision only.
+    /// The response, with only the revision in its header.
     Done(T),
     /// There is more to read: pass this to the next call, with the same request.
     More(Cursor),
 }
 
-/// A range read between two steps.
+/// The progress of a range read.
 #[derive(Debug)]
 pub struct Cursor {
     /// The revision to read.
     at: i64,
     /// The revision that was current when the read began.
     current: i64,
-    /// The first key not read yet.
     next: NextKey,
-    /// Keeps what is not read yet from being removed.
+    /// Protects the unread records from compaction.
     pin: Option<Pin>,
-    /// How many keys were counted so far.
     count: usize,
-    /// Whether `count` is complete already: the index knew it.
+    /// Whether the index has already supplied the final `count`.
     counted: bool,
-    /// How many pairs passed the filters.
+    /// The number of key-values that passed the filters.
     matched: usize,
-    /// Those of them whose place in the answer is not known yet.
+    /// Matches that still need sorting.
     sorter: Sorter,
-    /// Those whose place is known.
+    /// Matches in their final order.
     pairs: Pairs,
 }
 
@@ -70,35 +68,34 @@ pub struct Cursor {
 enum NextKey {
     First,
     At(Vec<u8>),
-    /// All were read that matter.
+    /// No remaining key can affect the result.
     Done,
 }
 
 /// A decoded request.
 struct Plan<'a> {
     keys: KeyRange<'a>,
-    /// The most pairs in the answer.
     limit: usize,
-    /// None leaves the pairs in key order.
+    /// `None` means ascending key order.
     sort: Option<Order>,
-    /// Whether a pair may be left out for its revisions.
+    /// Whether any revision filter is set.
     filters: bool,
-    /// Whether the answer consists of the first pairs in key order that match.
+    /// Whether only the first matches in key order are needed.
     takes_first: bool,
     request: &'a RangeRequest,
 }
 
 impl<T> Step<T> {
-    fn map<U>(self, answer: impl FnOnce(T) -> U) -> Step<U> {
+    fn map<U>(self, finish: impl FnOnce(T) -> U) -> Step<U> {
         match self {
-            Self::Done(found) => Step::Done(answer(found)),
+            Self::Done(found) => Step::Done(finish(found)),
             Self::More(cursor) => Step::More(cursor),
         }
     }
 }
 
 impl KeySpace {
-    /// Reads from the beginning, or continues at `cursor`. Visits at most `budget` keys.
+    /// Starts or resumes a range read, visiting at most `budget` keys.
     pub fn find(
         &self,
         request: &RangeRequest,
@@ -109,7 +106,7 @@ impl KeySpace {
         self.find_in(request, self.window(), cursor, &mut { budget })
     }
 
-    /// The same, but returns a message.
+    /// Like [`Self::find`], but builds the response message.
     pub fn range(
         &self,
         request: &RangeRequest,
@@ -119,7 +116,7 @@ impl KeySpace {
         Ok(self.find(request, cursor, budget)?.map(|found| found.response()))
     }
 
-    /// Finds pairs in a given window of revisions. Subtracts the visited keys from `budget`.
+    /// Like [`Self::find`], but reads within `window` and charges the visited keys to `budget`.
     pub fn find_in(
         &self,
         request: &RangeRequest,
@@ -142,7 +139,7 @@ impl KeySpace {
             NextKey::Done => NextKey::Done,
         };
         if matches!(cursor.next, NextKey::Done) && cursor.collect_sorted(&plan, budget) {
-            return Ok(Step::Done(cursor.answer(&plan)));
+            return Ok(Step::Done(cursor.finish(&plan)));
         }
         cursor.pin.get_or_insert_with(|| self.pin());
         Ok(Step::More(cursor))
@@ -151,12 +148,14 @@ impl KeySpace {
     /// Fixes the revision to read (KV-10).
     fn open(&self, plan: &Plan<'_>, window: Window) -> Result<Cursor, Refusal> {
         let at = window.pick(plan.request.revision)?;
-        // The index knows how many keys of a range exist now. For a single key, that saves nothing.
+        // The index can count the live keys of a range directly. For a single key, that gains
+        // nothing.
         let is_range = !matches!(plan.keys, KeyRange::One(_));
         let counted = at == self.revision() && is_range;
         let now = if is_range { self.index.count(plan.keys) } else { 0 };
-        // Room is made at once where it can be guessed: growing would copy all pairs in one step.
-        let room = if plan.filters || plan.request.count_only { 0 } else { now.min(plan.limit) };
+        // Preallocate when the size is predictable, because growing copies everything in one step.
+        let capacity =
+            if plan.filters || plan.request.count_only { 0 } else { now.min(plan.limit) };
         Ok(Cursor {
             at,
             current: window.newest,
@@ -165,12 +164,12 @@ impl KeySpace {
             count: if counted { now } else { 0 },
             counted,
             matched: 0,
-            sorter: Sorter::with_capacity(plan.sort.map_or(0, |_| room)),
-            pairs: Pairs::with_capacity(room),
+            sorter: Sorter::with_capacity(plan.sort.map_or(0, |_| capacity)),
+            pairs: Pairs::with_capacity(capacity),
         })
     }
 
-    /// Visits these keys as far as the budget goes. Returns where the next step begins.
+    /// Scans `keys` until the budget runs out. Returns where the next step starts.
     fn walk(
         &self,
         plan: &Plan<'_>,
@@ -217,8 +216,7 @@ impl KeySpace {
 }
 
 impl Cursor {
-    /// Whether no later pair can change the answer. One pair above the limit is needed, to know
-    /// that there are more.
+    /// Whether enough matches are collected. Setting `more` takes one match beyond the limit.
     fn has_enough(&self, plan: &Plan<'_>) -> bool {
         plan.request.count_only || (plan.takes_first && self.matched > plan.limit)
     }
@@ -227,7 +225,7 @@ impl Cursor {
         self.counted && self.has_enough(plan)
     }
 
-    /// Moves pairs from the sorter to the answer, as far as the budget goes. Returns whether all are there.
+    /// Moves up to `budget` records from the sorter to the result. Returns whether it is complete.
     fn collect_sorted(&mut self, plan: &Plan<'_>, budget: &mut usize) -> bool {
         let drops_values = plan.request.keys_only && plan.sorts_by_value();
         while *budget > 0
@@ -239,21 +237,21 @@ impl Cursor {
         self.sorter.is_empty()
     }
 
-    fn answer(self, plan: &Plan<'_>) -> Found {
+    fn finish(self, plan: &Plan<'_>) -> Found {
         let count = i64::try_from(self.count).expect("keys fit in memory");
         Found { revision: self.current, pairs: self.pairs, more: self.matched > plan.limit, count }
     }
 }
 
 impl<'a> Plan<'a> {
-    /// The request was checked.
+    /// `request` must already be validated.
     fn new(request: &'a RangeRequest) -> Self {
         let order = request.sort_order();
         let sort = Order::new(request.sort_target(), order);
         let filters = has_revision_filters(request);
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
-        // As in etcd, if there is a sort target but no order, the limit is applied before sorting:
-        // the first pairs by key are taken, one more than the limit, and only those are sorted.
+        // As in etcd, a sort target without an order applies the limit first: only the first
+        // `limit + 1` keys are sorted.
         let takes_first = sort.is_none() || (order == SortOrder::None && !filters);
         Self {
             keys: KeyRange::new(&request.key, &request.range_end),
@@ -265,7 +263,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The revision filters (KV-13); a bound of zero is not set.
+    /// Applies the revision filters (KV-13). A bound of zero means unbounded.
     fn accepts(&self, record: &Record) -> bool {
         let inside = |min: i64, revision: i64, max: i64| {
             (min == 0 || min <= revision) && (max == 0 || revision <= max)

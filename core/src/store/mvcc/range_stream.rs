@@ -1,54 +1,53 @@
-//! Reads a range page by page, for a client that takes one page after the other.
+//! Streams a range page by page, at the client's pace.
 //!
 //! ```text
 //!   keys   a b c d e f g h i        limit 5
 //!          [page] [page]            sent as they are read
-//!                       [count]     only counted: the last page tells how many keys there are
+//!                       [count]     only counted: the last page reports the total
 //! ```
-//! Between two pages the client may take as long as it likes. So nothing is collected, and nothing
-//! is pinned: a slow client costs the memory of one page, and no history that was compacted. If the
-//! revision that it reads is compacted meanwhile, the read ends with that refusal (KV-37).
+//!
+//! The client may pause indefinitely between pages, so the stream buffers and pins nothing. A slow
+//! client costs one page of memory and cannot delay compaction. If its revision is compacted, the
+//! stream fails (KV-37). `router.rs` handles flow control.
 //!
 //! Invariants:
-//! - G4. All pages are of the revision that the first step fixed, each key is in one of them, and
-//!   together they are the answer to the same range read at once (`range.rs`).
-//!
-//! Not here: when a client has taken a page (`router.rs`).
+//! - G4. All pages are read at the revision fixed by the first step. Each key appears once, and
+//!   together the pages equal the unary response (`range.rs`).
 
 use alloc::vec::Vec;
 
 use super::KeySpace;
-use super::found::{Found, Pairs};
+use super::range_result::{Found, Pairs};
 use crate::api::etcdserverpb::RangeRequest;
 use crate::api::{KeyRange, Refusal};
 
-/// Bytes of pairs after which a page ends.
+/// The target page size in bytes.
 const PAGE: usize = 512 << 10;
 
 /// The result of a step of a streamed range.
 #[derive(Debug)]
 pub enum StreamStep {
-    /// A page, behind which others follow.
+    /// A page other than the last.
     Page(Found, StreamCursor),
     /// Nothing to send yet.
     More(StreamCursor),
-    /// The last page, which may be empty. It tells the count, and whether there are more pairs.
+    /// The last page, which carries `count` and `more` and may be empty.
     Last(Found),
 }
 
-/// A streamed range between two steps.
+/// The progress of a streamed range.
 #[derive(Debug)]
 pub struct StreamCursor {
     /// The revision to read.
     at: i64,
     /// The revision that was current when the read began.
     current: i64,
-    /// The first key not visited yet; none at the beginning.
+    /// The next key to visit, or `None` at the start.
     next: Option<Vec<u8>>,
-    /// How many pairs are in the pages so far.
+    /// The number of key-values returned so far.
     sent: usize,
-    /// How many keys were counted behind the limit.
-    behind: usize,
+    /// The number of keys counted after the limit was reached.
+    beyond_limit: usize,
 }
 
 impl KeySpace {
@@ -72,8 +71,9 @@ impl KeySpace {
             return Ok(StreamStep::More(cursor));
         }
         if is_last {
-            let more = cursor.behind > 0 && !request.count_only;
-            let count = i64::try_from(cursor.sent + cursor.behind).expect("keys fit in memory");
+            let more = cursor.beyond_limit > 0 && !request.count_only;
+            let count =
+                i64::try_from(cursor.sent + cursor.beyond_limit).expect("keys fit in memory");
             return Ok(StreamStep::Last(Found { revision: cursor.current, pairs, more, count }));
         }
         Ok(StreamStep::Page(
@@ -82,15 +82,15 @@ impl KeySpace {
         ))
     }
 
-    /// Reads pairs until there are enough of them for a page or for the client, and counts the keys
-    /// behind its limit. The cursor has no next key when all were visited or counted.
+    /// Reads until the page is full or the limit is reached, and counts the keys beyond the limit.
+    /// Leaves `cursor.next` empty when the range is exhausted.
     fn next_page(&self, request: &RangeRequest, cursor: &mut StreamCursor, budget: usize) -> Pairs {
         let start = cursor.next.take();
         let all = KeyRange::new(&request.key, &request.range_end);
         let keys = start.as_deref().map_or(all, |next| all.going_on_at(next));
         let mut walk = self.index.walk(keys, cursor.at);
         let (mut pairs, mut left) = (Pairs::default(), budget);
-        while left > 0 && pairs.bytes() < PAGE && cursor.sent < wanted(request) {
+        while left > 0 && pairs.bytes() < PAGE && cursor.sent < limit_of(request) {
             let Some(history) = walk.next() else { break };
             left = left.saturating_sub(self.cost_of(history, cursor.at));
             let Some(at) = history.at(cursor.at) else { continue };
@@ -101,9 +101,9 @@ impl KeySpace {
             cursor.sent += 1;
         }
         cursor.next = match walk.next().map(|history| self.key_of(history)) {
-            Some(next) if cursor.sent >= wanted(request) => {
+            Some(next) if cursor.sent >= limit_of(request) => {
                 let rest = self.count_at(all, next, cursor.at, &mut left);
-                cursor.behind += rest.keys;
+                cursor.beyond_limit += rest.keys;
                 rest.next
             }
             next => next.map(<[u8]>::to_vec),
@@ -114,12 +114,12 @@ impl KeySpace {
 
 impl StreamCursor {
     fn new(at: i64, current: i64) -> Self {
-        Self { at, current, next: None, sent: 0, behind: 0 }
+        Self { at, current, next: None, sent: 0, beyond_limit: 0 }
     }
 }
 
-/// How many pairs the client wants at most.
-fn wanted(request: &RangeRequest) -> usize {
+/// Returns the maximum number of key-values to return.
+fn limit_of(request: &RangeRequest) -> usize {
     let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
     if request.count_only { 0 } else { limit.unwrap_or(usize::MAX) }
 }

@@ -1,36 +1,35 @@
-//! Transactions that only read, in bounded steps at one revision (KV-23).
+//! Runs read-only transactions at one revision, in bounded steps (KV-23).
 //!
 //! ```text
-//!   compares, key by key --> all hold? --> the ranges of one list, one after the other --> answer
+//!   compares, key by key --> all hold? --> the ranges of the chosen branch, in order --> result
 //!   |<------ step ------>|<------------------ step ------------------>|<---- step ...
 //! ```
-//! Like a transaction in the log, it sees one revision, and it is refused for the same reasons.
 //!
-//! Not here: transactions that write (`store/txn.rs`), which transactions only read
-//! (`request/txn.rs`).
+//! Isolation and errors are the same as for a transaction in the Raft log (`store/txn.rs`).
+//! `request/txn.rs` decides which transactions are read-only.
 
 use alloc::vec::Vec;
 
-use super::compare::Compared;
-use super::found::Found;
-use super::found_txn::FoundTxn;
+use super::compare::CompareCursor;
 use super::pins::Pin;
 use super::range::{Cursor, Step};
+use super::range_result::Found;
+use super::txn_result::FoundTxn;
 use super::{KeySpace, Window};
 use crate::api::Refusal;
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 
-/// The result of a step of a transaction that only reads.
+/// The result of one step of a read-only transaction.
 #[derive(Debug)]
 pub enum TxnStep {
-    /// The answer.
+    /// The complete result.
     Done(FoundTxn),
     /// There is more to read: pass this to the next call, with the same request.
     More(TxnCursor),
 }
 
-/// A transaction between two steps.
+/// The progress of a read-only transaction.
 #[derive(Debug)]
 pub struct TxnCursor {
     window: Window,
@@ -40,14 +39,14 @@ pub struct TxnCursor {
 
 #[derive(Debug)]
 enum Stage {
-    /// How many compares hold, and the progress of the next one.
-    Comparing(usize, Compared),
-    /// Whether the compares succeeded, the answers so far, and the cursor of the next range.
+    /// The number of successful compares, and the progress of the next.
+    Comparing(usize, CompareCursor),
+    /// Whether the compares succeeded, the results so far, and the cursor of the next range.
     Reading(bool, Vec<Found>, Option<Cursor>),
 }
 
 impl KeySpace {
-    /// Reads from the beginning, or continues at `cursor`. Visits at most `budget` keys.
+    /// Starts or resumes a read-only transaction, visiting at most `budget` keys.
     pub fn read_txn(
         &self,
         txn: &TxnRequest,
@@ -55,28 +54,28 @@ impl KeySpace {
         budget: usize,
     ) -> Result<TxnStep, Refusal> {
         assert!(budget > 0, "a step needs a budget");
-        // If the store was replaced between two steps, it begins anew.
+        // Start over if the store was replaced between steps.
         let cursor = cursor.filter(|cursor| self.removal.keeps(cursor.window.newest));
         let mut cursor = cursor.unwrap_or_else(|| TxnCursor {
             window: self.window(),
             _pin: self.pin(),
-            stage: Stage::Comparing(0, Compared::default()),
+            stage: Stage::Comparing(0, CompareCursor::default()),
         });
         let mut budget = budget;
         loop {
             let stage = match cursor.stage {
                 Stage::Comparing(held, compared) => {
-                    self.go_on_comparing(txn, cursor.window, (held, compared), &mut budget)?
+                    self.continue_compares(txn, cursor.window, (held, compared), &mut budget)?
                 }
-                Stage::Reading(succeeded, answers, range) => {
+                Stage::Reading(succeeded, results, range) => {
                     let list = list(txn, succeeded);
-                    if answers.len() == list.len() {
-                        let found = FoundTxn::new(cursor.window.newest, succeeded, answers);
+                    if results.len() == list.len() {
+                        let found = FoundTxn::new(cursor.window.newest, succeeded, results);
                         return Ok(TxnStep::Done(found));
                     }
-                    let (answers, range) =
-                        self.go_on_reading(list, cursor.window, answers, range, &mut budget)?;
-                    Stage::Reading(succeeded, answers, range)
+                    let (results, range) =
+                        self.continue_ranges(list, cursor.window, results, range, &mut budget)?;
+                    Stage::Reading(succeeded, results, range)
                 }
             };
             cursor.stage = stage;
@@ -86,21 +85,21 @@ impl KeySpace {
         }
     }
 
-    fn go_on_comparing(
+    fn continue_compares(
         &self,
         txn: &TxnRequest,
         window: Window,
-        (held, mut compared): (usize, Compared),
+        (held, mut compared): (usize, CompareCursor),
         budget: &mut usize,
     ) -> Result<Stage, Refusal> {
-        let verdict = match txn.compare.get(held) {
+        let outcome = match txn.compare.get(held) {
             Some(compare) => self.compare(compare, window.newest, &mut compared, budget),
             None => Some(true),
         };
-        Ok(match verdict {
+        Ok(match outcome {
             None => Stage::Comparing(held, compared),
             Some(true) if held < txn.compare.len() => {
-                Stage::Comparing(held + 1, Compared::default())
+                Stage::Comparing(held + 1, CompareCursor::default())
             }
             Some(succeeded) => {
                 for range in list(txn, succeeded).iter().map(range_of) {
@@ -111,20 +110,20 @@ impl KeySpace {
         })
     }
 
-    fn go_on_reading(
+    fn continue_ranges(
         &self,
         list: &[RequestOp],
         window: Window,
-        mut answers: Vec<Found>,
+        mut results: Vec<Found>,
         cursor: Option<Cursor>,
         budget: &mut usize,
     ) -> Result<(Vec<Found>, Option<Cursor>), Refusal> {
-        let range = range_of(&list[answers.len()]);
+        let range = range_of(&list[results.len()]);
         match self.find_in(range, window, cursor, budget)? {
-            Step::More(cursor) => Ok((answers, Some(cursor))),
+            Step::More(cursor) => Ok((results, Some(cursor))),
             Step::Done(found) => {
-                answers.push(found);
-                Ok((answers, None))
+                results.push(found);
+                Ok((results, None))
             }
         }
     }

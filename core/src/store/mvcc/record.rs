@@ -1,22 +1,20 @@
-//! One revision of one key, in its encoded form.
+//! One version of one key, in encoded form.
 //!
-//! A record is the encoded `mvccpb.KeyValue` in one allocation of exactly its size. Durable rows
-//! and the messages of the API refer to it instead of copying the value.
+//! A record is an encoded `mvccpb.KeyValue` in an exactly sized allocation. Backend rows and API
+//! messages share it instead of copying the value.
 //!
 //! ```text
 //!   field   1: key   2: create   3: mod   4: version   5: value   6: lease
 //!   bytes   0a len.. 10 varint   18 ..    20 ..        2a len..   30 ..
-//!           ^ always             ^ a field that is zero or empty is left out
+//!           ^ always             ^ a field that is zero or empty is omitted
 //! ```
-//! A tombstone holds the key alone.
+//!
+//! A tombstone contains only the key.
 //!
 //! Invariants:
-//! - C1. The encoding is canonical: fields in order, none twice, none that is zero. Equal records
-//!   are equal bytes, here and on every member, and equal to what any protobuf library writes.
-//! - C2. The bytes of a `Record` were encoded here or accepted by `View::parse`, so they always
-//!   parse.
-//!
-//! Not here: the revision of a record (`records.rs`).
+//! - C1. The encoding is canonical: fields are ordered, unique and nonzero. Equal records have
+//!   equal bytes on every member, and match the standard protobuf encoding.
+//! - C2. A `Record` always parses, because it was encoded here or validated by `View::parse`.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -34,20 +32,20 @@ const VERSION: u8 = 0x20;
 const VALUE: u8 = 0x2a;
 const LEASE: u8 = 0x30;
 
-/// An encoded pair or tombstone. Cloning shares the bytes.
+/// An encoded key-value or tombstone. Cloning shares the bytes.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Record(Arc<[u8]>);
 
 /// The kind of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// A pair.
+    /// A key-value.
     Put,
     /// A delete.
     Tombstone,
 }
 
-/// The fields of a record, borrowed from wherever its bytes are.
+/// The decoded fields of a record, borrowing its bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct View<'a> {
     /// The key; never empty.
@@ -60,7 +58,7 @@ pub struct View<'a> {
     pub version: i64,
     /// The value.
     pub value: &'a [u8],
-    /// The lease it is attached to; zero for none.
+    /// The attached lease, or 0.
     pub lease: i64,
 }
 
@@ -70,7 +68,7 @@ impl<'a> View<'a> {
         Self { key, ..Self::default() }
     }
 
-    /// Whether it is that of a delete.
+    /// Whether the record marks a deletion.
     pub fn is_tombstone(&self) -> bool {
         Self { key: &[], ..*self } == Self::default()
     }
@@ -85,7 +83,7 @@ impl<'a> View<'a> {
         put_number(LEASE, self.lease, out);
     }
 
-    /// Decodes a record; none if the bytes are not a canonical encoding with a key (C1).
+    /// Decodes a record. Returns `None` unless it is canonical and has a key (C1).
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let mut rest = bytes;
         let view = Self {
@@ -101,8 +99,7 @@ impl<'a> View<'a> {
 }
 
 impl Record {
-    /// Encodes a record into an allocation of its size. `scratch` is a buffer to encode it in
-    /// before its size is known.
+    /// Encodes `view` into `scratch`, then copies it to an exactly sized allocation.
     pub fn new(view: &View<'_>, scratch: &mut Vec<u8>) -> Self {
         assert!(!view.key.is_empty(), "C2: a record has a key");
         scratch.clear();
@@ -110,27 +107,27 @@ impl Record {
         Self(Arc::from(scratch.as_slice()))
     }
 
-    /// Copies foreign bytes if they are a canonical record (C2).
+    /// Validates and copies an encoded record (C2).
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         Self::parse_with_view(bytes).map(|(record, _)| record)
     }
 
-    /// The same with its fields, for which these bytes have been read anyway.
+    /// Like [`Self::parse`], but also returns the fields decoded during validation.
     pub fn parse_with_view(bytes: &[u8]) -> Option<(Self, View<'_>)> {
         View::parse(bytes).map(|view| (Self(Arc::from(bytes)), view))
     }
 
-    /// Its fields.
+    /// Decodes all fields.
     pub fn view(&self) -> View<'_> {
         View::parse(&self.0).expect("C2: a record parses")
     }
 
-    /// Its key, without decoding the other fields.
+    /// Returns the key without decoding the other fields.
     pub fn key(&self) -> &[u8] {
         self.split_key().0
     }
 
-    /// Its kind, without decoding the other fields.
+    /// Returns the kind without decoding the other fields.
     pub fn kind(&self) -> Kind {
         if self.split_key().1.is_empty() { Kind::Tombstone } else { Kind::Put }
     }
@@ -141,7 +138,7 @@ impl Record {
         (key, rest)
     }
 
-    /// The same pair with an empty value (KV-15).
+    /// Returns a copy with an empty value, for `keys_only` (KV-15).
     pub fn without_value(&self) -> Self {
         Self::new(&View { value: &[], ..self.view() }, &mut Vec::new())
     }
@@ -151,7 +148,7 @@ impl Record {
         Bytes::from_owner(self.clone())
     }
 
-    /// The pair as clients get it: key and value are slices of the record.
+    /// Returns the API message, whose key and value share the record's bytes.
     pub fn key_value(&self) -> KeyValue {
         let view = self.view();
         let bytes = self.bytes();
@@ -194,7 +191,7 @@ fn put_bytes(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Decodes a field: zero if it is left out, none if it is not canonical.
+/// Decodes an integer field. Returns zero if it is omitted, and `None` if it is not canonical.
 fn take_number(tag: u8, rest: &mut &[u8]) -> Option<i64> {
     let number = match *rest {
         [first, tail @ ..] if *first == tag => {
@@ -206,7 +203,7 @@ fn take_number(tag: u8, rest: &mut &[u8]) -> Option<i64> {
     Some(number.cast_signed())
 }
 
-/// Decodes a field: empty if it is left out, none if it is not canonical.
+/// Decodes a bytes field, which is empty if omitted. Returns `None` if it is not canonical.
 fn take_bytes<'a>(tag: u8, rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let [first, tail @ ..] = *rest else { return Some(&[]) };
     if *first != tag {
@@ -219,12 +216,12 @@ fn take_bytes<'a>(tag: u8, rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(bytes)
 }
 
-/// Decodes a varint; none if it is not in its shortest form.
+/// Decodes a varint, rejecting overlong encodings.
 #[inline]
 fn take_varint(rest: &mut &[u8]) -> Option<u64> {
     if let [byte @ ..0x80, tail @ ..] = *rest {
         *rest = tail;
-        return Some(u64::from(*byte)); // Most have one byte.
+        return Some(u64::from(*byte)); // Fast path for single-byte varints.
     }
     take_long_varint(rest)
 }
@@ -233,6 +230,6 @@ fn take_long_varint(rest: &mut &[u8]) -> Option<u64> {
     let before = *rest;
     let number = decode_varint(rest).ok()?;
     let used = before.len() - rest.len();
-    // A longer form ends in a byte without payload.
+    // An overlong encoding ends in a zero byte.
     (used == 1 || before[used - 1] != 0).then_some(number)
 }

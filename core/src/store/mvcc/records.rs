@@ -1,18 +1,17 @@
-//! All records, by revision.
+//! Stores records in revision order.
 //!
 //! ```text
 //!   page: up to 256 records, in order
 //!   [ 2.0  3.0  4.0  4.1  4.2  5.0 ... ]  [ 255.0  256.0 ... ]  [ ... ] <- new records go here
 //! ```
-//! A binary search finds the page. The place in it can mostly be computed: where each transaction
-//! has a single change, it is the distance from the first revision. A page takes 24 bytes per
-//! record besides the record's own bytes, where an entry of an ordered map would take 60.
+//!
+//! A lookup finds the page by binary search. When each transaction has one change, the slot is
+//! simply the distance from the page's first revision. The overhead is 24 bytes per record,
+//! compared with 60 in an ordered map.
 //!
 //! Invariants:
-//! - R1. Revisions rise strictly from record to record. No page is empty, and `first` is at or
-//!   below its first record.
-//!
-//! Not here: the revisions of a key (`key_index.rs`), which records are archived (`archive.rs`).
+//! - R1. Revisions strictly increase. No page is empty, and `first` is at most the revision of its
+//!   first record.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -33,7 +32,7 @@ pub struct Records {
 
 #[derive(Clone, Debug)]
 struct Page {
-    /// The revision of the record that was the first one when the page was made.
+    /// The page's original first revision. Compaction may have removed that record.
     first: Revision,
     slots: Vec<Slot>,
 }
@@ -46,12 +45,12 @@ struct Slot {
     stored: Stored,
 }
 
-/// A record, or what is known of it without reading the archive.
+/// A record or its archived stub.
 #[derive(Clone, Debug)]
 pub enum Stored {
-    /// It is in memory.
+    /// The record is in memory.
     Held(Record),
-    /// Its bytes are in the archive. It is a pair.
+    /// The record is only in the backend. Tombstones are never archived.
     Archived(Box<Archived>),
 }
 
@@ -75,13 +74,13 @@ impl Records {
         self.pages.push(Page { first: at, slots });
     }
 
-    /// What is stored at a revision that is in some history.
+    /// Looks up a revision, which must come from a key's history.
     pub fn get(&self, at: Revision) -> &Stored {
         let stored = self.pages[self.page(at)].get(at);
         stored.unwrap_or_else(|| panic!("R1: there is no record {at}"))
     }
 
-    /// The record of the newest change of a key, which is in memory.
+    /// Looks up a key's latest record, which is always in memory.
     pub fn newest(&self, at: Revision) -> &Record {
         match self.get(at) {
             Stored::Held(record) => record,
@@ -89,8 +88,8 @@ impl Records {
         }
     }
 
-    /// Keeps no more of a pair than its key and the hash of its row. `before` is the pair that it has
-    /// replaced.
+    /// Replaces a record with a stub. `before` is the previous version, whose key the stub can
+    /// share.
     pub fn archive(
         &mut self,
         at: Revision,
@@ -103,8 +102,8 @@ impl Records {
         });
         let page = self.page(at);
         let page = &mut self.pages[page];
-        let place = page.place(at).unwrap_or_else(|| panic!("R1: there is no record {at}"));
-        let stored = &mut page.slots[place].stored;
+        let position = page.position(at).unwrap_or_else(|| panic!("R1: there is no record {at}"));
+        let stored = &mut page.slots[position].stored;
         if let Stored::Held(record) = stored {
             let key = shared.unwrap_or_else(|| record.key().into());
             let len = record.as_ref().len();
@@ -112,7 +111,7 @@ impl Records {
         }
     }
 
-    /// Removes a record. At most one page is merged with a neighbour, so the work is bounded.
+    /// Removes a record. Merges at most two pages, so the work is bounded.
     pub fn remove(&mut self, at: Revision) -> Stored {
         let page = self.page(at);
         let stored = self.pages[page].remove(at).unwrap_or_else(|| panic!("R1: no record {at}"));
@@ -124,13 +123,13 @@ impl Records {
         stored
     }
 
-    /// The place of the page that has a record.
+    /// Returns the position of the page that contains `at`.
     fn page(&self, at: Revision) -> usize {
-        let behind = self.pages.partition_point(|page| page.first <= at);
-        behind.checked_sub(1).expect("R1: every record has a page")
+        let after = self.pages.partition_point(|page| page.first <= at);
+        after.checked_sub(1).expect("R1: every record has a page")
     }
 
-    /// Merges a small page with a neighbour, if together they are at most half full.
+    /// Merges a small page with a neighbor if the result is at most half full.
     fn merge(&mut self, page: usize) {
         for lower in [page.checked_sub(1), Some(page)].into_iter().flatten() {
             let Some([first, second]) = self.pages.get(lower..lower + 2) else { continue };
@@ -145,13 +144,13 @@ impl Records {
 
     /// The records at or after a revision, oldest first.
     pub fn since(&self, from: Revision) -> impl Iterator<Item = (Revision, &Stored)> {
-        let behind = self.pages.partition_point(|page| page.first <= from);
-        let (page, behind) = self.pages.split_at(behind);
+        let after = self.pages.partition_point(|page| page.first <= from);
+        let (page, after) = self.pages.split_at(after);
         let page = page.last();
         let first =
             page.map_or(0, |page| page.slots.partition_point(|slot| slot.at(page.first) < from));
         let rest = page.into_iter().flat_map(move |page| page.iter().skip(first));
-        rest.chain(behind.iter().flat_map(Page::iter))
+        rest.chain(after.iter().flat_map(Page::iter))
     }
 
     /// All records, oldest first.
@@ -162,8 +161,8 @@ impl Records {
 
 impl Page {
     fn remove(&mut self, at: Revision) -> Option<Stored> {
-        let place = self.place(at)?;
-        let slot = self.slots.remove(place);
+        let position = self.position(at)?;
+        let slot = self.slots.remove(position);
         if self.slots.capacity() > 2 * self.slots.len() {
             self.slots.shrink_to_fit();
         }
@@ -183,22 +182,21 @@ impl Page {
     }
 
     fn get(&self, at: Revision) -> Option<&Stored> {
-        self.place(at).map(|place| &self.slots[place].stored)
+        self.position(at).map(|position| &self.slots[position].stored)
     }
 
-    fn place(&self, at: Revision) -> Option<usize> {
+    fn position(&self, at: Revision) -> Option<usize> {
         let main = offset(self.first, at)?;
         let wanted = (main, at.sub);
-        let place = |slot: &Slot| (slot.main, slot.sub);
+        let position = |slot: &Slot| (slot.main, slot.sub);
         match self.slots.get(main as usize) {
-            Some(guess) if place(guess) == wanted => Some(main as usize),
-            _ => self.slots.binary_search_by_key(&wanted, place).ok(),
+            Some(guess) if position(guess) == wanted => Some(main as usize),
+            _ => self.slots.binary_search_by_key(&wanted, position).ok(),
         }
     }
 }
 
 impl Stored {
-    /// Its key.
     pub fn key(&self) -> &[u8] {
         match self {
             Self::Held(record) => record.key(),
@@ -206,7 +204,6 @@ impl Stored {
         }
     }
 
-    /// Its kind.
     pub fn kind(&self) -> Kind {
         match self {
             Self::Held(record) => record.kind(),
@@ -214,7 +211,7 @@ impl Stored {
         }
     }
 
-    /// The bytes of its record.
+    /// Returns the encoded length of the record.
     pub fn len(&self) -> usize {
         match self {
             Self::Held(record) => record.as_ref().len(),
@@ -229,7 +226,7 @@ impl Slot {
     }
 }
 
-/// The distance of a revision from the first one of its page; none if it is too large.
+/// Returns the distance between two main revisions, if it fits into a slot.
 fn offset(first: Revision, at: Revision) -> Option<u32> {
     u32::try_from(at.main - first.main).ok()
 }

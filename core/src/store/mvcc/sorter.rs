@@ -1,16 +1,14 @@
-//! Sorts the pairs of a range, a pair at a time (KV-14).
+//! Sorts range results incrementally (KV-14).
 //!
 //! ```text
-//!   pairs in key order --add--> heap, the last of the answer on top --take_last--> the answer, from its end
-//!                                 +--> dropped, if there are more than the limit
+//!   records in key order --add--> max-heap --take_last--> result, filled from the back
+//!                                   +--> dropped when over the limit
 //! ```
-//! Sorting a million pairs in one step would keep the store locked for seconds.
+//!
+//! Sorting a million records in one step would lock the store for seconds.
 //!
 //! Invariants:
-//! - G5. Pairs that are equal by the target stay in key order, in both directions. So every member gives the
-//!   same answer.
-//!
-//! Not here: which pairs take part, and how many a step handles (`range.rs`).
+//! - G5. Ties stay in key order in both directions, so every member returns the same result.
 
 use alloc::collections::BinaryHeap;
 use core::cmp::Ordering;
@@ -18,7 +16,7 @@ use core::cmp::Ordering;
 use super::record::Record;
 use crate::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 
-/// An order other than that of the keys.
+/// A sort order other than ascending by key.
 #[derive(Clone, Copy, Debug)]
 pub struct Order {
     target: SortTarget,
@@ -27,53 +25,50 @@ pub struct Order {
 
 #[derive(Clone, Copy, Debug)]
 enum Direction {
-    Up,
-    Down,
+    Ascending,
+    Descending,
 }
 
-/// The pairs that may be in the answer.
+/// The candidates for a sorted result.
 #[derive(Debug)]
 pub struct Sorter {
     heap: BinaryHeap<Ranked>,
-    /// How many were added.
     added: i64,
 }
 
-/// A pair, with what most comparisons need: to look into its record would miss the processor's caches.
+/// A record with its sort key inline, which saves most comparisons a cache miss.
 #[derive(Debug)]
 struct Ranked {
     order: Order,
-    /// The target; of a value, only its beginning.
+    /// The sort target, or a prefix of it when sorting by value.
     rank: i64,
-    /// Its place in key order.
+    /// The position in key order, which breaks ties.
     position: i64,
     record: Record,
 }
 
 impl Order {
-    /// What a request asks for; none if the pairs stay in key order.
+    /// Returns `None` for ascending key order, which needs no sorting.
     pub fn new(target: SortTarget, order: SortOrder) -> Option<Self> {
         let direction = match (target, order) {
             (SortTarget::Key, SortOrder::None | SortOrder::Ascend) => return None,
-            (_, SortOrder::None | SortOrder::Ascend) => Direction::Up,
-            (_, SortOrder::Descend) => Direction::Down,
+            (_, SortOrder::None | SortOrder::Ascend) => Direction::Ascending,
+            (_, SortOrder::Descend) => Direction::Descending,
         };
         Some(Self { target, direction })
     }
 
-    /// Whether the pairs need their values until they are sorted.
     pub fn is_by_value(self) -> bool {
         self.target == SortTarget::Value
     }
 }
 
 impl Sorter {
-    /// No pairs, and room for so many.
     pub fn with_capacity(pairs: usize) -> Self {
         Self { heap: BinaryHeap::with_capacity(pairs), added: 0 }
     }
 
-    /// Adds the pair with the next key. No more than `limit` pairs are kept.
+    /// Adds the next record in key order, keeping only the `limit` that sort first.
     pub fn add(&mut self, record: Record, order: Order, limit: usize) {
         let (view, position) = (record.view(), self.added);
         let rank = match order.target {
@@ -81,7 +76,7 @@ impl Sorter {
             SortTarget::Version => view.version,
             SortTarget::Create => view.create,
             SortTarget::Mod => view.modified,
-            SortTarget::Value => beginning(view.value),
+            SortTarget::Value => prefix_rank(view.value),
         };
         self.added += 1;
         let pair = Ranked { order, rank, position, record };
@@ -92,19 +87,18 @@ impl Sorter {
         }
     }
 
-    /// Takes the pair that stands last in the answer, of those that are left.
+    /// Removes the record that sorts last.
     pub fn take_last(&mut self) -> Option<Record> {
         self.heap.pop().map(|pair| pair.record)
     }
 
-    /// Whether no pair is left.
     pub fn is_empty(&self) -> bool {
         self.heap.is_empty()
     }
 }
 
-/// The first seven bytes, filled up with zeros. Where two of these differ, the values compare as they do.
-fn beginning(value: &[u8]) -> i64 {
+/// Packs the first seven bytes, zero-padded. Ranks that differ are ordered like their values.
+fn prefix_rank(value: &[u8]) -> i64 {
     let mut number = [0; 8];
     number[1..].iter_mut().zip(value).for_each(|(digit, byte)| *digit = *byte);
     i64::from_be_bytes(number)
@@ -117,8 +111,8 @@ impl Ord for Ranked {
             by_target = self.record.view().value.cmp(other.record.view().value);
         }
         let directed = match self.order.direction {
-            Direction::Up => by_target,
-            Direction::Down => by_target.reverse(),
+            Direction::Ascending => by_target,
+            Direction::Descending => by_target.reverse(),
         };
         directed.then(self.position.cmp(&other.position))
     }

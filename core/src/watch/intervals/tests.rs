@@ -1,4 +1,4 @@
-//! Look-ups against a look at every interval, and the depth of a large tree.
+//! Compares lookups with a linear scan, and checks that the tree stays balanced.
 
 use alloc::vec::Vec;
 
@@ -9,7 +9,7 @@ fn key(number: u64) -> Arc<[u8]> {
     Arc::from(&number.to_be_bytes()[6..])
 }
 
-fn invent(random: &mut Random) -> Interval {
+fn random_interval(random: &mut Random) -> Interval {
     let (start, len) = (random.below(300), 1 + random.below(80));
     let end = if random.below(9) == 0 { End::Never } else { End::Before(key(start + len)) };
     Interval { start: key(start), end }
@@ -20,12 +20,12 @@ fn a_look_up_finds_what_a_look_at_everything_finds() {
     let mut random = Random::new(5);
     let (mut tree, mut list) = (Intervals::default(), Vec::<(Interval, InterestId)>::new());
     for number in 0..20_000 {
-        let interval = invent(&mut random);
+        let interval = random_interval(&mut random);
         match list.iter().position(|(known, _)| *known == interval) {
-            Some(place) => {
-                assert_eq!(tree.get(&interval), Some(list[place].1));
+            Some(position) => {
+                assert_eq!(tree.get(&interval), Some(list[position].1));
                 tree.remove(&interval);
-                list.swap_remove(place);
+                list.swap_remove(position);
             }
             None if list.len() < 200 || random.below(2) == 0 => {
                 assert_eq!(tree.get(&interval), None);
@@ -56,7 +56,7 @@ fn intervals_in_order_make_no_deep_tree() {
         tree.insert(Interval { start, end: End::Never }, InterestId(number));
     }
     fn depth(link: &Link) -> usize {
-        link.as_ref().map_or(0, |node| 1 + depth(&node.lower).max(depth(&node.upper)))
+        link.as_ref().map_or(0, |node| 1 + depth(&node.left).max(depth(&node.right)))
     }
     assert!(depth(&tree.root) < 60, "{} levels", depth(&tree.root));
 }

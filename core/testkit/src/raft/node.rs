@@ -81,7 +81,7 @@ impl Disk {
         }
     }
 
-    /// The log is mended without its last entries, as `wal/mend.rs` does it.
+    /// The log is mended without its last entries, as `wal/repair.rs` does it.
     pub fn lose_entries(&mut self, count: u64) {
         let last = self.log.last();
         let end = Index(last.index.0.saturating_sub(count).max(1)).max(self.stored.index);

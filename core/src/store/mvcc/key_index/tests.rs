@@ -1,4 +1,4 @@
-//! The shape of the tree, after random changes and removals of keys.
+//! Tests of the tree's shape under random insertions and removals.
 
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;
@@ -7,15 +7,15 @@ use alloc::vec::Vec;
 use super::*;
 use crate::random::Random;
 
-/// Checks a node and all below it (K1 to K4). Returns how deep it is, and how many leaves it has.
+/// Checks a subtree (K1 to K4), and returns its depth and leaf count.
 fn check(node: &Node) -> (usize, usize) {
-    assert!(node.changed >= node.below.changed(), "K4");
-    match &node.below {
-        Below::Leaf(page) => {
+    assert!(node.changed >= node.content.changed(), "K4");
+    match &node.content {
+        Content::Leaf(page) => {
             assert_eq!(node.live, live_among(page.items()), "K2");
             (1, 1)
         }
-        Below::Inner(page) => {
+        Content::Inner(page) => {
             let live: usize = page.items().iter().map(|child| child.live).sum();
             assert_eq!(node.live, live, "K2");
             let below: Vec<_> = page.items().iter().map(check).collect();
@@ -25,7 +25,7 @@ fn check(node: &Node) -> (usize, usize) {
     }
 }
 
-/// Where keys go, pages are merged: a tree is never larger than its keys need, whatever it once held.
+/// Merging keeps the tree proportional to its current keys, regardless of its peak size.
 #[test]
 fn a_tree_shrinks_with_its_keys() {
     let mut random = Random::new(3);

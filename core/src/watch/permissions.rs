@@ -1,10 +1,8 @@
-//! Ends the watchers whose clients have lost the right to read their keys.
+//! Cancels watchers whose clients have lost permission to read their keys.
 //!
-//! Only the watchers of users whose rights have changed are checked.
+//! Only users whose permissions changed are rechecked. New watchers are checked in `mod.rs`.
 //!
-//! **Departure**: in etcd, a watcher goes on for ever once it is created.
-//!
-//! Not here: who has which right (`store/auth`), new watchers (`mod.rs`).
+//! **Difference from etcd**: etcd checks permissions only when a watcher is created.
 
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;
@@ -19,9 +17,9 @@ use crate::api::etcdserverpb::WatchResponse;
 use crate::store::Auth;
 
 impl Hub {
-    /// Notes users and roles, and ends the watchers that may not go on (T6). What is known may be
-    /// newer already: new watchers are checked by the store's present state.
-    pub(super) fn note_auth(&mut self, auth: Arc<Auth>) {
+    /// Adopts a newer auth state and cancels the watchers that it denies (T6). An update can be
+    /// stale, because creating a watcher reads the auth state directly from the store.
+    pub(super) fn update_auth(&mut self, auth: Arc<Auth>) {
         if self.auth.as_ref().is_some_and(|known| !auth.is_newer_than(known)) {
             return;
         }
@@ -32,14 +30,14 @@ impl Hub {
             }
             for id in watchers.values() {
                 let permitted = auth.permit_watcher(subject, self.watchers[id].keys.range());
-                denied.extend(permitted.err().map(|why| (*id, why)));
+                denied.extend(permitted.err().map(|reason| (*id, reason)));
             }
         }
         self.auth = Some(auth);
-        denied.into_iter().for_each(|(id, why)| self.end_as_denied(id, why));
+        denied.into_iter().for_each(|(id, reason)| self.cancel_as_denied(id, reason));
     }
 
-    fn end_as_denied(&mut self, id: WatcherId, why: Refusal) {
+    fn cancel_as_denied(&mut self, id: WatcherId, reason: Refusal) {
         let (stream, name) = (self.watchers[&id].stream, self.watchers[&id].name);
         if let Some(open) = self.streams.get_mut(&stream) {
             open.end(name);
@@ -48,7 +46,7 @@ impl Hub {
         let response = WatchResponse {
             watch_id: name.0,
             canceled: true,
-            cancel_reason: Refused::Denied(why).reason().to_string(),
+            cancel_reason: Refused::Denied(reason).reason().to_string(),
             ..self.response(self.published)
         };
         self.send(stream, Message::bare(response));

@@ -1,13 +1,13 @@
-//! The result of a transaction that only reads, as the results of its ranges.
+//! The result of a read-only transaction.
 //!
 //! ```text
 //!   TxnResponse   1: header | 2: succeeded | 3: operation | 3: operation | ...
 //!                                               |
-//!                                               1: a range, whose header holds the revision only (`found.rs`)
+//!                                               1: a range (`range_result.rs`)
 //! ```
-//! So a large range costs no more inside a transaction than outside.
 //!
-//! Not here: what is read (`read_txn.rs`).
+//! Each range is encoded incrementally, with only the revision in its header, so a large range
+//! costs no more inside a transaction than outside.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -17,24 +17,24 @@ use bytes::BufMut;
 use prost::Message;
 use prost::encoding::encode_varint;
 
-use super::found::{Found, InParts};
+use super::range_result::{Found, InParts};
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{ResponseHeader, ResponseOp, TxnResponse};
 use crate::api::{field_len, short_header};
 
-/// The tag of an operation in an answer: field 3, a message.
+/// The protobuf tag of `TxnResponse.responses` (field 3).
 const OPERATION: u8 = 0x1a;
-/// The tag of a range in an operation: field 1, a message.
+/// The protobuf tag of `ResponseOp.response_range` (field 1).
 const RANGE: u8 = 0x0a;
 
-/// The result of a transaction that only reads.
+/// The result of a read-only transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FoundTxn {
-    /// It holds the revision only, until the router completes it.
+    /// Contains only the revision until the router fills in the rest.
     pub header: Option<ResponseHeader>,
     succeeded: bool,
     ranges: VecDeque<Found>,
-    /// Whether a part of the first range was taken.
+    /// Whether the first range is partly encoded.
     is_within_range: bool,
 }
 
@@ -44,13 +44,13 @@ impl FoundTxn {
         Self { header, succeeded, ranges: ranges.into(), is_within_range: false }
     }
 
-    /// How many ranges there are in the answer.
+    /// Returns the number of range results.
     #[must_use]
     pub fn ranges(&self) -> usize {
         self.ranges.len()
     }
 
-    /// The answer as a message.
+    /// Builds the response message.
     #[must_use]
     pub fn response(&self) -> TxnResponse {
         let operation = |range: &Found| ResponseOp {
@@ -84,13 +84,13 @@ impl InParts for FoundTxn {
     fn take_part(
         &mut self,
         header: Option<ResponseHeader>,
-        most: usize,
+        max: usize,
         out: &mut impl BufMut,
     ) -> bool {
         if header.is_some() {
             self.front(header).encode_raw(out);
         }
-        let mut room = most;
+        let mut capacity = max;
         while let Some(range) = self.ranges.front_mut() {
             let begins = !mem::replace(&mut self.is_within_range, true);
             let header = short_header(range.revision).filter(|_| begins);
@@ -101,13 +101,13 @@ impl InParts for FoundTxn {
                 out.put_u8(RANGE);
                 encode_varint(length as u64, out);
             }
-            if !range.take_part(header, room, out) {
+            if !range.take_part(header, capacity, out) {
                 return false;
             }
             self.ranges.pop_front();
             self.is_within_range = false;
-            room = room.saturating_sub(length);
-            if room == 0 {
+            capacity = capacity.saturating_sub(length);
+            if capacity == 0 {
                 break;
             }
         }

@@ -1,80 +1,79 @@
-//! Torn or damaged: which sectors behind the last good batch a crash can explain.
+//! Distinguishes a torn write from corruption.
 //!
-//! At most one batch is under way at a time (W2), so behind batch `n` there can be only what
-//! reached the disk of batch `n+1`. Any of its sectors may be there and any may be missing, because
-//! a disk reorders writes:
+//! At most one batch is in flight (W2), so after a crash only sectors of batch `n+1` can follow
+//! batch `n`. Disks reorder writes, so any subset of them may be present:
 //!
 //! ```text
 //!   n  | n  | .  | .  | .  | .      nothing was written               end
 //!   n  | n  | +2 | +1 | .  | .      all was written                   a batch
 //!   n  | n  | +3 | .  | +1 | .      the middle is missing             torn
 //!   n  | n  | .  | .  | +1 | .      the head is missing               torn
-//!   n  | n  | +2 | XX | .  | .      a sector with a wrong sum         damaged
+//!   n  | n  | +2 | XX | .  | .      a checksum mismatch               corrupt
 //!   n  | n  | .  | +1 | n+2| .      the next one was written, so the
-//!                                   blank one had been durable        damaged
+//!                                   blank one had been durable        corrupt
 //! ```
-//! (`.` blank; `+k` of batch `n+1`, with `k` sectors left)
 //!
-//! Two kinds of damage cannot be seen in the log itself: whole sectors of the last batch that the
-//! disk blanked after they were durable, which look like a torn batch; and a missing newest
-//! segment. The store may reveal them, if it has applied entries that the log lacks.
+//! `.` is a blank sector, and `+k` is a sector of batch `n+1` with `k` sectors left.
+//!
+//! The WAL alone cannot reveal two faults: a missing newest segment, and durable sectors of the
+//! last batch that the disk later zeroed, which look like a torn write. The store may reveal them,
+//! if it has applied entries that the WAL lacks.
 //!
 //! Invariants:
-//! - W2. Batch `n+1` is written after the sync of batch `n`.
-//! - W4. No sector of a batch is blank: one that is was never written.
+//! - W2. Batch `n+1` is written after batch `n` is synced.
+//! - W4. No sector of a batch is blank, so a blank sector was never written.
 
-use super::damage::{Damage, Flaw};
-use super::sector::{self, Part, Place, SECTOR, State};
+use super::corruption::{Damage, Flaw};
+use super::sector::{self, Location, Part, SECTOR, State};
 use super::segment::Segment;
 
-/// What stands behind the last good batch. Counted in sectors.
+/// What follows the last valid batch. Lengths are in sectors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Next {
-    /// Nothing.
+    /// Only blank sectors.
     End,
-    /// A whole batch.
+    /// A complete batch.
     Batch(usize),
-    /// Remains of a torn batch that would take so many sectors.
+    /// A torn batch, with its intended length.
     Torn(usize),
 }
 
 impl Segment {
-    /// Determines what is at sector `at`, where batch `number` belongs.
+    /// Classifies the data at sector `at`, where batch `number` is expected.
     pub(super) fn next(&self, at: usize, number: u64) -> Result<Next, Damage> {
-        match self.whole(at, number) {
+        match self.complete_batch(at, number) {
             Some(count) => Ok(Next::Batch(count)),
-            None => self.explain(at, number),
+            None => self.classify_tail(at, number),
         }
     }
 
-    /// The damage of a segment whose batch at `at` is incomplete though it must have been durable.
+    /// Builds the error for a batch at `at` that must have been durable but is incomplete.
     pub(super) fn lost(&self, at: usize) -> Damage {
         let blank = (at..self.len()).find(|here| self.state(*here) == State::Blank);
         self.broken(blank.unwrap_or(at), Flaw::Lost)
     }
 
-    /// The bytes of some sectors.
     pub(super) fn sectors(&self, at: usize, count: usize) -> &[u8] {
         &self.bytes[at * SECTOR..(at + count) * SECTOR]
     }
 
-    /// How many sectors a segment has.
+    /// Returns the number of sectors.
     pub(super) fn len(&self) -> usize {
         self.bytes.len() / SECTOR
     }
 
-    /// This segment's damage at a sector.
+    /// Builds the error for a flaw in sector `at`.
     pub(super) fn broken(&self, at: usize, flaw: Flaw) -> Damage {
         Damage::broken(&self.name, (at * SECTOR) as u64, flaw)
     }
 
     pub(super) fn state(&self, at: usize) -> State {
-        let place = Place { seed: self.seed, offset: (at * SECTOR) as u64 };
-        sector::judge(self.sectors(at, 1), place)
+        let location = Location { seed: self.seed, offset: (at * SECTOR) as u64 };
+        sector::classify(self.sectors(at, 1), location)
     }
 
     /// The number of sectors of batch `number`, if it is at `at` and complete.
-    pub(super) fn whole(&self, at: usize, number: u64) -> Option<usize> {
+    pub(super) fn complete_batch(&self, at: usize, number: u64) -> Option<usize> {
         let mut left = self.part(at, number)?;
         let count = left;
         while left > 1 {
@@ -97,8 +96,8 @@ impl Segment {
         }
     }
 
-    /// There is no complete batch at `at`: only remains of batch `number` may follow.
-    fn explain(&self, at: usize, number: u64) -> Result<Next, Damage> {
+    /// Checks that only fragments of batch `number` follow, given that it is not complete at `at`.
+    fn classify_tail(&self, at: usize, number: u64) -> Result<Next, Damage> {
         let mut end = None;
         let mut blank = None;
         for here in at..self.len() {
@@ -108,7 +107,7 @@ impl Segment {
                     continue;
                 }
                 State::Broken => return Err(self.broken(here, Flaw::Sector)),
-                State::Part(part) => self.remain(here, part, number, blank)?,
+                State::Part(part) => self.sectors_left(here, part, number, blank)?,
             };
             if left > self.len() - here || end.is_some_and(|end| end != here + left) {
                 return Err(self.broken(here, Flaw::Content("its sectors disagree on its end")));
@@ -118,8 +117,8 @@ impl Segment {
         Ok(end.map_or(Next::End, |end| Next::Torn(end - at)))
     }
 
-    /// How many sectors of batch `number` are left from this one on, as it says itself.
-    fn remain(
+    /// Returns the sector's `left` field, or an error if it does not belong to batch `number`.
+    fn sectors_left(
         &self,
         here: usize,
         part: Part,
@@ -128,7 +127,7 @@ impl Segment {
     ) -> Result<usize, Damage> {
         match blank {
             _ if part.number == number => Ok(part.left),
-            // A later batch proves that this one was durable: report the sector that it has lost.
+            // A later batch proves that this one was durable, so report its blank sector.
             Some(lost) if part.number > number => Err(self.broken(lost, Flaw::Lost)),
             Some(_) | None => {
                 let flaw = Flaw::Misplaced { found: part.number, expected: number };

@@ -1,9 +1,8 @@
-//! Damage of a log that a crash cannot explain.
+//! Errors for WAL corruption, which is any state that a crash cannot explain.
 //!
-//! Every message says which file, where, what is wrong and what would be right. A member whose log is
-//! damaged may have forgotten a vote or an acknowledgement: it must not start as if nothing were wrong.
-//!
-//! Not here: which logs can be mended (`mend.rs`).
+//! Each message names the file, the offset, the problem and the remedy. A member with a corrupt WAL
+//! may have lost a vote or an acknowledged entry, so it must not start normally. `repair.rs`
+//! decides whether the WAL can be repaired.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -11,7 +10,7 @@ use core::fmt;
 
 use super::Identity;
 
-/// The refusal to start from a log.
+/// Why the WAL cannot be opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Damage {
     /// The disk reported an error.
@@ -21,68 +20,68 @@ pub enum Damage {
         /// The error.
         error: String,
     },
-    /// A name that looks like one of the log's, and that no version writes.
+    /// A file name resembles a WAL file's, but no release writes it.
     Name {
         /// File name.
         file: String,
     },
-    /// A file that others need is not there.
+    /// A required segment is missing.
     Missing {
         /// File name.
         file: String,
         /// The file that needs it.
         needed_by: String,
     },
-    /// A segment of another member or cluster than the ones before it.
+    /// A segment belongs to a different member or cluster than its predecessors.
     Stranger {
         /// File name.
         file: String,
-        /// The member that it belongs to.
+        /// The owner of this segment.
         found: Identity,
-        /// The member that the segments before it belong to.
+        /// The owner of the preceding segments.
         expected: Identity,
     },
-    /// Bytes that are not what was written.
+    /// A file's contents are invalid.
     Broken {
         /// File name.
         file: String,
-        /// Where.
+        /// The byte offset of the problem.
         offset: u64,
-        /// How.
+        /// The check that failed.
         flaw: Flaw,
     },
 }
 
-/// What is wrong with bytes.
+/// How a file's contents are invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flaw {
-    /// The file has another size than it was made with.
+    /// The file size has changed since creation.
     Size {
         /// The size in its header, if there is a header.
         expected: Option<u64>,
-        /// The size it has.
+        /// The actual size.
         found: u64,
     },
-    /// The sum of the header is wrong.
+    /// The header's magic number or checksum is wrong.
     Header,
-    /// The header is one of another version.
+    /// The format version is unsupported.
     Version(u32),
-    /// The header names another sequence than the file's name.
+    /// The header's sequence number does not match the file name.
     Renamed(u64),
-    /// The sum of a sector is wrong.
+    /// A sector's checksum is wrong.
     Sector,
     /// A sector that was durable is blank.
     Lost,
-    /// A good sector that belongs to another batch than the expected one.
+    /// A valid sector belongs to an unexpected batch.
     Misplaced {
-        /// Its batch.
+        /// The batch number in the sector.
         found: u64,
         /// The expected batch.
         expected: u64,
     },
-    /// It does not continue what is before it.
+    /// A segment or batch does not continue from its predecessor.
     Link,
-    /// The sum is right, but the content contradicts itself or what is before it.
+    /// The checksum is valid, but the contents are inconsistent with themselves or earlier data.
     Content(&'static str),
 }
 
@@ -91,8 +90,8 @@ impl Damage {
         Self::Broken { file: file.to_string(), offset, flaw }
     }
 
-    /// Whether this is what a failing disk does. Anything else is for an operator to put right: a file of a
-    /// later release, one of another member, one that is where it does not belong.
+    /// Whether a failing disk could explain this. An operator must fix anything else, such as a
+    /// misplaced file or one from a newer release or another member.
     #[must_use]
     pub fn is_of_the_disk(&self) -> bool {
         match self {
@@ -109,7 +108,7 @@ impl Damage {
         }
     }
 
-    /// What is wrong, without the advice.
+    /// Describes the problem without the remedy.
     #[must_use]
     pub fn fact(&self) -> String {
         match self {
@@ -119,7 +118,7 @@ impl Damage {
         }
     }
 
-    /// The same with the path of each file in place of its name, so that an operator can find it.
+    /// Prefixes the file name with `directory`, so that an operator can find the file.
     #[must_use]
     pub fn within(self, directory: &str) -> Self {
         let path = |file: String| format!("{directory}/{file}");
