@@ -2,7 +2,7 @@
 //!
 //! It is a process group of its own, which dies with this program (`child.rs`).
 //!
-//! Not here: the links between members (`forward.rs`), damage to its directory (`damage.rs`).
+//! Not here: the links between members (`forward.rs`), damage to its directory (`faults/`).
 
 use std::fs::{self, OpenOptions};
 use std::io;
