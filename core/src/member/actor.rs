@@ -91,6 +91,12 @@ impl Consensus {
         self.member.view()
     }
 
+    /// Returns the member's Raft state.
+    #[must_use]
+    pub fn raft_node(&self) -> &raft::Node {
+        self.member.raft_node()
+    }
+
     /// What is under way ([`Member::under_way`]).
     pub fn under_way(&self) -> impl Iterator<Item = (&'static str, usize)> {
         self.member.under_way()

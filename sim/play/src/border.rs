@@ -37,7 +37,7 @@ extern "C" fn room(length: usize) -> *mut u8 {
 #[unsafe(no_mangle)]
 extern "C" fn ask() -> usize {
     panic::set_hook(Box::new(|info| {
-        let said = info.payload_as_str().unwrap_or("it failed without a word");
+        let said = info.payload_as_str().unwrap_or("panic without a message");
         *lock(&LAST_WORDS) = said.as_bytes().to_vec();
     }));
     let mut state = lock(&STATE);

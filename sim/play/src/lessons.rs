@@ -1,6 +1,6 @@
 //! The lessons: the cluster that each begins with, and when its task is done.
 //!
-//! Not here: what they say, in each language (`web/words.js`).
+//! Not here: what they say, in each language (`web/lessons.js`).
 
 use quorate_sim::counters::Counter;
 use serde::Serialize;
@@ -61,7 +61,7 @@ pub struct Lesson {
 /// The lesson of this name.
 pub fn find(name: &str) -> Result<&'static Lesson, String> {
     let found = LESSONS.iter().find(|lesson| lesson.name == name);
-    found.ok_or_else(|| format!("no lesson is called {name}"))
+    found.ok_or_else(|| format!("unknown lesson: {name}"))
 }
 
 /// All of them, in the order of the Raft paper, and then of etcd.

@@ -86,7 +86,8 @@ impl Playground {
             Question::Draw { seed, bug } => {
                 let bug = bug.as_deref().map(find).transpose()?;
                 let recorded = || Seeds::from_str(SEEDS).ok()?.get(bug?);
-                let seed = seed.or_else(recorded).ok_or("no seed is known")?;
+                let seed =
+                    seed.or_else(recorded).ok_or("no failing seed is recorded for this bug")?;
                 Ok(json!({ "seed": seed, "plan": Plan::of(seed, bug).to_string() }))
             }
             Question::Transcript { text } => Ok(golden::story(&text)),
@@ -97,8 +98,8 @@ impl Playground {
 /// The planted bug of this name.
 fn find(name: &str) -> Result<Bug, String> {
     if !is_planted() {
-        return Err("this build holds no bugs".to_owned());
+        return Err("this build has no planted bugs".to_owned());
     }
     let found = Bug::ALL.iter().copied().find(|bug| bug.name() == name);
-    found.ok_or_else(|| format!("no bug is called {name}"))
+    found.ok_or_else(|| format!("unknown bug: {name}"))
 }

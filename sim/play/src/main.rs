@@ -5,6 +5,8 @@
 //! ```
 //! The page needs nothing else: any static host will do, or the file itself.
 
+mod handlers;
+
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs;
@@ -40,19 +42,19 @@ const SCRIPTS: [&str; 9] = [
 /// How long a browser may take to ask.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Puts the playground into one page.
+/// Build the playground as a single HTML file.
 #[derive(Parser)]
 struct Options {
-    /// The simulator, built for browsers.
+    /// Path to the simulator's WebAssembly module.
     #[arg(long)]
     core: PathBuf,
-    /// Stored plans and golden transcripts.
+    /// Directory of the regression plans and golden traces to include.
     #[arg(long, default_value = "traces")]
     traces: PathBuf,
-    /// Where index.html is written.
+    /// Output directory for index.html.
     #[arg(long, default_value = "target/play")]
     out: PathBuf,
-    /// Serve the page on this port of 127.0.0.1; 0 takes a free one.
+    /// Serve the page on this port of 127.0.0.1; 0 selects a free port.
     #[arg(long)]
     port: Option<u16>,
 }
@@ -73,6 +75,7 @@ fn build(options: &Options) -> Result<(), Box<dyn Error>> {
     let library = json!({
         "plans": texts(&options.traces, "plan")?,
         "transcripts": texts(&options.traces, "trace")?,
+    "handlers": handlers::excerpts()?,
     });
     // The data come last, so that nothing is replaced inside of them.
     let page = PAGE
@@ -84,7 +87,7 @@ fn build(options: &Options) -> Result<(), Box<dyn Error>> {
     fs::create_dir_all(&options.out)?;
     let file = options.out.join("index.html");
     fs::write(&file, &page)?;
-    println!("{} has {} kB", file.display(), page.len() / 1000);
+    println!("wrote {} ({} kB)", file.display(), page.len() / 1000);
     options.port.map_or(Ok(()), |port| serve(port, &page))
 }
 
@@ -112,8 +115,8 @@ fn packed(bytes: &[u8]) -> Result<String, Box<dyn Error>> {
 
 fn serve(port: u16, page: &str) -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
-        .map_err(|why| format!("port {port} of 127.0.0.1: {why}"))?;
-    println!("http://{} (Ctrl C ends it)", listener.local_addr()?);
+        .map_err(|why| format!("cannot listen on 127.0.0.1:{port}: {why}"))?;
+    println!("http://{} (press Ctrl-C to stop)", listener.local_addr()?);
     for browser in listener.incoming() {
         // Whoever leaves early gets no page.
         let _ = browser.and_then(|browser| answer(browser, page));
@@ -134,7 +137,7 @@ fn answer(mut browser: TcpStream, page: &str) -> std::io::Result<()> {
     let asked = request.split(' ').nth(1).unwrap_or_default();
     let (status, body) = match asked.split(['?', '#']).next() {
         Some("/" | "/index.html") => ("200 OK", page),
-        _ => ("404 Not Found", "There is only one page: /"),
+        _ => ("404 Not Found", "Not found. The playground is at /"),
     };
     let length = body.len();
     write!(

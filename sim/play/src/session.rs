@@ -9,8 +9,9 @@ use quorate_core::planted::Bug;
 use quorate_sim::clock::Micros;
 use quorate_sim::engine::raw::Steps;
 use quorate_sim::page::{Recorder, Story, judgement};
-use quorate_sim::world::{Look, World};
+use quorate_sim::world::{ElectionTimer, Look, RaftState, World};
 use quorate_sim::{Outcome, Plan};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::lessons::Lesson;
@@ -26,12 +27,40 @@ pub struct Session {
     now: Micros,
     lines: Recorder,
     story: Story,
-    /// The members as they were told last.
-    looks: Vec<Look>,
+    looks: Changes<Look>,
+    states: Changes<RaftState>,
+    timers: Changes<Option<ElectionTimer>>,
     past: Past,
     lesson: Option<&'static Lesson>,
     /// When the task of the lesson was done.
     done: Option<Micros>,
+}
+
+/// One value per member, and the changes that the page has not received yet.
+struct Changes<T> {
+    current: Vec<T>,
+    /// The time, the member and its new value.
+    unsent: Vec<Value>,
+}
+
+impl<T: Clone + Default + PartialEq + Serialize> Changes<T> {
+    fn new(plan: &Plan) -> Self {
+        Self { current: vec![T::default(); plan.settings.machines()], unsent: Vec::new() }
+    }
+
+    fn update(&mut self, now: Micros, value_of: impl Fn(usize) -> T) {
+        for (member, current) in self.current.iter_mut().enumerate() {
+            let value = value_of(member);
+            if value != *current {
+                self.unsent.push(json!([now, member, value]));
+                *current = value;
+            }
+        }
+    }
+
+    fn take(&mut self) -> Value {
+        std::mem::take(&mut self.unsent).into()
+    }
 }
 
 impl fmt::Debug for Session {
@@ -51,7 +80,9 @@ impl Session {
             now: 0,
             lines,
             story: Story::new(&plan),
-            looks: vec![Look::default(); plan.settings.machines()],
+            looks: Changes::new(&plan),
+            states: Changes::new(&plan),
+            timers: Changes::new(&plan),
             past: Past::new(&plan),
             lesson,
             done: None,
@@ -62,13 +93,12 @@ impl Session {
 
     /// Goes on up to a time, and tells what is new.
     pub fn run(&mut self, to: Micros) -> Value {
-        let mut looks = Vec::new();
         while let Some(steps) = &mut self.steps {
             match steps.due() {
                 Some(due) if due <= to => {
                     steps.step();
                     self.now = steps.world().now();
-                    self.take_in(&mut looks);
+                    self.observe();
                 }
                 Some(_) => {
                     self.now = self.now.max(to);
@@ -79,7 +109,9 @@ impl Session {
         }
         let mut news = self.story.news(self.now);
         news["now"] = self.now.into();
-        news["looks"] = looks.into();
+        news["looks"] = self.looks.take();
+        news["states"] = self.states.take();
+        news["timers"] = self.timers.take();
         news["done"] = self.done.into();
         if let Some(outcome) = &self.outcome {
             news["end"] = judgement(&self.plan, outcome);
@@ -88,23 +120,19 @@ impl Session {
         news
     }
 
-    /// Takes in what the last event has changed. Without a line in the trace nothing has that anybody sees.
-    fn take_in(&mut self, looks: &mut Vec<Value>) {
+    /// Records what the last event changed. Only timers change without a line in the trace.
+    fn observe(&mut self) {
+        let Some(steps) = &self.steps else { return };
+        let world = steps.world();
+        self.timers.update(self.now, |member| world.election_timer(member));
         let lines = self.lines.take();
         if lines.is_empty() {
             return;
         }
         lines.iter().for_each(|line| self.story.add(line));
-        let Some(steps) = &self.steps else { return };
-        let world = steps.world();
-        for (member, last) in self.looks.iter_mut().enumerate() {
-            let look = world.look(member);
-            if look != *last {
-                looks.push(json!([self.now, member, look]));
-                *last = look;
-            }
-        }
-        self.past.note(&self.looks, world.counters());
+        self.looks.update(self.now, |member| world.look(member));
+        self.states.update(self.now, |member| world.raft_state(member));
+        self.past.note(&self.looks.current, world.counters());
         self.look_at_task();
     }
 

@@ -36,7 +36,7 @@ use crate::{invariants, judge, watchdog};
 pub use crate::cluster::event::{Event, Location, ProcessChange};
 pub use crate::cluster::fields::Fields;
 pub use crate::cluster::reply::Reply;
-pub use look::Look;
+pub use look::{ElectionTimer, Look, RaftState};
 
 /// How long a run may take after its faults, in virtual time.
 const GRACE: Micros = 120 * SECOND;
@@ -211,6 +211,18 @@ impl World {
     #[must_use]
     pub fn look(&self, member: usize) -> Look {
         look::look(&self.cluster, member)
+    }
+
+    /// Returns a member's votes, log and replication progress.
+    #[must_use]
+    pub fn raft_state(&self, member: usize) -> RaftState {
+        look::raft_state(&self.cluster, member)
+    }
+
+    /// Returns a member's election timer, unless the member is down or the leader.
+    #[must_use]
+    pub fn election_timer(&self, member: usize) -> Option<ElectionTimer> {
+        look::election_timer(&self.cluster, member)
     }
 
     /// Ends the run. If no invariant was violated, checks the history of the clients.
