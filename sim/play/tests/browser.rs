@@ -1,4 +1,5 @@
-//! The playground in a real browser: each lesson's task is done by clicks, and the judge agrees.
+//! The playground in a real browser: each lesson's task is done by clicks, the checkers agree,
+//! and the page displays the state of Figure 2 (`figure2.js`).
 //!
 //! ```text
 //!   target/play/index.html + clicks.js --served on loopback--> headless Chromium --results--> here
@@ -38,15 +39,28 @@ fn lessons_are_done_by_clicks() {
     let file = target.join("play/index.html");
     let page = fs::read_to_string(&file).unwrap_or_else(|why| panic!("{}: {why}", file.display()));
     assert!(page.len() < 2_000_000, "{} bytes are too many to load", page.len());
-    let script = format!("<script>{}</script></body>", include_str!("clicks.js"));
+    let script = format!(
+        "<script>{}{}</script></body>",
+        include_str!("figure2.js"),
+        include_str!("clicks.js")
+    );
     let results = results_of(&page.replace("</body>", &script));
 
     assert_eq!(results["error"], Value::Null);
+    let sources: [(String, String); 4] =
+        serde_json::from_value(results["sources"].clone()).expect("the handlers of RequestVote");
+    for (location, code) in sources {
+        let (path, line) = location.split_once(':').expect("path:line");
+        let file = fs::read_to_string(root.join(path)).expect("the displayed file exists");
+        let real = file.lines().skip(line.parse::<usize>().expect("a line number") - 1);
+        let real = real.take(code.lines().count()).map(str::trim);
+        assert!(code.ends_with('}') && real.eq(code.lines().map(str::trim)), "{location}: {code}");
+    }
     for lesson in LESSONS {
         let result = &results[lesson.name];
         let verdict = result["verdict"].as_str().unwrap_or_default();
         assert!(
-            result["done"] == true && verdict.starts_with("Everything held"),
+            result["done"] == true && verdict.starts_with("All invariants held"),
             "{}: {result}",
             lesson.name
         );

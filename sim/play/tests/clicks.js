@@ -3,26 +3,30 @@
 
 /// For each lesson: when, on what, and what is done there.
 const CLICKS = {
-  elections: [[4, "n3", "Kill the process"], [15]],
-  "split-votes": [[12, "n1", "Kill the process"], [25]],
-  log: [[4, "n1", "Kill the process"], [5, "c1", "Write"], [7, "n1", "Kill the process"], [12]],
-  conflicts: [[4, "n3", "Cut it off"], [4.2, "c2", "Write"], [12, "n3", "Cut it off"], [15]],
-  "figure-8": [[4, "n3", "Cut it off"], [4.2, "c2", "Write"], [4.5, "n3", "Kill the process", "Cut it off"],
-    [7.1, "n1", "Cut it off", "Kill the process"], [10.5, "n3", "Kill the process"], [20]],
-  reads: [[4, "n3", "Slow clock", "Cut it off"], [12]],
-  snapshots: [[4, "n1", "Kill the process"], [5, "c1", "Write"], [6, "c1", "Write"], [7, "c1", "Write"],
-    [8, "c1", "Write"], [10, "n1", "Kill the process"], [15]],
-  membership: [[4, "n4", "Make it a member"], [12]],
-  revisions: [[4, "c0", "Read"], [5, "c1", "Read"], [6, "c0", "Write if nobody has since I read"],
-    [7, "c1", "Write if nobody has since I read"], [10]],
-  watches: [[4, "c0", "Watch"], [5, "n1", "Kill the process"], [7, "c1", "Write"], [12]],
-  leases: [[4, "c0", "Take a lease of 3 s"], [5, "c0", "Write with the lease"], [15]],
+  elections: [[4, "n3", "Crash"], [15]],
+  "split-votes": [[12, "n1", "Crash"], [25]],
+  log: [[4, "n1", "Crash"], [5, "c1", "Write"], [7, "n1", "Crash"], [12]],
+  conflicts: [[4, "n3", "Isolate"], [4.2, "c2", "Write"], [12, "n3", "Isolate"], [15]],
+  "figure-8": [[4, "n3", "Isolate"], [4.2, "c2", "Write"], [4.5, "n3", "Crash", "Isolate"],
+    [7.1, "n1", "Isolate", "Crash"], [10.5, "n3", "Crash"], [20]],
+  reads: [[4, "n3", "Slow clock", "Isolate"], [12]],
+  snapshots: [[4, "n1", "Crash"], [5, "c1", "Write"], [6, "c1", "Write"], [7, "c1", "Write"],
+    [8, "c1", "Write"], [10, "n1", "Crash"], [15]],
+  membership: [[4, "n4", "Add to cluster"], [12]],
+  revisions: [[4, "c0", "Read"], [5, "c1", "Read"], [6, "c0", "Compare-and-swap"],
+    [7, "c1", "Compare-and-swap"], [10]],
+  watches: [[4, "c0", "Watch"], [5, "n1", "Crash"], [7, "c1", "Write"], [12]],
+  leases: [[4, "c0", "Grant 3 s lease"], [5, "c0", "Write with lease"], [15]],
 };
 
 async function press(name) {
-  const button = document.querySelector(`[data-key="${name}"]`);
+  const button = document.querySelector(`[data-key="${name}"]`) ?? $(name);
   if (!button || button.disabled) throw new Error(`there is no button ${name}`);
-  button.click();
+  const handler = button.onclick;
+  await new Promise(done => {
+    button.onclick = () => { button.onclick = handler; done(handler()); };
+    button.click();
+  });
   await idle();
 }
 
@@ -35,10 +39,10 @@ async function follow(clicks) {
 }
 
 const isDone = () => document.querySelector("#task .done") !== null;
-const end = async () => { $("end").click(); await idle(); await goTo(60e6); };
+const end = async () => { await press("end"); await goTo(60e6); };
 
 async function tryAll() {
-  const results = {};
+  const results = { sources: await checkFigure2() };
   for (const [lesson, clicks] of Object.entries(CLICKS)) {
     await openLesson(lesson);
     const before = isDone();
@@ -59,11 +63,10 @@ async function tryAll() {
   // A planted bug shows itself at a moment of the run, and not only at its end.
   await open(usual());
   $("bug").value = "read-without-quorum";
-  $("bug").onchange();
-  await idle();
-  await follow([[4, "n3", "Slow clock", "Cut it off"], [10, "c0", "Write"], [12, "c2", "Read"]]);
+  await $("bug").onchange();
+  await follow([[4, "n3", "Slow clock", "Isolate"], [10, "c0", "Write"], [12, "c2", "Read"]]);
   run(true);
-  for (let tries = 0; tries < 200 && clock.runs; tries++) await new Promise(done => setTimeout(done, 50));
+  while (clock.runs && clock.now < 20e6) await new Promise(done => setTimeout(done, 50));
   results.bug = { verdict: $("verdict").textContent, now: clock.now };
 
   // Undo takes the last click back; a link holds the whole plan.

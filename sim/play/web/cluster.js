@@ -8,6 +8,8 @@ let chosen = { member: 0 };
 /// Messages: sent, arrives (none if it never does), from, to, kind.
 let flights = [];
 let places = [];
+/// The width and maximum height of a member's card, in pixels.
+const CARD = [144, 104];
 
 const make = (tag, props = {}, ...inside) => {
   const element = Object.assign(document.createElement(tag), props);
@@ -39,14 +41,21 @@ function settle(box, wanted) {
 /// Shows members, links and clients as they are.
 function showCluster() {
   links.replaceChildren();
-  const [width, height] = [cluster.clientWidth, cluster.clientHeight];
-  const away = [Math.min(width / 2 - 85, 250), height / 2 - 42];
-  places = looks.map((_, member) => {
-    const angle = 2 * Math.PI * (member / looks.length - 1 / 4);
-    return [width / 2 + away[0] * Math.cos(angle), height / 2 + away[1] * Math.sin(angle)];
-  });
+  cluster.classList.toggle("crowded", looks.length > 3);
+  // The members form a ring, stretched to fill the panel.
+  const ring = looks.map((_, member) => 2 * Math.PI * member / looks.length);
+  const stretch = (values, length, margin) => {
+    const low = Math.min(...values), range = Math.max(...values) - low;
+    return values.map(value => margin + (length - 2 * margin) * (range < .01 ? .5 : (value - low) / range));
+  };
+  const xs = stretch(ring.map(Math.sin), cluster.clientWidth, CARD[0] / 2 + 4);
+  const ys = stretch(ring.map(angle => -Math.cos(angle)), cluster.clientHeight, CARD[1] / 2 + 4);
+  places = xs.map((x, member) => [x, ys[member]]);
   const between = looks.flatMap((_, one) => looks.slice(one + 1).map((_, more) => linkButton(one, one + 1 + more)));
   settle(cluster, [...between.filter(Boolean), ...looks.map(memberButton)]);
+  showTimers();
+  showFlights();
+  showLogs();
   showClients();
   showActions();
 }
@@ -77,19 +86,11 @@ function isCut(from, to) {
 }
 
 function memberButton(look, member) {
-  const runs = look.state === "running" || look.state === "paused";
-  const role = !runs ? say(look.state)
-    : look.state === "paused" ? say("paused")
-      : look.role === "leader" ? `${say("leads term")} ${look.term}` : `${say(look.role)}, ${say("term")} ${look.term}`;
-  const room = [8, 8, 6, 5][String(look.log.at(-1)?.[0] ?? 0).length] ?? 4;
-  const log = look.log.slice(-room).map(([index, term]) => {
-    const entry = make("i", { textContent: index, title: `${index}@${term}` });
-    entry.style.background = termColour(term, true);
-    entry.classList.toggle("committed", index <= look.commit);
-    return entry;
-  });
-  const button = make("button", { className: "member", onclick: () => choose({ member }) },
-    make("b", { textContent: `n${member + 1}` }), ` ${role}`, make("span", { className: "log" }, ...log));
+  const runs = isUp(look), absent = { reserve: "spare", gone: "removed" }[look.state];
+  const role = say(absent ?? (look.state === "running" ? look.role : look.state));
+  const button = make("button", { className: `member ${look.role}`, onclick: () => choose({ member }) },
+    make("span", { className: "line name" }, make("b", {}, `n${member + 1}`), role), ...absent ? [] : electionState(member));
+  button.style.width = `${CARD[0]}px`;
   button.dataset.key = `n${member + 1}`;
   [button.style.left, button.style.top] = places[member].map(place => `${place}px`);
   if (runs) button.style.background = termColour(look.term, look.role === "leader");
@@ -98,27 +99,35 @@ function memberButton(look, member) {
   return button;
 }
 
-/// Messages on their way, as dots with a name. One that never arrives fades out.
+const flightEnd = flight => flight.arrives ?? flight.sent + LOST_AFTER;
+const isInFlight = flight => flight.sent <= clock.now && clock.now < flightEnd(flight);
+
 function showFlights() {
-  links.querySelectorAll("g").forEach(dot => dot.remove());
-  const recent = flights.filter(flight => flight.sent <= clock.now && clock.now < (flight.arrives ?? flight.sent + LOST_AFTER));
-  for (const { sent, arrives, from, to, kind } of recent) {
-    if (!places[from] || !places[to]) continue;
-    const part = (clock.now - sent) / ((arrives ?? sent + 2 * LOST_AFTER) - sent);
-    const [x, y] = [0, 1].map(axis => places[from][axis] + (places[to][axis] - places[from][axis]) * part);
-    const dot = document.createElementNS(links.namespaceURI, "g");
-    const circle = document.createElementNS(links.namespaceURI, "circle");
-    const name = document.createElementNS(links.namespaceURI, "text");
-    dot.setAttribute("transform", `translate(${x} ${y})`);
-    dot.setAttribute("opacity", arrives ? 1 : 1 - 1.6 * part);
-    circle.setAttribute("r", 5);
-    circle.setAttribute("fill", kindColour(kinds[kind]));
-    name.setAttribute("x", 8);
-    name.setAttribute("y", 4);
-    name.textContent = arrives ? kinds[kind].name : `✗ ${kinds[kind].name}`;
-    dot.append(circle, name);
-    links.append(dot);
-  }
+  const visible = flights.filter(flight => isInFlight(flight) && places[flight.from] && places[flight.to]);
+  settle($("flights"), visible.map(flightButton));
+}
+
+/// A message travels between the edges of two cards, to the right of the link. A lost one fades out halfway.
+function flightButton(flight) {
+  const { place, sent, arrives, from, to, kind } = flight;
+  const progress = (clock.now - sent) / ((arrives ?? sent + 2 * LOST_AFTER) - sent);
+  const [dx, dy] = [0, 1].map(axis => places[to][axis] - places[from][axis]);
+  const edge = Math.min(CARD[0] / Math.abs(dx), CARD[1] / Math.abs(dy), .8) / 2;
+  const part = edge + (1 - 2 * edge) * progress, aside = 12 / Math.hypot(dx, dy);
+  const arrow = make("i");
+  arrow.style.rotate = `${Math.atan2(dy, dx)}rad`;
+  const button = make("button", { className: "flight", title: `n${from + 1} → n${to + 1}` },
+    arrow, arrives ? "" : "✗ ", messageName(kinds[kind].name));
+  // A moving button would leave the pointer before the click completes.
+  button.onpointerdown = () => run(false);
+  button.onclick = () => selectFlight(flight);
+  button.dataset.key = `flight-${place}`;
+  button.classList.toggle("chosen", place === selectedSend());
+  Object.assign(button.style, {
+    left: `${places[from][0] + dx * part - dy * aside}px`, top: `${places[from][1] + dy * part + dx * aside}px`,
+    color: kindColour(kinds[kind]), opacity: arrives ? 1 : 1 - 1.2 * progress,
+  });
+  return button;
 }
 /// How long a lost message is shown.
 const LOST_AFTER = 250000;
@@ -127,7 +136,7 @@ function showClients() {
   const buttons = [];
   for (let client = 0; client < story.clients; client++) {
     const last = lastOp.get(story.members + client);
-    const told = last ? `${last.asked} → ${last.end === null ? "…" : resultOf(last)}` : say("has asked nothing yet");
+    const told = last ? `${last.asked} → ${last.end === null ? "…" : resultOf(last)}` : say("no requests yet");
     const member = last?.member ?? client % story.founders;
     const button = make("button", { className: "client", title: told, onclick: () => choose({ client }) },
       make("b", { textContent: `c${client} ` }), `→ n${member + 1} `, make("small", { textContent: told }));
@@ -141,40 +150,42 @@ function showClients() {
 // ---- What one can do ------------------------------------------------------------------------------
 
 let key = 1;
+/// The label of a fault's button while the fault is active.
+const RECOVERY = { Crash: "Restart", "Power off": "Power on", Pause: "Resume", Isolate: "Reconnect" };
 
 /// Each action: its name, and the words of a fault that it begins or ends, or a request, or what it does.
 function actionsOf({ member, link, client }) {
   if (link) {
     const [one, other] = link.map(place => place + 1);
-    return [["Cut both ways", { fault: `cut drops ${one}>${other} ${other}>${one}` }],
-      [`n${one} ✂→ n${other}`, { fault: `cut drops ${one}>${other}` }],
-      [`n${other} ✂→ n${one}`, { fault: `cut drops ${other}>${one}` }]];
+    return [["Drop both directions", { fault: `cut drops ${one}>${other} ${other}>${one}` }],
+      [`${say("Drop")} n${one} → n${other}`, { fault: `cut drops ${one}>${other}` }],
+      [`${say("Drop")} n${other} → n${one}`, { fault: `cut drops ${other}>${one}` }]];
   }
   if (client !== undefined) return requestsOf(client);
   const id = member + 1, state = looks[member]?.state;
-  if (state === "reserve") return [["Make it a member", { fault: `members ${id} add`, lasts: "1s" }]];
+  if (state === "reserve") return [["Add to cluster", { fault: `members ${id} add`, lasts: "1s" }]];
   if (state === "gone") return [];
-  return [["Kill the process", { fault: `crash ${id}` }], ["Switch off the power", { fault: `power-loss ${id}` }],
-    ["Pause it", { fault: `pause ${id}` }], ["Cut it off", { fault: `isolate ${id} with 0 both drops` }],
-    ["Lose half of its messages", { fault: `loss ${id} 500000` }], ["Slow disk", { fault: `slow-disk ${id} 50` }],
+  return [["Crash", { fault: `crash ${id}` }], ["Power off", { fault: `power-loss ${id}` }],
+    ["Pause", { fault: `pause ${id}` }], ["Isolate", { fault: `isolate ${id} with 0 both drops` }],
+    ["Drop 50% of messages", { fault: `loss ${id} 500000` }], ["Slow disk", { fault: `slow-disk ${id} 50` }],
     ["Slow clock", { fault: `drift ${id} -900000` }], ["Fast clock", { fault: `drift ${id} 1000000` }],
-    ["Ask it to lead", { request: `move-leader ${id}`, client: story.clients - 1, waits: true }],
-    ["Remove it", { fault: `members ${id} remove`, lasts: "1s" }],
-    ["Lose its data", { fault: `wipe ${id}`, lasts: "1s" }]];
+    ["Transfer leadership here", { request: `move-leader ${id}`, client: story.clients - 1, waits: true }],
+    ["Remove from cluster", { fault: `members ${id} remove`, lasts: "1s" }],
+    ["Erase disk", { fault: `wipe ${id}`, lasts: "1s" }]];
 }
 
 function requestsOf(client) {
   const lease = `l${client + 1}`, ask = request => ({ request, client, waits: true });
   return [["Write", ask(`put k${key} size 0`)], ["Read", ask(`range k${key}`)],
-    ["Read without asking the leader", ask(`range k${key} serializable`)],
-    ["Write if nobody has since I read", ask(`txn if mod k${key} = seen then put k${key} size 0 else range k${key} end`)],
+    ["Serializable read", ask(`range k${key} serializable`)],
+    ["Compare-and-swap", ask(`txn if mod k${key} = seen then put k${key} size 0 else range k${key} end`)],
     ["Delete", ask(`delete k${key}`)],
     ["Watch", { request: `watch s1 k${key}`, client }],
-    ["Take a lease of 3 s", ask(`grant ${lease} ttl 3`)],
-    ["Renew it every second", { request: `keep ${lease} every 1s times 99`, client }],
-    ["Write with the lease", ask(`put k${key} size 0 lease ${lease}`)],
-    ["Lock with the lease", ask(`txn if create k9 = 0 then put k9 size 0 lease ${lease} else range k9 end`)],
-    ["Give the lease back", ask(`revoke ${lease}`)]];
+    ["Grant 3 s lease", ask(`grant ${lease} ttl 3`)],
+    ["Keep lease alive", { request: `keep ${lease} every 1s times 99`, client }],
+    ["Write with lease", ask(`put k${key} size 0 lease ${lease}`)],
+    ["Lock with lease", ask(`txn if create k9 = 0 then put k9 size 0 lease ${lease} else range k9 end`)],
+    ["Revoke lease", ask(`revoke ${lease}`)]];
 }
 
 /// A slider for the speed of a member's clock, in percent.
@@ -188,7 +199,7 @@ function clockOf(id) {
     if (open) await act({ fault: open.fault }); // It ends.
     if (percent !== 100) await act({ fault: `drift ${id} ${(percent - 100) * 10000}` });
   };
-  return make("label", {}, `${say("Clock")} `, speed, ` ${speed.value} %`);
+  return make("label", {}, `${say("Clock speed")} `, speed, ` ${speed.value} %`);
 }
 
 let actionsShown = "";
@@ -209,7 +220,8 @@ function showActions() {
   if (member !== undefined && looks[member]) box.push(clockOf(member + 1));
   for (const [name, action] of actionsOf(chosen)) {
     const open = action.fault && !action.lasts && openFault(action.fault);
-    const button = make("button", { textContent: open ? `✓ ${say(name)}` : say(name), onclick: () => act(action) });
+    const label = !open ? say(name) : RECOVERY[name] ? say(RECOVERY[name]) : `✓ ${say(name)}`;
+    const button = make("button", { textContent: label, onclick: () => act(action) });
     if (action.fault && !action.lasts) button.ariaPressed = Boolean(open);
     button.dataset.key = `do-${name}`;
     button.disabled = clock.over;

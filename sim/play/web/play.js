@@ -20,7 +20,8 @@ shortest = 8000000;
 const JUDGED_EVERY = 2000000;
 const clock = { now: 0, computed: 0, runs: false, over: false, busy: false, last: 0 };
 /// All that was told of the run, and how much of it is shown.
-const nothing = () => ({ kinds: [], events: [], looks: [], spans: [], faults: [], shown: 0, seen: 0, done: null, end: null });
+const nothing = () => ({ kinds: [], events: [], looks: [], states: [], timers: [], spans: [], faults: [],
+  shown: 0, replayed: {}, done: null, end: null });
 let told = nothing();
 /// What the judges found, and when it could be seen.
 let found = null;
@@ -53,15 +54,14 @@ async function compute(to) {
     const middle = Math.round((good + bad) / 2);
     await ask({ open: { plan: planText(), bug: plan.bug, lesson: plan.lesson } });
     news = await ask({ run: { to: middle } });
-    if (news.ended === undefined) { good = middle; [told.events, told.looks, flights] = [[], [], []]; takeIn(news); } else bad = middle;
+    if (news.ended === undefined) { good = middle; [told, flights] = [nothing(), []]; takeIn(news); } else bad = middle;
   }
   told.end = { verdict: { invariant: "assertion", what: words, ops: [], members: [] }, explanation: null, ops: [] };
 }
 
 function takeIn(news) {
   const first = told.events.length;
-  told.events.push(...news.events);
-  told.looks.push(...news.looks);
+  for (const list of ["events", "looks", "states", "timers"]) news[list].forEach(row => told[list].push(row));
   [told.kinds, told.spans, told.faults, told.done] = [news.kinds, news.spans, news.faults, news.done];
   clock.computed = news.now;
   if (news.end) told.end = news.end;
@@ -78,31 +78,38 @@ function takeIn(news) {
 
 /// Shows the run as it was at a time.
 function showAt(now) {
-  if (now < clock.now || !told.shown) {
+  const rewinds = now < clock.now || !told.shown;
+  if (rewinds) {
     const hidden = new Map(kinds.map(kind => [kind.name, kind.shown]));
     forget();
-    [told.shown, told.seen] = [0, 0];
+    [told.shown, told.replayed] = [0, { looks: 0, states: 0, timers: 0 }];
     takeKinds(told.kinds);
     kinds.forEach(kind => kind.shown = hidden.get(kind.name) ?? kind.shown);
-    looks = Array.from({ length: story.members }, () => ({ state: "down", role: "", term: 0, commit: 0, log: [] }));
+    looks = Array.from({ length: story.members }, () => ({ state: "down", role: "", term: 0, commit: 0 }));
+    [states, timers] = [looks.map(() => EMPTY_STATE), []];
   }
   takeKinds(told.kinds);
   clock.now = now;
   story.end = now;
   const upTo = (list, from, at) => { while (from < list.length && at(list[from]) <= now) from++; return from; };
-  const shownBefore = told.shown, seenBefore = told.seen;
+  const shownBefore = told.shown;
   told.shown = upTo(told.events, told.shown, event => event[0]);
-  told.seen = upTo(told.looks, told.seen, look => look[0]);
   takeEvents(told.events.slice(shownBefore, told.shown));
-  for (const [, member, look] of told.looks.slice(seenBefore, told.seen)) looks[member] = look;
+  for (const [list, current] of Object.entries({ looks, states, timers })) {
+    const from = told.replayed[list];
+    told.replayed[list] = upTo(told[list], from, change => change[0]);
+    for (const [, member, value] of told[list].slice(from, told.replayed[list])) current[member] = value;
+  }
   const past = list => list.filter(thing => thing[1] <= now).map(thing => thing.with(2, Math.min(thing[2], now)));
   [story.spans, story.faults] = [past(told.spans), past(told.faults)];
   if (found) takeRecords(found.ops.filter(op => opOf.get(op.op)?.end));
   const end = found?.verdict && now >= found.at ? found : told.end && now >= clock.computed ? told.end : null;
   if (end && !clock.over) conclude(end);
   sift();
-  if (told.shown !== shownBefore || told.seen !== seenBefore) showCluster();
+  if (rewinds || told.shown !== shownBefore) showCluster();
+  if (rewinds) describe(null);
   showChips();
+  showTimers();
   showFlights();
   showTime();
   const span = view.to - view.from;
@@ -173,12 +180,12 @@ function run(on) {
 }
 
 /// Goes to a time, which may lie ahead. A transcript has none.
-async function goTo(time) {
+async function goTo(time, ahead = AHEAD) {
   if (document.body.classList.contains("transcript")) return;
   run(false);
   await idle();
   clock.busy = true;
-  if (time > clock.computed && !told.end) await compute(time + AHEAD);
+  if (time + ahead > clock.computed && !told.end) await compute(time + ahead);
   if (time < clock.now) reopenVerdict();
   showAt(Math.min(time, clock.computed));
   clock.busy = false;
@@ -236,7 +243,7 @@ function conclude(end) {
   Object.assign(story, { explanation: end.explanation });
   takeRecords(end.ops);
   takeVerdict(end.verdict);
-  const hash = end.hash ? `${say("The same plan has the same hash in a terminal")}: ${end.hash}` : "";
+  const hash = end.hash ? `${say("run hash")} ${end.hash}` : "";
   tellVerdict(hash);
   $("verdict").classList.toggle("bad", Boolean(end.verdict));
   if (end.verdict && judged) showVerdict();
@@ -283,6 +290,7 @@ async function openTranscript(text) {
   const spans = recorded.spans.filter(([, , , , role]) => role !== "down");
   Object.assign(story, { members: recorded.members, clients: 0, verdict: null, explanation: null, plan: text, spans,
     faults: recorded.faults, end: recorded.now });
+  told = nothing();
   [clock.now, clock.computed, clock.over, told.end, looks, flights] = [recorded.now, recorded.now, true, {}, [], []];
   forget();
   takeKinds(recorded.kinds);
@@ -293,11 +301,17 @@ async function openTranscript(text) {
   describe(null);
 }
 
+/// The lesson that was last opened, or "" for free play. A browser that blocks storage always starts at lesson 1.
+const lastLesson = {
+  get() { try { return localStorage.getItem("quorate-lesson"); } catch { return null; } },
+  set(name) { try { localStorage.setItem("quorate-lesson", name); } catch { /* See above. */ } },
+};
+
 async function openLink() {
   const asked = new URLSearchParams(location.hash.slice(1));
-  const lesson = asked.get("lesson");
+  const lesson = asked.get("lesson") ?? lastLesson.get() ?? about.lessons[0].name;
   const linked = asked.has("plan") ? await planOf(asked.get("plan")).catch(() => null) : undefined;
   if (linked) return open(linked, { bug: asked.get("bug") });
-  await open(usual(lesson), { lesson: about.lessons.some(each => each.name === lesson) ? lesson : null });
-  if (linked === null) complain(say("The link holds no plan"));
+  await openLesson(about.lessons.some(each => each.name === lesson) ? lesson : "");
+  if (linked === null) complain(say("The link does not contain a valid plan"));
 }

@@ -29,17 +29,17 @@ function showTask() {
   const next = about.lessons[about.lessons.indexOf(lesson) + 1];
   const parts = [make("p", { textContent: idea }),
     make("p", {}, make("b", { textContent: `${say("Task")}: ` }), task),
-    make("details", {}, make("summary", { textContent: say("Hint") }), make("p", { textContent: hint }))];
+    make("details", {}, make("summary", { textContent: say("Hint") }), make("p", { textContent: hint })),
+    make("small", { textContent: `${say("Further reading")}: ${lesson.source}, ${lesson.file}` })];
   if (lesson.plan.includes("unfenced 1")) {
-    const fence = make("button", { textContent: say("Switch fencing on"), onclick: switchFencing });
+    const fence = make("button", { textContent: say("Enable fencing"), onclick: switchFencing });
     fence.dataset.key = "do-fencing";
     parts.push(fence);
   }
   if (done) {
-    const more = next && make("button", { textContent: say("next lesson"), onclick: () => begin(openLesson(next.name)) });
+    const more = next && make("button", { textContent: say("Next lesson"), onclick: () => begin(openLesson(next.name)) });
     parts.push(make("p", { className: "done" }, `✓ ${say("Done")} `, more ?? ""));
   }
-  parts.push(make("small", { textContent: `${say("the same in the paper and in the code")}: ${lesson.source}, ${lesson.file}` }));
   $("task").replaceChildren(...parts);
 }
 
@@ -47,13 +47,16 @@ function showTask() {
 function showBug() {
   const bug = about.bugs.find(([name]) => name === plan.bug);
   if (!bug) return $("task").replaceChildren();
-  const hint = make("button", { textContent: say("A run that finds the bug"), onclick: () => begin(drawSeed(null)) });
-  $("task").replaceChildren(make("p", {}, make("b", { textContent: `${say("Planted")}: ${bug[0]}` })),
+  const hint = make("button", { textContent: say("Load a failing run"), onclick: () => begin(drawSeed(null)) });
+  $("task").replaceChildren(make("p", {}, make("b", { textContent: `${say("Planted bug")}: ${bug[0]}` })),
     make("p", { textContent: bug[1], lang: "en" }),
-    make("p", {}, make("b", { textContent: `${say("Task")}: ` }), say("Find a run that breaks something."), " ", hint));
+    make("p", {}, make("b", { textContent: `${say("Task")}: ` }), say("Find a schedule that violates an invariant."), " ", hint));
 }
 
-const openLesson = name => open(usual(name), { lesson: name || null });
+function openLesson(name) {
+  lastLesson.set(name);
+  return open(usual(name), { lesson: name || null });
+}
 
 async function switchFencing() {
   await open(usual(plan.lesson).replace("unfenced 1", "unfenced 0"), { lesson: plan.lesson });
@@ -94,15 +97,16 @@ $("share").onclick = async () => {
   history.replaceState(null, "", link);
   // A page that was opened from a file may not write there.
   await navigator.clipboard?.writeText(link).catch(() => {});
-  $("share").textContent = say("The link is in the address line");
+  $("share").textContent = say("The link is in the address bar");
 };
 $("run").onclick = () => run(!clock.runs);
 $("before").onclick = () => goTo(eventBeside(-1));
 $("after").onclick = () => goTo(eventBeside(1));
 $("time").oninput = () => goTo(Number($("time").value));
+$("next-message").onclick = nextMessage;
 $("undo").onclick = undo;
 $("end").onclick = endFaults;
-Object.assign(keys, { " ": () => run(!clock.runs), ".": () => $("after").click(), ",": () => $("before").click() });
+Object.assign(keys, { " ": () => run(!clock.runs), ".": () => $("after").click(), ",": () => $("before").click(), m: nextMessage });
 addEventListener("keydown", press => {
   if (!press.ctrlKey || press.key !== "z" || press.target.matches("input, textarea")) return;
   press.preventDefault();

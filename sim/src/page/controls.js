@@ -80,6 +80,9 @@ function step(by) {
   if (event) select(event);
 }
 
+/// Lets the playground add to the description of the selected event.
+let onDescribe = () => {};
+
 function describe(event) {
   const detail = $("detail");
   detail.textContent = "";
@@ -92,13 +95,14 @@ function describe(event) {
     const plan = detail.appendChild(document.createElement("details"));
     plan.append(Object.assign(document.createElement("summary"), { textContent: say("the plan of this run") }),
       Object.assign(document.createElement("pre"), { textContent: story.plan }));
-    return;
+    return onDescribe(null);
   }
   add("pre", lineOf(event));
   if (event.from) add("pre", `${lineOf(event.from)}   (${event.at - event.from.at} us before)`);
   for (const arrival of event.arrivals) add("pre", `${lineOf(arrival)}   (${arrival.at - event.at} us later)`);
   if (event.text.startsWith("send") && !event.arrivals.length) add("pre", "            it never arrived");
   if (event.op) add("pre", describeOp(event.op));
+  onDescribe(event);
 }
 
 const describeOp = op => `#${op.number} ${op.asked} → ${resultOf(op)}\n`
@@ -247,7 +251,7 @@ function tellVerdict(words) {
   const line = $("verdict");
   line.className = story.verdict ? "" : "held";
   line.textContent = "";
-  const name = story.verdict ? `${say("Violation of")} ${story.verdict.invariant}` : say("Everything held");
+  const name = story.verdict ? `${say("Violation of")} ${story.verdict.invariant}` : say("All invariants held");
   line.append(Object.assign(document.createElement("b"), { textContent: name }), `: ${story.verdict?.what ?? words}`);
 }
 

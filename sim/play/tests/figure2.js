@@ -1,0 +1,100 @@
+// Checks what the page displays of Figure 2. Every check runs while paused at a fixed virtual time.
+
+const all = selector => [...document.querySelectorAll(selector)];
+const texts = selector => all(selector).map(element => element.textContent);
+const card = (member, selector) => texts(`[data-key="${member}"] ${selector}`);
+
+function expect(what, actual, expected) {
+  const [got, wanted] = [actual, expected].map(value => JSON.stringify(value));
+  if (got !== wanted) throw new Error(`${what}: expected ${wanted}, got ${got}`);
+}
+
+/// A member's entries as index@term, then the indexes above its commit, match and next markers.
+function displayedLog(member) {
+  const indexOf = cell => cell ? Number($("logs").rows[0].cells[cell.cellIndex].textContent) : null;
+  const markers = ["commit", "match", "next"].map(name => indexOf(all(`#log-${member} .${name}`)[0]));
+  expect("values match markers", texts(`#log-${member} .value`).map(text => Number(text) || null), markers);
+  return [all(`#log-${member} .entry`).map(it => `${indexOf(it.parentNode)}@${it.textContent}`).join(" "), ...markers];
+}
+
+const displayedFunctions = () => all("#rule figure").map(figure => figure.ariaLabel);
+
+async function stepTo(name) {
+  do await press("next-message"); while (texts("#rule h3 b")[0] !== name && clock.now < 20e6);
+  expect("selected message", texts(".flight.chosen"), [name]);
+}
+
+async function checkElection() {
+  await openLesson("elections");
+  const timeLeft = member => Math.round(1000 * parseFloat(card(member, ".timer b")));
+  await goTo(1e6);
+  const members = ["n1", "n2", "n3"], before = members.map(timeLeft);
+  await goTo(1.5e6);
+  expect("timers run down", members.map((member, at) => before[at] - timeLeft(member)), [500, 500, 500]);
+  expect("the winner has the shortest timer", Math.min(...before), before[2]);
+
+  await stepTo("RequestVote");
+  const votedFor = () => members.flatMap(member => card(member, ".voted-for b"));
+  expect("votedFor during the election", votedFor(), ["null", "null", "n3"]);
+  expect("votes received", card("n3", ".votes .granted"), ["3"]);
+  expect("handlers", displayedFunctions(), ["handle_request_vote", "grant_vote", "observe_term", "advance_term"]);
+  const sources = all("#rule figure").map(figure => [...figure.children].map(part => part.textContent));
+
+  await goTo(4e6);
+  expect("votedFor after the election", votedFor(), ["n3", "n3", "n3"]);
+  expect("the leader has no timer", card("n3", ".timer"), []);
+  expect("heartbeats reset the timer", timeLeft("n1") > 1400, true);
+  await goTo(1e6);
+  expect("rewinding", [members.map(timeLeft), votedFor(), displayedFunctions()], [before, ["null", "null", "null"], []]);
+  return sources;
+}
+
+async function checkLogs() {
+  await openLesson("conflicts");
+  await follow([[4, "c2", "Write"], [4.05]]);
+  expect("leader before the commit", displayedLog("n3"), ["1@1 2@2 3@2", 2, null, null]);
+  expect("follower with an entry in flight", displayedLog("n1"), ["1@1 2@2", 2, 2, 4]);
+  await press(all(".flight").find(flight => flight.textContent === "AppendEntries").dataset.key);
+  expect("handlers", displayedFunctions(), ["handle_append_entries", "check_consistency", "truncate_conflicts"]);
+  await goTo(6e6);
+  expect("follower after the commit", displayedLog("n1"), ["1@1 2@2 3@2", 3, 3, 4]);
+
+  await openLesson("conflicts");
+  await follow([[4, "n3", "Isolate"], [4.2, "c2", "Write"], [12]]);
+  expect("conflicting entry", displayedLog("n3").slice(0, 2), ["1@1 2@2 3@2", 2]);
+  await follow([[12, "n3", "Isolate"], [15]]);
+  expect("repaired log", displayedLog("n3"), ["1@1 2@2 3@3", 3, 3, 4]);
+  expect("columns of a long log", logColumns([2, 30]).slice(0, 5), [null, 2, null, 21, 22]);
+}
+
+/// A deposed leader's heartbeat, selected in the timeline, is rejected for its term.
+async function checkStaleTerm() {
+  await openLesson("reads");
+  await follow([[4, "n3", "Slow clock", "Isolate"], [9, "link-1-3", "Drop n1 → n3"],
+    [9.1, "link-2-3", "Drop n2 → n3"], [9.2, "n3", "Isolate"], [16]]);
+  select(events.findLast(event => event.text.startsWith("receive 3 -> 1 @2 heartbeat ")));
+  expect("handlers", displayedFunctions(), ["reject_stale"]);
+}
+
+async function checkLinks() {
+  const visit = async hash => {
+    history.replaceState(null, "", `/${hash}`);
+    await openLink();
+    return $("lesson").value;
+  };
+  expect("lesson link", await visit("#lesson=figure-8"), "figure-8");
+  expect("later visit", await visit(""), "figure-8");
+  const text = planText();
+  expect("shared link", [await visit(new URL(await linkOf(text)).hash), plan.base], ["", text]);
+}
+
+/// Returns the location and text of the displayed source excerpts.
+async function checkFigure2() {
+  expect("first visit", $("lesson").value, "elections");
+  expect("every handler has a rule", Object.keys(RULES).sort(), Object.keys(library.handlers).sort());
+  const sources = await checkElection();
+  await checkLogs();
+  await checkStaleTerm();
+  await checkLinks();
+  return sources;
+}

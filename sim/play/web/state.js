@@ -1,0 +1,84 @@
+// ---- The state of Figure 2: election timers, votes and logs ---------------------------------------
+
+/// Each member's `RaftState` and `ElectionTimer` at the displayed time.
+let states = [], timers = [];
+const EMPTY_STATE = { votedFor: null, votes: [], voters: [], compacted: 0, entries: [], followers: [] };
+/// The log table shows this many of the latest indexes, and every older one that has a marker.
+const LOG_COLUMNS = 10;
+
+const isUp = look => look.state === "running" || look.state === "paused";
+
+/// The lines of a member's card below its name.
+function electionState(member) {
+  const { term, role } = looks[member], { votedFor, votes, voters } = states[member];
+  const line = (className, name, ...value) =>
+    make("span", { className: `line ${className}` }, make("span", {}, name), make("b", {}, ...value));
+  const lines = [line("term", "currentTerm", term), line("voted-for", "votedFor", votedFor ? `n${votedFor}` : "null")];
+  if (role.endsWith("candidate")) {
+    const ballots = voters.map(id => make("span", { className: votes.includes(id) ? "granted" : "" }, id));
+    lines.push(line("votes", say(role === "candidate" ? "votes" : "pre-votes"), ...ballots));
+  }
+  if (timers[member]) lines.push(line("timer", say("election timer")));
+  return lines;
+}
+
+/// Timers change on every frame, so they are updated in place.
+function showTimers() {
+  timers.forEach((timer, member) => {
+    const line = cluster.querySelector(`[data-key="n${member + 1}"] .timer`);
+    if (!line || !timer) return;
+    const left = timer.timeout - timer.elapsed;
+    line.lastChild.textContent = `${(left / 1e6).toFixed(2)} s`;
+    line.style.setProperty("--left", `${100 * left / timer.timeout}%`);
+  });
+}
+
+/// The leader whose progress is marked: the selected member if it leads, otherwise the one with the highest term.
+function markedLeader() {
+  const leaders = [...looks.keys()].filter(member => looks[member].role === "leader");
+  return leaders.includes(chosen.member) ? chosen.member : leaders.sort((a, b) => looks[b].term - looks[a].term)[0];
+}
+
+function showLogs() {
+  const leader = markedLeader();
+  const logs = looks.map((look, member) => {
+    const { entries, compacted } = states[member];
+    const [, next, match] = states[leader]?.followers.find(([id]) => id === member + 1) ?? [];
+    const commit = isUp(look) ? look.commit : undefined; // It is volatile.
+    return { member, look, compacted, terms: new Map(entries), last: entries.at(-1)?.[0] ?? 0, commit, match, next };
+  }).filter(({ look }) => !["reserve", "gone"].includes(look.state));
+  const columns = logColumns(logs.flatMap(log => [log.last, log.commit, log.match, log.next]).filter(Boolean));
+  const head = make("tr", {}, make("th", {}, say("index")), ...columns.map(index => make("th", {}, index ?? "…")),
+    ...["commit", "match", "next"].map(name => make("th", { className: `value ${name}-index` }, `${name}Index`)));
+  $("logs").replaceChildren(head, ...logs.map(log => logRow(log, columns)));
+  $("progress-of").textContent = leader === undefined ? "" : `▲△ ${say("as tracked by leader")} n${leader + 1}`;
+}
+
+/// The indexes to display, with null for each gap.
+function logColumns(marked) {
+  const end = Math.max(LOG_COLUMNS, ...marked);
+  const latest = Array.from({ length: LOG_COLUMNS }, (_, back) => end - back);
+  const indexes = [...new Set([...marked, ...latest])].sort((a, b) => a - b);
+  return indexes.flatMap((index, column) => index > (indexes[column - 1] ?? 0) + 1 ? [null, index] : [index]);
+}
+
+function logRow(log, columns) {
+  const name = make("th", { className: log.look.role }, `n${log.member + 1}`);
+  const values = [log.commit, log.match, log.next].map(value => make("td", { className: "value" }, value ?? "–"));
+  const row = make("tr", { id: `log-n${log.member + 1}`, className: isUp(log.look) ? "" : "away" });
+  row.append(name, ...columns.map(index => logCell(log, index)), ...values);
+  return row;
+}
+
+function logCell(log, index) {
+  const cell = make("td");
+  if (index === null) return cell;
+  for (const marker of ["commit", "match", "next"]) cell.classList.toggle(marker, log[marker] === index);
+  if (index > log.last) return cell;
+  const term = log.terms.get(index);
+  const status = index <= log.compacted ? "compacted" : index <= log.commit ? "committed" : "";
+  const entry = make("span", { className: `entry ${status}` }, term ?? "·");
+  if (term !== undefined) entry.style.backgroundColor = termColour(term, true);
+  cell.append(entry);
+  return cell;
+}
