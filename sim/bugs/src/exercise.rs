@@ -3,8 +3,8 @@
 //! The learner's copy of the crate is created once and never written again. A variant of the
 //! workspace compiles that copy in place, so compiler errors and failed assertions name its files.
 
-use std::fs;
 use std::path::{self, Path, PathBuf};
+use std::{env, fs};
 
 use crate::Result;
 use crate::grader::Grader;
@@ -117,8 +117,12 @@ fn build(directory: &Path, cargo_args: &[&str]) -> Result<PathBuf> {
     variant.replace(&manifest, "[lints]\nworkspace = true", "[lints.rust]\nunused = \"allow\"")?;
     let mut cargo = variant.cargo("build")?;
     cargo.args(["--bin", "quorate-sim"]).args(cargo_args);
+    // The variable would override the settings below. Keep its effect on the other crates only.
+    if env::var_os("CARGO_INCREMENTAL").is_some_and(|it| it == "0") {
+        cargo.env_remove("CARGO_INCREMENTAL").arg("--config=profile.dev.incremental=false");
+    }
     for name in UNOPTIMIZED {
-        for setting in ["opt-level=0", "debug=0", "incremental=true"] {
+        for setting in ["opt-level=0", "debug=0", "incremental=true", "codegen-units=256"] {
             cargo.arg(format!("--config=profile.dev.package.quorate-{name}.{setting}"));
         }
     }
