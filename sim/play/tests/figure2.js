@@ -38,6 +38,7 @@ async function checkElection() {
   expect("votedFor during the election", votedFor(), ["null", "null", "n3"]);
   expect("votes received", card("n3", ".votes .granted"), ["3"]);
   expect("handlers", displayedFunctions(), ["handle_request_vote", "grant_vote", "observe_term", "advance_term"]);
+  expect("arguments", texts("#rule h3 code"), ["lastLogIndex=1 lastLogTerm=1"]);
   const sources = all("#rule figure").map(figure => [...figure.children].map(part => part.textContent));
 
   await goTo(4e6);

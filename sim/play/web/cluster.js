@@ -8,8 +8,8 @@ let chosen = { member: 0 };
 /// Messages: sent, arrives (none if it never does), from, to, kind.
 let flights = [];
 let places = [];
-/// The width and maximum height of a member's card, in pixels.
-const CARD = [144, 104];
+/// The approximate width and height of a member's card and of a message, in pixels.
+const CARD = [144, 104], FLIGHT = [100, 22];
 
 const make = (tag, props = {}, ...inside) => {
   const element = Object.assign(document.createElement(tag), props);
@@ -41,7 +41,7 @@ function settle(box, wanted) {
 /// Shows members, links and clients as they are.
 function showCluster() {
   links.replaceChildren();
-  cluster.classList.toggle("crowded", looks.length > 3);
+  cluster.style.height = `${Math.max(21, 5.5 * looks.length + 2)}rem`;
   // The members form a ring, stretched to fill the panel.
   const ring = looks.map((_, member) => 2 * Math.PI * member / looks.length);
   const stretch = (values, length, margin) => {
@@ -72,9 +72,10 @@ function linkButton(one, other) {
   const button = make("button", { className: "link", textContent: cut ? "✂" : "·", onclick: () => choose({ link }) });
   button.dataset.key = key;
   button.ariaLabel = `n${one + 1} – n${other + 1}`;
-  // Beside the middle, where the links of five members cross.
-  button.style.left = `${x + (toX - x) * .42}px`;
-  button.style.top = `${y + (toY - y) * .42}px`;
+  // Diagonals cross in the middle, so their buttons are off center.
+  const part = [1, looks.length - 1].includes(other - one) ? .5 : .42;
+  button.style.left = `${x + (toX - x) * part}px`;
+  button.style.top = `${y + (toY - y) * part}px`;
   button.classList.toggle("chosen", isChosen({ link }));
   return button;
 }
@@ -112,8 +113,8 @@ function flightButton(flight) {
   const { place, sent, arrives, from, to, kind } = flight;
   const progress = (clock.now - sent) / ((arrives ?? sent + 2 * LOST_AFTER) - sent);
   const [dx, dy] = [0, 1].map(axis => places[to][axis] - places[from][axis]);
-  const edge = Math.min(CARD[0] / Math.abs(dx), CARD[1] / Math.abs(dy), .8) / 2;
-  const part = edge + (1 - 2 * edge) * progress, aside = 12 / Math.hypot(dx, dy);
+  const edge = Math.min((CARD[0] + FLIGHT[0]) / Math.abs(dx), (CARD[1] + FLIGHT[1]) / Math.abs(dy), .85) / 2;
+  const part = edge + (1 - 2 * edge) * progress, aside = FLIGHT[1] / Math.hypot(dx, dy);
   const arrow = make("i");
   arrow.style.rotate = `${Math.atan2(dy, dx)}rad`;
   const button = make("button", { className: "flight", title: `n${from + 1} → n${to + 1}` },
@@ -122,6 +123,7 @@ function flightButton(flight) {
   button.onpointerdown = () => run(false);
   button.onclick = () => selectFlight(flight);
   button.dataset.key = `flight-${place}`;
+  button.classList.toggle("heartbeat", kinds[kind].name.startsWith("heartbeat"));
   button.classList.toggle("chosen", place === selectedSend());
   Object.assign(button.style, {
     left: `${places[from][0] + dx * part - dy * aside}px`, top: `${places[from][1] + dy * part + dx * aside}px`,

@@ -17,21 +17,30 @@ function rulesFor(kind, term, currentTerm) {
   return term < currentTerm && kind !== "pre-vote" ? ["stale-term"] : [kind];
 }
 
+/// Renames a trace line's fields to those of Figure 2.
+const paperFields = content => content
+  .replace(/\b(prev|last)=(\d+)@(\d+)/, "$1LogIndex=$2 $1LogTerm=$3")
+  .replace(/^(yes|no)\b/, answer => `voteGranted=${answer === "yes"}`)
+  .replace(" for ", " proposedTerm=").replace("prev=", "prevLogIndex=").replace("commit=", "leaderCommit=")
+  .replace("matched=", "matchIndex=").replace("settled=", "replicatedIndex=").replace(" quiet", " commitOnly");
+
 function showRule(event) {
   const kind = event && kinds[event.kind].name;
-  const parsed = RULES[kind] && /^(send|receive) (\d+) -> (\d+) @(\d+) (.*)/.exec(event.text);
+  const parsed = RULES[kind] && /^(send|receive) (\d+) -> (\d+) @(\d+) \S+ ?(.*)/.exec(event.text);
   if (!parsed) {
     const help = say("Select a message in the cluster or the timeline to see the rule that handles it.");
     return $("rule").replaceChildren(make("p", { className: "note" }, help));
   }
   const [, verb, from, to, term, content] = parsed;
-  const arrives = verb === "receive" ? event.at : flights.find(flight => flight.place === event.place)?.arrives;
+  const flight = flights.find(flight => flight.place === event.place);
+  const arrives = verb === "receive" ? event.at : flight?.arrives;
   const receiver = told.looks.findLast(([at, member]) => member === to - 1 && at < arrives)?.[2];
   const rules = rulesFor(kind, Number(term), receiver?.term);
   const fields = `n${from} → n${to} · ${say("term")} ${term}`;
-  const delivery = receiver ? ` · ${say("receiver's term on arrival")}: ${receiver.term}` : "";
+  const delivery = receiver ? ` · ${say("receiver's term on arrival")}: ${receiver.term}`
+    : flight ? ` · ${say("not delivered")}` : "";
   $("rule").replaceChildren(
-    make("h3", {}, make("b", {}, messageName(kind)), ` ${fields}${delivery} `, make("code", {}, content)),
+    make("h3", {}, make("b", {}, messageName(kind)), ` ${fields}${delivery} `, make("code", {}, paperFields(content))),
     ...rules.map(ruleText),
     ...rules.toReversed().flatMap(rule => library.handlers[rule]).map(excerpt));
   if (plan.bug) $("rule").firstChild.after(make("p", { className: "note" }, say("The source is shown without the planted bug.")));
@@ -63,9 +72,11 @@ function selectFlight(flight) {
 async function nextMessage() {
   await goTo(clock.now, MESSAGE_SEARCH);
   const current = flights.find(flight => flight.place === selectedSend() && isInFlight(flight));
-  const next = flights.find(flight => current ? flight.place > current.place : flightEnd(flight) > clock.now);
-  await goTo(next ? (next.sent + flightEnd(next)) / 2 : clock.computed);
-  if (next) selectFlight(next);
+  const pending = flights.filter(flight => flightEnd(flight) > clock.now && flight.place > (current?.place ?? -1));
+  // Stop before any pending message has arrived, so that none is skipped.
+  const halfway = pending.reduce((time, flight) => Math.min(time, (flight.sent + flightEnd(flight)) / 2), clock.computed);
+  await goTo(Math.max(clock.now, halfway));
+  if (pending.length) selectFlight(pending[0]);
 }
 
 onDescribe = event => {
