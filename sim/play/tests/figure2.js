@@ -64,7 +64,8 @@ async function checkLogs() {
   await follow([[4, "n3", "Isolate"], [4.2, "c2", "Write"], [12]]);
   expect("conflicting entry", displayedLog("n3").slice(0, 2), ["1@1 2@2 3@2", 2]);
   await follow([[12, "n3", "Isolate"], [15]]);
-  expect("repaired log", displayedLog("n3"), ["1@1 2@2 3@3", 3, 3, 4]);
+  // Term 3 had a split vote. Entry 4 is the overwritten write, which n3 has forwarded to the new leader.
+  expect("repaired log", displayedLog("n3"), ["1@1 2@2 3@4 4@4", 4, 4, 5]);
   expect("columns of a long log", logColumns([2, 30]).slice(0, 5), [null, 2, null, 21, 22]);
 }
 
