@@ -1,0 +1,32 @@
+#!/usr/bin/env bash
+# Type-checks the last release's integration tests, benchmarks and examples against today's libraries.
+# It fails if a public item that they use was removed or changed. Arguments go to `cargo build`.
+#
+# It calls rustc as `cargo check` does, with the libraries that `make test` has built. A separate cargo
+# workspace would resolve other features and compile every dependency again.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+RELEASE=6e98bee4
+WORK=$(mktemp -d)
+trap 'rm -rf "$WORK"' EXIT
+git archive "$RELEASE" | tar -x -C "$WORK"
+cargo build --workspace --tests --message-format=json-render-diagnostics "$@" >"$WORK/artifacts.json"
+
+flags=(--edition 2024 --emit metadata --out-dir "$WORK" --cfg madsim --cap-lints allow)
+flags+=(-L "dependency=${CARGO_TARGET_DIR:-target}/debug/deps")
+for crate in quorate_{checks,core,play,reached,sim,worlds} \
+  bytes crc32c insta madsim mimalloc proptest prost serde serde_json tempfile; do
+  # Build scripts have their own, unoptimized copies of some libraries.
+  library=$(jq -ers --arg crate "$crate" '
+    map(select(.reason == "compiler-artifact" and .target.name == $crate and (.profile.test | not)))
+    | max_by([.profile.opt_level, (.features | length)]) | .filenames[] | select(endswith(".rlib"))
+  ' "$WORK/artifacts.json")
+  flags+=(--extern "$crate=$library")
+done
+
+shopt -s nullglob
+for root in "$WORK"/{core,sim,sim/play,jepsen-like-checks}/{tests,benches,examples}/{*,*/main}.rs; do
+  echo "Checking ${root#"$WORK/"} of $RELEASE"
+  env CARGO_MANIFEST_DIR=. CARGO_BIN_EXE_quorate-sim=. CARGO_PKG_NAME=released rustc --test "${flags[@]}" "$root"
+done
