@@ -6,6 +6,7 @@
 #
 #   ARCH=amd64   or arm64, which needs its Rust target and C compiler (aarch64-linux-gnu-gcc)
 #   PGO=1        the program of `.cargo/pgo.sh`, which must run on this machine
+#   DIST_DEBUG=1 package a debug build, to test the packaging quickly
 #
 # The program is static: it runs on any distribution, and in a container that holds nothing else. Equal
 # commits and tools make equal archives, except with PGO=1: no two runs count the same.
@@ -27,10 +28,14 @@ if ! [ -d "$(rustc --print sysroot)/lib/rustlib/$TARGET" ]; then
 fi
 if [ -z "${PGO:-}" ]; then
   source .cargo/whole.sh
-  # With a target, build scripts and macros keep flags of their own, and are not static.
-  RUSTFLAGS="--cfg madsim -C target-feature=+crt-static" \
-    cargo build --release --locked --target "$TARGET" -p quorate-node --bin quorate
-  PROGRAM=${CARGO_TARGET_DIR:-target}/$TARGET/release/quorate
+  # Only the final link is static, so the libraries are shared with other builds of the same profile.
+  build=(--locked -p quorate-node --bin quorate --features "${FEATURES:-}")
+  PROGRAM=debug/quorate
+  [ -n "${DIST_DEBUG:-}" ] || build+=(--release) PROGRAM=release/quorate
+  [ "$TARGET" = "$(rustc --print host-tuple)" ] || build+=(--target "$TARGET") PROGRAM=$TARGET/$PROGRAM
+  OUTPUT=${CARGO_TARGET_DIR:-target}
+  CARGO_BUILD_BUILD_DIR=$OUTPUT cargo rustc --target-dir "$OUTPUT/dist" "${build[@]}" -- -C target-feature=+crt-static
+  PROGRAM=$OUTPUT/dist/$PROGRAM
 elif [ "$TARGET" = "$(rustc --print host-tuple)" ]; then
   PROGRAM=$(RUSTFLAGS='' .cargo/pgo.sh quorate) # Nothing that is only right for this machine.
 else

@@ -32,12 +32,11 @@ build_release() {
     { echo "commit $1 is not in this clone: fetch all of its history, or give OLD=<program>" >&2; exit 2; }
   mv "$root/$1"/Cargo.{toml,lock} "$root"
   sed -i -E -e "/^members/s|\"([^\"]+)\"|\"$1/\1\"|g" -e "s|path = \"|&$1/|" \
-    -e '/^quorate-.*opt-level/d' "$root/Cargo.toml"
-  # Dependencies are reused only with the same debug setting as in the current Cargo.toml.
-  CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-line-tables-only} \
-    CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$TARGET CARGO_TARGET_DIR=$root/target \
-    cargo build --quiet --locked --manifest-path "$root/Cargo.toml" -p quorate-node \
-    --config=profile.dev.package.quorate-{core,node}.debug=false
+    -e '/^\[profile/,$d' "$root/Cargo.toml"
+  # Dependencies are reused only with the profiles of the current Cargo.toml.
+  sed -n -e '/^quorate-/d' -e '/^\[profile/,$p' Cargo.toml >>"$root/Cargo.toml"
+  CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$TARGET CARGO_TARGET_DIR=$root/target \
+    cargo build --quiet --locked --manifest-path "$root/Cargo.toml" -p quorate-node
   mv "$root/target/debug/quorate" "$2"
 }
 

@@ -32,7 +32,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     #[cfg(target_env = "gnu")]
-    quorate_common::platform::nss::disable_modules_if_static();
+    if cfg!(target_feature = "crt-static") {
+        quorate_common::platform::nss::disable_modules();
+    }
     let arguments: Vec<OsString> = std::env::args_os().collect();
     let (program, rest) = match arguments.split_first() {
         Some((program, rest)) => (program.as_os_str(), rest),

@@ -12,10 +12,8 @@ unsafe extern "C" {
 }
 
 /// Restricts a static binary to `/etc/hosts` and DNS. Call it before any thread starts.
-pub fn disable_modules_if_static() {
-    if cfg!(target_feature = "crt-static") {
-        // SAFETY: both strings are static and NUL-terminated, and no lookup runs yet.
-        let status = unsafe { __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr()) };
-        assert_eq!(status, 0, "glibc rejected its built-in name services");
-    }
+pub fn disable_modules() {
+    // SAFETY: both strings are static and NUL-terminated, and no lookup runs yet.
+    let status = unsafe { __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr()) };
+    assert_eq!(status, 0, "glibc rejected its built-in name services");
 }
