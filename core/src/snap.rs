@@ -187,9 +187,9 @@ impl SnapshotFiles {
             return Ok(Opening::Install { snapshot: base, name: name(base, Form::Whole) });
         }
         Err(format!(
-            "the store ends at entry {stored}, the log begins behind entry {base}, and there is no \
-             received snapshot of that entry: the entries between are gone; put the store's \
-             directory back"
+            "the backend ends at entry {stored}, the WAL begins after entry {base}, and there is \
+             no received snapshot of that entry: the entries in between are missing; put back \
+             the original backend directory"
         ))
     }
 

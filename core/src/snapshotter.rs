@@ -59,7 +59,7 @@ impl fmt::Display for SnapshotRefusal {
         match self {
             Self::Damaged(damage) => damage.fmt(f),
             Self::NoRoom(bytes) => {
-                write!(f, "the disk has no room for it: free {} MiB more", bytes.div_ceil(1 << 20))
+                write!(f, "not enough disk space: free {} MiB more", bytes.div_ceil(1 << 20))
             }
         }
     }
@@ -152,11 +152,12 @@ impl Snapshotter {
         }
         let incoming = self.incoming.as_mut().filter(|(id, ..)| *id == incoming);
         // After a refusal, later chunks of the same incoming snapshot are refused as well.
-        let (.., reader) = incoming.ok_or_else(|| Damage::snapshot("has no beginning"))?;
+        let (.., reader) =
+            incoming.ok_or_else(|| Damage::snapshot("is missing its first chunk"))?;
         let read = reader.part(&chunk.bytes);
         let read = read.and_then(|()| match (chunk.last, reader.blocks().is_done()) {
             (true, _) => reader.finish(chunk.snapshot).map(Some),
-            (false, true) => Err(Damage::snapshot("ends before its end")),
+            (false, true) => Err(Damage::snapshot("is truncated")),
             (false, false) => Ok(None),
         });
         match read {

@@ -190,11 +190,11 @@ impl fmt::Display for TooEarly {
         let Self { runs, cluster } = self;
         write!(
             f,
-            "a member of version {runs} cannot take part in a cluster of version {cluster}: start it with \
-             version {cluster} or later"
+            "a member of version {runs} cannot join a cluster of version {cluster}: start it \
+             with version {cluster} or later"
         )?;
         if Some(*runs) == cluster.previous() {
-            write!(f, ", or first let the cluster go back: quorate ctl downgrade enable {runs}")?;
+            write!(f, ", or downgrade the cluster first: quorate ctl downgrade enable {runs}")?;
         }
         Ok(())
     }
@@ -292,8 +292,8 @@ mod tests {
         let why = |minor| cluster.admit(release(minor)).unwrap_err().to_string();
         assert_eq!(
             why(7),
-            "a member of version 3.7 cannot take part in a cluster of version 3.8: start it with version \
-             3.8 or later, or first let the cluster go back: quorate ctl downgrade enable 3.7"
+            "a member of version 3.7 cannot join a cluster of version 3.8: start it with version \
+             3.8 or later, or downgrade the cluster first: quorate ctl downgrade enable 3.7"
         );
         assert!(why(6).ends_with("start it with version 3.8 or later"), "{}", why(6));
     }

@@ -328,20 +328,21 @@ impl Unavailable {
             Self::Unhealthy => (Code::Unavailable, "etcdserver: unhealthy cluster"),
             Self::OldMember => (
                 Code::FailedPrecondition,
-                "a member runs release 0.1.0, which cannot take this: upgrade every member first",
+                "a member runs release 0.1.0, which does not support this request: upgrade every \
+                 member first",
             ),
             Self::UnknownRelease => (
                 Code::Unavailable,
-                "a member was not reached since this one started, so its release is not known: start \
-                 it, or remove it from the cluster",
+                "a member has been unreachable since this one started, so its release is not \
+                 known: start it, or remove it from the cluster",
             ),
             Self::Learner => {
                 (Code::FailedPrecondition, "etcdserver: rpc not supported for learner")
             }
             Self::AnswerTooLarge => (
                 Code::ResourceExhausted,
-                "the transaction was carried out, but its ranges have found more than 2 GiB: give \
-                 them limits, or read them by themselves",
+                "the transaction was applied, but its range results exceed 2 GiB: set limits, or \
+                 read the ranges separately",
             ),
         }
     }

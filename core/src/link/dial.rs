@@ -46,7 +46,7 @@ enum Phase {
 
 /// The reason for the failure of an attempt that reached the peer and got no answer.
 pub(super) fn no_answer() -> String {
-    format!("no answer to the greeting within {} s", ANSWER.0 / 100)
+    format!("no handshake response within {} s", ANSWER.0 / 100)
 }
 
 impl Dialler {

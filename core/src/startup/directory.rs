@@ -98,7 +98,7 @@ impl Keyspace {
         let files = SnapshotFiles::open(dir.disk(Area::Snapshots)).map_err(StartError::io)?;
         let file = format!("{}/{}", dir.path(Area::Snapshots), file_name(wal.base));
         let opening = files.decide(wal.base, position).map_err(|gap| {
-            let gap = format!("{gap}; that snapshot would be {file}");
+            let gap = format!("{gap}; the missing snapshot is {file}");
             failed(BackendError::Corrupt(dir.backend_flaw().unwrap_or(gap)))
         })?;
         let keyspace = match opening {
@@ -122,10 +122,8 @@ impl BackendError {
     pub fn in_backend(self, path: &str) -> StartError {
         match self {
             Self::Corrupt(what) => ErrorKind::BackendCorrupt
-                .because(format!("the key space in {path} is damaged: {what}")),
-            Self::Io(what) => {
-                StartError::io(format!("cannot read the key space in {path}: {what}"))
-            }
+                .because(format!("the backend in {path} is corrupted: {what}")),
+            Self::Io(what) => StartError::io(format!("cannot read the backend in {path}: {what}")),
         }
     }
 

@@ -60,17 +60,17 @@ impl Markers {
     pub fn check_owner(&self, dir: &impl Directory, cluster: ClusterId) -> Result<(), StartError> {
         let Some(own) = Owner::find(&self.names) else { return Ok(()) };
         let owner = if own.cluster != cluster {
-            format!("cluster {cluster}, and not of {}", own.cluster)
+            format!("cluster {cluster}, not {}", own.cluster)
         } else if self.wal_owner.is_some_and(|wal| wal.cluster == cluster && wal != own) {
             "another data directory".into()
         } else {
             return Ok(());
         };
         let (wal, root) = (dir.path(Area::Wal), dir.root());
-        let cause = format!("the log in {wal} does not belong to {root}: it is of {owner}");
+        let cause = format!("the WAL in {wal} does not belong to {root}: it belongs to {owner}");
         Err(ErrorKind::Mismatch.because(cause).with_remedy(
-            "give the --wal-dir with which this data directory was made or restored, or none if it \
-             had none",
+            "set the --wal-dir with which this data directory was created or restored, or omit \
+             the flag if it had none",
         ))
     }
 

@@ -122,8 +122,8 @@ pub(super) fn check(
         return Ok(());
     };
     let cause = format!(
-        "data directory {root} is of member {own} ({}, peer URLs {}), but \
-         --initial-advertise-peer-urls {} is of member {} ({})",
+        "data directory {root} belongs to member {own} ({}, peer URLs {}), but \
+         --initial-advertise-peer-urls {} belongs to member {} ({})",
         listed.name,
         listed.peer_ur_ls.join(","),
         other.peer_ur_ls.join(","),

@@ -293,16 +293,16 @@ impl Planner {
             self.report(Notice::RebuildingBackend(error.cause));
         } else if self.forces() {
             return Err(error.with_remedy(
-                "the WAL does not have all entries, and --force-new-cluster asks no peer for \
-                 them: restore a backup",
+                "the WAL does not have all entries, and --force-new-cluster does not fetch them \
+                 from peers: restore a backup",
             ));
         } else if let Some((_, cluster)) = &self.cluster {
             let cut_off = self.markers.cut_off();
             if cluster.members.iter().any(|member| cut_off.contains(&NodeId(member.id))) {
                 return Err(error.with_remedy(
-                    "the peer that responded still lists members that --force-new-cluster has cut \
-                     off, and lacks all later writes: stop it, and name the members added since in \
-                     --initial-cluster; if there are none, restore a backup",
+                    "the peer that responded still lists members that --force-new-cluster \
+                     removed, and lacks all later writes: stop it, and list the members added \
+                     since in --initial-cluster; if there are none, restore a backup",
                 ));
             }
             (state.lacks_store, state.members) = (true, cluster.members.clone());
@@ -417,18 +417,18 @@ impl Planner {
 fn wal_lost(dir: &impl Directory) -> StartError {
     let (root, wal) = (dir.root(), dir.path(Area::Wal));
     let cause = format!(
-        "{root} is of a member that took part in its cluster, but {wal} holds no log: what it \
-         promised is lost, so it must not start"
+        "no WAL in {wal}, but {root} belongs to an initialized member, which cannot start \
+         without its votes and acknowledged entries"
     );
-    let remedy = "give the --wal-dir that it had, or put the log back";
+    let remedy = "set --wal-dir to the original location, or put the WAL back";
     ErrorKind::StateLost.because(cause).with_remedy(remedy)
 }
 
 fn orphaned_backend(dir: &impl Directory) -> StartError {
     let (backend, wal) = (dir.backend_path(), dir.path(Area::Wal));
     let cause = format!(
-        "{backend} holds a key space, but {wal} no log: what this member promised is lost, and \
-         bootstrapping a new cluster here would overwrite the keys"
+        "no WAL in {wal}, but {backend} contains a backend: this member's votes and acknowledged \
+         entries are lost, and bootstrapping a new cluster here would overwrite the keys"
     );
-    ErrorKind::StateLost.because(cause).with_remedy("put the log back, or use another --data-dir")
+    ErrorKind::StateLost.because(cause).with_remedy("put the WAL back, or use another --data-dir")
 }

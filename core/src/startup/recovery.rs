@@ -17,22 +17,22 @@ pub fn fit(recovered: &Recovered, store: &Store) -> Result<(), String> {
     let (base, last) = (recovered.base, recovered.entries.last().map_or(recovered.base, Entry::id));
     if applied.index < base.index {
         return Err(format!(
-            "the store ends at entry {applied}, but the log begins behind entry {base}: the entries \
-             between are gone; put the store's directory back"
+            "the backend ends at entry {applied}, but the WAL begins after entry {base}: the \
+             entries in between are missing; put back the original backend directory"
         ));
     }
     if applied.index > last.index {
         return Err(format!(
-            "the store holds entry {applied}, but the log ends at entry {last}: acknowledged entries \
-             are missing from the log; put the log's directory back"
+            "the backend contains entry {applied}, but the WAL ends at entry {last}: \
+             acknowledged entries are missing; put back the original WAL directory"
         ));
     }
     let at = applied.index.0.checked_sub(base.index.0 + 1).and_then(|at| usize::try_from(at).ok());
     let term = at.and_then(|at| recovered.entries.get(at)).map_or(base.term, |entry| entry.term);
     if term != applied.term {
         return Err(format!(
-            "the store holds entry {applied}, but the log has term {term} in that place: the two are \
-             not of one member; restore both from one copy"
+            "the backend contains entry {applied}, but the WAL has term {term} at that index: \
+             they belong to different members; restore both from the same copy"
         ));
     }
     Ok(())

@@ -61,7 +61,7 @@ impl StartError {
         if let Damage::Name { .. } = damage {
             return ErrorKind::StrayFile.because(damage.within(path).to_string());
         }
-        ErrorKind::StateLost.because(format!("the log is damaged: {}", damage.within(path)))
+        ErrorKind::StateLost.because(format!("the WAL is corrupted: {}", damage.within(path)))
     }
 
     pub(super) fn io(error: impl fmt::Display) -> Self {
@@ -137,18 +137,16 @@ impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const FLAG: &str = "--force-new-cluster";
         match self {
-            Self::Bootstrapping => f.write_str("founding a cluster"),
+            Self::Bootstrapping => f.write_str("bootstrapping a cluster"),
             Self::Joining(member) => write!(f, "joining a running cluster as member {member}"),
-            Self::RepairingWal(damage, None) => write!(
-                f,
-                "the log was damaged and is mended, and nothing is lost: {}",
-                damage.fact()
-            ),
+            Self::RepairingWal(damage, None) => {
+                write!(f, "repaired the corrupted WAL without data loss: {}", damage.fact())
+            }
             Self::RepairingWal(damage, Some(last)) => write!(
                 f,
-                "the log was damaged and is mended: {}; entries up to {last} that this member has \
-                 acknowledged are lost: it votes only for members that have them, and does not \
-                 lead until it has got them back; if no such member is left, see {FLAG}",
+                "repaired the corrupted WAL: {}; acknowledged entries up to {last} are lost: \
+                 until they are replicated again, this member cannot lead and votes only for \
+                 candidates that have them; if no such member is left, see {FLAG}",
                 damage.fact()
             ),
             Self::TornTail(bytes) => {
@@ -164,25 +162,26 @@ impl fmt::Display for Notice {
                 write!(f, "repeating the interrupted installation of snapshot {snapshot}")
             }
             Self::Forcing(removed) if removed.is_empty() => {
-                write!(f, "{FLAG}: going on without the lost entries, for good")
+                write!(f, "{FLAG}: permanently discarding the lost entries")
             }
             Self::Forcing(removed) => {
                 let name = |member: &Member| format!("{} ({})", NodeId(member.id), member.name);
                 let names: Vec<String> = removed.iter().map(name).collect();
-                write!(f, "{FLAG}: going on without {}, for good", names.join(", "))
+                write!(f, "{FLAG}: permanently removing {}", names.join(", "))
             }
             Self::ForceLeftOver => write!(
                 f,
-                "{FLAG} was carried out before, and is ignored: remove the flag; it takes effect \
+                "{FLAG} was already applied and is ignored: remove the flag; it takes effect \
                  again after one start without it"
             ),
             Self::ForceWithoutData => {
-                write!(f, "{FLAG} is ignored: this member has no data to go on with")
+                write!(f, "{FLAG} is ignored: this member has no data")
             }
             Self::AlreadyAlone => write!(f, "{FLAG}: this member is already the only one"),
             Self::NoQuota => f.write_str(
-                "there is no quota: this member began with more than the default of 2 GiB; set \
-                 --quota-backend-bytes, so that an alarm is raised before the disk is full",
+                "the quota is disabled because this member started with more than the default of \
+                 2 GiB; set --quota-backend-bytes, so that an alarm is raised before the disk is \
+                 full",
             ),
         }
     }

@@ -204,7 +204,7 @@ impl Cluster {
         };
         let same = cluster.row().is_some_and(|row| row.value.as_deref() == Some(value));
         if !same || !is_sorted(&cluster.members) {
-            return Err(Damage::row(key, "is not a list of members as a store writes it"));
+            return Err(Damage::row(key, "is not a canonically encoded member list"));
         }
         Ok(cluster)
     }

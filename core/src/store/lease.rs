@@ -177,7 +177,7 @@ impl Span {
         if valid {
             Ok(Self { since, ttl, remaining })
         } else {
-            Err(Damage::row(key, "is not a lease that could have been granted"))
+            Err(Damage::row(key, "is not a valid lease"))
         }
     }
 }

@@ -88,7 +88,7 @@ impl Loader {
     /// Takes the next row.
     pub fn row(&mut self, key: &[u8], value: &[u8]) -> Result<(), Damage> {
         if key <= self.last_key.as_slice() {
-            return Err(Damage::row(key, "is not above the row before it"));
+            return Err(Damage::row(key, "is out of order"));
         }
         self.last_key.clear();
         self.last_key.extend_from_slice(key);
@@ -165,10 +165,10 @@ impl Table {
     fn record(&mut self, key: &[u8], at: Revision, kind: Kind, value: &[u8]) -> Result<(), Damage> {
         let damage = |what: &str| Err(Damage::row(key, what));
         let Some((record, view)) = Record::parse_with_view(value) else {
-            return damage("is no record of a key");
+            return damage("is not a valid record");
         };
         if record.kind() != kind {
-            return damage("is not what its key says, pair or tombstone");
+            return damage("is not consistent with its tombstone marker");
         }
         if at.main > self.position.revision {
             return damage("is newer than the position");
@@ -180,7 +180,7 @@ impl Table {
             return damage("leaves a gap in the revisions");
         }
         if !self.follows(at, &view) {
-            return damage("does not follow from the record before it of the same key");
+            return damage("is inconsistent with the previous record of the same key");
         }
         self.tally.add(key, value);
         self.note_lease(&view);
@@ -302,11 +302,12 @@ impl Table {
         let reached = newest.map_or(1, |newest| newest.main).max(compacted);
         if reached != position.revision {
             let (revision, at) = (position.revision, position.applied);
-            let what = format!("its records end at {reached}, position {at} says {revision}");
+            let what =
+                format!("its records end at {reached}, but position {at} has revision {revision}");
             return Err(Damage::table(what));
         }
         if tally.sum != position.sum || tally.bytes > position.size {
-            let what = "a row is missing or changed: they do not add up to what the position says";
+            let what = "a row is missing or changed: the rows do not match the stored digest";
             return Err(Damage::table(what.into()));
         }
         let Position { applied, state_hash, size, .. } = position;

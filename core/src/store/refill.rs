@@ -76,7 +76,7 @@ impl Refill {
     /// The last steps, after the last part.
     pub fn end(self) -> Result<Vec<RefillStep>, Damage> {
         let position = self.position.filter(|_| self.blocks.is_done());
-        let position = position.ok_or_else(|| Damage::snapshot("has no end"))?;
+        let position = position.ok_or_else(|| Damage::snapshot("is incomplete"))?;
         Ok(vec![RefillStep::Write(vec![position]), RefillStep::Sync])
     }
 }

@@ -220,12 +220,12 @@ impl<'a> RowKey<'a> {
                 Self::parse_record(rest).ok_or_else(|| Damage::row(key, "has a malformed revision"))
             }
             [ALARM, ref rest @ ..] => {
-                Self::parse_alarm(rest).ok_or_else(|| Damage::row(key, "is no alarm"))
+                Self::parse_alarm(rest).ok_or_else(|| Damage::row(key, "is not a valid alarm"))
             }
             [LEASE, ref rest @ ..] => {
                 Self::parse_lease(rest).ok_or_else(|| Damage::row(key, "has a malformed lease id"))
             }
-            _ => Err(Damage::row(key, "is of no known kind")),
+            _ => Err(Damage::row(key, "has an unknown type")),
         }
     }
 
@@ -289,7 +289,7 @@ impl Position {
             return Err(short());
         };
         if format != FORMAT {
-            return Err(damage("is of a format that this version does not know"));
+            return Err(damage("has an unsupported format version"));
         }
         let applied = LogId { index: Index(index), term: Term(term) };
         let optional = |word: u64| Some(word.cast_signed()).filter(|number| *number != NO_REVISION);
@@ -307,7 +307,7 @@ impl Position {
         if in_order && founded && self.revision >= 1 {
             Ok(())
         } else {
-            Err(Damage::row(&[POSITION], "holds an impossible state"))
+            Err(Damage::row(&[POSITION], "contains an invalid state"))
         }
     }
 }

@@ -257,10 +257,10 @@ impl Blocks {
         mut row: impl FnMut(&[u8], &[u8]) -> Result<(), Damage>,
     ) -> Result<(), Damage> {
         if self.done {
-            return Err(damage("goes on behind its end"));
+            return Err(damage("has trailing data"));
         }
         let block = if self.snapshot.is_none() { self.header(bytes)? } else { bytes };
-        let short = || damage("has a part that is cut off");
+        let short = || damage("has a truncated part");
         let (sum, summed) = block.split_first_chunk::<4>().ok_or_else(short)?;
         let (head, body) = summed.split_first_chunk::<12>().ok_or_else(short)?;
         self.sum = crc32c_append(self.sum, summed);
@@ -269,7 +269,7 @@ impl Blocks {
         }
         let (len, flags, rows) = (word(head, 0), word(head, 4), word(head, 8));
         if len as usize != body.len() || flags & !LAST != 0 {
-            return Err(damage("has a part of a form that this version does not know"));
+            return Err(damage("has a part in an unsupported format"));
         }
         self.done = flags & LAST != 0;
         let mut rest = body;
@@ -278,24 +278,28 @@ impl Blocks {
             let value = field(&mut rest).ok_or_else(short)?;
             row(key, value)?;
         }
-        if rest.is_empty() { Ok(()) } else { Err(damage("has bytes behind the rows of a part")) }
+        if rest.is_empty() {
+            Ok(())
+        } else {
+            Err(damage("has trailing bytes after the rows of a part"))
+        }
     }
 
     fn header<'a>(&mut self, bytes: &'a [u8]) -> Result<&'a [u8], Damage> {
         let (head, block) =
             bytes.split_at_checked(HEADER).ok_or_else(|| damage("has no header"))?;
         if head[..8] != *MAGIC {
-            return Err(damage("does not begin like one"));
+            return Err(damage("has an invalid magic number"));
         }
         if word(head, 8) != VERSION {
-            return Err(damage("is of a version that this program does not know"));
+            return Err(damage("has an unsupported format version"));
         }
         self.sum = crc32c_append(VERSION, &head[16..]);
         if self.sum != word(head, 12) {
             return Err(damage("has a header that does not match its checksum"));
         }
         if long(head, 16) != self.cluster.0 {
-            return Err(damage("is of another cluster"));
+            return Err(damage("belongs to another cluster"));
         }
         let (index, term) = (Index(long(head, 24)), Term(long(head, 32)));
         self.snapshot = Some(LogId { index, term });
@@ -325,7 +329,7 @@ impl Reader {
     /// Returns the store after the last part. It must be the announced snapshot.
     pub fn finish(&mut self, announced: LogId) -> Result<Store, Damage> {
         if !self.blocks.done {
-            return Err(damage("has no end"));
+            return Err(damage("is incomplete"));
         }
         let store = take(&mut self.loader).finish()?;
         if self.blocks.snapshot != Some(announced) || store.applied() != announced {

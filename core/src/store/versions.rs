@@ -33,7 +33,7 @@ impl Version {
 
     /// Reads its row.
     pub fn parse(key: &[u8], value: &[u8]) -> Result<Self, Damage> {
-        let damage = || Damage::row(key, "is not a version as a store writes it");
+        let damage = || Damage::row(key, "is not a valid version");
         let row = wire::ClusterVersion::decode(value).map_err(|_| damage())?;
         let wire::ClusterVersion { release, target } = row;
         let release = release.ok_or_else(damage)?.into();

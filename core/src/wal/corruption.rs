@@ -140,17 +140,17 @@ impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unreadable { file, error } if file.is_empty() => {
-                write!(f, "the directory of the log cannot be read: {error}")
+                write!(f, "cannot read the WAL directory: {error}")
             }
             Self::Unreadable { file, error } => write!(f, "{file} cannot be read: {error}"),
             Self::Name { file } => write!(
                 f,
-                "{file} looks like a part of the log but has no name that the log gives; if it is \
-                 one, give it back its name, if it is not, move it elsewhere"
+                "{file} looks like a WAL segment but has an invalid name; restore its original \
+                 name, or move it elsewhere if it is not a segment"
             ),
             Self::Missing { file, needed_by } => write!(
                 f,
-                "{file} is missing, and {needed_by} continues it; put the very same file back"
+                "{file} is missing, but {needed_by} continues it; put back the identical file"
             ),
             Self::Stranger { file, found, expected } => write!(
                 f,
@@ -159,15 +159,17 @@ impl fmt::Display for Damage {
             ),
             Self::Broken { file, offset, flaw: Flaw::Version(version) } => write!(
                 f,
-                "{file} at byte {offset}: format version {version}, this program knows version \
-                 1; start the program that wrote it"
+                "{file} at byte {offset}: format version {version}, but this release supports \
+                 only version 1; run the release that wrote it"
             ),
             Self::Broken { file, offset, flaw } => {
                 write!(
                     f,
                     "{file} at byte {offset}: {flaw}; put back a copy of the file from after "
                 )?;
-                f.write_str("its last write: an older one forgets what was promised")
+                f.write_str(
+                    "its last write: an older copy would lose votes or acknowledged entries",
+                )
             }
         }
     }
@@ -177,21 +179,21 @@ impl fmt::Display for Flaw {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Size { expected: Some(expected), found } => {
-                write!(f, "the file has {found} bytes, and was made with {expected}")
+                write!(f, "the file has {found} bytes, but was created with {expected}")
             }
             Self::Size { expected: None, found } => {
                 write!(f, "the file has {found} bytes, too few for a header")
             }
-            Self::Header => f.write_str("the header of the segment does not check"),
+            Self::Header => f.write_str("invalid segment header"),
             Self::Version(version) => write!(f, "format version {version}"),
-            Self::Renamed(sequence) => write!(f, "this is segment {sequence:x} under a wrong name"),
-            Self::Sector => f.write_str("the sector has changed since it was written"),
-            Self::Lost => f.write_str("the sector is blank, and was durable"),
+            Self::Renamed(sequence) => write!(f, "segment {sequence:x} has the wrong file name"),
+            Self::Sector => f.write_str("sector checksum mismatch"),
+            Self::Lost => f.write_str("a previously synced sector is blank"),
             Self::Misplaced { found, expected } => {
-                write!(f, "a sector of batch {found} stands where batch {expected} belongs")
+                write!(f, "found a sector of batch {found}, expected batch {expected}")
             }
-            Self::Link => f.write_str("this does not continue what stands before it"),
-            Self::Content(what) => write!(f, "the sum is right, but {what}"),
+            Self::Link => f.write_str("the data does not continue the preceding batch"),
+            Self::Content(what) => write!(f, "the checksum is valid, but {what}"),
         }
     }
 }

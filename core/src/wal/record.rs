@@ -74,16 +74,18 @@ pub(super) fn frame(prefix: &[u8], head: &Head, entries: &[&Entry]) -> Framer {
 /// this version, so the whole batch is rejected with the reason.
 pub(super) fn parse(sectors: &[u8]) -> Result<Batch, &'static str> {
     let mut from = Unframer::new(sectors, TAIL);
-    let Some((head, count)) = parse_head(&mut from) else { return Err("its head is unknown") };
+    let Some((head, count)) = parse_head(&mut from) else {
+        return Err("the batch header is invalid");
+    };
     let entries = parse_entries(&mut from, count);
     if entries.len() != count {
-        return Err("its records do not fit into it");
+        return Err("the records overflow the batch");
     }
     if from.left() >= PAYLOAD || !from.is_blank() {
-        return Err("there is something behind its records");
+        return Err("the batch has trailing data");
     }
     if sectors.last_chunk::<TAIL>() != Some(&Encoder::<TAIL>::new().durable(&head.durable).done()) {
-        return Err("its tail promises something else than its head");
+        return Err("the batch trailer does not match its header");
     }
     Ok(Batch { head, entries })
 }

@@ -284,12 +284,12 @@ impl Replay {
         }
         let durable = batch.head.durable;
         if !self.durable().allows(&durable.hard) {
-            return Err(content("it takes back a promise"));
+            return Err(content("the batch reverts the hard state"));
         }
         self.hard = durable.hard;
         self.apply_batch(batch).map_err(content)?;
         if durable.last != self.outline.last() {
-            return Err(content("its log ends elsewhere than it promises"));
+            return Err(content("the last entry does not match the batch header"));
         }
         self.advance(segment, at, count);
         Ok(())
@@ -300,7 +300,7 @@ impl Replay {
         let Head { mark, restart, .. } = batch.head;
         if let Some(mark) = mark.filter(|_| restart) {
             if mark.index <= self.outline.base().index || mark.term > self.hard.term {
-                return Err("it restarts the log where it cannot");
+                return Err("the batch restarts the log at an invalid position");
             }
             self.outline.restart(mark);
             self.entries.clear();
@@ -310,7 +310,7 @@ impl Replay {
         }
         if let Some(mark) = mark.filter(|_| !restart) {
             if !self.outline.holds(mark) {
-                return Err("it discards what is not in the log");
+                return Err("the batch discards entries that are not in the log");
             }
             self.outline.discard(mark);
             while self.entries.pop_front_if(|entry| entry.index <= mark.index).is_some() {}
@@ -320,7 +320,7 @@ impl Replay {
 
     fn push(&mut self, entry: Entry) -> Result<(), &'static str> {
         if !self.outline.accepts(entry.id()) || entry.term > self.hard.term {
-            return Err("it holds an entry that has no place in the log");
+            return Err("the batch contains an entry with an invalid index or term");
         }
         self.outline.push(entry.id());
         while self.entries.pop_back_if(|last| last.index >= entry.index).is_some() {}

@@ -141,7 +141,7 @@ impl Salvaged {
         for entry in batch.entries {
             while self.end.pop_back_if(|last| last.index >= entry.index).is_some() {}
             if self.end.back().is_some_and(|last| last.index.next() != entry.index) {
-                return Err("it holds an entry that has no place in the log");
+                return Err("the batch contains an entry with an invalid index or term");
             }
             self.end.push_back(entry);
         }

@@ -110,7 +110,10 @@ impl Segment {
                 State::Part(part) => self.sectors_left(here, part, number, blank)?,
             };
             if left > self.len() - here || end.is_some_and(|end| end != here + left) {
-                return Err(self.broken(here, Flaw::Content("its sectors disagree on its end")));
+                return Err(self.broken(
+                    here,
+                    Flaw::Content("the sectors disagree on the length of the batch"),
+                ));
             }
             end = Some(here + left);
         }

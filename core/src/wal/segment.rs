@@ -164,7 +164,7 @@ impl Header {
         let log_end = LogEnd { number: take.u64(), offset: take.u64(), chain: take.u32() };
         let has_space = size >= 2 * SECTOR as u64; // For a first batch.
         if base.index > durable.last.index || log_end.number >= MAX_BATCHES || !has_space {
-            return Err(Flaw::Content("the header contradicts itself"));
+            return Err(Flaw::Content("the header is inconsistent"));
         }
         Ok((Self { identity, sequence, size, base, durable, log_end }, checksum))
     }

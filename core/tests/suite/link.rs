@@ -198,7 +198,9 @@ fn a_greeting_that_is_not_answered_is_given_up() {
     rig.step(Input::Reached(1));
     let out = rig.pass(4 * SECOND);
     assert_eq!(closed(&out), [Dialled(1)]);
-    assert!(matches!(news(&out)[..], [News::Unreached { why, .. }] if why.contains("no answer")));
+    assert!(
+        matches!(news(&out)[..], [News::Unreached { why, .. }] if why.contains("no handshake"))
+    );
     assert_eq!(closed(&rig.step(Input::Dialled(1, TWO_WAY))), [Dialled(1)], "too late");
 }
 

@@ -136,7 +136,7 @@ fn a_snapshot_that_goes_on_behind_its_end_is_refused() {
         (_, damage) = snapshotter.keep(&piece, SnapshotRoom::ENDLESS, &mut ops);
     }
     let damage = damage.map(|damage| damage.to_string());
-    assert_eq!(damage.as_deref(), Some("a received snapshot ends before its end"));
+    assert_eq!(damage.as_deref(), Some("a received snapshot is truncated"));
 }
 
 #[test]

@@ -53,11 +53,11 @@ fn with_other_keys(flags: &[&str]) -> Option<Vec<Server>> {
     let log = || members[2].log();
     wait("the member to start, or not", || {
         let is_ready = is_ready(&members[2]);
-        let is_refused = log().contains("the two are not of one member")
+        let is_refused = log().contains("they belong to different members")
             || log().contains("corruption check failed");
         (is_ready || is_refused).then_some(())
     });
-    (!log().contains("the two are not of one member")).then_some(members)
+    (!log().contains("they belong to different members")).then_some(members)
 }
 
 fn find_other_keys(flags: &[&str]) -> Vec<Server> {

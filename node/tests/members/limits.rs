@@ -100,7 +100,7 @@ async fn the_ranges_of_a_transaction_take_memory_only_where_it_is_answered() {
     client.put(&"k".repeat(1 << 20), "").await.unwrap();
     let refused = client.kv.clone().txn(ranges(46, false)).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
-    assert!(refused.message().contains("was carried out"), "{refused}");
+    assert!(refused.message().contains("was applied"), "{refused}");
     let mut kv = client.kv.clone().max_decoding_message_size(1 << 20);
     assert_eq!(kv.txn(ranges(20, true)).await.unwrap_err().code(), Code::OutOfRange);
     assert_equal(&members).await;

@@ -211,16 +211,16 @@ fn the_log_of_an_earlier_cluster_with_the_same_flags_is_refused() {
     }
     let server = server.with_instead(&flag("wal", "old"));
     let (code, text) = server.refused();
-    assert!(code == Some(1) && text.contains("of another data directory"), "{text}");
+    assert!(code == Some(1) && text.contains("to another data directory"), "{text}");
     let server = server.without("--wal-dir");
     let (code, text) = server.refused();
-    assert!(code == Some(1) && text.contains("give the --wal-dir that it had"), "{text}");
+    assert!(code == Some(1) && text.contains("set --wal-dir to the original location"), "{text}");
     let mut inside = server.with_instead(&flag("data", "third"));
     inside.run();
     inside.kill();
     let log = format!("{}/member/wal", flag("wal", "third").replace("third-wal", "third-data"));
     let server = inside.with_instead(&flag("data", "new")).with(&log);
-    assert!(server.refused().1.contains("of another data directory"));
+    assert!(server.refused().1.contains("to another data directory"));
     server.with_instead(&flag("wal", "new")).run();
 }
 

@@ -180,7 +180,7 @@ async fn a_flipped_bit_that_the_key_space_makes_good() {
     let path = flip_a_bit(&server.data.join("member/wal"), &[b'v'; 40], false);
     server.run();
     let log = server.log();
-    assert!(log.contains("mended, and nothing is lost"), "{log}");
+    assert!(log.contains("WAL without data loss"), "{log}");
     assert!(log.contains(path.to_str().unwrap()), "{log}");
     let client = server.client().await;
     for n in 0..50 {
@@ -198,6 +198,6 @@ fn a_key_space_without_its_log() {
     assert!(server.stop("TERM").success());
     fs::remove_dir_all(server.data.join("member/wal")).unwrap();
     let before = data(&server);
-    assert_says(&server.refused(), 1, &["member/wal", "no log"]);
+    assert_says(&server.refused(), 1, &["member/wal", "no WAL"]);
     assert_eq!(before, data(&server), "an orphaned key space was changed");
 }

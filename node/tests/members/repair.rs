@@ -80,7 +80,7 @@ async fn what_a_damaged_log_has_lost_comes_from_the_other_members() {
     fs::remove_dir_all(members[1].data.join("member/store")).unwrap();
     put_somehow(&members[leader(&members).await].client().await, "meanwhile", "value").await;
     members[1].run();
-    assert!(members[1].log().contains("the log was damaged and is mended"), "{}", members[1].log());
+    assert!(members[1].log().contains("repaired the corrupted WAL"), "{}", members[1].log());
     assert_equal(&members).await;
     assert!(!wal.join("promised.wal").exists(), "it has everything again");
     // It counts, and may lead.
@@ -129,7 +129,7 @@ async fn the_last_member_goes_on_alone_and_the_cluster_grows_again() {
     // The flag is still there, and must not cut off the new member.
     members[0].kill();
     members[0].run();
-    assert!(members[0].log().contains("--force-new-cluster was carried out before"));
+    assert!(members[0].log().contains("--force-new-cluster was already applied"));
     assert_eq!(ctl(&members, "member list").lines().count(), 2);
     assert_equal(&members).await;
 }
@@ -153,7 +153,7 @@ async fn a_member_that_went_on_alone_takes_no_key_space_from_those_that_it_has_c
     for _ in 0..2 {
         let (code, said) = last.refused();
         last = last.without("--force-new-cluster");
-        assert!(code == Some(1) && said.contains("--force-new-cluster has cut off"), "{said}");
+        assert!(code == Some(1) && said.contains("--force-new-cluster removed"), "{said}");
     }
     assert!(crate::common::files(&store) == before, "it has changed its key space");
 }
@@ -167,7 +167,7 @@ async fn a_member_without_its_data_does_not_go_on_alone() {
     emptied.kill();
     fs::remove_dir_all(&emptied.data).unwrap();
     let (code, said) = emptied.refused();
-    assert!(code == Some(1) && said.contains("has no data to go on with"), "{said}");
+    assert!(code == Some(1) && said.contains("this member has no data"), "{said}");
     assert!(said.contains("is not the data directory that member"), "{said}");
     assert_eq!(ctl(&members, "member list").lines().count(), 3);
 }
@@ -193,7 +193,7 @@ async fn a_member_that_is_alone_and_has_lost_entries_can_go_on_without_them() {
     fs::remove_dir_all(&store).and_then(|()| fs::rename(before, &store)).unwrap();
     fs::remove_file(last.data.join("member/forced")).unwrap();
     last.run();
-    assert!(last.log().contains("going on without the lost entries"), "{}", last.log());
+    assert!(last.log().contains("discarding the lost entries"), "{}", last.log());
     last.client().await.put("later", "value").await.unwrap();
 }
 

@@ -49,7 +49,7 @@ impl Auth {
         let written = match row {
             RowKey::Auth => {
                 let state = wire::AuthState::decode(value)
-                    .map_err(|_| damage("is not the state of the users' check"))?;
+                    .map_err(|_| damage("is not a valid authentication state"))?;
                 (self.enabled, self.revision, self.since) =
                     (state.enabled, state.revision, state.since);
                 self.state_row()
@@ -82,11 +82,11 @@ impl Auth {
             | RowKey::V2Node(_)
             | RowKey::V2Event(_)
             | RowKey::Alarm(_) => {
-                return Err(damage("is not about users"));
+                return Err(damage("is not an authentication record"));
             }
         };
         if written.is_none_or(|row| row.value.as_deref() != Some(value)) {
-            return Err(damage("is not as a store writes it"));
+            return Err(damage("is not canonically encoded"));
         }
         Ok(())
     }

@@ -22,7 +22,7 @@ impl V2Keys {
     /// Takes the next row of the tree. A directory comes before what is in it (O1).
     pub fn load_node(&mut self, key: &[u8], path: &str, value: &[u8]) -> Result<(), Damage> {
         let damage = |what: &str| Damage::row(key, what);
-        let malformed = || damage("is no key of API version 2 as a store writes it");
+        let malformed = || damage("is not a valid v2 key");
         let message = V2Node::decode(value).map_err(|_| malformed())?;
         let V2Node { value: content, expiration, modified, created, .. } = message;
         let node = Node { value: content, expiration, modified, created };
@@ -31,7 +31,7 @@ impl V2Keys {
         }
         let dir = parent(path).ok_or_else(malformed)?;
         if !self.tree.get(dir).is_ok_and(Node::is_dir) {
-            return Err(damage("is in no directory"));
+            return Err(damage("has no parent directory"));
         }
         self.tree.insert(path, node, &mut Vec::new());
         Ok(())
@@ -40,13 +40,13 @@ impl V2Keys {
     /// Takes the row of the next event (O2).
     pub fn load_event(&mut self, key: &[u8], at: u64, value: &[u8]) -> Result<(), Damage> {
         let damage = |what: &str| Damage::row(key, what);
-        let event = V2Event::decode(value).map_err(|_| damage("is no event of API version 2"))?;
+        let event = V2Event::decode(value).map_err(|_| damage("is not a valid v2 event"))?;
         let last = self.history.index();
         if index(&event) != at || at == 0 || (last > 0 && at != last + 1) {
             return Err(damage("is not the next event"));
         }
         if row(&event).value.as_deref() != Some(value) {
-            return Err(damage("is no event of API version 2 as a store writes it"));
+            return Err(damage("is not a canonically encoded v2 event"));
         }
         self.history.load(event);
         Ok(())

@@ -135,10 +135,10 @@ fn a_lease_that_nobody_could_have_granted_is_damage() {
     let cases: [(i64, Vec<u8>, &str); 8] = [
         (5, words(&[1]), "is not a lease of 16 or 24 bytes"),
         (5, words(&[1, 10, 7, 7]), "is not a lease of 16 or 24 bytes"),
-        (5, words(&[1, 0]), "is not a lease that could have been granted"),
-        (5, words(&[1, 9_000_000_001]), "is not a lease that could have been granted"),
-        (5, words(&[1, 10, 11]), "is not a lease that could have been granted"),
-        (5, words(&[1, 10, 0]), "is not a lease that could have been granted"),
+        (5, words(&[1, 0]), "is not a valid lease"),
+        (5, words(&[1, 9_000_000_001]), "is not a valid lease"),
+        (5, words(&[1, 10, 11]), "is not a valid lease"),
+        (5, words(&[1, 10, 0]), "is not a valid lease"),
         (5, words(&[4, 10]), "is newer than the position"),
         (0, words(&[1, 10]), "has a malformed lease id"),
     ];

@@ -249,19 +249,19 @@ fn damage_names_the_row_and_what_is_wrong() {
     let two = record_key(2, 0, "");
     let row = "row \"k\\x00\\x00\\x00\\x00\\x00\\x00\\x00";
     let cases: [(&[Foreign<'_>], &str); 13] = [
-        (&[(b"z".to_vec(), b"")], "row \"z\" is of no known kind"),
+        (&[(b"z".to_vec(), b"")], "row \"z\" has an unknown type"),
         (&[(b"k12".to_vec(), b"")], "row \"k12\" has a malformed revision"),
         (&[(record_key(2, 0, "x"), a)], "has a malformed revision"),
         (&[(record_key(2, 1 << 32, ""), a)], "has a malformed revision"),
         (&[(record_key(-2, 0, ""), a)], "has a malformed revision"),
         (&[(record_key(3, 0, ""), a)], "leaves a gap in the revisions"),
         (&[(record_key(5, 0, ""), a)], "is newer than the position"),
-        (&[(record_key(2, 0, "t"), a)], "is not what its key says, pair or tombstone"),
-        (&[(two.clone(), b"\x0a\x01a")], "is not what its key says, pair or tombstone"),
-        (&[(two.clone(), b"\x0a\x01a\x20\x01\x10\x02")], "is no record of a key"),
-        (&[(two.clone(), b"\x0a\x01a\x10\x03\x18\x02\x20\x01")], "does not follow"),
-        (&[(two.clone(), a), (record_key(2, 1, "t"), b"\x0a\x01a")], "does not follow"),
-        (&[(two, a), (record_key(3, 0, "t"), b"\x0a\x01b")], "does not follow"),
+        (&[(record_key(2, 0, "t"), a)], "is not consistent with its tombstone marker"),
+        (&[(two.clone(), b"\x0a\x01a")], "is not consistent with its tombstone marker"),
+        (&[(two.clone(), b"\x0a\x01a\x20\x01\x10\x02")], "is not a valid record"),
+        (&[(two.clone(), b"\x0a\x01a\x10\x03\x18\x02\x20\x01")], "is inconsistent"),
+        (&[(two.clone(), a), (record_key(2, 1, "t"), b"\x0a\x01a")], "is inconsistent"),
+        (&[(two, a), (record_key(3, 0, "t"), b"\x0a\x01b")], "is inconsistent"),
     ];
     for (rows, wanted) in cases {
         let found = complaint(rows);
@@ -296,7 +296,7 @@ fn a_table_from_another_version_is_refused_by_name() {
     let mut position = Store::new().position_row().value.unwrap().to_vec();
     position[7] = 3;
     let found = Loader::new().row(b"a", &sealed(position)).unwrap_err();
-    assert!(found.to_string().ends_with("is of a format that this version does not know"));
+    assert!(found.to_string().ends_with("has an unsupported format version"));
 }
 
 /// Writes the checksum behind a position that was changed.
@@ -380,10 +380,10 @@ fn a_hole_in_the_life_of_a_key_is_damage_even_below_the_mark() {
     load(&node.disk).unwrap();
     node.disk.remove(&record_key(3, 0, ""));
     let found = load(&node.disk).unwrap_err().to_string();
-    assert!(found.ends_with("does not follow from the record before it of the same key"));
+    assert!(found.ends_with("is inconsistent with the previous record of the same key"));
     node.disk.remove(&record_key(2, 0, ""));
     let found = load(&node.disk).unwrap_err().to_string();
-    assert!(found.contains("do not add up"), "the rest could be, were it not for the sum: {found}");
+    assert!(found.contains("stored digest"), "the rest could be, were it not for the sum: {found}");
 }
 
 #[test]

@@ -237,13 +237,13 @@ fn damaged_rows_are_refused() {
     node.flush();
     let event = |index: u64| [b"x", &index.to_be_bytes()[..]].concat();
     for (key, value, part) in [
-        (b"w/a".to_vec(), None, "is in no directory"),
-        (b"w/a/b".to_vec(), Some(b"\x09".to_vec()), "is no key of API version 2"),
-        (b"w/a//c".to_vec(), node.disk.get(&b"w/a/b"[..]).cloned(), "is no key of API version 2"),
-        (event(1), Some(b"\x09".to_vec()), "is no event"),
+        (b"w/a".to_vec(), None, "has no parent directory"),
+        (b"w/a/b".to_vec(), Some(b"\x09".to_vec()), "is not a valid v2 key"),
+        (b"w/a//c".to_vec(), node.disk.get(&b"w/a/b"[..]).cloned(), "is not a valid v2 key"),
+        (event(1), Some(b"\x09".to_vec()), "is not a valid v2 event"),
         (event(1), node.disk.get(&event(2)).cloned(), "is not the next event"),
-        (event(2), Some([&node.disk[&event(2)][..], b"\x78\x01"].concat()), "as a store writes it"),
-        (event(2), None, "they do not add up"),
+        (event(2), Some([&node.disk[&event(2)][..], b"\x78\x01"].concat()), "canonically encoded"),
+        (event(2), None, "do not match the stored digest"),
     ] {
         let mut disk = node.disk.clone();
         match value {

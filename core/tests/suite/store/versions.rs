@@ -110,6 +110,6 @@ fn a_damaged_row_is_refused() {
     for wrong in [&b""[..], b"\x0a", b"\x0a\x02\x08\x03\x12\x00\x18\x01"] {
         node.disk.insert(b"v".to_vec(), wrong.to_vec());
         let refused = load(&node.disk).unwrap_err().to_string();
-        assert!(refused.contains("row \"v\" is not a version"), "{refused}");
+        assert!(refused.contains("row \"v\" is not a valid version"), "{refused}");
     }
 }

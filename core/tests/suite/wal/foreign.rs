@@ -116,34 +116,37 @@ fn forged(changes: &[(usize, u8)]) -> Result<Found, Damage> {
 fn what_contradicts_itself_is_refused_under_right_sums() {
     assert!(forged(&[]).is_ok());
     let cases: &[(&[(usize, u8)], &str)] = &[
-        (&[(FLAGS, 2)], "its head is unknown"),
-        (&[(FLAGS, 1)], "its head is unknown"),
-        (&[(COUNT, 2)], "it holds an entry that has no place in the log"),
-        (&[(COUNT + 3, 255)], "its records do not fit into it"),
-        (&[(RECORD + 17, 200)], "its records do not fit into it"),
-        (&[(COUNT, 0)], "there is something behind its records"),
-        (&[(RECORD + 17, 4)], "there is something behind its records"),
-        (&[(TAIL_TERM, 4)], "its tail promises something else than its head"),
-        (&[(TAIL_LAST, 4)], "its tail promises something else than its head"),
-        (&[(HEAD_TERM, 2), (TAIL_TERM, 2)], "it takes back a promise"),
-        (&[(HEAD_TERM + 8, 6), (TAIL_TERM + 8, 6)], "it takes back a promise"),
-        (&[(HEAD_TERM + 8, 0), (TAIL_TERM + 8, 0)], "it takes back a promise"),
-        (&[(HEAD_LAST, 4), (TAIL_LAST, 4)], "its log ends elsewhere than it promises"),
-        (&[(RECORD, 4)], "it holds an entry that has no place in the log"),
-        (&[(RECORD, 0)], "it holds an entry that has no place in the log"),
-        (&[(RECORD + 8, 2)], "it holds an entry that has no place in the log"),
-        (&[(RECORD + 8, 4)], "it holds an entry that has no place in the log"),
-        (&[(RECORD + 8, 0)], "it holds an entry that has no place in the log"),
-        (&[(MARK, 9), (MARK + 8, 3)], "it discards what is not in the log"),
-        (&[(MARK, 2), (MARK + 8, 2)], "it discards what is not in the log"),
-        (&[(MARK + 8, 3)], "it discards what is not in the log"),
-        (&[(FLAGS, 1), (MARK + 8, 3)], "it restarts the log where it cannot"),
-        (&[(FLAGS, 1), (MARK, 2), (MARK + 8, 4)], "it restarts the log where it cannot"),
-        (&[(BATCH + SECTOR + 4, 3)], "its sectors disagree on its end"),
-        (&[(BATCH + 4, 4)], "its sectors disagree on its end"),
-        (&[(BATCH + 2 * SECTOR + 6, 1)], "its sectors disagree on its end"),
-        (&[(48, 2)], "the header contradicts itself"),
-        (&[(96 + 7, 255)], "the header contradicts itself"),
+        (&[(FLAGS, 2)], "the batch header is invalid"),
+        (&[(FLAGS, 1)], "the batch header is invalid"),
+        (&[(COUNT, 2)], "the batch contains an entry with an invalid index or term"),
+        (&[(COUNT + 3, 255)], "the records overflow the batch"),
+        (&[(RECORD + 17, 200)], "the records overflow the batch"),
+        (&[(COUNT, 0)], "the batch has trailing data"),
+        (&[(RECORD + 17, 4)], "the batch has trailing data"),
+        (&[(TAIL_TERM, 4)], "the batch trailer does not match its header"),
+        (&[(TAIL_LAST, 4)], "the batch trailer does not match its header"),
+        (&[(HEAD_TERM, 2), (TAIL_TERM, 2)], "the batch reverts the hard state"),
+        (&[(HEAD_TERM + 8, 6), (TAIL_TERM + 8, 6)], "the batch reverts the hard state"),
+        (&[(HEAD_TERM + 8, 0), (TAIL_TERM + 8, 0)], "the batch reverts the hard state"),
+        (&[(HEAD_LAST, 4), (TAIL_LAST, 4)], "the last entry does not match the batch header"),
+        (&[(RECORD, 4)], "the batch contains an entry with an invalid index or term"),
+        (&[(RECORD, 0)], "the batch contains an entry with an invalid index or term"),
+        (&[(RECORD + 8, 2)], "the batch contains an entry with an invalid index or term"),
+        (&[(RECORD + 8, 4)], "the batch contains an entry with an invalid index or term"),
+        (&[(RECORD + 8, 0)], "the batch contains an entry with an invalid index or term"),
+        (&[(MARK, 9), (MARK + 8, 3)], "the batch discards entries that are not in the log"),
+        (&[(MARK, 2), (MARK + 8, 2)], "the batch discards entries that are not in the log"),
+        (&[(MARK + 8, 3)], "the batch discards entries that are not in the log"),
+        (&[(FLAGS, 1), (MARK + 8, 3)], "the batch restarts the log at an invalid position"),
+        (
+            &[(FLAGS, 1), (MARK, 2), (MARK + 8, 4)],
+            "the batch restarts the log at an invalid position",
+        ),
+        (&[(BATCH + SECTOR + 4, 3)], "the sectors disagree on the length of the batch"),
+        (&[(BATCH + 4, 4)], "the sectors disagree on the length of the batch"),
+        (&[(BATCH + 2 * SECTOR + 6, 1)], "the sectors disagree on the length of the batch"),
+        (&[(48, 2)], "the header is inconsistent"),
+        (&[(96 + 7, 255)], "the header is inconsistent"),
     ];
     for (changes, expected) in cases {
         match forged(changes) {
@@ -163,7 +166,7 @@ fn a_batch_cannot_be_longer_than_its_records_need() {
         .chain([COUNT])
         .map(|at| (at, 0))
         .collect();
-    let flaw = Flaw::Content("there is something behind its records");
+    let flaw = Flaw::Content("the batch has trailing data");
     let file = String::from("0000000000000002.wal");
     let expected = Damage::Broken { file, offset: 1024, flaw };
     assert_eq!(forged(&zeroed).err(), Some(expected));
@@ -174,7 +177,7 @@ fn the_remains_of_a_batch_reach_no_further_than_the_file() {
     let mut changes: Vec<_> = (BATCH..BATCH + 2 * SECTOR).map(|at| (at, 0)).collect();
     assert!(matches!(forged(&changes), Ok(Found::Log(log)) if log.torn == 3 * SECTOR as u64));
     changes.push((BATCH + 2 * SECTOR + 7, 1));
-    let flaw = Flaw::Content("its sectors disagree on its end");
+    let flaw = Flaw::Content("the sectors disagree on the length of the batch");
     let file = String::from("0000000000000002.wal");
     let offset = (BATCH + 2 * SECTOR) as u64;
     assert_eq!(forged(&changes).err(), Some(Damage::Broken { file, offset, flaw }));
@@ -191,7 +194,7 @@ fn another_version_is_told_from_damage() {
     let damage = recover(&disk, LAYOUT).err();
     assert_eq!(damage, Some(Damage::Broken { file: name, offset: 0, flaw: Flaw::Version(2) }));
     let text = damage.map(|damage| damage.to_string()).unwrap();
-    assert!(text.contains("format version 2, this program knows version 1"), "{text}");
+    assert!(text.contains("format version 2, but this release supports only version 1"), "{text}");
 }
 
 #[test]
@@ -235,11 +238,11 @@ fn a_log_and_a_store_that_do_not_fit_are_refused() {
     run(&mut disk, &mut wal, &[mark]);
     let log = model::reopen(&mut disk, LAYOUT);
     for (terms, what) in [
-        (&[1][..], Some("put the store's directory back")),
+        (&[1][..], Some("put back the original backend directory")),
         (&[1, 1], None),
         (&[1, 1, 1, 2], None),
-        (&[1, 1, 1, 2, 2], Some("put the log's directory back")),
-        (&[1, 1, 2], Some("restore both from one copy")),
+        (&[1, 1, 1, 2, 2], Some("put back the original WAL directory")),
+        (&[1, 1, 2], Some("restore both from the same copy")),
     ] {
         let mut store = Store::new();
         for (index, term) in (1..).zip(terms) {
@@ -299,7 +302,7 @@ fn a_disk_that_does_not_answer_is_no_empty_disk() {
         }
     }
     let damage = recover(&Mute, layout(4096)).err().map(|damage| damage.to_string());
-    let expected = "the directory of the log cannot be read: input/output error";
+    let expected = "cannot read the WAL directory: input/output error";
     assert_eq!(damage.as_deref(), Some(expected));
 }
 
@@ -326,7 +329,7 @@ fn a_segment_that_is_too_small_for_a_batch_is_refused() {
     forge(&mut bytes);
     disk.replace(&name, bytes);
     let damage = recover(&disk, LAYOUT).unwrap_err();
-    let flaw = Flaw::Content("the header contradicts itself");
+    let flaw = Flaw::Content("the header is inconsistent");
     assert_eq!(damage, Damage::Broken { file: name, offset: 0, flaw });
     let damage = Damage::Missing { file: "another".into(), needed_by: "it".into() };
     assert!(mend(&disk, LAYOUT, LogId::default(), &damage).is_err());

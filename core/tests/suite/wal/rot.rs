@@ -413,8 +413,9 @@ fn a_blank_sector_before_a_later_batch_is_told_as_lost() {
     assert_eq!(damage, Damage::Broken { file, offset: 1024, flaw: Flaw::Lost });
     assert_eq!(
         damage.to_string(),
-        "0000000000000002.wal at byte 1024: the sector is blank, and was durable; put back a \
-         copy of the file from after its last write: an older one forgets what was promised"
+        "0000000000000002.wal at byte 1024: a previously synced sector is blank; put back a \
+         copy of the file from after its last write: an older copy would lose votes or \
+         acknowledged entries"
     );
 }
 
