@@ -56,7 +56,7 @@ impl Checker for LeaseRequests {
     }
 
     fn on_outputs(&mut self, cluster: &Cluster, member: usize, turn: &Turn, _: &Round) -> Check {
-        if turn.changed_role() {
+        if turn.changed_role() || turn.was_elected() {
             self.note_leading(cluster, member, turn.was_elected());
         }
         Ok(())
