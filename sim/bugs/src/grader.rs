@@ -3,9 +3,11 @@
 //! Short plans that expose typical mistakes run first, because they shrink quickly even without
 //! optimization. Random plans follow, for the mistakes that nobody anticipated.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, ExitStatus};
+use std::thread;
+use std::time::{Duration, Instant};
 
 use crate::Result;
 use crate::workspace::{read, target_directory};
@@ -14,6 +16,8 @@ use crate::workspace::{read, target_directory};
 const PLANS: &str = "sim/bugs/exercises";
 const RANDOM_PLANS: u64 = 16;
 const SHRINK_SECONDS: &str = "10";
+/// One simulation takes a few seconds at most.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Grader {
     simulator: PathBuf,
@@ -86,12 +90,39 @@ impl Grader {
     /// Runs the simulator. Returns whether it succeeded, and its output.
     fn simulate(&self, args: &[&str]) -> Result<(bool, String)> {
         let mut command = Command::new(&self.simulator);
-        let output =
-            command.args(args).output().map_err(|error| format!("{command:?}: {error}"))?;
-        if !matches!(output.status.code(), Some(0 | 1)) {
-            let reason = String::from_utf8_lossy(&output.stderr);
-            return Err(format!("{command:?} failed ({}):\n{reason}", output.status).into());
+        let [stdout, stderr] = ["stdout", "stderr"].map(|name| self.output.join(name));
+        command.args(args).stdout(File::create(&stdout)?).stderr(File::create(&stderr)?);
+        let status = run_with_timeout(&mut command, TIMEOUT)?;
+        if !matches!(status.code(), Some(0 | 1)) {
+            return Err(format!("{command:?} failed ({status}):\n{}", read(stderr)?).into());
         }
-        Ok((output.status.success(), String::from_utf8(output.stdout)?))
+        Ok((status.success(), read(stdout)?))
+    }
+}
+
+fn run_with_timeout(command: &mut Command, timeout: Duration) -> Result<ExitStatus> {
+    let mut child = command.spawn().map_err(|error| format!("{command:?}: {error}"))?;
+    let start = Instant::now();
+    while start.elapsed() < timeout {
+        if let Some(status) = child.try_wait()? {
+            return Ok(status);
+        }
+        thread::sleep(Duration::from_millis(5));
+    }
+    child.kill()?;
+    child.wait()?;
+    Err(format!("{command:?} did not finish in {timeout:?}: look for an infinite loop").into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_infinite_loop_is_stopped_and_reported() {
+        let mut command = Command::new("sh");
+        command.args(["-c", "while :; do :; done"]);
+        let error = run_with_timeout(&mut command, Duration::from_millis(10)).unwrap_err();
+        assert!(error.to_string().contains("infinite loop"), "{error}");
     }
 }
