@@ -14,93 +14,79 @@ use crate::ids::id;
 use crate::oracle::Turn;
 use crate::verdict::{Invariant, Violation};
 
-/// Whoever has led for so long must have answered what is as old.
-const LONG: Micros = 2 * SECOND;
+/// How long a request may wait at a leader that has nothing left to apply.
+const LIMIT: Micros = 2 * SECOND;
 
-/// What is known of such questions.
+/// The current leaders, by member and boot count: a crash ends a leadership without an event.
 #[derive(Debug, Default)]
 pub struct LeaseRequests {
-    /// Since when each member leads.
-    leads: BTreeMap<usize, Micros>,
+    leaders: BTreeMap<(usize, u64), Leadership>,
+}
+
+#[derive(Debug)]
+struct Leadership {
+    elected: Micros,
+    /// When the leader last had unapplied entries. A response may wait for a lease's revocation.
+    last_busy: Micros,
 }
 
 impl Checker for LeaseRequests {
-    /// Consensus has given these answers.
     fn on_answers(
         &mut self,
         cluster: &Cluster,
         member: usize,
         answers: &[(RequestId, Answer)],
     ) -> Check {
-        let (open, leads) = (&cluster.ledger.lease_requests, &self.leads);
-        if open.is_empty() {
-            return Ok(());
-        }
-        let applied = cluster.hosts[member].view().map_or(0, |view| view.applied.0);
-        let mut wrong = None;
-        for (id, answer) in answers {
-            let Some((asked, committed)) = open.get(id).copied() else { continue };
-            let led = leads.get(&member).is_some_and(|since| *since < asked);
-            if led && applied < committed && matches!(answer, Answer::Lease(_)) {
-                wrong.get_or_insert((*id, committed));
+        let host = &cluster.hosts[member];
+        let Some(leader) = self.leaders.get(&(member, host.boots)) else { return Ok(()) };
+        for (id, _) in answers.iter().filter(|(_, answer)| matches!(answer, Answer::Lease(_))) {
+            let Some(&(arrived, committed)) = cluster.ledger.lease_requests.get(id) else {
+                continue;
+            };
+            let applied = host.view().map_or(0, |view| view.applied.0);
+            if leader.elected < arrived && applied < committed {
+                let what = format!(
+                    "{} answers {id} at entry {applied}, although {committed} was already committed",
+                    Name(member)
+                );
+                return Violation::of(Invariant::AnswersHold, what);
             }
-        }
-        if let Some((id, committed)) = wrong {
-            let what = format!(
-                "{} answers {id} at entry {applied}, although {committed} was already committed",
-                Name(member)
-            );
-            return Violation::of(Invariant::AnswersHold, what);
         }
         Ok(())
     }
 
     fn on_outputs(&mut self, cluster: &Cluster, member: usize, turn: &Turn, _: &Round) -> Check {
-        if turn.changed_role() || turn.was_elected() {
-            self.note_leading(cluster, member, turn.was_elected());
+        let process = (member, cluster.hosts[member].boots);
+        if turn.was_elected() {
+            self.leaders
+                .insert(process, Leadership { elected: cluster.now, last_busy: cluster.now });
+        } else if turn.changed_role() {
+            self.leaders.remove(&process);
         }
         Ok(())
     }
 
-    /// Time has passed for a member. If it leads, no question may be as old as that.
     fn on_round(
         &mut self,
         cluster: &Cluster,
         member: usize,
-        _: &Turn,
+        turn: &Turn,
         _: &Round,
         ticked: bool,
     ) -> Check {
-        if !ticked {
+        let boots = cluster.hosts[member].boots;
+        let Some(leader) = self.leaders.get_mut(&(member, boots)).filter(|_| ticked) else {
             return Ok(());
+        };
+        if turn.after.applied < turn.after.last.index {
+            leader.last_busy = cluster.now;
         }
-        let is_long = |since: &Micros| cluster.now - since > LONG;
-        let host = &cluster.hosts[member];
-        if cluster.ledger.lease_requests.is_empty() || !self.leads.get(&member).is_some_and(is_long)
+        if let Some((id, &(arrived, _))) = cluster.ledger.oldest_lease_request(id(member), boots)
+            && cluster.now - arrived.max(leader.last_busy) > LIMIT
         {
-            return Ok(());
+            let what = format!("leader {} has not answered {id} since {arrived} us", Name(member));
+            return Violation::of(Invariant::Promptness, what);
         }
-        // What is asked may still have to be applied.
-        let is_behind = host.view().is_none_or(|view| view.applied < view.commit);
-        let oldest = cluster.ledger.oldest_lease_request(id(member), host.boots);
-        match oldest.filter(|(_, (since, _))| is_long(since) && !is_behind) {
-            None => Ok(()),
-            Some((id, (since, _))) => {
-                let what =
-                    format!("leader {} has not answered {id} since {since} us", Name(member));
-                Violation::of(Invariant::Promptness, what)
-            }
-        }
-    }
-}
-
-impl LeaseRequests {
-    /// A member leads from now on, or does so no longer.
-    fn note_leading(&mut self, cluster: &Cluster, member: usize, leads: bool) {
-        if leads {
-            self.leads.insert(member, cluster.now);
-        } else {
-            self.leads.remove(&member);
-        }
+        Ok(())
     }
 }
