@@ -10,7 +10,7 @@ use quorate_core::store::{RefillStep, Row};
 
 use super::scratch;
 use crate::backend::{
-    KEYSPACE, MEMTABLE, Recovery, Storage, StorageError, builder, journal, options, pace,
+    KEYSPACE, MEMTABLE, Recovery, Storage, StorageError, builder, journal, options,
 };
 
 fn row(bytes: usize) -> Vec<Row> {
@@ -201,7 +201,7 @@ fn bytes_for_one_row(options: KeyspaceCreateOptions) -> u64 {
     storage.write_table((0..20_000).map(row).collect()).unwrap();
     while storage.rows.tree.l0_run_count() > 0 {
         storage.write_table(vec![row(0)]).unwrap();
-        storage.rows.tree.compact(pace::merges(), 0).unwrap();
+        storage.rows.tree.compact(crate::backend::pace::merges(), 0).unwrap();
     }
     drop(storage);
     let storage = Storage::open(directory.path()).unwrap();
