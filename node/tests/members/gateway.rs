@@ -40,7 +40,7 @@ const MANUAL: [(&str, &str); 15] = [
     ),
     (r#"/v3beta/kv/range -d '{"key": "Zm9v"}'"#, r#""count":"1""#),
     (r#"/v3/lease/keepalive -d '{"ID":"7"} {"ID":"8"}'"#, r#""ID":"8"}}"#),
-    (r#"/v3/nothing -d '{}'"#, r#"{"code":5,"message":"Not Found: there is no call /v3/nothing"}"#),
+    (r#"/v3/nothing -d '{}'"#, r#"{"code":5,"message":"Not Found: unknown method /v3/nothing"}"#),
     ("/v3/kv/put", r#"{"code":12,"message":"Method Not Allowed: /v3/kv/put takes POST, not GET"}"#),
     (
         r#"/v3/auth/user/add -X POST -d '{"name": "root", "password": "pass"}'"#,

@@ -162,7 +162,7 @@ fn a_rejection_names_its_cause() {
         .with_instead(&format!("--initial-cluster={}", cluster.join(",")));
     proxy.start();
     for (shape, port) in servers {
-        let url = format!("127.0.0.1:{port} ");
+        let url = format!("127.0.0.1:{port}: ");
         let line = wait(&shape.name, || {
             proxy.log().lines().find(|it| it.contains(&url)).map(str::to_owned)
         });
