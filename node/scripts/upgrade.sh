@@ -37,13 +37,15 @@ build_release() {
   sed -n -e '/^quorate-/d' -e '/^\[profile/,$p' Cargo.toml >>"$root/Cargo.toml"
   CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$TARGET CARGO_TARGET_DIR=$root/target \
     cargo build --quiet --locked --manifest-path "$root/Cargo.toml" -p quorate-node
-  mv "$root/target/debug/quorate" "$2"
+  mv "$root/target/debug/quorate" "$2.$$" # This may copy across file systems.
+  mv "$2.$$" "$2"
 }
 
 if [[ -z ${OLD:-} ]]; then
   trap 'rm -rf "$DIR"' EXIT
   for release in "${RELEASES[@]}"; do
-    binary=$TARGET/released/quorate-$release
+    # A release never changes, so all checkouts share its binary.
+    binary=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/quorate-$release
     [[ -x $binary ]] || build_release "$release" "$binary"
     OLD=$binary QUORATE=$QUORATE node/scripts/upgrade.sh
   done
