@@ -161,7 +161,7 @@ fn conclude(
     let Some((failure, explanation)) = report::failure(outcome) else {
         let seed = round.schedule.seed;
         line.suspend(|| {
-            say(&format!("seed {seed}: no violations found in {} steps", outcome.steps))
+            say(&format!("seed {seed}: no violations found in {} steps", outcome.steps));
         });
         return None;
     };
