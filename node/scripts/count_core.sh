@@ -15,7 +15,7 @@ DOORS=(
   'quorate_core::member::Member::handle'
   'quorate_core::member::Member::flush'
   'quorate_core::wal::plan::Wal::plan'
-  'quorate_core::store::apply::*::apply'
+  'quorate_core::store::apply::*::act'
   'quorate_core::watch::actor::Watching::step'
   'quorate_core::router::route::Route::look'
 )
