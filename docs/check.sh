@@ -62,6 +62,7 @@ printf '%s\n' "${all[@]}" | LC_ALL=C awk '
     path = $0
     for (folder = path; sub(/\/[^\/]*$/, "", folder);) exists[folder] = 1
     exists[path] = ends[path] = 1
+    if (path ~ /^[.]/) ends[substr(path, 2)] = 1 # file_name does not match a leading dot.
     while (sub(/^[^\/]*\//, "", path)) ends[path] = 1
     next
   }
