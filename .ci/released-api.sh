@@ -11,7 +11,7 @@ RELEASE=6e98bee4
 WORK=$(mktemp -d)
 trap 'rm -rf "$WORK"' EXIT
 git archive "$RELEASE" | tar -x -C "$WORK"
-cargo build --workspace --tests --message-format=json-render-diagnostics "$@" >"$WORK/artifacts.json"
+cargo build --workspace --lib --tests --message-format=json-render-diagnostics "$@" >"$WORK/artifacts.json"
 
 flags=(--edition 2024 --emit metadata --out-dir "$WORK" --cfg madsim --cap-lints allow)
 flags+=(-L "dependency=${CARGO_TARGET_DIR:-target}/debug/deps")
