@@ -120,8 +120,8 @@ say "The leader is m$FIRST."
 step "Kill the leader"
 GONE=${PID[$FIRST]}
 unset "PID[$FIRST]"
+disown "$GONE" # Otherwise bash reports the signal.
 run kill -KILL "$GONE"
-wait "$GONE" 2>/dev/null || true
 TIMEFORMAT='The other members served a read after %2R s.'
 { time await answering "$LEFT"; } 2>&1
 
