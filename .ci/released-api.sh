@@ -13,15 +13,21 @@ trap 'rm -rf "$WORK"' EXIT
 git archive "$RELEASE" | tar -x -C "$WORK"
 cargo build --workspace --lib --tests --message-format=json-render-diagnostics "$@" >"$WORK/artifacts.json"
 
+libraries() {
+  jq -r --arg crate "$1" 'select(.target.name == $crate) | .filenames[]? | select(endswith(".rlib"))' \
+    "$WORK/artifacts.json"
+}
+
 flags=(--edition 2024 --emit metadata --out-dir "$WORK" --cfg madsim --cap-lints allow)
 flags+=(-L "dependency=${CARGO_TARGET_DIR:-target}/debug/deps")
 for crate in quorate_{checks,core,play,reached,sim,worlds} \
   bytes crc32c insta madsim mimalloc proptest prost serde serde_json tempfile; do
-  # Build scripts have their own, unoptimized copies of some libraries.
-  library=$(jq -ers --arg crate "$crate" '
-    map(select(.reason == "compiler-artifact" and .target.name == $crate and (.profile.test | not)))
-    | max_by([.profile.opt_level, (.features | length)]) | .filenames[] | select(endswith(".rlib"))
-  ' "$WORK/artifacts.json")
+  # Build scripts have their own copies of some libraries. Take the one whose hash the simulator refers to.
+  mapfile -t candidates < <(libraries "$crate")
+  library=${candidates[0]:?cargo did not build $crate}
+  for candidate in "${candidates[@]}"; do
+    if grep -qF "$(basename "${candidate##*-}" .rlib)" "$(libraries quorate_sim)"; then library=$candidate; fi
+  done
   flags+=(--extern "$crate=$library")
 done
 
