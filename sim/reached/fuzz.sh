@@ -19,7 +19,7 @@ if [ -n "$target" ]; then
   integration=$(grep -xF -- "$target" <<<"$integration" || true)
   unit=$(grep -xF -- "$target" <<<"$unit" || true)
   if [ -z "$integration$unit" ]; then
-    echo "there is no target \"$target\", but: $(defined core/tests jepsen-like-checks/tests sim/tests node/*/src | xargs)" >&2
+    echo "unknown target \"$target\"; choose one of: $(defined core/tests jepsen-like-checks/tests sim/tests node/*/src | xargs)" >&2
     exit 2
   fi
 fi

@@ -34,25 +34,25 @@ use crate::known::Known;
 use crate::report::Report;
 use crate::weave::Tree;
 
-/// Makes small mistakes in the core, one at a time, and counts which of them seeds and tests find.
+/// Mutate the core, and report which mutants the seeds and tests detect.
 #[derive(Parser)]
 struct Options {
-    /// How many mistakes.
+    /// Number of mutants.
     #[arg(long, default_value_t = 50)]
     count: usize,
-    /// Which ones: the same source and the same number give the same mistakes.
+    /// Seed that selects the mutants; the same source and seed give the same mutants.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// The seeds that the simulator tries against each, as 1..1000.
+    /// Simulator seeds to run against each mutant, such as 1..1000.
     #[arg(long, value_parser = seeds, default_value = "1..1000")]
     seeds: Range<u64>,
-    /// Only in files whose path contains this.
+    /// Mutate only files whose path contains this text.
     #[arg(long, default_value = "")]
     within: String,
-    /// Only these of them, by the numbers in the report.
+    /// Run only the mutants with these numbers in the report.
     #[arg(long, value_delimiter = ',')]
     only: Vec<usize>,
-    /// Where the changed copy is built.
+    /// Directory in which to build the mutated source.
     #[arg(long, default_value = "target/mutants")]
     folder: PathBuf,
 }
@@ -61,7 +61,7 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
     let parts = text.split_once("..").map(|(first, end)| (first.parse(), end.parse()));
     match parts {
         Some((Ok(first), Ok(end))) if first < end => Ok(first..end),
-        _ => Err("seeds are given as 1..1000, without the last one".to_owned()),
+        _ => Err("expected a half-open range of seeds, such as 1..1000".to_owned()),
     }
 }
 
@@ -90,7 +90,7 @@ fn hunt_all(options: &Options) -> Result<(), Failed> {
     let folder =
         options.folder.canonicalize().map_err(|why| Failed::file(&options.folder, &why))?;
     let tree = Tree::copy(Path::new("."), &folder)?;
-    eprintln!("building the core with {} changes", options.count);
+    eprintln!("building the core with {} mutants", options.count);
     // A fifth does not compile.
     let drawn = draw(possible(&tree, &options.within)?, options.seed, options.count * 3 / 2 + 10);
     let mutants = tree.weave(drawn, options.count)?;

@@ -41,7 +41,7 @@ impl Report {
             }
             FoundBy::Nothing { .. } if let Some(reason) = known => {
                 self.equivalent += 1;
-                println!("#{number} changes nothing: {reason}\n{place}");
+                println!("#{number} is equivalent: {reason}\n{place}");
                 return;
             }
             FoundBy::Nothing { differs } => {
@@ -52,7 +52,7 @@ impl Report {
         };
         println!("#{number} found by {who}\n{place}");
         if let Some(reason) = known {
-            println!("  although it is said to change nothing: {reason}\n");
+            println!("  although it is listed as equivalent: {reason}\n");
         }
     }
 
@@ -63,11 +63,11 @@ impl Report {
         let left = self.survivors.len();
         let median = self.seeds.get(found / 2).map_or(0, |seed| seed + 1 - seeds.start);
         if left > 0 {
-            println!("\nfound by nothing:\n{}", self.survivors.join("\n"));
+            println!("\nsurviving mutants:\n{}", self.survivors.join("\n"));
         }
         println!(
             "{} changes: {found} found by {} seeds, half of them by {median}; {tests} by tests alone; \
-             {equivalent} change nothing; {left} found by nothing",
+             {equivalent} equivalent; {left} survived",
             found + tests + equivalent + left,
             seeds.end - seeds.start
         );

@@ -18,29 +18,28 @@ use crate::{Answer, CliError, check_build, file_error, read_plan};
 
 #[derive(Args)]
 pub struct BugsArgs {
-    /// Give a bug up after so many seeds.
+    /// Maximum number of seeds to try for each bug.
     #[arg(long, default_value_t = 20_000)]
     max_seeds: u64,
-    /// Who decides when an actor runs: raw or madsim.
+    /// Engine that schedules the actors: raw or madsim.
     #[arg(long, default_value_t = Engine::Raw)]
     engine: Engine,
-    /// Only this bug.
+    /// Search only for the bug with this name.
     #[arg(long, value_parser = crate::bug)]
     bug: Option<Bug>,
-    /// Shrink what caught a bug for so long; 0: do not shrink.
+    /// Seconds to spend shrinking each failing plan; 0 disables shrinking.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Begin with the seed that is recorded for a bug, and hunt it from the first one only if that no
-    /// longer finds it.
+    /// Try each bug's recorded seed first, and search only if that seed no longer finds it.
     #[arg(long)]
     quick: bool,
     /// Record the seeds that find the bugs.
     #[arg(long)]
     record: bool,
-    /// Where they are recorded.
+    /// File with the recorded seed of each bug.
     #[arg(long, default_value = "sim/src/bugs/seeds.txt")]
     seeds: PathBuf,
-    /// Where plans are stored.
+    /// Directory of regression plans.
     #[arg(long, default_value = "traces/regressions")]
     regressions: PathBuf,
 }
@@ -52,13 +51,13 @@ pub fn hunt_all(args: &BugsArgs) -> Answer {
     say!("{}", bugs::HEAD);
     let hunts = hunt_each(&asked, args)?;
     if let Some((faults, ops, seconds)) = bugs::medians(&hunts) {
-        say!("median of the shrunk: {faults} faults, {ops} operations, {seconds:.1} s");
+        say!("median shrunk plan: {faults} faults, {ops} operations, {seconds:.1} s");
     }
     let caught = hunts.iter().filter(|hunt| hunt.is_good()).count();
-    say!("{caught} of {} caught, by what speaks of them", hunts.len());
+    say!("{caught} of {} caught by an expected invariant", hunts.len());
     let late = hunts.iter().filter(|hunt| args.quick && !hunt.is_repeated()).count();
     if late > 0 && !args.record {
-        say!("recorded seeds that are missing or out of date: {late}; RECORD=1 writes them anew");
+        say!("recorded seeds that are missing or out of date: {late}; RECORD=1 updates them");
     }
     Ok(replay_all(args)? && caught == hunts.len())
 }
@@ -111,7 +110,7 @@ fn replay_all(args: &BugsArgs) -> Answer {
     for file in replay::stored(dir).map_err(|error| file_error(dir, &error))? {
         match replay::replay_planted(&read_plan(&file)?) {
             Ok(None) => {}
-            Ok(Some(bug)) => say!("{} still breaks with {bug}", file.display()),
+            Ok(Some(bug)) => say!("{} still fails with {bug}", file.display()),
             Err(bad) => {
                 say!("{} {bad}", file.display());
                 all = false;
