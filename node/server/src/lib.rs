@@ -40,6 +40,7 @@ mod diagnostics;
 mod discovery;
 mod disk;
 mod error;
+mod etcd;
 mod grpc;
 mod handle;
 mod http;

@@ -4,15 +4,15 @@
 //! ```text
 //!   flags.rs     the command line           backup.rs   the file of a backup, and its checksum
 //!   restore.rs  a data directory from it   offline.rs  the state of a stopped member
-//!   print.rs    the output formats         etcd/       the same of a stopped etcd
+//!   print.rs    the output formats         migration_steps.rs  the commands to migrate a stopped etcd
 //!   ownership.rs  the owner of the files that root creates
 //! ```
 //!
 //! Not here: what is in a backup (core's `store/backup`).
 
 mod backup;
-mod etcd;
 mod flags;
+mod migration_steps;
 mod offline;
 mod ownership;
 mod print;

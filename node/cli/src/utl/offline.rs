@@ -12,13 +12,14 @@ use quorate_common::url::Url;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::store::{BackupStep, Database, Restoration, Store};
 use quorate_core::types::LogId;
+use quorate_server::internal::etcd::{self, Etcd};
 use quorate_server::internal::{
     DRAFT, DataDir, Founders, Target, defragment_stopped, read_stopped, read_without_log,
 };
 
 use super::backup::BackupFile;
-use super::etcd::{self, Etcd};
 use super::failed;
+use super::migration_steps::steps;
 use super::ownership::write_as_owner_of;
 use crate::partial_file::Draft;
 
@@ -91,7 +92,7 @@ pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Re
     let members = members.map_err(failed)?;
     let mut all = members.values();
     let (Some(member), None) = (all.next(), all.next()) else {
-        return Err(failed(etcd::steps(&members, data, wal, token)));
+        return Err(failed(steps(&members, data, wal, token)));
     };
     let name = &member.name;
     let urls: Result<Vec<Url>, _> = member.peer_urls.iter().map(|url| url.parse()).collect();

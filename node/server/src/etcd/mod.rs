@@ -9,8 +9,8 @@
 //!
 //! Not here: the log's form (`wal.rs`), the membership (`members.rs`).
 
+mod database;
 mod members;
-mod steps;
 mod wal;
 
 use std::collections::BTreeMap;
@@ -18,17 +18,16 @@ use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_client::failure::Failure;
 use quorate_core::raft::Entry;
 use quorate_core::store::{Database, Operation, Restoration, Store};
 use quorate_core::types::{LogId, Term};
-use quorate_server::internal::is_of_etcd;
 
-use self::members::{Backend, Members};
+use self::database::DatabaseFile;
+use self::members::Backend;
 use self::wal::Log;
-use super::backup::BackupFile;
+use crate::datadir::foreign::is_of_etcd;
 
-pub use self::steps::steps;
+pub use self::members::{Member, Members};
 
 /// What is in the directory.
 pub struct Etcd {
@@ -55,9 +54,8 @@ pub fn is_here(data: &Path) -> Result<bool, String> {
 /// Reads a data directory. `wal` is the directory of the log, if that is elsewhere.
 pub fn read(data: &Path, wal: Option<&Path>) -> Result<Etcd, String> {
     let path = database_of(data);
-    let _lock = lock(&path)?;
+    let file = DatabaseFile(lock(&path)?);
     let within = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-    let file = BackupFile::open(&path).map_err(Failure::into_text)?;
     let database = Database::open(file).map_err(|why| within(&why))?;
     let mut store =
         Store::restore(&database, Restoration::default()).map_err(|why| within(&why))?;
@@ -117,7 +115,7 @@ fn current_members(data: &Path, backend: &Backend, log: &Log) -> Result<Members,
     }
 }
 
-fn read_backend(database: &Database<BackupFile>) -> Result<Backend, String> {
+fn read_backend(database: &Database<DatabaseFile>) -> Result<Backend, String> {
     let meta = read_bucket(database, "meta")?;
     let get = |key: &str| meta.get(key.as_bytes());
     // The index is absent before the first write, and the storage version before etcd 3.6.
@@ -134,7 +132,7 @@ fn read_backend(database: &Database<BackupFile>) -> Result<Backend, String> {
 }
 
 fn read_bucket(
-    database: &Database<BackupFile>,
+    database: &Database<DatabaseFile>,
     name: &str,
 ) -> Result<BTreeMap<Bytes, Bytes>, String> {
     let mut all = BTreeMap::new();

@@ -6,8 +6,9 @@
 
 use std::path::Path;
 
-use super::members::{Member, Members};
-use crate::utl::flags::DEFAULT_TOKEN;
+use quorate_server::internal::etcd::{Member, Members};
+
+use super::flags::DEFAULT_TOKEN;
 
 /// Explains how to migrate the cluster to which the data directory `data` belongs.
 pub fn steps(members: &Members, data: &Path, wal: Option<&Path>, token: &str) -> String {
