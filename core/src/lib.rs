@@ -23,7 +23,8 @@
 //! [`router`] (the steps of a client's call), [`lock`] (locks and elections, made of such calls);
 //! [`limits`] (admission control), [`maintenance`] (background tasks), [`snapshotter`] (snapshot
 //! transfer); [`link`] (the
-//! connections to another member); [`proxy`] (what stands between clients and a cluster).
+//! connections to another member); [`proxy`] (what stands between clients and a cluster);
+//! [`migration`] (taking over from a running etcd).
 
 #![no_std]
 #![forbid(unsafe_code)]
@@ -43,6 +44,7 @@ pub mod link;
 pub mod lock;
 pub mod maintenance;
 pub mod member;
+pub mod migration;
 pub mod planted;
 pub mod proxy;
 pub mod quorum;

@@ -24,6 +24,7 @@ pub mod keep_alive;
 pub mod large_requests;
 pub mod link;
 pub mod lock;
+pub mod migration;
 pub mod proxy;
 pub mod raft;
 pub mod requests;

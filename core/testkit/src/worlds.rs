@@ -3,14 +3,15 @@
 use crate::narration::NEW_RUN;
 use crate::{
     authentication, auto_compaction, backup, bootstrap, corruption_check, discovery, keep_alive,
-    large_requests, link, lock, proxy, raft, requests, retries, store, tokens, waiters, wal, watch,
+    large_requests, link, lock, migration, proxy, raft, requests, retries, store, tokens, waiters,
+    wal, watch,
 };
 
 /// A name, and a function that runs the world for a seed and panics if a check fails.
 pub type World = (&'static str, fn(u64));
 
 /// All worlds. Append new ones: the position determines which seeds run a world.
-pub const ALL: [World; 30] = [
+pub const ALL: [World; 31] = [
     ("WAL crash recovery", |seed| _ = wal::crash::live(seed, seed.is_multiple_of(3))),
     ("WAL repair", |seed| repeat(seed, 4, wal::repair::world)),
     ("MVCC history", |seed| _ = store::history::run(seed, 60)),
@@ -41,6 +42,7 @@ pub const ALL: [World; 30] = [
     ("idle watch hub", |seed| _ = watch::idle::world(seed)),
     ("corruption check", |seed| _ = corruption_check::world(seed)),
     ("retries", retries::world),
+    ("migration from etcd", |seed| _ = migration::world(seed)),
 ];
 
 /// Runs a short world `count` times, with seeds derived from `seed`.

@@ -7,6 +7,7 @@
 //! startup, newcomer, founding                     whether a data directory may take part
 //! log_ins, tokens, keep_alive, auto_compaction, comparison, retries, quorum, codec       one decision each
 //! backup, snapshot                                a key space on its way elsewhere
+//! migration         the agreement on the data of an etcd cluster
 //! lock              the calls that a lock or an election is made of
 //! link, receiving, router, waiters, callers, discovery              what a connection and a request meet
 //! member            a member that is driven by hand
@@ -35,6 +36,7 @@ mod link;
 mod lock;
 mod log_ins;
 mod member;
+mod migration;
 mod newcomer;
 #[cfg(planted)]
 mod planted_leases;

@@ -27,7 +27,8 @@ use crate::api::authpb::permission::Type;
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::api::wire;
 use crate::digest::Digest;
-use crate::request::LARGEST_REQUEST_BYTES;
+use crate::entry::Entry;
+use crate::request::{LARGEST_REQUEST_BYTES, found};
 use crate::store::alarms::Alarm;
 use crate::store::cluster::Cluster;
 use crate::store::rows::{Position, Row, RowKey};
@@ -83,6 +84,14 @@ impl Store {
         let mut store = loader.finish()?;
         store.state_hash = lineage(store.position());
         Ok(store)
+    }
+
+    /// Makes a restored store the state of a cluster of `members` whose log begins after `base`.
+    /// Panics unless `base` is later than the last applied entry.
+    pub fn continue_at(&mut self, base: LogId, members: Vec<Member>) {
+        assert!(base.index > self.applied.index, "{base} is not after {}", self.applied);
+        self.applied.index = Index(base.index.0 - 1);
+        self.replay(&Entry { index: base.index, term: base.term, command: found(members) });
     }
 }
 

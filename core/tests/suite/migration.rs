@@ -1,0 +1,155 @@
+//! The agreement of a migration from etcd: simulated, and model-checked for three members.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::migration::{Agreement, Log, Stage, Status, Step, Voters};
+use quorate_core::types::{ClusterId, Ticks};
+use quorate_testkit::migration::world;
+
+const LONG: Ticks = Ticks::from_millis(60_000);
+
+/// A fenced member whose log ends at `index`, with these configurations.
+fn fenced(owner: u64, index: u64, configurations: &[&[u64]]) -> Status {
+    let configurations = configurations.iter().map(|ids| Voters { ids: ids.to_vec() }).collect();
+    Status::fenced(ClusterId(7), Log { owner, term: 2, index, configurations, ..Log::default() })
+}
+
+fn offers(own: &Status, peers: &[&Status]) -> bool {
+    let mut agreement = Agreement::new(own.clone());
+    peers.iter().for_each(|peer| agreement.receive((*peer).clone()));
+    matches!(agreement.step(), Step::Persist(status) if status.stage() == Stage::Offered)
+}
+
+#[test]
+fn no_committed_entry_is_lost_under_crashes_and_partitions() {
+    let contested = (0..2000).map(world).filter(|round| *round > 1).count();
+    assert!(contested > 200, "only {contested} runs needed a second ballot");
+}
+
+#[test]
+fn the_way_back_stays_open_until_a_quorum_of_each_configuration_is_fenced() {
+    let [first, second, third] = [1, 2, 3].map(|id| fenced(id, 10, &[&[1, 2, 3]]));
+    assert!(!offers(&first, &[]));
+    assert!(offers(&first, &[&second]));
+    assert!(!offers(&first, &[&fenced(4, 10, &[&[1, 2, 3]])]), "a learner");
+    assert!(!offers(&first, &[&Status { cluster: 8, ..second }]), "another cluster");
+    let growing = fenced(2, 11, &[&[1, 2, 3], &[1, 2, 3, 4]]);
+    assert!(!offers(&first, &[&growing]), "the most up-to-date log has a fourth voter");
+    assert!(offers(&first, &[&growing, &third]));
+}
+
+#[test]
+fn a_peer_that_may_have_returned_to_etcd_is_forgotten() {
+    let [first, second, third] = [1, 2, 3].map(|id| fenced(id, 10, &[&[1, 2, 3, 4, 5]]));
+    let mut agreement = Agreement::new(first);
+    agreement.receive(second);
+    agreement.tick(LONG);
+    agreement.receive(third);
+    assert_eq!(agreement.step(), Step::Wait);
+}
+
+/// Explores every run of three members with up to `BALLOTS` ballots.
+///
+/// A state is the sequence of statuses that each member has persisted. In one transition, a member
+/// hears any past status of each peer, or none, and takes one step, with or without a timeout. That
+/// covers crashes, partitions, and lost, duplicated and reordered messages.
+#[derive(Default)]
+struct Model {
+    statuses: Vec<Status>,
+    steps: BTreeMap<(usize, [Option<usize>; 2]), Vec<usize>>,
+}
+
+const BALLOTS: usize = 3;
+
+type State = [Vec<usize>; 3];
+
+impl Model {
+    /// Returns the owners of the logs that are chosen in any run.
+    fn check(members: [Status; 3]) -> BTreeSet<u64> {
+        let mut model = Self::default();
+        let initial: State = members.map(|status| vec![model.number(status)]);
+        let (mut seen, mut open) = (BTreeSet::from([initial.clone()]), vec![initial]);
+        let mut ever_chosen = BTreeSet::new();
+        while let Some(state) = open.pop() {
+            let mut chosen = BTreeSet::new();
+            for (member, next) in model.transitions(&state) {
+                let status = &model.statuses[next];
+                if let Some(log) = status.decision() {
+                    // Deciding only stops a member, so no successor needs it.
+                    chosen.insert(log.owner);
+                    assert!(model.acceptors(&state, log) >= 2, "no quorum holds the data");
+                    continue;
+                }
+                let mut successor = state.clone();
+                successor[member].push(next);
+                if model.ballots(&successor) <= BALLOTS && seen.insert(successor.clone()) {
+                    open.push(successor);
+                }
+            }
+            // Statuses are never withdrawn, so a decision that was possible earlier still is.
+            assert!(chosen.len() <= 1, "two logs can be chosen");
+            ever_chosen.extend(chosen);
+        }
+        println!("{} states", seen.len());
+        ever_chosen
+    }
+
+    fn transitions(&mut self, state: &State) -> BTreeSet<(usize, usize)> {
+        let mut found = BTreeSet::new();
+        for member in 0..3 {
+            let own = *state[member].last().unwrap();
+            let heard = |peer: usize| state[peer % 3].iter().copied().map(Some).chain([None]);
+            for peers in heard(member + 1).flat_map(|a| heard(member + 2).map(move |b| [a, b])) {
+                if !self.steps.contains_key(&(own, peers)) {
+                    let next = [Ticks(0), LONG].map(|stalled| self.step(own, peers, stalled));
+                    self.steps.insert((own, peers), next.into_iter().flatten().collect());
+                }
+                found.extend(self.steps[&(own, peers)].iter().map(|next| (member, *next)));
+            }
+        }
+        found
+    }
+
+    fn step(&mut self, own: usize, peers: [Option<usize>; 2], stalled: Ticks) -> Option<usize> {
+        let mut agreement = Agreement::new(self.statuses[own].clone());
+        agreement.tick(stalled);
+        peers.into_iter().flatten().for_each(|peer| agreement.receive(self.statuses[peer].clone()));
+        if let Step::Fetch(log, _) = agreement.step() {
+            agreement.fetched(&log);
+        }
+        let Step::Persist(status) = agreement.step() else { return None };
+        Some(self.number(*status))
+    }
+
+    fn acceptors(&self, state: &State, log: &Log) -> usize {
+        let holds = |number: &usize| self.statuses[*number].choice.as_ref() == Some(log);
+        state.iter().filter(|past| past.iter().any(holds)).count()
+    }
+
+    fn ballots(&self, state: &State) -> usize {
+        let promised = state.iter().flatten().map(|number| self.statuses[*number].promised);
+        promised.filter(|ballot| ballot.round > 0).collect::<BTreeSet<_>>().len()
+    }
+
+    fn number(&mut self, status: Status) -> usize {
+        self.statuses.iter().position(|known| *known == status).unwrap_or_else(|| {
+            self.statuses.push(status);
+            self.statuses.len() - 1
+        })
+    }
+}
+
+#[test]
+fn three_members_choose_one_log_that_has_all_committed_entries() {
+    // Entry 11 is on a quorum and may be committed, so the log of member 1 must never be chosen.
+    let members = [(1, 10), (2, 11), (3, 12)].map(|(id, index)| fenced(id, index, &[&[1, 2, 3]]));
+    assert_eq!(Model::check(members), BTreeSet::from([2, 3]));
+}
+
+#[test]
+fn three_members_choose_one_log_during_a_membership_change() {
+    // The removal of member 1 is in the log of member 3 only.
+    let (old, new): (&[u64], &[u64]) = (&[1, 2, 3], &[2, 3]);
+    let members = [fenced(1, 10, &[old]), fenced(2, 11, &[old]), fenced(3, 12, &[old, new])];
+    assert_eq!(Model::check(members), BTreeSet::from([2, 3]));
+}
