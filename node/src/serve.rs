@@ -7,7 +7,7 @@ use std::process::{ExitCode, exit};
 use quorate_common::runtime::wait_for_signal;
 use quorate_common::{descriptors, logging, to_stderr};
 use quorate_server::internal::{
-    MemberConfig, ProcessHooks, Task, is_loading, read, start_dedicated,
+    MemberConfig, ProcessHooks, Task, check_migration, is_loading, read, start_dedicated,
 };
 use quorate_server::{Error, ErrorKind, Server};
 
@@ -21,6 +21,7 @@ pub fn run(line: &[OsString]) -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(Task::Serve(config)) => finish(serve(*config)),
+        Ok(Task::CheckMigration(config)) => finish(dry_run(&config)),
         Ok(Task::Proxy(config)) => finish(quorate_proxy::legacy::run(&config)),
         Err(misuse) => {
             to_stderr!("quorate: {}", misuse.text);
@@ -46,6 +47,16 @@ fn serve(config: MemberConfig) -> Result<(), String> {
         Err(error) if error.kind() != ErrorKind::Removed => Err(error.to_string()),
         Ok(()) | Err(_) => Ok(()),
     }
+}
+
+fn dry_run(config: &MemberConfig) -> Result<(), String> {
+    // The running etcd owns the configured log files.
+    let (level, outputs) = (tracing::Level::WARN.into(), vec![logging::Output::Stderr]);
+    logging::start(&logging::LogConfig { level, outputs, ..config.log.clone() })?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let report = runtime.map_err(|error| error.to_string())?.block_on(check_migration(config));
+    print!("{}", report.map_err(|why| format!("the migration is blocked: {why}"))?);
+    Ok(())
 }
 
 /// Starts the member, and returns it after a signal or once it has stopped.

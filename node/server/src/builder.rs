@@ -103,7 +103,9 @@ impl Config {
                 Err("--enable-pprof installs a signal handler, so an embedded member cannot use it")
             }
             Task::Serve(config) => Ok((*config, peer_listener)),
-            Task::Print(_) | Task::Proxy(_) => Err("these flags do not configure a member"),
+            Task::Print(_) | Task::CheckMigration(_) | Task::Proxy(_) => {
+                Err("these flags do not configure a member")
+            }
         }
         .or_kind(ErrorKind::Config)
     }

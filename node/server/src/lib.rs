@@ -49,6 +49,7 @@ pub mod internal;
 mod link;
 mod member;
 mod metrics;
+mod migration;
 mod peer;
 mod server;
 mod startup;

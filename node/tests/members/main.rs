@@ -16,6 +16,7 @@
 //! | `secrets` | key files as people save them; errors that must not reveal a secret |
 //! | `backup`, `restore` | backups, and a genuine etcd that goes on from them; the same the other way |
 //! | `file_systems`, `migration` | stray files, limited file systems and partial data directories; moving from and to etcd |
+//! | `rolling_migration` | `--migrate-from-etcd` |
 //! | `locks`, `locks_over_json` | the services Lock and Election, over gRPC and over HTTP |
 //! | `range_stream` | ranges that are read page by page |
 //! | `gateway` | JSON over HTTP, as `curl` and browsers send it |
@@ -96,6 +97,7 @@ mod refusals;
 mod repair;
 mod replacing;
 mod restore;
+mod rolling_migration;
 mod room;
 mod secrets;
 mod shutdown;

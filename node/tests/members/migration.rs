@@ -14,12 +14,12 @@ use crate::common::writers::Writers;
 use crate::common::{Server, ended, wait};
 use crate::restore::{done, restore, text, utl};
 
-fn releases(test: &str) -> impl Iterator<Item = Release> {
+pub fn releases(test: &str) -> impl Iterator<Item = Release> {
     Release::installed(test).into_iter().chain(Release::three_five(test))
 }
 
 /// Runs `etcdctl member ..`, and returns the ID that it prints if it succeeds.
-fn change(etcd: &Server, line: &str) -> Option<String> {
+pub fn change(etcd: &Server, line: &str) -> Option<String> {
     let mut command = Command::new("etcdctl");
     command.args(["--endpoints", &etcd.client_url, "member"]).args(line.split(' '));
     let (code, output) = ended(command);
@@ -124,7 +124,7 @@ async fn stop_and_save(members: &mut [Server]) -> (PathBuf, Vec<String>) {
     (backups.max().unwrap().1, writers.stop().await)
 }
 
-async fn assert_has_keys(server: &Server, acknowledged: &[String]) {
+pub async fn assert_has_keys(server: &Server, acknowledged: &[String]) {
     let all = server.client().await.all().await.kvs;
     let keys: BTreeSet<_> = all.iter().map(|pair| &pair.key[..]).collect();
     assert_eq!(acknowledged.iter().find(|key| !keys.contains(key.as_bytes())), None);

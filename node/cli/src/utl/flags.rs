@@ -50,6 +50,12 @@ pub enum Command {
         #[arg(long, value_name = "TOKEN", default_value = DEFAULT_TOKEN)]
         initial_cluster_token: String,
     },
+    /// Lets etcd start again on a member that --migrate-from-etcd has fenced, if that is still safe
+    Unfence {
+        /// Data directory of the stopped member
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+    },
     /// Prints the version
     Version,
 }

@@ -89,7 +89,7 @@ pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Re
     let target = Target { data: new, wal: None };
     target.check().map_err(failed)?;
     let Etcd { store, members, .. } = etcd::read(data, wal).map_err(failed)?;
-    let members = members.map_err(failed)?;
+    let members = members.map_err(failed)?.current;
     let mut all = members.values();
     let (Some(member), None) = (all.next(), all.next()) else {
         return Err(failed(steps(&members, data, wal, token)));

@@ -63,6 +63,7 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
         auth: flags.auth.check(takes_certificates, &mut remarks)?,
         member_changes: flags.membership.check()?,
         force_new_cluster: flags.membership.force_new_cluster,
+        migrate_from_etcd: flags.membership.migrate_from_etcd,
         space: flags.space.check(features, &mut remarks)?,
         compared: flags.comparisons.check(features)?,
         remarks,

@@ -22,6 +22,14 @@ pub struct MembershipFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_value = "false", default_missing_value = "true", value_parser = bool_of)]
     pub force_new_cluster: bool,
+    /// Migrate an etcd member's data directory in place; set it on one member after another
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+    pub migrate_from_etcd: bool,
+    /// Report what would block --migrate-from-etcd, and exit; etcd may keep running
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_value = "false", default_missing_value = "true", value_parser = bool_of)]
+    pub migrate_dry_run: bool,
     /// Deprecated alias of --max-learners
     #[arg(long, value_name = "MEMBERS", hide = true)]
     experimental_max_learners: Option<u32>,

@@ -221,6 +221,8 @@ pub enum Task {
     Print(String),
     /// Be a member.
     Serve(Box<Config>),
+    /// Report what would block a migration from etcd.
+    CheckMigration(Box<Config>),
     /// Be a proxy of the members.
     Proxy(Box<ProxyConfig>),
 }
@@ -286,6 +288,8 @@ pub struct Config {
     pub member_changes: MemberChanges,
     /// Whether this member is to go on without the others.
     pub force_new_cluster: bool,
+    /// Whether to migrate the data directory if it is an etcd member's.
+    pub migrate_from_etcd: bool,
     /// How much is stored, and for how long.
     pub space: Space,
     /// Which members are compared, and when.
@@ -368,8 +372,8 @@ pub fn read_with(line: &[OsString], variables: &[(OsString, OsString)]) -> Resul
     check::check_given(|id| matches.value_source(id) == Some(ValueSource::CommandLine))
         .map_err(refused)?;
     remarks.extend(unused::check(&matches).map_err(refused)?);
-    let config = check::check(flags, remarks).map_err(refused)?;
-    Ok(Task::Serve(Box::new(config)))
+    let task = if flags.membership.migrate_dry_run { Task::CheckMigration } else { Task::Serve };
+    Ok(task(Box::new(check::check(flags, remarks).map_err(refused)?)))
 }
 
 /// All flags, also those that set nothing here.

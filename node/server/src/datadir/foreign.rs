@@ -30,8 +30,9 @@ pub fn refuse_foreign(root: &Path) -> Result<(), String> {
     let shown = root.display();
     if is_of_etcd(&root.join("member")) {
         return Err(format!(
-            "{shown} contains the data of an etcd member; nothing was changed. To migrate it, \
-             stop etcd and run\n  quorate utl migrate --data-dir {shown} --new-data-dir \
+            "{shown} contains the data of an etcd member; nothing was changed. To migrate it \
+             in place, restart each member in turn with --migrate-from-etcd. To convert a copy \
+             instead, stop etcd and run\n  quorate utl migrate --data-dir {shown} --new-data-dir \
              {shown}.quorate\n  quorate --data-dir {shown}.quorate   (and the other flags)"
         ));
     }

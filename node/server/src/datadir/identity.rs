@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use quorate_core::migration::Status;
 use quorate_core::startup::{Admission, AdmissionState, Introduction, Rejection, Started};
 use quorate_core::wal::Identity;
 use tokio::sync::Notify;
@@ -18,6 +19,8 @@ use crate::supervisor::{self, PanicGuard, fail};
 pub struct DirectoryIdentity {
     /// The member whose directory it is.
     pub identity: Identity,
+    /// The record of its migration from etcd, which members that are replaced later need.
+    pub migration: Option<Status>,
     advice: Advice,
     founding: Founding,
     state: Mutex<(Admission, Disk)>,
@@ -32,6 +35,7 @@ impl DirectoryIdentity {
         let admission = Admission::new(started, None);
         Self {
             identity: started.wal.identity,
+            migration: data.migration().cloned(),
             advice,
             founding: data.founding().clone(),
             is_admitted: AtomicBool::new(admission.state() == AdmissionState::Admitted),

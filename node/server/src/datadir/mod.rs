@@ -10,10 +10,12 @@
 //!     wal/                    the log: what the member promised; elsewhere with --wal-dir
 //!     store/                  fjall: the durable copy of the key space, behind the log
 //!     snap/                   received snapshots
+//!   <data-dir>/proxy/         only after a migration from etcd: see `fence.rs`
 //! ```
 //!
 //! Not here: what is in the files.
 
+pub mod fence;
 pub mod foreign;
 pub mod identity;
 pub mod rejection;
@@ -24,7 +26,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use quorate_common::fs::make_directory;
+use quorate_core::migration::Status;
 
+use self::fence::Fence;
 use self::foreign::refuse_foreign;
 use crate::backend::space::measure;
 use crate::backend::{remove_tables, remove_unlisted};
@@ -45,6 +49,7 @@ pub struct DataDir {
     member: PathBuf,
     wal: PathBuf,
     founding: Founding,
+    migration: Option<Status>,
     /// A dead process holds none.
     locks: Vec<File>,
 }
@@ -54,6 +59,7 @@ impl DataDir {
     /// data directory.
     pub fn open(root: &Path, wal: Option<&Path>) -> Result<Self, Error> {
         refuse_foreign(root).or_kind(ErrorKind::Startup)?;
+        let migration = Fence::of(root).read().or_kind(ErrorKind::Startup)?;
         let member = root.join("member");
         let made_root = !root.exists();
         for directory in
@@ -69,7 +75,7 @@ impl DataDir {
         check_mode(root);
         let mut locks = vec![lock(&member.join(LOCK))?];
         // Another data directory may name the same place for its log.
-        locks.extend(wal.map(lock_directory).transpose()?);
+        locks.extend(wal.map(|wal| lock_directory(wal, "--wal-dir")).transpose()?);
         let wal = wal.map_or_else(|| member.join("wal"), Path::to_owned);
         // Only now, since another process can have written there until we had the lock.
         let was_empty = is_empty(&member) && (!wal.exists() || is_empty(&wal));
@@ -79,7 +85,7 @@ impl DataDir {
                 ErrorKind::Storage.with(format!("cannot create {}: {error}", directory.display()))
             })?;
         }
-        let data = Self { root: root.to_owned(), member, wal, founding, locks };
+        let data = Self { root: root.to_owned(), member, wal, founding, migration, locks };
         if measure(&data.store()).free < STARTUP_SPACE {
             // A failed merge may have filled the disk. Reading the backend reports any corruption.
             let _ = remove_unlisted(&data.store());
@@ -99,12 +105,17 @@ impl DataDir {
         let (root, wal) = (root.to_owned(), wal.map_or_else(|| member.join("wal"), Path::to_owned));
         let founding =
             Founding { root: root.clone(), wal: wal.clone(), made_root: false, was_empty: false };
-        Ok(Self { root, member, wal, founding, locks })
+        Ok(Self { root, member, wal, founding, migration: None, locks })
     }
 
     /// What this start has created.
     pub fn founding(&self) -> &Founding {
         &self.founding
+    }
+
+    /// The record of the migration, if this directory was an etcd member's.
+    pub fn migration(&self) -> Option<&Status> {
+        self.migration.as_ref()
     }
 
     /// The directory as it was given.
@@ -227,12 +238,12 @@ fn lock(path: &Path) -> Result<File, Error> {
 }
 
 /// Locks a directory without a file in it: the log knows all files that are its own.
-fn lock_directory(path: &Path) -> Result<File, Error> {
+pub fn lock_directory(path: &Path, flag: &str) -> Result<File, Error> {
     let file = File::open(path);
     let file = file.map_err(|error| {
         ErrorKind::Storage.with(format!("cannot open {}: {error}", path.display()))
     })?;
-    file.try_lock().map(|()| file).map_err(|error| lock_error(error, path, "--wal-dir"))
+    file.try_lock().map(|()| file).map_err(|error| lock_error(error, path, flag))
 }
 
 /// Returns `None` if the file does not exist, in which case no member holds it.

@@ -1,22 +1,67 @@
 //! etcd's database file, `member/snap/db`.
+//!
+//! bbolt reuses the pages that a transaction replaces, so a slow reader of a running etcd would find
+//! them overwritten. Apart from a compaction, etcd only changes the small buckets and appends to the
+//! `key` bucket. Copying those few pages first gives a consistent view.
 
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::fs::File;
+use std::io;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 
 use bytes::Bytes;
-use quorate_core::store::ReadAt;
+use quorate_core::store::{Damage, Database, ReadAt};
 
 /// An open database file.
-pub struct DatabaseFile(pub File);
+pub struct DatabaseFile {
+    file: File,
+    /// The copied pages, by offset and length.
+    pinned: RefCell<BTreeMap<(u64, usize), Bytes>>,
+    is_pinning: Cell<bool>,
+}
 
-impl ReadAt for DatabaseFile {
+impl DatabaseFile {
+    pub fn open(path: &Path) -> io::Result<Self> {
+        Ok(Self {
+            file: File::open(path)?,
+            pinned: RefCell::default(),
+            is_pinning: Cell::new(true),
+        })
+    }
+
+    /// Opens the database, and copies the pages that a running etcd would replace.
+    pub fn pin(&self) -> Result<Database<&Self>, Damage> {
+        let database = Database::open(self)?;
+        for bucket in database.buckets()? {
+            let mut pairs = database.pairs(&bucket)?;
+            if bucket.key == "key" {
+                pairs.last()?;
+            } else {
+                while pairs.next_pair()?.is_some() {}
+            }
+        }
+        self.is_pinning.set(false);
+        Ok(database)
+    }
+}
+
+impl ReadAt for &DatabaseFile {
     fn size(&self) -> u64 {
-        self.0.metadata().map_or(0, |metadata| metadata.len())
+        self.file.metadata().map_or(0, |metadata| metadata.len())
     }
 
     fn read_at(&self, offset: u64, length: usize) -> Result<Bytes, String> {
+        if let Some(bytes) = self.pinned.borrow().get(&(offset, length)) {
+            return Ok(bytes.clone());
+        }
         let mut bytes = vec![0; length];
-        self.0.read_exact_at(&mut bytes, offset).map_err(|error| error.to_string())?;
-        Ok(bytes.into())
+        self.file.read_exact_at(&mut bytes, offset).map_err(|error| error.to_string())?;
+        let bytes = Bytes::from(bytes);
+        if self.is_pinning.get() {
+            self.pinned.borrow_mut().insert((offset, length), bytes.clone());
+        }
+        Ok(bytes)
     }
 }

@@ -11,7 +11,6 @@
 //! As for keys, entries after the recorded commit index are applied too: they may be committed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::ops::Bound;
 use std::path::Path;
 
@@ -20,7 +19,8 @@ use prost::Message;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::wal::{CONF_CHANGE, Entry, Log, OldRequest, REQUEST, numbered_files};
+use super::v2;
+use super::wal::{CONF_CHANGE, Entry, Log, REQUEST, numbered_files};
 
 /// etcd's `ConfChangeType`.
 const ADD_VOTER: i32 = 0;
@@ -34,8 +34,10 @@ const ADD_LEARNER: i32 = 3;
 pub struct Member {
     /// Empty if the member was added and has never started.
     pub name: String,
+    /// The URLs at which its peers reach it.
     #[serde(rename = "peerURLs")]
     pub peer_urls: Vec<String>,
+    /// Whether it is a learner rather than a voter.
     pub is_learner: bool,
 }
 
@@ -84,22 +86,17 @@ struct Attributes {
     name: String,
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct SnapshotFile {
-    #[prost(uint32, tag = "1")]
-    checksum: u32,
-    #[prost(bytes = "bytes", tag = "2")]
-    snapshot: Bytes,
+/// The membership in a log.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Membership {
+    /// The members at the end of the log.
+    pub current: Members,
+    /// The members before each change that is not known to be committed.
+    pub previous: Vec<Members>,
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct Snapshot {
-    #[prost(bytes = "bytes", tag = "1")]
-    v2_store: Bytes,
-}
-
-/// Returns the membership at the end of the WAL. `snap` is the directory of the snapshot files.
-pub fn read(snap: &Path, backend: &Backend, log: &Log) -> Result<Members, String> {
+/// Reads the membership. `snap` is the directory of the snapshot files.
+pub fn read(snap: &Path, backend: &Backend, log: &Log) -> Result<Membership, String> {
     let files =
         numbered_files(snap, "snap").map_err(|error| format!("{}: {error}", snap.display()));
     let snapshots = files?.into_iter().rev();
@@ -118,22 +115,20 @@ pub fn read(snap: &Path, backend: &Backend, log: &Log) -> Result<Members, String
         ));
     };
     let mut cluster = Cluster { members, removed: BTreeSet::new(), backend };
+    let mut previous = Vec::new();
     for (index, entry) in after(base) {
+        if entry.kind == CONF_CHANGE && *index > log.commit.max(backend.applied) {
+            previous.push(cluster.members.clone());
+        }
         cluster
             .apply(entry)
             .ok_or_else(|| format!("entry {index} is not a valid membership change"))?;
     }
-    Ok(cluster.members)
+    Ok(Membership { current: cluster.members, previous })
 }
 
-/// Returns `None` for a corrupt file, which etcd skips too, and for one without a v2 store.
 fn read_snapshot(path: &Path) -> Option<Members> {
-    let file = SnapshotFile::decode(Bytes::from(fs::read(path).ok()?)).ok()?;
-    if crc32c::crc32c(&file.snapshot) != file.checksum {
-        return None;
-    }
-    let store: Value =
-        serde_json::from_slice(&Snapshot::decode(file.snapshot).ok()?.v2_store).ok()?;
+    let store = v2::read_snapshot(path)?;
     let nodes = store.pointer("/Root/Children/0/Children/members/Children")?.as_object()?;
     let members = nodes.iter().map(|(id, node)| {
         let part = |key: &str| {
@@ -212,7 +207,7 @@ fn published_name(request: &Bytes) -> Option<(u64, String)> {
     if let Ok(Request { set_attributes: Some(set) }) = Request::decode(request.clone()) {
         return Some((set.member, set.attributes?.name));
     }
-    let put = OldRequest::decode(request.clone()).ok().filter(|old| old.method == "PUT")?;
+    let put = v2::Request::parse(request).filter(|old| old.method == "PUT")?;
     let path = str::from_utf8(&put.path).ok()?;
     let id = path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?;
     let member: Member = serde_json::from_slice(&put.value).ok()?;
@@ -234,8 +229,21 @@ mod tests {
     }
 
     fn replay(backend: &Backend, first: u64, entries: &[Entry]) -> Result<Members, String> {
-        let log = Log { entries: (first..).zip(entries.to_vec()).collect(), owner: None };
-        read(tempfile::tempdir().unwrap().path(), backend, &log)
+        let log = Log { entries: (first..).zip(entries.to_vec()).collect(), ..Log::default() };
+        read(tempfile::tempdir().unwrap().path(), backend, &log).map(|it| it.current)
+    }
+
+    #[test]
+    fn the_members_before_an_uncommitted_change_are_reported() {
+        let changes = [(1, "a"), (2, "b"), (3, "c")].map(|(id, url)| change(ADD_VOTER, id, url));
+        let sizes = |commit| {
+            let log =
+                Log { entries: (1..).zip(changes.clone()).collect(), commit, ..Log::default() };
+            let found =
+                read(tempfile::tempdir().unwrap().path(), &Backend::default(), &log).unwrap();
+            found.previous.iter().chain([&found.current]).map(Members::len).collect::<Vec<_>>()
+        };
+        assert_eq!([sizes(3), sizes(2), sizes(1)], [vec![3], vec![2, 3], vec![1, 2, 3]]);
     }
 
     #[test]

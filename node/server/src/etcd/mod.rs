@@ -1,16 +1,15 @@
-//! The data directory of a stopped etcd: its keys, users and leases as a store.
+//! Reads the data directory of an etcd member, and changes none of its files.
 //!
 //! ```text
-//!   member/snap/db    all up to some entry      --Store::restore--> Store
-//!   member/wal/       the log, which goes on    --apply-----------> Store
+//!   member/snap/db    the state up to some entry   --Store::restore--> Store
+//!   member/wal/       the entries after it         --requests.rs-----> Store
 //! ```
-//! An etcd that was killed has entries in its log that its database does not hold yet. They are applied
-//! here, so that nothing acknowledged is lost. No file of the directory is changed.
-//!
-//! Not here: the log's form (`wal.rs`), the membership (`members.rs`).
+//! All entries are applied, including those after the recorded commit index, which may be committed.
 
 mod database;
 mod members;
+mod requests;
+mod v2;
 mod wal;
 
 use std::collections::BTreeMap;
@@ -18,16 +17,17 @@ use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_core::raft::Entry;
-use quorate_core::store::{Database, Operation, Restoration, Store};
-use quorate_core::types::{LogId, Term};
+use quorate_core::store::{Database, Restoration, Store};
+use quorate_core::types::LogId;
+use quorate_core::wal::Identity;
 
 use self::database::DatabaseFile;
 use self::members::Backend;
 use self::wal::Log;
 use crate::datadir::foreign::is_of_etcd;
 
-pub use self::members::{Member, Members};
+pub use self::members::{Member, Members, Membership};
+pub use self::wal::numbered_files;
 
 /// What is in the directory.
 pub struct Etcd {
@@ -35,57 +35,69 @@ pub struct Etcd {
     pub store: Store,
     /// The last entry of its log.
     pub last: LogId,
+    /// The member that owns the directory.
+    pub owner: Option<Identity>,
     /// The members of its cluster. A backup does not need them, so an error is left to the caller.
-    pub members: Result<Members, String>,
+    pub members: Result<Membership, String>,
+    /// Whether keys were written through the v2 API. They are not in `store`.
+    pub has_v2_keys: bool,
 }
 
-/// Where its database is.
-fn database_of(data: &Path) -> PathBuf {
+/// The path of the database.
+pub fn database_of(data: &Path) -> PathBuf {
     data.join("member/snap/db")
 }
 
-/// Whether this is the data directory of an etcd. An error: it may not be looked into.
+/// The WAL directory, given `--data-dir` and `--wal-dir`.
+pub fn wal_of(data: &Path, wal: Option<&Path>) -> PathBuf {
+    wal.map_or_else(|| data.join("member/wal"), Path::to_owned)
+}
+
+/// Whether this is the data directory of an etcd. Fails if it cannot be inspected.
 pub fn is_here(data: &Path) -> Result<bool, String> {
     let database = database_of(data);
     let exists = database.try_exists().map_err(|error| format!("{}: {error}", database.display()));
     Ok(exists? && is_of_etcd(&data.join("member")))
 }
 
-/// Reads a data directory. `wal` is the directory of the log, if that is elsewhere.
+/// Whether etcd's tools have restored a backup here, and no etcd cluster has run on it.
+pub fn is_restored(data: &Path, wal: Option<&Path>) -> bool {
+    Log::read(&wal_of(data, wal)).is_ok_and(|log| log.is_restored())
+}
+
+/// Reads the directory of a stopped etcd. `wal` is the WAL directory, if that is elsewhere.
 pub fn read(data: &Path, wal: Option<&Path>) -> Result<Etcd, String> {
+    let _lock = lock(data)?;
+    read_unlocked(data, wal)
+}
+
+/// Reads a directory without locking it. If etcd is running, a compaction can make this fail.
+pub fn read_unlocked(data: &Path, wal: Option<&Path>) -> Result<Etcd, String> {
     let path = database_of(data);
-    let file = DatabaseFile(lock(&path)?);
-    let within = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-    let database = Database::open(file).map_err(|why| within(&why))?;
-    let mut store =
-        Store::restore(&database, Restoration::default()).map_err(|why| within(&why))?;
-    let backend = read_backend(&database).map_err(|why| within(&why))?;
-    let wal = wal.map_or_else(|| data.join("member/wal"), Path::to_owned);
+    let in_database = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
+    let file = DatabaseFile::open(&path).map_err(|why| in_database(&why))?;
+    let database = file.pin().map_err(|why| in_database(&why))?;
+    let backend = read_backend(&database).map_err(|why| in_database(&why))?;
+    let wal = wal_of(data, wal);
     let in_wal = |error| format!("{}: {error}", wal.display());
     let log = Log::read(&wal).map_err(in_wal)?;
-    let (commands, last) = log.commands_after(backend.applied).map_err(in_wal)?;
-    for command in commands {
-        let index = store.applied().index.next();
-        replay(&mut store, Entry { index, term: Term(1), command })?;
-    }
-    Ok(Etcd { store, last, members: current_members(data, &backend, &log) })
+    let entries = log.after(backend.applied).map_err(in_wal)?;
+    let mut store =
+        Store::restore(&database, Restoration::default()).map_err(|why| in_database(&why))?;
+    requests::replay(&mut store, entries).map_err(in_wal)?;
+    Ok(Etcd {
+        store,
+        last: log.last(),
+        owner: log.owner,
+        members: current_members(data, &backend, &log),
+        has_v2_keys: v2::has_keys(&data.join("member/snap"), &log),
+    })
 }
 
-/// Releases of etcd differ in the rights that they ask of a transaction: one that is refused here may have been done there.
-fn replay(store: &mut Store, entry: Entry) -> Result<(), String> {
-    let mut done = None;
-    store.apply_each(&[entry], |_| false, |_, applied| done = applied);
-    if store.auth().is_enabled() && done == Some((Operation::Txn, false)) {
-        let why = "cannot determine whether etcd authorized a transaction just before it exited; \
-             restart etcd, put a key, and stop it with SIGTERM";
-        return Err(why.to_owned());
-    }
-    Ok(())
-}
-
-/// A running etcd has locked its database.
-fn lock(path: &Path) -> Result<File, String> {
-    let file = File::open(path).map_err(|error| format!("open {}: {error}", path.display()))?;
+/// Keeps etcd from opening its database until the file is closed. Fails if etcd is running.
+pub fn lock(data: &Path) -> Result<File, String> {
+    let path = database_of(data);
+    let file = File::open(&path).map_err(|error| format!("open {}: {error}", path.display()))?;
     match file.try_lock_shared() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(format!(
@@ -98,16 +110,16 @@ fn lock(path: &Path) -> Result<File, String> {
 }
 
 /// The membership, which must include the member that owns the directory.
-fn current_members(data: &Path, backend: &Backend, log: &Log) -> Result<Members, String> {
+fn current_members(data: &Path, backend: &Backend, log: &Log) -> Result<Membership, String> {
     let members = members::read(&data.join("member/snap"), backend, log).map_err(|error| {
         format!(
             "cannot determine the members of this etcd: {error}; use `quorate utl snapshot save \
              --data-dir` and restore the backup with your own --initial-cluster"
         )
     })?;
-    match log.owner {
-        Some(owner) if !members.contains_key(&owner) => Err(format!(
-            "{} belongs to member {owner:x}, which was removed from its cluster or has not finished \
+    match log.owner.map(|owner| owner.member) {
+        Some(owner) if !members.current.contains_key(&owner.0) => Err(format!(
+            "{} belongs to member {owner}, which was removed from its cluster or has not finished \
              joining, so its data may be stale; migrate from a current member's directory",
             data.display()
         )),
@@ -115,7 +127,7 @@ fn current_members(data: &Path, backend: &Backend, log: &Log) -> Result<Members,
     }
 }
 
-fn read_backend(database: &Database<DatabaseFile>) -> Result<Backend, String> {
+fn read_backend(database: &Database<&DatabaseFile>) -> Result<Backend, String> {
     let meta = read_bucket(database, "meta")?;
     let get = |key: &str| meta.get(key.as_bytes());
     // The index is absent before the first write, and the storage version before etcd 3.6.
@@ -132,7 +144,7 @@ fn read_backend(database: &Database<DatabaseFile>) -> Result<Backend, String> {
 }
 
 fn read_bucket(
-    database: &Database<DatabaseFile>,
+    database: &Database<&DatabaseFile>,
     name: &str,
 ) -> Result<BTreeMap<Bytes, Bytes>, String> {
     let mut all = BTreeMap::new();

@@ -1,40 +1,32 @@
-//! The log of an etcd: which requests come behind the entry up to which its database goes.
+//! Reads etcd's WAL.
 //!
 //! ```text
 //!   0000000000000000-0000000000000000.wal   0000000000000001-00000000000000c8.wal   ..
 //!   frame     length (7 bytes) padding (1) | record | padding to 8 bytes         length 0: the end
 //!   record    1: kind   2: checksum of all data so far   3: data
 //! ```
-//! An entry replaces that of the same index and all behind it. The last frame may be torn.
-//!
-//! Not here: the requests' effects, which are those of our own log.
+//! An entry replaces that of the same index and all after it. The last frame may be torn.
 
 use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::api::Subject;
-use quorate_core::api::etcdserverpb::{
-    AlarmRequest, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
-    PutRequest, TxnRequest,
-};
-use quorate_core::api::wire::command::Action;
-use quorate_core::api::wire::{Caller, Command};
-use quorate_core::request::{MAX_TTL, check};
-use quorate_core::types::{Index, LogId, Seconds, Term};
+use quorate_core::types::{ClusterId, Index, LogId, NodeId, Term};
+use quorate_core::wal::Identity;
 
 /// Kinds of records.
 const METADATA: i64 = 1;
 const ENTRY: i64 = 2;
+const HARD_STATE: i64 = 3;
 const CHECKSUM: i64 = 4;
+const SNAPSHOT: i64 = 5;
 /// Kinds of entries.
 pub const REQUEST: i32 = 0;
 pub const CONF_CHANGE: i32 = 1;
-/// The shortest TTL in seconds that a lease gets in an etcd with the usual election timeout.
-const SHORTEST_TTL: i64 = 2;
 
 #[derive(Clone, PartialEq, Message)]
 struct Record {
@@ -50,6 +42,23 @@ struct Record {
 struct Metadata {
     #[prost(uint64, tag = "1")]
     member: u64,
+    #[prost(uint64, tag = "2")]
+    cluster: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct HardState {
+    #[prost(uint64, tag = "3")]
+    commit: u64,
+}
+
+/// Marks a snapshot that the member took or received.
+#[derive(Clone, PartialEq, Message)]
+struct SnapshotMarker {
+    #[prost(uint64, tag = "1")]
+    index: u64,
+    #[prost(uint64, tag = "2")]
+    term: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -64,77 +73,17 @@ pub struct Entry {
     pub data: Bytes,
 }
 
-/// A request of the v2 API: a method, where the others have a message. Members tell their URLs by it.
-#[derive(Clone, PartialEq, Message)]
-pub struct OldRequest {
-    #[prost(bytes = "bytes", tag = "2")]
-    pub method: Bytes,
-    #[prost(bytes = "bytes", tag = "3")]
-    pub path: Bytes,
-    #[prost(bytes = "bytes", tag = "4")]
-    pub value: Bytes,
-}
-
-/// Who has made a request, while users are checked.
-#[derive(Clone, PartialEq, Message)]
-struct Header {
-    #[prost(string, tag = "2")]
-    user: String,
-    #[prost(uint64, tag = "3")]
-    auth_revision: u64,
-}
-
-/// etcd's InternalRaftRequest, as far as it changes what a store holds.
-#[derive(Clone, PartialEq, Message)]
-struct Request {
-    #[prost(message, optional, tag = "100")]
-    header: Option<Header>,
-    #[prost(message, optional, tag = "4")]
-    put: Option<PutRequest>,
-    #[prost(message, optional, tag = "5")]
-    delete_range: Option<DeleteRangeRequest>,
-    #[prost(message, optional, tag = "6")]
-    txn: Option<TxnRequest>,
-    #[prost(message, optional, tag = "7")]
-    compaction: Option<CompactionRequest>,
-    #[prost(message, optional, tag = "8")]
-    lease_grant: Option<LeaseGrantRequest>,
-    #[prost(message, optional, tag = "9")]
-    lease_revoke: Option<LeaseRevokeRequest>,
-    #[prost(message, optional, tag = "10")]
-    alarm: Option<AlarmRequest>,
-    /// Changes of users and roles, by the tags of their messages.
-    #[prost(message, optional, tag = "1000")]
-    auth_enable: Option<()>,
-    #[prost(message, optional, tag = "1011")]
-    auth_disable: Option<()>,
-    #[prost(message, optional, tag = "1100")]
-    user_add: Option<()>,
-    #[prost(message, optional, tag = "1101")]
-    user_delete: Option<()>,
-    #[prost(message, optional, tag = "1103")]
-    user_change_password: Option<()>,
-    #[prost(message, optional, tag = "1104")]
-    user_grant_role: Option<()>,
-    #[prost(message, optional, tag = "1105")]
-    user_revoke_role: Option<()>,
-    #[prost(message, optional, tag = "1200")]
-    role_add: Option<()>,
-    #[prost(message, optional, tag = "1201")]
-    role_delete: Option<()>,
-    #[prost(message, optional, tag = "1203")]
-    role_grant_permission: Option<()>,
-    #[prost(message, optional, tag = "1204")]
-    role_revoke_permission: Option<()>,
-}
-
 /// The contents of a WAL.
 #[derive(Default)]
 pub struct Log {
     /// Entries by index.
     pub entries: BTreeMap<u64, Entry>,
-    /// The ID of the member that wrote it.
-    pub owner: Option<u64>,
+    /// The member that wrote it.
+    pub owner: Option<Identity>,
+    /// The last recorded commit index.
+    pub commit: u64,
+    /// The position of the latest snapshot.
+    pub snapshot: LogId,
 }
 
 impl Log {
@@ -151,98 +100,77 @@ impl Log {
         let (mut log, mut sum) = (Self::default(), 0);
         for (place, (path, _)) in files.iter().enumerate() {
             let name = path.file_name().unwrap_or_default().display();
-            let bytes = fs::read(path).map_err(|error| format!("{name}: {error}"))?;
-            let end = read(&bytes.into(), &mut sum, &mut log);
+            let unreadable = |error: io::Error| format!("{name}: {error}");
+            let initial = sum;
+            let mut end = read(&read_frames(path).map_err(unreadable)?, &mut sum, &mut log);
+            if end != Some(End::Whole) {
+                // Only the rest of the file tells a torn frame from a corrupted one.
+                sum = initial;
+                end = read(&fs::read(path).map_err(unreadable)?.into(), &mut sum, &mut log);
+            }
             let end = end.filter(|end| place + 1 == files.len() || *end == End::Whole);
             end.ok_or_else(|| format!("{name} is corrupted: its latest writes would be lost"))?;
         }
         Ok(log)
     }
 
-    /// The commands after index `applied`, and the last entry.
-    pub fn commands_after(&self, applied: u64) -> Result<(Vec<Bytes>, LogId), String> {
-        let last = self.entries.values().next_back();
-        let (index, term) = last.map_or((0, 0), |last| (last.index, last.term));
-        let last = LogId { index: Index(index.max(applied)), term: Term(term) };
-        Ok((commands(&self.entries, applied)?, last))
-    }
-}
-
-fn commands(entries: &BTreeMap<u64, Entry>, applied: u64) -> Result<Vec<Bytes>, String> {
-    let later = entries.range((Bound::Excluded(applied), Bound::Unbounded));
-    let indexes = later.clone().map(|(index, _)| *index);
-    let mut steps = std::iter::once(applied).chain(indexes.clone()).zip(indexes);
-    if let Some((before, next)) = steps.find(|(before, next)| next - before > 1) {
-        return Err(format!(
-            "the database and WAL end at entry {before}, but the WAL resumes at entry {next}: \
-             etcd was receiving a snapshot; restart etcd, and stop it when it is ready"
-        ));
-    }
-    let requests = later.filter(|(_, entry)| {
-        entry.kind == REQUEST && !entry.data.is_empty() && !is_old(&entry.data)
-    });
-    let commands = requests.map(|(index, entry)| {
-        let request = Request::decode(entry.data.clone());
-        let request = request.map_err(|_| format!("entry {index} is not a valid request"))?;
-        command(request).map_err(|why| format!("entry {index}: {why}"))
-    });
-    commands.filter_map(Result::transpose).collect()
-}
-
-/// Whether it is a request of the v2 API, which changes no key of the present one.
-fn is_old(request: &Bytes) -> bool {
-    let methods: [&[u8]; 6] = [b"PUT", b"POST", b"DELETE", b"GET", b"QGET", b"SYNC"];
-    let old = OldRequest::decode(request.clone());
-    old.is_ok_and(|old| methods.contains(&&old.method[..]))
-}
-
-/// A grant as etcd applies it; none if it refuses it. Both is decided only then, and so is not in the log.
-fn granted(grant: LeaseGrantRequest) -> Option<LeaseGrantRequest> {
-    let is_refused = grant.id == 0 || Seconds(grant.ttl) > MAX_TTL;
-    (!is_refused).then(|| LeaseGrantRequest { ttl: grant.ttl.max(SHORTEST_TTL), ..grant })
-}
-
-/// The same request in our own log; none if it changes nothing that a backup holds.
-fn command(mut request: Request) -> Result<Option<Bytes>, String> {
-    if let Some(grant) = request.lease_grant.take() {
-        request.lease_grant = granted(grant);
-        if request.lease_grant.is_none() {
-            return Ok(None);
+    /// The entries that a database lacks if it has applied index `applied`.
+    pub fn after(&self, applied: u64) -> Result<impl Iterator<Item = &Entry>, String> {
+        let later = self.entries.range((Bound::Excluded(applied), Bound::Unbounded));
+        let indexes = later.clone().map(|(index, _)| *index);
+        let mut steps = std::iter::once(applied).chain(indexes.clone()).zip(indexes.clone());
+        let end = indexes.max().unwrap_or(applied);
+        let snapshot = Some(self.snapshot.index.0).filter(|index| *index > end);
+        let gap = steps.find(|(before, next)| next - before > 1);
+        if let Some((before, next)) = gap.or(snapshot.map(|index| (end, index))) {
+            return Err(format!(
+                "the database and WAL end at entry {before}, but the WAL resumes at entry {next}: \
+                 etcd was receiving a snapshot; restart etcd, and stop it when it is ready"
+            ));
         }
+        Ok(later.map(|(_, entry)| entry))
     }
-    let header = request.header.take().unwrap_or_default();
-    let is_known = request != Request::default();
-    let Request { put, delete_range, txn, compaction, lease_grant, lease_revoke, alarm, .. } =
-        request;
-    let action = put
-        .map(Action::Put)
-        .or(delete_range.map(Action::DeleteRange))
-        .or(txn.map(Action::Txn))
-        .or(compaction.map(Action::Compact))
-        .or(lease_grant.map(Action::LeaseGrant))
-        .or(lease_revoke.map(Action::LeaseRevoke))
-        .or(alarm.map(Action::Alarm));
-    let Some(action) = action else {
-        let users = "users or roles were changed immediately before etcd exited; restart etcd, \
-             put a key, and stop it with SIGTERM";
-        return if is_known { Err(users.to_owned()) } else { Ok(None) };
-    };
-    check(&action).map_err(|refusal| refusal.to_string())?;
-    let caller = caller(header, &action);
-    Ok(Some(Command { action: Some(action), caller, ..Command::default() }.encode_to_vec().into()))
-}
 
-/// etcd checks the rights for keys when it applies an entry, so its log also has the writes that it has denied. All else
-/// was permitted before it came into the log.
-fn caller(Header { user, auth_revision }: Header, action: &Action) -> Option<Caller> {
-    let is_checked = matches!(
-        action,
-        Action::Put(_) | Action::DeleteRange(_) | Action::Txn(_) | Action::LeaseRevoke(_)
-    );
-    if !is_checked {
-        return Subject::System.caller();
+    /// The end of the log: its last entry, or a snapshot that was received later.
+    pub fn last(&self) -> LogId {
+        let last = self.entries.values().next_back();
+        let last = last.map(|last| LogId { index: Index(last.index), term: Term(last.term) });
+        last.filter(|last| last.index > self.snapshot.index).unwrap_or(self.snapshot)
     }
-    (auth_revision > 0).then_some(Caller { user, revision: auth_revision, system: false })
+
+    /// Whether a restore wrote this WAL, and no leader has appended to it. A restore writes one entry
+    /// of term 1 for each member, and a snapshot of them.
+    pub fn is_restored(&self) -> bool {
+        self.snapshot.term == Term(1) && self.last() == self.snapshot
+    }
+
+    /// Returns `None` if the record is malformed.
+    fn add(&mut self, record: Record) -> Option<()> {
+        match record.kind {
+            ENTRY => {
+                let entry = Entry::decode(record.data).ok()?;
+                self.entries.split_off(&entry.index);
+                self.entries.insert(entry.index, entry);
+            }
+            METADATA => {
+                let Metadata { member, cluster } = Metadata::decode(record.data).ok()?;
+                self.owner = Some(Identity { cluster: ClusterId(cluster), member: NodeId(member) });
+            }
+            HARD_STATE => self.commit = HardState::decode(record.data).ok()?.commit,
+            SNAPSHOT => {
+                let SnapshotMarker { index, term } = SnapshotMarker::decode(record.data).ok()?;
+                // A received snapshot replaces a log that conflicts with it (§7).
+                if self.entries.get(&index).is_some_and(|entry| entry.term != term) {
+                    self.entries.clear();
+                }
+                if index > self.snapshot.index.0 {
+                    self.snapshot = LogId { index: Index(index), term: Term(term) };
+                }
+            }
+            _ => {}
+        }
+        Some(())
+    }
 }
 
 /// Lists the files named `<16 hex digits>-<index in 16 hex digits>.<extension>`, oldest first, each
@@ -262,6 +190,26 @@ pub fn numbered_files(directory: &Path, extension: &str) -> io::Result<Vec<(Path
     Ok(files)
 }
 
+/// Reads a segment up to its last frame, without the up to 64 MB that etcd has preallocated.
+fn read_frames(path: &Path) -> io::Result<Bytes> {
+    let mut file = BufReader::with_capacity(1 << 20, File::open(path)?);
+    let mut frames = Vec::new();
+    while file.by_ref().take(8).read_to_end(&mut frames)? == 8 {
+        let head = frames.last_chunk().map_or(0, |head| u64::from_le_bytes(*head));
+        if head == 0 {
+            break;
+        }
+        let (length, padding) = split_head(head);
+        file.by_ref().take(length + padding).read_to_end(&mut frames)?;
+    }
+    Ok(frames.into())
+}
+
+/// The length of a frame's record, and of its padding.
+fn split_head(head: u64) -> (u64, u64) {
+    (head & (u64::MAX >> 8), head >> 56 & 7)
+}
+
 /// How the frames of a file end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum End {
@@ -278,8 +226,8 @@ fn read(file: &Bytes, sum: &mut u32, log: &mut Log) -> Option<End> {
         if head == 0 {
             return Some(End::Whole);
         }
-        let length = usize::try_from(head & (u64::MAX >> 8)).ok()?;
-        let (begin, padding) = (at + 8, (head >> 56 & 7) as usize);
+        let (length, padding) = split_head(head);
+        let (begin, length, padding) = (at + 8, usize::try_from(length).ok()?, padding as usize);
         let end = begin.checked_add(length)?;
         let torn = || is_torn(file, begin, end).then_some(End::Torn);
         let record = file.get(begin..end).map(|_| Record::decode(file.slice(begin..end)));
@@ -292,13 +240,7 @@ fn read(file: &Bytes, sum: &mut u32, log: &mut Log) -> Option<End> {
                 return torn();
             }
         }
-        if record.kind == ENTRY {
-            let entry = Entry::decode(record.data).ok()?;
-            log.entries.split_off(&entry.index);
-            log.entries.insert(entry.index, entry);
-        } else if record.kind == METADATA {
-            log.owner = Some(Metadata::decode(record.data).ok()?.member);
-        }
+        log.add(record)?;
         at = end + padding;
     }
     Some(End::Whole)
@@ -319,10 +261,10 @@ fn is_torn(file: &[u8], begin: usize, end: usize) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::raft;
     use quorate_core::store::Store;
     use quorate_reached::fuzz::Fuzz;
 
+    use super::super::requests::{replay, tests::examples};
     use super::*;
 
     /// A log of entries with the data of a put each, in a file with room for more.
@@ -343,8 +285,13 @@ mod tests {
     }
 
     fn read_back(file: Vec<u8>) -> (Option<End>, usize) {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join(format!("{0:016x}-{0:016x}.wal", 0)), &file).unwrap();
         let mut log = Log::default();
-        (read(&file.into(), &mut 0, &mut log), log.entries.len())
+        let end = read(&file.into(), &mut 0, &mut log);
+        let from_disk = Log::read(directory.path()).ok().map(|log| log.entries.len());
+        assert_eq!(from_disk, end.map(|_| log.entries.len()));
+        (end, log.entries.len())
     }
 
     #[test]
@@ -361,40 +308,35 @@ mod tests {
         }
     }
 
+    /// A log with entries of term 2 at these indexes, and then the marker of a snapshot.
+    fn with_snapshot(indexes: &[u64], index: u64, term: u64) -> Log {
+        let entry = |index: &u64| (*index, Entry { index: *index, term: 2, ..Entry::default() });
+        let mut log = Log { entries: indexes.iter().map(entry).collect(), ..Log::default() };
+        let data = SnapshotMarker { index, term }.encode_to_vec().into();
+        log.add(Record { kind: SNAPSHOT, sum: 0, data }).unwrap();
+        log
+    }
+
     /// A follower writes the entries behind a snapshot before it replaces its database.
     #[test]
     fn a_gap_behind_the_database_is_refused_wherever_it_is() {
-        let entries = [4, 5, 6, 101].map(|index| (index, Entry { index, ..Entry::default() }));
-        let behind = |applied| commands(&entries.clone().into(), applied);
-        assert!(behind(2).unwrap_err().contains("end at entry 2, but the WAL resumes at entry 4"));
-        assert!(
-            behind(4).unwrap_err().contains("end at entry 6, but the WAL resumes at entry 101")
-        );
-        assert_eq!(behind(100), Ok(Vec::new()));
+        let behind = |log: &Log, applied| log.after(applied).map(Iterator::count);
+        let log = with_snapshot(&[4, 5, 6, 101], 100, 2);
+        let error = |log: &Log, applied| behind(log, applied).unwrap_err();
+        assert!(error(&log, 2).contains("end at entry 2, but the WAL resumes at entry 4"));
+        assert!(error(&log, 4).contains("end at entry 6, but the WAL resumes at entry 101"));
+        assert_eq!(behind(&log, 100), Ok(1));
+        let log = with_snapshot(&[4, 5, 6], 100, 2);
+        assert!(error(&log, 4).contains("end at entry 6, but the WAL resumes at entry 100"));
     }
 
     #[test]
-    fn requests_of_the_old_api_are_known() {
-        let publish = Bytes::from_static(b"\x08\x07\x12\x03PUT\x1a\x02/0\x22\x02{}");
-        assert!(is_old(&publish));
-        let put = Request { put: Some(PutRequest::default()), ..Request::default() };
-        assert!(!is_old(&put.encode_to_vec().into()));
-    }
-
-    /// etcd puts any TTL into its log, and looks at it when the entry is applied.
-    #[test]
-    fn leases_get_what_etcd_gives_them() {
-        let granted = |id, ttl| {
-            let grant = Some(LeaseGrantRequest { id, ttl });
-            let command = command(Request { lease_grant: grant, ..Request::default() }).unwrap()?;
-            match Command::decode(command).unwrap().action {
-                Some(Action::LeaseGrant(grant)) => Some((grant.id, grant.ttl)),
-                other => panic!("{other:?}"),
-            }
-        };
-        assert_eq!(granted(7, 60), Some((7, 60)));
-        assert_eq!([granted(7, 0), granted(7, -5)], [Some((7, 2)); 2]);
-        assert_eq!([granted(7, MAX_TTL.0 + 1), granted(0, 60)], [None; 2]);
+    fn a_received_snapshot_is_the_end_of_the_log() {
+        let last = |index, term| with_snapshot(&[4, 5, 6], index, term).last();
+        let id = |index, term| LogId { index: Index(index), term: Term(term) };
+        assert_eq!(last(5, 2), id(6, 2), "its own snapshot");
+        assert_eq!(last(100, 7), id(100, 7));
+        assert_eq!(last(5, 7), id(5, 7), "entries 5 and 6 were never committed");
     }
 
     /// Makes all checksums of a log right.
@@ -422,21 +364,8 @@ mod tests {
     /// What is read is applied, as at the start of a member that takes the directory over.
     #[test]
     fn fuzz_etcd_log() {
-        let put = PutRequest { key: "a".into(), value: "b".into(), ..Default::default() };
-        let delete = DeleteRangeRequest { key: "a".into(), ..Default::default() };
-        let grant = LeaseGrantRequest { ttl: 9, id: 7 };
-        let requests = [
-            Request { put: Some(put), ..Request::default() },
-            Request { txn: Some(TxnRequest::default()), ..Request::default() },
-            Request { delete_range: Some(delete), ..Request::default() },
-            Request { lease_grant: Some(grant), ..Request::default() },
-            Request { lease_revoke: Some(LeaseRevokeRequest { id: 7 }), ..Request::default() },
-            Request { compaction: Some(CompactionRequest::default()), ..Request::default() },
-            Request { alarm: Some(AlarmRequest::default()), ..Request::default() },
-        ];
-        let frames = (1..).zip(&requests).map(|(index, request)| {
-            let data =
-                Entry { kind: REQUEST, term: 1, index, data: request.encode_to_vec().into() };
+        let frames = (1..).zip(examples()).map(|(index, data)| {
+            let data = Entry { kind: REQUEST, term: 1, index, data };
             frame(&Record { kind: ENTRY, sum: 0, data: data.encode_to_vec().into() })
         });
         let frames: Vec<Vec<u8>> = frames.collect();
@@ -447,10 +376,7 @@ mod tests {
             for file in [input.to_vec(), summed] {
                 let (mut store, mut log) = (Store::new(), Log::default());
                 let _ = read(&file.into(), &mut 0, &mut log);
-                for command in commands(&log.entries, 0).unwrap_or_default() {
-                    let index = store.applied().index.next();
-                    store.apply(&[raft::Entry { index, term: Term(1), command }]);
-                }
+                let _ = log.after(0).and_then(|entries| replay(&mut store, entries));
             }
         });
     }

@@ -22,6 +22,9 @@ use crate::member::Member;
 
 /// How many bytes are read of the reason that a member gives for a refusal.
 pub const REASON: usize = 4096;
+/// Every release of Quorate serves the handshake's path.
+const RUNS_ETCD: &str = "404 Not Found: it runs etcd, or is not a member. After a migration, etcd \
+    serves stale serializable reads and silent watches: restart it as Quorate with --migrate-from-etcd";
 
 /// Connects to `peer` and greets it. Returns the connection, the bytes that have come on it behind
 /// the greeting, and the protocol that both speak. `reached` is called between connecting and
@@ -55,6 +58,10 @@ async fn greet(
     if let Err(refusal) = identity_check::check_response(member, peer, response.headers()) {
         connection.abort();
         return Err(refusal.text);
+    }
+    if response.status() == StatusCode::NOT_FOUND {
+        connection.abort();
+        return Err(RUNS_ETCD.to_owned());
     }
     let agreed = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     if !agreed || !handshake::upgrades(response.headers()) {

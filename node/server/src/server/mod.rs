@@ -41,6 +41,7 @@ use crate::member::Member;
 use crate::member::queues::responses::{AnswerQueue, Wakeup};
 use crate::member::threads::Threads;
 use crate::member::threads::hub::HubTask;
+use crate::migration::Migration;
 use crate::peer::acceptor::OnceJoined;
 use crate::startup::join::{exit_when_rejected, join};
 use crate::startup::load::load_or_found;
@@ -77,9 +78,19 @@ pub fn run(
             ports.assign_free_ports(&mut config);
         }
         let security = Security::read(&config).or_kind(ErrorKind::Tls)?;
+        let start_timeout =
+            supervisor.hooks.map(|_| StartTimeout::extend_while_loading(&runtimes.clients));
+        let report_addresses = || _ = opened.send(ports.addresses(&config));
+        if let Some(migration) = Migration::begin(&config)? {
+            report_addresses();
+            let doors = Doors { ports: &ports, runtimes, config: &config, security: &security };
+            if !migration.finish(&doors, supervisor)? {
+                return Ok(());
+            }
+        }
         let data = data.insert(DataDir::open(&config.data_dir, config.wal_dir.as_deref())?);
-        let _ = opened.send(ports.addresses(&config));
-        serve(supervisor, runtimes, &config, ports, security, data)
+        report_addresses();
+        serve(supervisor, runtimes, &config, (ports, security), data, start_timeout)
     };
     supervisor.run(|| start().unwrap_or_else(|error| supervisor.record(|| error)));
     match runtimes {
@@ -95,14 +106,13 @@ fn serve(
     supervisor: &Arc<Supervisor>,
     runtimes: &Runtimes,
     config: &Config,
-    ports: Ports,
-    security: Security,
+    (ports, security): (Ports, Security),
     data: &DataDir,
+    start_timeout: Option<StartTimeout>,
 ) -> Result<(), Error> {
-    let start_timeout =
-        supervisor.hooks.map(|_| StartTimeout::extend_while_loading(&runtimes.clients));
-    let doors = Doors { ports: &ports, runtimes, config, security: &security, data };
-    let state = match load_or_found(config, data, &NamedOthers { doors, supervisor }) {
+    let doors = Doors { ports: &ports, runtimes, config, security: &security };
+    let others = NamedOthers { doors, supervisor, migration: data.migration() };
+    let state = match load_or_found(config, data, &others) {
         Err(_) if supervisor.phase() == Phase::Stopping => return Ok(()),
         state => state.or_kind(ErrorKind::Startup)?,
     };

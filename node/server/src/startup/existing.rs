@@ -23,11 +23,12 @@ use quorate_core::startup::{RunningCluster, Search, SearchStep};
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wal::Identity;
 use tokio::sync::watch::Sender;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::config::{Config, texts};
 use crate::diagnostics::waiting::Waiting;
 use crate::link::Peers;
+use crate::peer::http_request::is_etcd;
 use crate::peer::members_request;
 
 /// Between two questions about who counts.
@@ -59,6 +60,8 @@ pub async fn find(
         );
     }
     let (mut search, mut trouble) = (Search::new(others.len()), Vec::new());
+    // A peer that runs etcd, and whether another one runs Quorate.
+    let (mut etcd, mut has_quorate) = (None, false);
     loop {
         match search.step() {
             SearchStep::Ask(place) => {
@@ -70,11 +73,19 @@ pub async fn find(
                             return Ok((own, cluster));
                         }
                         search.not_listed();
+                        has_quorate = true;
+                    }
+                    Err(why) if why.starts_with("404") && runs_etcd(url, tls).await => {
+                        trouble.push(format!("{url}: it runs etcd"));
+                        etcd = Some(url);
                     }
                     Err(why) => trouble.push(format!("{url}: {why}")),
                 }
             }
             SearchStep::Pause(pause) => {
+                if let Some(url) = etcd.filter(|_| own.is_none() && !has_quorate) {
+                    return Err(added_to_etcd(url));
+                }
                 let trouble = std::mem::take(&mut trouble).join("; ");
                 if waiting.note(&trouble) && !trouble.is_empty() {
                     tracing::warn!("looking for the other members: {trouble}");
@@ -84,6 +95,18 @@ pub async fn find(
             SearchStep::GiveUp => return Err(no_member(config, own)),
         }
     }
+}
+
+async fn runs_etcd(url: &Url, tls: Option<&Client>) -> bool {
+    timeout(5 * PAUSE, is_etcd(url, tls)).await.unwrap_or(false)
+}
+
+fn added_to_etcd(url: &Url) -> String {
+    format!(
+        "the peer at {url} runs etcd, and a cluster cannot mix etcd and Quorate members. Remove this \
+         member with `etcdctl member remove`. To migrate, replace the binary of each existing member \
+         in turn, keep its flags and data directory, and add --migrate-from-etcd"
+    )
 }
 
 fn no_member(config: &Config, own: Option<Identity>) -> String {

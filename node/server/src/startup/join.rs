@@ -143,7 +143,7 @@ impl JoinLog {
                 format!("{peer} recorded another data directory for this member")
             }
             Some(startup::JoinReply::CannotTell) => {
-                format!("{peer} runs a release without join checks")
+                format!("{peer} runs etcd, or a release without join checks")
             }
         });
         let others = others.collect::<Vec<_>>().join(", ");

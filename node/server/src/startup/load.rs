@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_common::version;
+use quorate_core::migration::Status;
 use quorate_core::startup::{ErrorKind, Incarnation, Options, Planner, StartError, Step};
 use quorate_core::store::Store;
 use quorate_core::wal::{self, Layout};
@@ -59,6 +60,9 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
                 planner.bootstrap(initial.identity(&members), members);
             }
             Step::FindCluster { own, corruption } => {
+                // A migrated member knows its IDs even while its WAL is empty.
+                let migrated = data.migration().map(Status::identity);
+                let own = own.or_else(|| migrated.filter(|it| wal::owner(&files.wal) == Some(*it)));
                 let (identity, found) = match corruption {
                     None => cluster.find(own, JOINS)?,
                     Some(cause) => {

@@ -2,10 +2,9 @@
 //!
 //! Not here: the questions themselves (`existing.rs`, `discovery/`).
 
-use std::sync::Arc;
-
-use quorate_common::tls::client::{Client, SharedClient};
 use quorate_common::url::Url;
+use quorate_core::migration::Status;
+use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 
 use super::existing::{self, Joining};
@@ -34,6 +33,8 @@ pub struct NamedOthers<'a> {
     /// Has their URLs, and tells clients meanwhile what this member waits for.
     pub doors: Doors<'a>,
     pub supervisor: &'a Supervisor,
+    /// The record of a migration from etcd, which names peers that the flags may lack.
+    pub migration: Option<&'a Status>,
 }
 
 impl NamedOthers<'_> {
@@ -47,18 +48,6 @@ impl NamedOthers<'_> {
                 () = self.supervisor.reached(Phase::Stopping) => Err("shutting down".to_owned()),
             }
         })
-    }
-
-    fn tls(&self, config: &Config) -> Result<Option<SharedClient>, String> {
-        let Doors { security, data, .. } = &self.doors;
-        if !config.founders.values().flatten().any(Url::is_secure) {
-            return Ok(None);
-        }
-        if let Some(client) = &security.to_members {
-            return Ok(Some(Arc::clone(client)));
-        }
-        let options = config.peer_tls.complete(data.root(), "peer")?;
-        Ok(Some(Arc::new(Client::new(options, b"")?)))
     }
 }
 
@@ -76,9 +65,14 @@ impl Others for NamedOthers<'_> {
         // A registry is for those who found a cluster. It may be gone by now.
         let is_in_dns = matches!(self.doors.config.discovery, Some(Discovery::Domain(_)));
         let found = if own.is_none() || is_in_dns { self.discover()? } else { None };
-        let config = self.doors.config;
-        let config = found.as_ref().unwrap_or(config);
-        let tls = self.tls(config)?;
+        let config = &mut found.unwrap_or_else(|| self.doors.config.clone());
+        let migration = self.migration.filter(|status| Some(status.identity()) == own);
+        let members = migration.and_then(Status::decision).into_iter().flat_map(|log| &log.members);
+        for peer in members.filter(|peer| own.is_some_and(|own| own.member.0 != peer.id)) {
+            let urls = peer.peer_ur_ls.iter().filter_map(|url| url.parse().ok());
+            config.founders.insert(NodeId(peer.id).to_string(), urls.collect());
+        }
+        let tls = self.doors.peer_tls(config.founders.values().flatten().any(Url::is_secure))?;
         let waiting = Waiting::new(what, own);
         let _telling = self.doors.tell(&waiting)?;
         self.until_shutdown(existing::find(config, tls.as_deref(), own, &waiting))

@@ -23,6 +23,7 @@ use super::load::LAYOUT;
 use crate::backend::Storage;
 use crate::config::ids::restored_cluster_id;
 use crate::config::initial_cluster::Founders;
+use crate::datadir::fence::FENCE;
 use crate::datadir::{DRAFT, LOST_AND_FOUND};
 use crate::disk::Disk;
 use crate::member::threads::fresh;
@@ -40,8 +41,9 @@ impl Target {
     /// Refuses directories that hold something.
     pub fn check(&self) -> Result<(), String> {
         let data = self.data.display();
-        let is_no_data =
-            |file: fs::DirEntry| file.file_name() == DRAFT || file.file_name() == LOST_AND_FOUND;
+        let is_no_data = |file: fs::DirEntry| {
+            [DRAFT, FENCE, LOST_AND_FOUND].iter().any(|it| file.file_name() == *it)
+        };
         let is_free = match fs::read_dir(&self.data) {
             Ok(mut files) => files.all(|file| file.is_ok_and(is_no_data)),
             Err(error) => error.kind() == io::ErrorKind::NotFound,

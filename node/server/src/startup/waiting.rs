@@ -14,7 +14,8 @@ use std::time::Duration;
 use quorate_common::descriptors;
 use quorate_common::net::connections::Connections;
 use quorate_common::net::hosts::Hosts;
-use quorate_common::net::listener::{Port, Settings};
+use quorate_common::net::listener::{Handler, Port, Settings};
+use quorate_common::tls::client::{Client, SharedClient};
 use quorate_common::tls::server::{Server, SharedServer};
 use quorate_core::actors;
 use tokio::sync::watch;
@@ -22,7 +23,6 @@ use tokio::time::sleep;
 
 use super::security::Security;
 use crate::config::{Config, PortTls};
-use crate::datadir::DataDir;
 use crate::diagnostics::waiting::Waiting;
 use crate::transport::sockets::{Ports, Runtimes};
 use crate::transport::starting::{StartingPort, Whose};
@@ -42,36 +42,58 @@ pub struct Doors<'a> {
     pub config: &'a Config,
     /// Has the certificates that were read.
     pub security: &'a Security,
-    /// Where those are that the member makes itself.
-    pub data: &'a DataDir,
 }
 
 /// Has the ports tell what the start waits for, until it is dropped.
 pub struct Telling(#[expect(dead_code, reason = "the ports wait for its end")] watch::Sender<bool>);
 
 impl Doors<'_> {
-    /// Begins to tell it.
+    /// Begins to tell it on all ports.
     pub fn tell(&self, waiting: &Arc<Waiting>) -> Result<Telling, String> {
+        let peers = StartingPort::new(Arc::clone(waiting), Whose::Members, &self.config.origins);
+        self.open(waiting, peers, SILENCE)
+    }
+
+    /// Begins to tell it to clients, and serves the peer port with `peers` at once.
+    pub fn tell_clients(
+        &self,
+        waiting: &Arc<Waiting>,
+        peers: impl Handler,
+    ) -> Result<Telling, String> {
+        self.open(waiting, peers, Duration::ZERO)
+    }
+
+    /// The TLS client for connections to peers, if `is_needed`.
+    pub fn peer_tls(&self, is_needed: bool) -> Result<Option<SharedClient>, String> {
+        if !is_needed || self.security.to_members.is_some() {
+            return Ok(self.security.to_members.clone());
+        }
+        let options = self.config.peer_tls.complete(&self.config.data_dir, "peer")?;
+        Ok(Some(Arc::new(Client::new(options, b"")?)))
+    }
+
+    fn open(
+        &self,
+        waiting: &Arc<Waiting>,
+        peers: impl Handler,
+        delay: Duration,
+    ) -> Result<Telling, String> {
         let (stop, stopped) = watch::channel(false);
-        let Self { ports, runtimes, config, security, .. } = self;
+        let Self { ports, runtimes, config, security } = self;
         let shares = descriptors::shares();
-        let clients = self.certificate(&security.clients, &config.client_tls, "client")?;
-        let members = self.certificate(&security.members, &config.peer_tls, "peer")?;
-        for (port, whose, tls, most, runtime) in [
-            (&ports.clients, Whose::Clients, &clients, shares.clients, &runtimes.clients),
-            (&ports.metrics, Whose::Pages, &clients, shares.clients, &runtimes.clients),
-            (&ports.members, Whose::Members, &members, shares.members, &runtimes.members),
+        let settings = |tls, hosts| Settings { metrics: None, tls, http2: config.http2, hosts };
+        let tls = self.certificate(&security.clients, &config.client_tls, "client")?;
+        for (port, whose, hosts) in [
+            (&ports.clients, Whose::Clients, config.hosts.clone()),
+            (&ports.metrics, Whose::Pages, Hosts::default()),
         ] {
             let handler = StartingPort::new(Arc::clone(waiting), whose, &config.origins);
-            let connections = actors::Connections::of_clients(most);
-            let connections = Connections::new("a starting member", connections);
-            let hosts = match whose {
-                Whose::Clients => config.hosts.clone(),
-                Whose::Pages | Whose::Members => Hosts::default(),
-            };
-            let settings = Settings { metrics: None, tls: tls.clone(), http2: config.http2, hosts };
-            runtime.spawn(serve(port.clone(), (handler, connections, settings), stopped.clone()));
+            let service = (handler, shares.clients, settings(tls.clone(), hosts));
+            runtimes.clients.spawn(serve(port.clone(), service, SILENCE, stopped.clone()));
         }
+        let tls = self.certificate(&security.members, &config.peer_tls, "peer")?;
+        let service = (peers, shares.members, settings(tls, Hosts::default()));
+        runtimes.members.spawn(serve(ports.members.clone(), service, delay, stopped));
         Ok(Telling(stop))
     }
 
@@ -84,19 +106,22 @@ impl Doors<'_> {
         if read.is_some() || !tls.is_used {
             return Ok(read.clone());
         }
-        Ok(Some(Arc::new(Server::new(tls.complete(self.data.root(), name)?)?)))
+        Ok(Some(Arc::new(Server::new(tls.complete(&self.config.data_dir, name)?)?)))
     }
 }
 
 async fn serve(
     port: Port,
-    (handler, connections, settings): (StartingPort, Arc<Connections>, Settings),
+    (handler, max_connections, settings): (impl Handler, usize, Settings),
+    delay: Duration,
     mut stopped: watch::Receiver<bool>,
 ) {
     tokio::select! {
-        () = sleep(SILENCE) => {}
+        () = sleep(delay) => {}
         // Its sender is gone: the start goes on.
         _ = stopped.changed() => return,
     }
+    let connections = actors::Connections::of_clients(max_connections);
+    let connections = Connections::new("a starting member", connections);
     port.serve(handler, connections, settings, (stopped, PATIENCE)).await;
 }

@@ -63,7 +63,7 @@ use crate::link::Peers;
 use crate::member::Member;
 use crate::metrics::calls::Call;
 use crate::peer::acceptor::{self, OnceJoined};
-use crate::peer::{handshake, hash_request, join_request, members_request};
+use crate::peer::{handshake, hash_request, join_request, members_request, migration_request};
 
 /// The service that needs to know where a client is.
 const AUTH: &str = "etcdserverpb.Auth";
@@ -372,6 +372,9 @@ impl PeerServices {
                 .unwrap_or_else(handshake::Refusal::into_response),
             join_request::PATH => join_request::answer(request.headers(), member),
             members_request::PATH => members_request::answer(member),
+            migration_request::PATH => {
+                migration_request::respond(member.directory.migration.as_ref())
+            }
             hash_request::PATH => {
                 let (headers, stay) = (request.into_parts().0.headers, || connections.stay(number));
                 hash_request::answer(headers, member, peers, stay).await

@@ -156,6 +156,20 @@ impl Server {
         self
     }
 
+    /// Makes later starts run our binary, with more flags and an empty log.
+    pub fn become_quorate(&mut self, flags: &[&str]) {
+        env!("CARGO_BIN_EXE_quorate").clone_into(&mut self.program);
+        self.flags.extend(flags.iter().chain(&["--log-format=text"]).map(|it| (*it).to_owned()));
+        fs::remove_file(&self.log).ok();
+    }
+
+    /// Our binary with its flags, whichever program it runs.
+    pub fn quorate_command(&self) -> Command {
+        let mut command = quorate();
+        command.args(&self.flags);
+        command
+    }
+
     /// Those of its flags that a restored member must be given, too.
     pub fn founding_flags(&self) -> impl Iterator<Item = &str> {
         let names =

@@ -1,0 +1,146 @@
+//! Carries statuses and converted data between this member's agreement and its peers.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fs::File;
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::stream::try_unfold;
+use http::{Request, Response};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Frame, Incoming};
+use parking_lot::Mutex;
+use quorate_common::http::response::unavailable;
+use quorate_common::net::listener::Handler;
+use quorate_common::net::remote::Remote;
+use quorate_common::tls::client::SharedClient;
+use quorate_common::url::Url;
+use quorate_core::migration::{Agreement, Log, Status};
+use quorate_core::types::NodeId;
+use tokio::sync::Notify;
+use tokio::task::block_in_place;
+use tokio::time::timeout;
+use tonic::body::Body;
+use tonic::codegen::BoxFuture;
+
+use super::data_file::DataFile;
+use crate::datadir::fence::Fence;
+use crate::peer::migration_request::{self, PATH, TIMEOUT, downloaded_member, timed_out};
+
+const READ_BYTES: u64 = 1 << 20;
+
+/// The state that the driver shares with its tasks and the peer port.
+pub struct Exchange {
+    pub agreement: Mutex<Agreement>,
+    /// Notified when a status arrives.
+    pub received: Notify,
+    /// Why the last exchange with each peer failed.
+    pub errors: Mutex<BTreeMap<NodeId, String>>,
+    fence: Fence,
+    tls: Option<SharedClient>,
+}
+
+/// The peer port during a migration.
+#[derive(Clone)]
+pub struct MigrationPort(pub Arc<Exchange>);
+
+impl Exchange {
+    pub fn new(status: Status, fence: Fence, tls: Option<SharedClient>) -> Arc<Self> {
+        let (agreement, errors) = (Mutex::new(Agreement::new(status)), Mutex::default());
+        Arc::new(Self { agreement, received: Notify::new(), errors, fence, tls })
+    }
+
+    pub fn status(&self) -> Status {
+        self.agreement.lock().status().clone()
+    }
+
+    /// Exchanges statuses with `peer`, at the first of its URLs that responds.
+    pub async fn contact(&self, peer: NodeId) {
+        for url in self.urls(peer) {
+            match migration_request::exchange((&url, self.tls.as_deref()), &self.status()).await {
+                Ok(status) => {
+                    self.errors.lock().remove(&peer);
+                    return self.receive(status);
+                }
+                Err(error) => self.errors.lock().insert(peer, error),
+            };
+        }
+    }
+
+    /// Downloads the converted data of `log` from the first holder that delivers it.
+    pub async fn download(&self, log: &Log, holders: &[NodeId]) -> Result<(), String> {
+        let mut last = "no member has a usable peer URL".to_owned();
+        for url in holders.iter().flat_map(|holder| self.urls(*holder)) {
+            match self.download_from(&url, log).await {
+                Ok(()) => return Ok(()),
+                Err(error) => last = format!("{url}: {error}"),
+            }
+        }
+        Err(last)
+    }
+
+    async fn download_from(&self, url: &Url, log: &Log) -> Result<(), String> {
+        let (peer, owner) = ((url, self.tls.as_deref()), NodeId(log.owner));
+        let mut body = migration_request::download(peer, &self.status(), owner).await?;
+        let mut file = DataFile::create(self.fence.converted(owner))?;
+        while file.digest().0 <= log.size
+            && let Some(frame) = timeout(TIMEOUT, body.frame()).await.map_err(|_| timed_out())?
+        {
+            let bytes = frame.map_err(|error| error.to_string())?.into_data().unwrap_or_default();
+            block_in_place(|| file.write(&bytes))?;
+        }
+        if file.digest() != (log.size, log.checksum) {
+            return Err("the data does not match its checksum".to_owned());
+        }
+        block_in_place(|| file.finish())
+    }
+
+    fn urls(&self, peer: NodeId) -> Vec<Url> {
+        let agreement = self.agreement.lock();
+        let urls = agreement.peers().remove(&peer).into_iter().flat_map(|it| &it.peer_ur_ls);
+        urls.filter_map(|url| url.parse().ok()).collect()
+    }
+
+    fn receive(&self, status: Status) {
+        self.agreement.lock().receive(status);
+        self.received.notify_one();
+    }
+
+    async fn respond(&self, request: Request<Incoming>) -> Result<Response<Body>, String> {
+        let downloaded = downloaded_member(request.uri().path());
+        if downloaded.is_none() && request.uri().path() != PATH {
+            return Err("this member cannot serve yet: it is migrating from etcd".to_owned());
+        }
+        let theirs = migration_request::read_status(request.into_body()).await?;
+        let (sender, own) = (theirs.identity(), self.status());
+        self.receive(theirs);
+        let Some(owner) = downloaded else { return Ok(migration_request::respond(Some(&own))) };
+        if sender.cluster.0 != own.cluster || self.urls(sender.member).is_empty() {
+            return Err(format!("{} is not a peer in this cluster", sender.member));
+        }
+        let file = File::open(self.fence.converted(owner));
+        let file = file.map_err(|error| format!("cannot open the data of {owner}: {error}"))?;
+        Ok(Response::new(Body::new(StreamBody::new(try_unfold(file, read_frame)))))
+    }
+}
+
+/// Never responds with 403 or 410, which would tell an etcd peer that it was removed.
+impl Handler for MigrationPort {
+    type Future = BoxFuture<Response<Body>, Infallible>;
+
+    fn handle(&self, request: Request<Incoming>, _: &Arc<Remote>) -> Self::Future {
+        let exchange = Arc::clone(&self.0);
+        Box::pin(async move { Ok(exchange.respond(request).await.unwrap_or_else(unavailable)) })
+    }
+}
+
+async fn read_frame(file: File) -> io::Result<Option<(Frame<Bytes>, File)>> {
+    let read = move || {
+        let mut bytes = Vec::with_capacity(READ_BYTES as usize);
+        (&file).take(READ_BYTES).read_to_end(&mut bytes)?;
+        Ok((!bytes.is_empty()).then(|| (Frame::data(bytes.into()), file)))
+    };
+    tokio::task::spawn_blocking(read).await?
+}

@@ -1,0 +1,36 @@
+//! A single HTTP/1 request to a peer URL.
+
+use bytes::Bytes;
+use http::header::HOST;
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use quorate_common::net::tcp::{describe, open};
+use quorate_common::tls::client::Client;
+use quorate_common::url::Url;
+
+/// Sends a request on a new connection, which closes with the response. The caller bounds the time.
+pub async fn send(
+    (url, tls): (&Url, Option<&Client>),
+    method: Method,
+    path: &str,
+    body: Bytes,
+) -> Result<Response<Incoming>, String> {
+    let stream = TokioIo::new(open(url, tls).await?);
+    let (mut sender, connection) = http1::handshake(stream).await.map_err(|it| describe(&it))?;
+    tokio::spawn(connection);
+    let (host, port) = url.address();
+    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+    let request =
+        Request::builder().method(method).uri(path).header(HOST, format!("{host}:{port}"));
+    let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
+    sender.send_request(request).await.map_err(|error| describe(&error))
+}
+
+/// Whether etcd serves this peer URL. Only etcd has the probing endpoint of its Raft transport.
+pub async fn is_etcd(url: &Url, tls: Option<&Client>) -> bool {
+    let response = send((url, tls), Method::GET, "/raft/probing", Bytes::new()).await;
+    response.is_ok_and(|response| response.status() == StatusCode::OK)
+}

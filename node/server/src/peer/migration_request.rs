@@ -1,0 +1,85 @@
+//! How migrating members exchange statuses and converted data. Each request carries the sender's status.
+//!
+//! ```text
+//!   POST /quorate/migration            -->  the recipient's status     404: etcd
+//!   POST /quorate/migration/<member>   -->  that member's converted data
+//! ```
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderValue, Method, Response, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use prost::Message;
+use quorate_common::http::response::{unavailable, with_type};
+use quorate_common::tls::client::Client;
+use quorate_common::url::Url;
+use quorate_core::migration::Status;
+use quorate_core::types::NodeId;
+use tokio::time::timeout;
+use tonic::body::Body;
+
+use super::dial::refusal;
+use super::http_request::send;
+
+/// The path of an exchange.
+pub const PATH: &str = "/quorate/migration";
+/// How long a peer may take for a response, or for the next part of one.
+pub const TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_STATUS_BYTES: usize = 256 << 10;
+
+/// Sends `own` status to a peer, and returns the peer's.
+pub async fn exchange(peer: (&Url, Option<&Client>), own: &Status) -> Result<Status, String> {
+    let status = read_status(post(peer, PATH, own).await?).await?;
+    if status.cluster != own.cluster {
+        return Err(format!("it belongs to cluster {}", status.identity().cluster));
+    }
+    Ok(status)
+}
+
+/// Requests the converted data of `owner`.
+pub async fn download(
+    peer: (&Url, Option<&Client>),
+    own: &Status,
+    owner: NodeId,
+) -> Result<Incoming, String> {
+    post(peer, &format!("{PATH}/{owner}"), own).await
+}
+
+/// The member whose converted data a path names.
+pub fn downloaded_member(path: &str) -> Option<NodeId> {
+    u64::from_str_radix(path.strip_prefix(PATH)?.strip_prefix('/')?, 16).ok().map(NodeId)
+}
+
+/// Reads the body of a request, or of the response to an exchange.
+pub async fn read_status(body: Incoming) -> Result<Status, String> {
+    let body = timeout(TIMEOUT, Limited::new(body, MAX_STATUS_BYTES).collect()).await;
+    let body = body.map_err(|_| timed_out())?.map_err(|error| error.to_string())?;
+    Status::decode(body.to_bytes()).map_err(|_| "invalid migration status".to_owned())
+}
+
+/// Responds to an exchange. A running member has a status if it came from etcd.
+pub fn respond(own: Option<&Status>) -> Response<Body> {
+    let Some(own) = own else {
+        return unavailable("it runs Quorate, and has no record of a migration".to_owned());
+    };
+    with_type(StatusCode::OK, HeaderValue::from_static("application/protobuf"), own.encode_to_vec())
+}
+
+/// The error after [`TIMEOUT`].
+pub fn timed_out() -> String {
+    format!("no response within {TIMEOUT:?}")
+}
+
+async fn post(peer: (&Url, Option<&Client>), path: &str, own: &Status) -> Result<Incoming, String> {
+    let request = async {
+        let response = send(peer, Method::POST, path, Bytes::from(own.encode_to_vec())).await?;
+        match response.status() {
+            StatusCode::OK => Ok(response.into_body()),
+            StatusCode::NOT_FOUND => Err("it runs etcd".to_owned()),
+            _ => Err(refusal(response).await),
+        }
+    };
+    timeout(TIMEOUT, request).await.map_err(|_| timed_out())?
+}
