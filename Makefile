@@ -109,7 +109,7 @@ counts: ## Check allocations, system calls, messages and instructions per operat
 upgrade: ## Test a rolling upgrade from each earlier release under load (OLD=binary)
 	@node/scripts/upgrade.sh
 
-kubernetes: ## Test a Kubernetes control plane through failures and a restore (KUBE=directory QUORATE=binary)
+kubernetes: ## Test a Kubernetes control plane through failures and a restore (KUBE=directory QUORATE=binary FROM=etcd)
 	@node/scripts/kubernetes.sh
 
 dist: ## Build a release archive and a container image in dist/ (ARCH=amd64|arm64 PGO=1)
@@ -117,7 +117,7 @@ dist: ## Build a release archive and a container image in dist/ (ARCH=amd64|arm6
 	@$(if $(filter arm64,$(ARCH)),,node/scripts/check_dist.sh)
 
 # Uses the debug build, which detects overflows. With QUORATE=binary, nothing is built.
-torment: ## Inject faults into a real cluster and check its history (MINUTES=2 ETCD=command SEED=n FAULTS=kill,pause,cut,disk,flip,wipe,old)
+torment: ## Inject faults into a real cluster and check its history (MINUTES=2 ETCD=command FROM=etcd SEED=n FAULTS=kill,pause,cut,disk,flip,wipe,old)
 	$(if $(QUORATE),,cargo build -q --workspace --bin torment $(if $(ETCD),,--bin quorate))
-	@$(BUILT)/torment --server "$(or $(ETCD),$(QUORATE),$(BUILT)/quorate)" --promises $(if $(ETCD),etcd,quorate) \
-	  --minutes $(or $(MINUTES),2) $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS))
+	@$(BUILT)/torment --server "$(or $(ETCD),$(QUORATE),$(BUILT)/quorate)" --promises $(if $(ETCD)$(FROM),etcd,quorate) \
+	  $(if $(FROM),--from "$(FROM)") --minutes $(or $(MINUTES),2) $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS))

@@ -67,7 +67,12 @@ manifest_flags() {
 # Overrides the function in `cluster.sh`.
 member_command() {
   manifest_flags "$1" etcd
-  COMMAND=("$SERVER" "${FLAGS[@]}")
+  # etcd 3.5 has other names for two of kubeadm's flags.
+  if [[ $SERVER != "$QUORATE" && $("$SERVER" --version) == *" 3.5."* ]]; then
+    FLAGS=("${FLAGS[@]/--feature-gates=InitialCorruptCheck/--experimental-initial-corrupt-check}")
+    FLAGS=("${FLAGS[@]/--watch-progress/--experimental-watch-progress}")
+  fi
+  COMMAND=("$SERVER" "${FLAGS[@]}" "${EXTRA[@]}")
   [[ -z ${JOINED[$1]:-} ]] || COMMAND+=("--initial-cluster=${JOINED[$1]}" --initial-cluster-state=existing)
 }
 

@@ -4,6 +4,7 @@
 #
 #   KUBE=<directory>  contains kubeadm, kube-apiserver and kube-controller-manager (default: from PATH)
 #   QUORATE=<path>    the binary to test (default: a debug build)
+#   FROM=<path>       an etcd 3.5.11 or later: the cluster grows on it, and then migrates
 #   BASE_PORT=25790   the first of 30 ports
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -31,7 +32,8 @@ if [[ -z ${QUORATE:-} ]]; then
   QUORATE=${CARGO_TARGET_DIR:-target}/debug/quorate
 fi
 command -v "$QUORATE" >/dev/null || fail "QUORATE=$QUORATE is not an executable"
-SERVER=$QUORATE
+[[ -z ${FROM:-} ]] || command -v "$FROM" >/dev/null || fail "FROM=$FROM is not an executable"
+SERVER=${FROM:-$QUORATE}
 VERSION=$("$KUBE/kubeadm" version -o short)
 DIR=$(mktemp -d)
 source node/scripts/kubeadm.sh
@@ -235,6 +237,19 @@ for member in 2 3; do
   retry is_ready "$member"
 done
 check
+
+if [[ -n ${FROM:-} ]]; then
+  step "migrate from etcd, one member at a time"
+  SERVER=$QUORATE EXTRA=(--migrate-from-etcd)
+  for member in 3 2 1; do
+    stop_process "${PID[$member]}"
+    start_member "$member"
+    retry http "http://$(metrics "$member")/livez"
+    ((member != 3)) || await_writes # The other two are still a quorum of etcd.
+  done
+  for member in 1 2 3; do retry is_ready "$member"; done
+  check
+fi
 
 # Normally m1, the API server's only endpoint, and then its successor.
 for _ in 1 2; do

@@ -9,8 +9,10 @@
 mod damaged;
 pub mod disk;
 mod files;
+mod migration;
 
 pub use files::remove;
+pub use migration::migrate;
 
 use std::io;
 use std::time::Duration;

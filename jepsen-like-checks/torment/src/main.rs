@@ -120,7 +120,7 @@ async fn interrupted() -> &'static str {
 /// Round after round, until one fails.
 async fn torment(options: &Options) -> Result<Option<Failure>, String> {
     let first = options.seed.unwrap_or_else(any_seed);
-    let command: Vec<String> = options.server.split_whitespace().map(str::to_owned).collect();
+    let words = |command: &String| command.split_whitespace().map(str::to_owned).collect();
     let line = progress();
     let mut total = Total::default();
     for seed in (0..options.minutes).map(|place| first.wrapping_add(place)) {
@@ -132,7 +132,8 @@ async fn torment(options: &Options) -> Result<Option<Failure>, String> {
         line.set_prefix(format!("seed {seed}"));
         let round = Round {
             schedule,
-            command: command.clone(),
+            command: words(options.from.as_ref().unwrap_or(&options.server)),
+            migrates_to: options.from.as_ref().map(|_| words(&options.server)),
             promises: options.promises,
             directory,
             port,
@@ -179,9 +180,10 @@ fn conclude(
 fn again(options: &Options, round: &Round) -> String {
     let kinds: Vec<String> = options.faults.iter().map(ToString::to_string).collect();
     let directory = round.directory.display();
-    let server = match options.promises {
-        Promises::Etcd => format!("ETCD=\"{}\" ", options.server),
-        Promises::Quorate => String::new(),
+    let server = match (&options.from, options.promises) {
+        (Some(etcd), _) => format!("FROM=\"{etcd}\" "),
+        (None, Promises::Etcd) => format!("ETCD=\"{}\" ", options.server),
+        (None, Promises::Quorate) => String::new(),
     };
     format!(
         "saved in {directory}\n\
@@ -256,6 +258,7 @@ mod tests {
         let round = Round {
             schedule: Schedule::draw(7, &[Kind::Kill]),
             command: Vec::new(),
+            migrates_to: None,
             promises: options.promises,
             directory: root.path().join("seed-7"),
             port: 0,

@@ -84,6 +84,11 @@ impl Member {
         &self.members[self.place]
     }
 
+    /// Sets the program and common flags for its later starts.
+    pub fn replace_command(&mut self, command: Vec<String>) {
+        self.command = command;
+    }
+
     /// Starts its process, which may take a while to answer.
     ///
     /// # Errors

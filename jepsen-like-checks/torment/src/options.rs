@@ -23,6 +23,11 @@ pub struct Options {
     #[arg(long, value_name = "COMMAND", value_parser = command)]
     pub server: String,
 
+    /// Command of an etcd on which each round begins. Its members then migrate to `--server`, under
+    /// load and with kills
+    #[arg(long, value_name = "COMMAND", value_parser = command)]
+    pub from: Option<String>,
+
     /// Set of guarantees to check the server against
     #[arg(long, value_name = "STORE", default_value = "etcd")]
     pub promises: Promises,

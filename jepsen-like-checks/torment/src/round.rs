@@ -49,6 +49,8 @@ pub struct Round {
     pub schedule: Schedule,
     /// The server, with flags for all members.
     pub command: Vec<String>,
+    /// The server that replaces it during the round, if any.
+    pub migrates_to: Option<Vec<String>>,
     /// What it is held to.
     pub promises: Promises,
     /// Its own directory.
@@ -182,12 +184,21 @@ impl Round {
         line: &ProgressBar,
     ) -> (usize, Result<(), Stop>) {
         let end = Instant::now() + SPAN;
+        let report = |step: String| {
+            let at = scene.recorder.now().0 / 1_000_000;
+            line.suspend(|| say(&format!("{at:5} s  {step}")));
+        };
+        if let Some(command) = &self.migrates_to {
+            let mut random = Random::new(self.schedule.seed.rotate_left(32));
+            if let Err(why) = faults::migrate(cluster, command, &mut random, report).await {
+                return (0, Err(why));
+            }
+        }
         for (place, step) in self.schedule.steps.iter().enumerate() {
             if Instant::now() >= end {
                 return (place, Ok(()));
             }
-            let at = scene.recorder.now().0 / 1_000_000;
-            line.suspend(|| say(&format!("{at:5} s  {step}")));
+            report(step.to_string());
             let tally = scene.recorder.tally();
             line.set_message(format!(
                 "{} responses, {} unknown: {step}",
