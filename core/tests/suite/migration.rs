@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::migration::{Agreement, Log, Stage, Status, Step, Voters};
+use quorate_core::migration::{Agreement, Ballot, Log, Stage, Status, Step, Voters};
 use quorate_core::types::{ClusterId, Ticks};
 use quorate_testkit::migration::world;
 
@@ -36,6 +36,24 @@ fn the_way_back_stays_open_until_a_quorum_of_each_configuration_is_fenced() {
     let growing = fenced(2, 11, &[&[1, 2, 3], &[1, 2, 3, 4]]);
     assert!(!offers(&first, &[&growing]), "the most up-to-date log has a fourth voter");
     assert!(offers(&first, &[&growing, &third]));
+    let shrinking = fenced(2, 11, &[&[1, 2, 3, 4], &[1, 2, 3]]);
+    assert!(!offers(&first, &[&shrinking]), "the removal may be uncommitted");
+}
+
+/// Like Figure 8 of the Raft paper: a later ballot can still overwrite such a log.
+#[test]
+fn a_log_that_a_quorum_accepted_in_different_ballots_is_not_chosen() {
+    let [first, second] = [1, 2].map(|id| fenced(id, 10, &[&[1, 2, 3]]));
+    let accepted = |status: &Status, round| {
+        let (ballot, choice) = (Ballot { round, proposer: 1 }, Some(first.log.clone()));
+        let stage = Stage::Offered.into();
+        Status { stage, promised: ballot, accepted: ballot, choice, ..status.clone() }
+    };
+    let mut agreement = Agreement::new(accepted(&first, 3));
+    agreement.receive(accepted(&second, 1));
+    assert_eq!(agreement.step(), Step::Wait);
+    agreement.receive(accepted(&second, 3));
+    assert!(matches!(agreement.step(), Step::Persist(status) if status.decision().is_some()));
 }
 
 #[test]

@@ -116,7 +116,8 @@ impl Etcd {
         let mut voters = leader.log[leader.log.len() - 1].voters.clone();
         let is_settled = leader.log[leader.commit - 1].term == leader.term
             && leader.log[leader.commit..].iter().all(|entry| entry.voters == *leader.voters());
-        if is_change && is_settled && toggled != node && !voters.remove(&toggled) {
+        let is_last = voters.iter().eq([&toggled]);
+        if is_change && is_settled && !is_last && !voters.remove(&toggled) {
             voters.insert(toggled);
         }
         leader.log.push(Entry { term: leader.term, voters });

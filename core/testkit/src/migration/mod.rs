@@ -32,6 +32,7 @@ struct World {
     partitions: BTreeSet<(usize, usize)>,
     /// Statuses in flight, with their recipients.
     network: Vec<(usize, Status)>,
+    is_faulty: bool,
     chosen: Option<Log>,
 }
 
@@ -46,9 +47,10 @@ pub fn world(seed: u64) -> u64 {
         machines: (0..voters + learners).map(|_| Machine::default()).collect(),
         partitions: BTreeSet::new(),
         network: Vec::new(),
+        is_faulty: true,
         chosen: None,
     };
-    let (before, during) = (world.random.below(80), world.random.below(600));
+    let (before, during) = (world.random.below(80), world.random.below(1200));
     for step in 0..before + during {
         world.disturb(step >= before);
         world.check();
@@ -71,9 +73,12 @@ impl World {
                 narrate!("the link from {} to {} fails", id(node), id(other));
                 self.partitions.insert((node, other));
             }
-            3..9 if is_migrating && self.machines[node].process.is_none() => self.start(node),
+            3..9 if is_migrating && !runs_etcd && self.machines[node].process.is_none() => {
+                self.start(node);
+            }
+            3 if is_migrating && runs_etcd => self.start(node),
             3 if !runs_etcd => self.crash(node),
-            4 if !runs_etcd => self.lift_fence(node),
+            4 if !runs_etcd && other == 0 => self.lift_fence(node),
             _ if runs_etcd => {
                 let is_peer = |peer: &usize| {
                     let is_linked = self.reaches(node, *peer) && self.reaches(*peer, node);
@@ -102,6 +107,7 @@ impl World {
     /// Replaces all members and heals the network.
     fn finish(&mut self) {
         narrate!("the faults stop");
+        self.is_faulty = false;
         self.partitions.clear();
         let nodes = 0..self.machines.len();
         for _ in 0..200 {
@@ -177,6 +183,11 @@ impl World {
                 let machine = &mut self.machines[node];
                 machine.fence = Some(*status.clone());
                 machine.process.as_mut().unwrap().persisted(*status);
+                // A decision that no peer hears is what later ballots must rediscover.
+                if stage == Stage::Decided && self.is_faulty && self.pick(4) > 0 {
+                    self.crash(node);
+                    self.partitions.extend((0..self.machines.len()).map(|peer| (node, peer)));
+                }
                 self.send(node);
             }
             Step::Fetch(log, holders) => {
