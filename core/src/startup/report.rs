@@ -159,7 +159,7 @@ impl fmt::Display for Notice {
                 write!(f, "{cause}; this member keeps voting, and fetches the keyspace from a peer")
             }
             Self::ResumingSnapshot(snapshot) => {
-                write!(f, "repeating the interrupted installation of snapshot {snapshot}")
+                write!(f, "installing snapshot {snapshot} into the backend")
             }
             Self::Forcing(removed) if removed.is_empty() => {
                 write!(f, "{FLAG}: permanently discarding the lost entries")
