@@ -22,7 +22,7 @@ use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::{DnsError, NetError};
 use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Name, RData};
-use hickory_resolver::system_conf::read_system_conf;
+use hickory_resolver::system_conf;
 
 /// More records than any cluster has.
 const MOST_RECORDS: usize = 100;
@@ -69,7 +69,7 @@ impl Domain {
         let is_url = name.contains("://") || name.contains(':') || name.contains('/');
         for is_secure in [true, false] {
             let service = domain.service(Whom::Members, is_secure);
-            if is_url || name.is_empty() || Name::from_utf8(&service).is_err() {
+            if is_url || name.is_empty() || Name::from_str_relaxed(&service).is_err() {
                 return Err(format!(
                     "--discovery-srv: \"{service}\" is not a valid DNS name: expected a domain \
                      such as example.com"
@@ -145,7 +145,7 @@ impl Domain {
 
     fn configuration(&self) -> Result<(ResolverConfig, ResolverOpts), String> {
         let Some(server) = self.server else {
-            return read_system_conf().map_err(|error| {
+            return system_configuration().map_err(|error| {
                 format!("cannot read the system resolver configuration: {error}")
             });
         };
@@ -165,7 +165,7 @@ impl Domain {
         }
         let ends = config.domain().into_iter().chain(config.search()).filter(|end| !end.is_root());
         let mut names: Vec<String> = ends
-            .map(|end| format!("{}.{}.", self.name, end.to_utf8().trim_end_matches('.')))
+            .map(|end| format!("{}.{}.", self.name, end.to_ascii().trim_end_matches('.')))
             .collect();
         names.dedup();
         let is_long = self.service(Whom::Members, true).matches('.').count() >= ndots;
@@ -182,7 +182,9 @@ impl Domain {
         is_secure: bool,
     ) -> Result<Found, String> {
         let service = self.service(whom, is_secure);
-        let answer = match resolver.srv_lookup(service.as_str()).await {
+        let name =
+            Name::from_str_relaxed(&service).map_err(|error| format!("{service}: {error}"))?;
+        let answer = match resolver.srv_lookup(name).await {
             Ok(answer) => answer,
             Err(NetError::Dns(DnsError::NoRecordsFound(_))) => return Ok(Found::Nothing(None)),
             // Some servers refuse names that they do not know. One that has failed may know this one.
@@ -201,13 +203,14 @@ impl Domain {
             .answers()
             .iter()
             .filter_map(|record| match &record.data {
-                RData::SRV(srv) => Some(srv),
+                // The target "." means that the domain does not offer the service (RFC 2782).
+                RData::SRV(srv) if !srv.target.is_root() => Some(srv),
                 _ => None,
             })
             .collect();
         found.sort_by_key(|srv| (srv.priority, u16::MAX - srv.weight));
         let records = found.into_iter().map(|srv| Record {
-            host: srv.target.to_utf8().trim_end_matches('.').to_owned(),
+            host: srv.target.to_ascii().trim_end_matches('.').to_owned(),
             port: srv.port,
             is_secure,
             priority: srv.priority,
@@ -215,6 +218,29 @@ impl Domain {
         });
         Ok(Found::Records(records.collect()))
     }
+}
+
+#[cfg(target_vendor = "apple")]
+fn system_configuration() -> Result<(ResolverConfig, ResolverOpts), String> {
+    system_conf::read_system_conf().map_err(|error| error.to_string())
+}
+
+#[cfg(not(target_vendor = "apple"))]
+fn system_configuration() -> Result<(ResolverConfig, ResolverOpts), String> {
+    let text = match std::fs::read("/etc/resolv.conf") {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        read => read.map_err(|error| format!("/etc/resolv.conf: {error}"))?,
+    };
+    parse_resolv_conf(&text)
+}
+
+/// Without a name server, resolv.conf(5) selects the local one. The library would fail instead.
+#[cfg(not(target_vendor = "apple"))]
+fn parse_resolv_conf(text: &[u8]) -> Result<(ResolverConfig, ResolverOpts), String> {
+    let with_local_server = [text, b"\nnameserver 127.0.0.1\n"].concat();
+    system_conf::parse_resolv_conf(text)
+        .or_else(|_| system_conf::parse_resolv_conf(with_local_server))
+        .map_err(|error| error.to_string())
 }
 
 /// Both answers for the first domain that has any records. Errors about other domains count only if none has.
@@ -279,6 +305,25 @@ mod tests {
         ] {
             let names: Vec<_> = completions(name, ndots).into_iter().map(|it| it.name).collect();
             assert_eq!(names, expected);
+        }
+    }
+
+    #[test]
+    #[cfg(not(target_vendor = "apple"))]
+    fn resolv_conf_without_a_server_selects_the_local_one() {
+        for (text, server, search) in [
+            ("", "127.0.0.1", 0),
+            ("# empty\nsearch corp.lan", "127.0.0.1", 1),
+            ("nameserver 127.0.0.53\n", "127.0.0.53", 0),
+        ] {
+            let (config, _) = parse_resolv_conf(text.as_bytes()).unwrap();
+            let servers: Vec<_> =
+                config.name_servers().iter().map(|it| it.ip.to_string()).collect();
+            assert_eq!(
+                (servers, config.search().len()),
+                (vec![server.to_owned()], search),
+                "{text}"
+            );
         }
     }
 

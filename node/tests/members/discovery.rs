@@ -184,7 +184,7 @@ async fn members_find_each_other_in_another_cluster() {
 
     let text = refusal(&late);
     let add = format!("quorate ctl member add m3 --peer-urls={}", late.peer_url);
-    assert!(text.contains("the cluster is full") && text.contains(&add), "{text}");
+    assert!(text.contains("discovery: cluster is full") && text.contains(&add), "{text}");
 
     // The registry is not needed any more.
     drop(registry);
@@ -236,7 +236,7 @@ async fn find_over_v2(registry: &str) {
     start_all(&mut members);
     assert_cluster(&members).await;
     let text = refusal(&late);
-    assert!(text.contains("the cluster is full"), "{text}");
+    assert!(text.contains("discovery: cluster is full"), "{text}");
 }
 
 #[test]
@@ -337,4 +337,18 @@ async fn a_member_of_etcd_is_found_in_the_same_registry() {
     members.push(other.into_program(env!("CARGO_BIN_EXE_quorate")));
     members[1].start();
     assert_cluster(&members).await;
+}
+
+#[test]
+fn srv_targets_keep_their_punycode_and_the_root_is_no_target() {
+    let dns = Dns::start();
+    let domain = "xn--bcher-kva.test";
+    dns.set(&format!("_etcd-client-ssl._tcp.{domain}"), &[(".", 0)]);
+    dns.set(&format!("_etcd-client._tcp.{domain}"), &[("xn--mller-kva.test", 1), (".", 0)]);
+    // Plaintext endpoints are listed and ignored, so no host is looked up.
+    let server = format!("--discovery-dns={}", dns.address);
+    let (code, text) = ctl(&["-d", domain, &server, "--insecure-discovery=false", "get", "k"]);
+    let ignored: Vec<_> = text.lines().filter(|line| line.starts_with("ignoring")).collect();
+    assert_eq!(ignored, [r#"ignoring discovered insecure endpoint "http://xn--mller-kva.test:1""#]);
+    assert!(code == Some(1) && text.contains("list no TLS endpoint"), "{text}");
 }

@@ -27,7 +27,12 @@ pub fn refused(config: &Config, discovery: &Discovery, why: &Refusal) -> String 
                 set_size(discovery)
             )
         }
-        Refusal::Full(_) => how_to_add(config),
+        Refusal::Full(members) => {
+            let (source, members, advice) =
+                (source(discovery), members.join(", "), how_to_add(config));
+            // The first words are etcd's.
+            return format!("discovery: cluster is full: {source} lists {members}; {advice}");
+        }
         Refusal::SameName(..) => {
             "give each member a unique --name, and start all members with a new token".to_owned()
         }

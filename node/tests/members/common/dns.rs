@@ -117,7 +117,7 @@ fn answer(message: &[u8], zone: &Zone, unknown: u16) -> Vec<u8> {
     reply.extend(question);
     for (host, port) in targets {
         let mut target = Vec::new();
-        for label in host.split('.') {
+        for label in host.split_terminator('.').filter(|label| !label.is_empty()) {
             target.push(u8::try_from(label.len()).unwrap());
             target.extend(label.as_bytes());
         }
