@@ -34,8 +34,9 @@ impl Addresses {
             return Ok(());
         }
         Err(format!(
-            "the peer certificate is for {names}, but the peer connects from {address} (to skip \
-             this check, set --peer-skip-client-san-verification)"
+            "x509: certificate is valid for {names}, not {address}, from which the peer connects: \
+             set --feature-gates=SetMemberLocalAddr=true on the peer, or skip this check with \
+             --peer-skip-client-san-verification"
         ))
     }
 

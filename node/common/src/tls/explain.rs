@@ -73,24 +73,29 @@ fn of_certificate(why: &CertificateError) -> String {
     }
 }
 
-/// What the other side says about us.
+/// What the other side says about us. It begins with Go's text, which scripts search for.
 fn of_alert(alert: AlertDescription) -> String {
-    let why = match alert {
-        AlertDescription::UnknownCA => "does not trust the CA of our certificate",
+    const NOTHING_IN_COMMON: &str = "supports none of our TLS versions or cipher suites";
+    let (name, why) = match alert {
+        AlertDescription::UnknownCA => {
+            ("unknown certificate authority", "does not trust the CA of our certificate")
+        }
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-            "does not accept our certificate"
+            ("bad certificate", "does not accept our certificate")
         }
-        AlertDescription::CertificateExpired => {
-            "reports that our certificate has expired, or a CA in its chain has"
+        AlertDescription::CertificateExpired => (
+            "expired certificate",
+            "reports that our certificate has expired, or a CA in its chain has",
+        ),
+        AlertDescription::CertificateRevoked => {
+            ("revoked certificate", "reports that our certificate was revoked")
         }
-        AlertDescription::CertificateRevoked => "reports that our certificate was revoked",
         AlertDescription::CertificateRequired | AlertDescription::NoCertificate => {
-            "requires a client certificate, but none was presented"
+            ("certificate required", "requires a client certificate, but none was presented")
         }
-        AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => {
-            "supports none of our TLS versions or cipher suites"
-        }
+        AlertDescription::ProtocolVersion => ("protocol version not supported", NOTHING_IN_COMMON),
+        AlertDescription::HandshakeFailure => ("handshake failure", NOTHING_IN_COMMON),
         other => return format!("the remote host sent a TLS alert: {other:?}"),
     };
-    format!("the remote host {why}")
+    format!("remote error: tls: {name}: the remote host {why}")
 }

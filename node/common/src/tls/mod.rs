@@ -32,7 +32,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
-use tokio_rustls::rustls::{SupportedProtocolVersion, version};
+use tokio_rustls::rustls::{SupportedCipherSuite, SupportedProtocolVersion, version};
 
 /// What one port, or one client, is told about TLS.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -102,10 +102,16 @@ impl Versions {
     }
 }
 
-/// Whether a cipher suite of this name can be used with TLS 1.2.
+/// Whether a cipher suite is supported. As in Go, those of TLS 1.3 may be named, but are always on.
 pub fn is_suite(name: &str) -> bool {
-    let all = aws_lc_rs::default_provider().cipher_suites;
-    all.iter().any(|suite| suite.tls13().is_none() && format!("{:?}", suite.suite()) == name)
+    aws_lc_rs::default_provider().cipher_suites.iter().any(|suite| has_name(*suite, name))
+}
+
+/// Whether `name` is one of Go's names for a cipher suite.
+fn has_name(suite: SupportedCipherSuite, name: &str) -> bool {
+    let standard = format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
+    let has_short_name = name.ends_with("_WITH_CHACHA20_POLY1305");
+    standard == name || has_short_name && standard.strip_suffix("_SHA256") == Some(name)
 }
 
 /// Why others will not accept the own certificate, though this program can use it: it is not for
@@ -152,7 +158,7 @@ impl Options {
         let mut provider = aws_lc_rs::default_provider();
         if !self.suites.is_empty() {
             provider.cipher_suites.retain(|suite| {
-                suite.tls13().is_some() || self.suites.contains(&format!("{:?}", suite.suite()))
+                suite.tls13().is_some() || self.suites.iter().any(|name| has_name(*suite, name))
             });
         }
         Arc::new(provider)
@@ -163,5 +169,29 @@ impl Options {
         let pairs = self.own.iter().chain(&self.outgoing);
         let pairs = pairs.flat_map(|pair| [pair.certificate.clone(), pair.key.clone()]);
         pairs.chain(self.trusted.clone()).chain(self.revoked.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cipher_suites_have_all_of_their_go_names() {
+        let chacha = "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256";
+        for (name, of_tls12) in [
+            (chacha, &[chacha][..]),
+            ("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", &[chacha]),
+            ("TLS_AES_128_GCM_SHA256", &[]),
+            ("TLS_CHACHA20_POLY1305_SHA256", &[]),
+        ] {
+            let (suites, unknown) = flags::suites(vec![name.to_owned()], Versions::All).unwrap();
+            assert!(unknown.is_empty(), "{name}");
+            let provider = Options { suites, ..Options::default() }.provider();
+            let enabled = provider.cipher_suites.iter().filter(|suite| suite.tls13().is_none());
+            let enabled: Vec<_> = enabled.map(|suite| format!("{:?}", suite.suite())).collect();
+            assert_eq!(enabled, of_tls12, "{name}");
+        }
+        assert!(!is_suite("TLS_ECDHE_RSA_WITH_AES_128_GCM"));
     }
 }

@@ -72,7 +72,10 @@ impl Trust {
 
 impl Allowed {
     fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-        let wrong = |text: String| Err(rejection(text).into());
+        // etcd's text, in both directions.
+        let wrong = |why: String| {
+            Err(rejection(format!("client certificate authentication failed: {why}")).into())
+        };
         let Self { common_names, hosts } = self;
         if !common_names.is_empty() {
             let name = common_name(certificate).unwrap_or_default();
