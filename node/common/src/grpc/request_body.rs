@@ -15,6 +15,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use futures_util::stream::{BoxStream, StreamExt};
+use http::{HeaderMap, HeaderName};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use quorate_core::actors::{RECEIVING_BYTES, RECEIVING_TIME, Receiving, Room, Ticket};
 use quorate_core::api::Unavailable;
@@ -23,9 +25,12 @@ use tokio::time::{Sleep, sleep};
 use tonic::Status;
 
 use super::framing::{Messages, PREFIX};
+use super::gzip;
 use super::protocol::status;
 use crate::clock::TICK;
 use crate::metrics::values::Counter;
+
+static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// The large requests of all clients.
 #[derive(Clone)]
@@ -44,6 +49,8 @@ struct Taken {
 pub enum Source {
     /// A client that speaks gRPC.
     Grpc(Incoming),
+    /// One that compresses its messages with gzip.
+    Gzip(BoxStream<'static, Result<Bytes, Status>>),
     /// One that speaks JSON.
     Json(Box<dyn Transcoded>),
 }
@@ -91,18 +98,27 @@ impl Default for AllReceived {
 impl AllReceived {
     /// Has a body wait for room. The share is to be kept until the request is answered. Messages of
     /// more than `limit` bytes will be refused by the decoder. All are counted, if there is a
-    /// `counter`.
+    /// `counter`. If `headers` announce gzip, the body is decompressed and that header is removed.
     pub fn receive(
         &self,
-        mut body: Source,
+        headers: &mut HeaderMap,
+        body: Source,
         limit: usize,
         takes_stream: bool,
         counter: Option<Arc<Counter>>,
     ) -> (Received, Share) {
         let share = self.share();
-        if let Source::Json(requests) = &mut body {
-            requests.count_in(share.clone());
-        }
+        let body = match body {
+            Source::Grpc(body) if headers.get(&ENCODING).is_some_and(|name| name == "gzip") => {
+                headers.remove(&ENCODING);
+                Source::Gzip(gzip::messages(body, limit, takes_stream, share.clone()))
+            }
+            Source::Json(mut requests) => {
+                requests.count_in(share.clone());
+                Source::Json(requests)
+            }
+            Source::Grpc(_) | Source::Gzip(_) => body,
+        };
         let received = Received {
             body,
             messages: Messages::default(),
@@ -247,12 +263,12 @@ impl Received {
         }
         // It would take the room of the first one, which is still in memory.
         if self.messages.count > 1 && !self.takes_stream {
-            return Err(Status::internal("this method accepts one message, but received a second"));
+            return Err(second_message());
         }
         Ok(begun.filter(|_| self.needs_room()))
     }
 
-    /// That of JSON has its room.
+    /// The other sources admit their messages themselves.
     fn needs_room(&self) -> bool {
         matches!(self.body, Source::Grpc(_))
     }
@@ -284,9 +300,14 @@ impl Source {
             Self::Grpc(body) => {
                 Pin::new(body).poll_frame(context).map_err(|error| Status::from_error(error.into()))
             }
+            Self::Gzip(messages) => messages.poll_next_unpin(context).map_ok(Frame::data),
             Self::Json(requests) => requests.poll(context).map(|it| Some(it?.map(Frame::data))),
         }
     }
+}
+
+pub(super) fn second_message() -> Status {
+    Status::internal("this method accepts one message, but received a second")
 }
 
 /// Ends when so much time has passed.
@@ -341,7 +362,7 @@ impl Body for Received {
             && self.held.is_none()
             && match &self.body {
                 Source::Grpc(body) => body.is_end_stream(),
-                Source::Json(_) => false,
+                Source::Gzip(_) | Source::Json(_) => false,
             }
     }
 

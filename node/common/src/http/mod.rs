@@ -1,5 +1,6 @@
 //! The HTTP responses and endpoints that members and proxies share.
 
+pub mod cmdline;
 mod metered;
 pub mod profile;
 pub mod response;

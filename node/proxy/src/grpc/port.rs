@@ -12,6 +12,7 @@ use http::{Request, Response, Version};
 use hyper::body::Incoming;
 use prost::Message;
 use quorate_common::grpc::codec::Codec;
+use quorate_common::grpc::deadline;
 use quorate_common::grpc::protocol::{self, STREAMS, WAITING, correct_too_large, is_grpc, status};
 use quorate_common::grpc::request_body::Source;
 use quorate_common::net::listener::Handler;
@@ -35,6 +36,9 @@ use super::watch::Watch;
 
 /// Where the paths of calls begin. A member has others, which know no namespace.
 const PACKAGES: [&str; 4] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb.", "/grpc.health."];
+/// A quarter of a member's limit. Huffman coding can enlarge metadata almost fourfold, and a member
+/// closes the connection of all clients if it is far too large.
+const METADATA_BYTES: usize = 64 << 10;
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 /// Calls that are answered with a stream.
@@ -97,7 +101,10 @@ impl Handler for ProxyPort {
             return self.pages.handle(request, remote);
         }
         let proxy = Arc::clone(&self.proxy);
-        Box::pin(async move { Ok(proxy.answer(request).await) })
+        // Unary calls are forwarded with their deadline.
+        let is_stream = !matches!(Kind::of(request.uri().path()), Kind::One);
+        let timeout = deadline::timeout(request.headers()).filter(|_| is_stream);
+        deadline::enforce(timeout, Box::pin(async move { Ok(proxy.answer(request).await) }))
     }
 }
 
@@ -168,14 +175,20 @@ impl Proxy {
         if !is_call {
             return Status::unimplemented("expected an etcd gRPC request over HTTP/2").into_http();
         }
+        let sizes = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len());
+        if sizes.sum::<usize>() > METADATA_BYTES {
+            let why = format!("the proxy accepts at most {METADATA_BYTES} bytes of metadata");
+            return Status::resource_exhausted(why).into_http();
+        }
         if self.is_readonly && !is_reading(path.path()) {
             let why = "this proxy is read-only (--proxy=readonly)";
             return Status::permission_denied(why).into_http();
         }
         let limit = self.limit;
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
         let takes_stream = STREAMS.contains(&path.path());
-        let (body, share) = self.received.receive(Source::Grpc(body), limit, takes_stream, None);
+        let (body, share) =
+            self.received.receive(&mut head.headers, Source::Grpc(body), limit, takes_stream, None);
         let _until_answered = (!WAITING.contains(&path.path())).then_some(share);
         let request = Request::from_parts(head, body);
         let mut response = match Kind::of(path.path()) {

@@ -5,6 +5,7 @@
 
 pub mod gateway;
 pub mod metrics;
+pub mod peer;
 pub mod v2;
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, ORIGIN};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use quorate_common::http::cmdline::{self, CMDLINE, cmdline};
 use quorate_common::http::profile::{PROFILE, profile};
 use quorate_common::http::response::{JSON, METRICS, NOT_FOUND, TEXT, text, values, with_type};
 use quorate_common::version;
@@ -28,7 +30,8 @@ use crate::metrics::server::{Check, READY};
 
 /// What there is of that kind.
 const PROFILES: &str = "/debug/pprof/";
-const PROFILE_LIST: &str = "profile?seconds=30  CPU profile for go tool pprof\n";
+const PROFILE_LIST: &str = "profile?seconds=30  CPU profile for go tool pprof\n\
+                            cmdline             command line of the process\n";
 
 /// The pages of one member.
 pub struct Pages {
@@ -61,6 +64,8 @@ impl Pages {
             "/health" => self.health(query).await,
             PROFILE if self.profiles => profile(query).await,
             PROFILES if self.profiles => text(StatusCode::OK, PROFILE_LIST),
+            CMDLINE if self.profiles => cmdline(),
+            "/debug/vars" => self.variables(),
             _ => self.checks(method, path, query).await,
         };
         if method == Method::HEAD {
@@ -78,6 +83,23 @@ impl Pages {
     /// Whether the scripts of a web site may read the responses.
     pub fn allows(&self, origin: &HeaderValue) -> bool {
         allows(&self.origins, origin)
+    }
+
+    /// The variables of etcd's `/debug/vars` that are not about the Go runtime. Unlike in etcd, the
+    /// command line requires `--enable-pprof`.
+    fn variables(&self) -> Response<Body> {
+        let view = self.member.status.view();
+        let status = serde_json::json!({
+            "id": self.member.identity.member.to_string(),
+            "term": view.term.0,
+            "commit": view.commit.0,
+            "lead": format!("{:x}", view.leader.map_or(0, |leader| leader.0)),
+        });
+        let mut variables = serde_json::json!({ "raft.status": status });
+        if self.profiles {
+            variables["cmdline"] = cmdline::arguments().into();
+        }
+        with_type(StatusCode::OK, JSON, format!("{variables}\n"))
     }
 
     async fn health(&self, query: &str) -> Response<Body> {

@@ -14,9 +14,11 @@
 //! Not here: where the messages of a stream begin (`node/common/src/grpc/framing.rs`).
 
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use http::{HeaderMap, HeaderName};
+pub use quorate_common::grpc::deadline::timeout;
+use quorate_common::grpc::deadline::{TIMEOUT, read_timeout};
 use quorate_common::grpc::methods::{METHODS, Method};
 use quorate_common::metrics::exposition::{Labels, MetricType, Page, label};
 use quorate_common::metrics::values::{By, Counter, Label};
@@ -60,8 +62,6 @@ const VERSIONS: usize = 32;
 /// Bytes of one, at most.
 const LONGEST_VERSION: usize = 64;
 
-/// How long the client of a call waits.
-pub static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-api-version");
 
 /// The kind of calls with one message each way.
@@ -200,26 +200,6 @@ impl Timeout {
     fn milliseconds(self) -> Option<u64> {
         read_timeout(self.0.split(|byte| *byte == 0).next()?)
     }
-}
-
-/// How long the client of a call waits; none if it does not say, or not in gRPC's way.
-pub fn timeout(headers: &HeaderMap) -> Option<Duration> {
-    read_timeout(headers.get(&TIMEOUT)?.as_bytes()).map(Duration::from_millis)
-}
-
-fn read_timeout(text: &[u8]) -> Option<u64> {
-    let (unit, digits) = text.split_last()?;
-    let count: u64 = std::str::from_utf8(digits).ok()?.parse().ok()?;
-    let time = match unit {
-        b'H' => Duration::from_secs(count.checked_mul(3600)?),
-        b'M' => Duration::from_secs(count.checked_mul(60)?),
-        b'S' => Duration::from_secs(count),
-        b'm' => Duration::from_millis(count),
-        b'u' => Duration::from_micros(count),
-        b'n' => Duration::from_nanos(count),
-        _ => return None,
-    };
-    u64::try_from(time.as_millis()).ok()
 }
 
 impl Calls {

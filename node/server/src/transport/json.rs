@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderName, ORIGIN};
 use http::{Method as Verb, Request, Response, Uri};
 use hyper::body::Incoming;
+use quorate_common::grpc::deadline::{self, TIMEOUT, timeout};
 use quorate_common::grpc::request_body::Source;
 use quorate_common::grpc::schema::Method;
 use quorate_common::http::websocket;
@@ -16,7 +17,6 @@ use tonic::body::Body;
 use super::ClientPort;
 use crate::http::gateway::requests::{self, JsonRequests};
 use crate::http::gateway::{paths, responses};
-use crate::metrics::calls::{TIMEOUT, timeout};
 
 /// What stands before the name of a header of gRPC.
 const METADATA: &str = "grpc-metadata-";
@@ -81,7 +81,7 @@ async fn call(
     match due {
         Some(due) => timeout_at(due, response)
             .await
-            .unwrap_or_else(|_| responses::failure(&responses::late(), method.is_stream)),
+            .unwrap_or_else(|_| responses::failure(&deadline::exceeded(), method.is_stream)),
         None => response.await,
     }
 }

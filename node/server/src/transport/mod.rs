@@ -9,6 +9,7 @@
 //!                 /quorate/directory     HTTP/1    peer/join_request.rs
 //!                 /quorate/hash          HTTP/1    peer/hash_request.rs
 //!                 /quorate/members       HTTP/1    peer/members_request.rs
+//!                 /members, /version     HTTP/1    http/peer.rs
 //! ```
 //!
 //! A member without its key space serves nobody: what its ports say until it has one, and before there is a
@@ -29,6 +30,7 @@ use std::task::{self, Context, Poll};
 use http::header::ORIGIN;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
+use quorate_common::grpc::deadline;
 use quorate_common::grpc::protocol::{self, STREAMS, WAITING, correct_too_large, is_grpc};
 use quorate_common::grpc::request_body::{AllReceived, Share, Source};
 use quorate_common::grpc::stubs::etcdserverpb::auth_server::AuthServer;
@@ -214,7 +216,11 @@ impl ClientPort {
         let call = Call::begin(metrics, head.uri.path(), &head.headers, &remote.version);
         let counter = call.as_ref().filter(|call| call.is_stream()).map(Call::received);
         let takes_stream = STREAMS.contains(&head.uri.path());
-        let (body, share) = services.received.receive(body, limit, takes_stream, counter);
+        // The JSON gateway enforces the deadline itself.
+        let needs_deadline = counter.is_some() && matches!(body, Source::Grpc(_));
+        let timeout = needs_deadline.then(|| deadline::timeout(&head.headers)).flatten();
+        let (body, share) =
+            services.received.receive(&mut head.headers, body, limit, takes_stream, counter);
         let share = if WAITING.contains(&head.uri.path()) {
             head.extensions.insert(share);
             None
@@ -239,7 +245,7 @@ impl ClientPort {
             }
             _ => ready(unknown_service(&request)),
         };
-        let remote = remote.address;
+        let (response, remote) = (deadline::enforce(timeout, response), remote.address);
         ResponseFuture { response, limit, call, _share: share, remote }
     }
 }
@@ -377,7 +383,7 @@ impl PeerServices {
                 hash_request::answer(headers, member, peers, stay).await
             }
             _ if is_grpc(request.headers()) => unknown_service(&request),
-            _ => response::text(StatusCode::NOT_FOUND, response::NOT_FOUND),
+            _ => web::peer::answer(&request, member),
         }
     }
 }

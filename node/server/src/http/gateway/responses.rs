@@ -20,6 +20,7 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body as HttpBody, Frame};
+use quorate_common::grpc::deadline;
 use quorate_common::grpc::schema::Method;
 use quorate_common::http::response::json as page;
 use serde_json::{Value, json};
@@ -43,11 +44,6 @@ struct Text {
     first: Option<Bytes>,
     has_begun: bool,
     has_ended: bool,
-}
-
-/// What a client is told that does not wait any more.
-pub fn late() -> Status {
-    Status::deadline_exceeded("context deadline exceeded")
 }
 
 /// Waits for the beginning of a response, and passes it on as JSON. A stream ends when it is `due`.
@@ -150,7 +146,7 @@ impl HttpBody for Text {
                 return Poll::Ready(None);
             }
             if self.due.as_mut().is_some_and(|due| due.as_mut().poll(context).is_ready()) {
-                return Poll::Ready(Some(self.fail(late())));
+                return Poll::Ready(Some(self.fail(deadline::exceeded())));
             }
             match ready!(Pin::new(&mut self.body).poll_frame(context)) {
                 Some(Ok(frame)) => match frame.into_data() {
