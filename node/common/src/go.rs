@@ -4,7 +4,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// `strconv.ParseInt` with base 0: decimal, or hex, octal and binary by their prefix.
+/// `strconv.ParseInt` with base 0: decimal, or hex, octal and binary by their prefix. Underscores
+/// may separate digits.
 pub fn parse_int(text: &str) -> Result<i64, String> {
     let (negative, magnitude) = signed(text);
     let lower = magnitude.to_ascii_lowercase();
@@ -19,6 +20,8 @@ pub fn parse_int(text: &str) -> Result<i64, String> {
     } else {
         (10, lower.as_str())
     };
+    let is_separated = !lower.starts_with('_') && !lower.ends_with('_') && !lower.contains("__");
+    let digits = if is_separated { &digits.replace('_', "") } else { digits };
     integer(text, negative, digits, radix)
 }
 
@@ -284,6 +287,8 @@ mod tests {
         for (text, number) in good {
             assert_eq!(parse_int(text), Ok(number), "{text}");
         }
+        assert_eq!((parse_int("1_000"), parse_int("0x_ff")), (Ok(1000), Ok(255)));
+        assert!(["_1", "1_", "1__0"].iter().all(|text| parse_int(text).is_err()));
         let bad = parse_int("abc").unwrap_err();
         assert_eq!(bad, "strconv.ParseInt: parsing \"abc\": invalid syntax");
         let far = parse_int("9223372036854775808").unwrap_err();

@@ -7,6 +7,7 @@
 
 pub mod causes;
 pub mod clock;
+pub mod command_line;
 pub mod descriptors;
 pub mod fs;
 pub mod go;

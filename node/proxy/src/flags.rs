@@ -1,9 +1,10 @@
 //! The command lines of the gateway and of the gRPC proxy.
 
+use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{ArgAction, Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 use quorate_common::go::parse_duration;
 
 use crate::discovery::DiscoveryFlags;
@@ -44,7 +45,7 @@ pub struct GatewayFlags {
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:23790")]
     pub listen_addr: String,
     /// Comma-separated client endpoints of the cluster members
-    #[arg(long, value_name = "ENDPOINTS", value_delimiter = ',', action = ArgAction::Set,
+    #[arg(long, value_name = "ENDPOINTS", value_delimiter = ',', value_parser = list_item,
         default_value = "127.0.0.1:2379")]
     pub endpoints: Vec<String>,
     /// Delay before retrying a failed endpoint; 0 means five minutes
@@ -55,4 +56,9 @@ pub struct GatewayFlags {
     /// CA bundle for verifying discovered endpoints
     #[arg(long, value_name = "FILE")]
     pub trusted_ca_file: Option<PathBuf>,
+}
+
+/// An item of a list, which Go's flags read as CSV.
+pub fn list_item(text: &str) -> Result<String, Infallible> {
+    Ok(text.trim().trim_matches('"').to_owned())
 }

@@ -23,7 +23,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 use quorate_common::logging::{self, LogConfig, Output};
-use quorate_common::to_stderr;
+use quorate_common::{command_line, to_stderr};
 use tracing_subscriber::filter::LevelFilter;
 
 use self::flags::{GatewayCommand, GatewayLine, GrpcProxyCommand, GrpcProxyLine};
@@ -53,7 +53,8 @@ pub fn grpc_proxy(arguments: &[OsString]) -> ExitCode {
 
 /// Reads a command line, or says what is wrong with it.
 fn parsed<Line: Parser>(program: &str, arguments: &[OsString]) -> Result<Line, ExitCode> {
-    let words = std::iter::once(OsString::from(program)).chain(arguments.iter().cloned());
+    let arguments = command_line::normalize(&Line::command(), arguments);
+    let words = std::iter::once(OsString::from(program)).chain(arguments);
     Line::try_parse_from(words).map_err(|error| {
         if error.use_stderr() {
             to_stderr!("{}", error.to_string().trim_end());

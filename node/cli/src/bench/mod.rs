@@ -38,7 +38,7 @@ use load::{CallLoad, Outcome, Progress};
 use pace::Rate;
 use process::Usage;
 use quorate_common::causes::chain;
-use quorate_common::to_stderr;
+use quorate_common::{command_line, to_stderr};
 use report::{Span, Summary, Title};
 use request::{Keys, Kind};
 use watch::WatchLoad;
@@ -193,7 +193,8 @@ pub fn command() -> clap::Command {
 /// Runs `quorate bench` with the arguments after those two words.
 pub fn run(args: &[OsString]) -> ExitCode {
     let program = OsString::from("quorate bench");
-    let cli = match Cli::try_parse_from(std::iter::once(&program).chain(args)) {
+    let args = command_line::normalize(&Cli::command(), args);
+    let cli = match Cli::try_parse_from(std::iter::once(program).chain(args)) {
         Ok(cli) => cli,
         Err(refusal) => {
             // Help goes to stdout with code 0, complaints to stderr with code 2.

@@ -40,8 +40,8 @@ pub static GLOBAL: [Flag; 21] = [
     Flag::new("keepalive-time", Kind::Duration, "2s", "idle time before a keepalive ping"),
     Flag::new("keepalive-timeout", Kind::Duration, "6s", "timeout for a keepalive ping"),
     Flag::new("key", Kind::Text, "", "private key for --cert"),
-    Flag::new("max-recv-bytes", Kind::Int, "0", "maximum response size (not supported)"),
-    Flag::new("max-request-bytes", Kind::Int, "0", "maximum request size (not supported)"),
+    Flag::new("max-recv-bytes", Kind::Int, "0", "ignored: responses have no size limit"),
+    Flag::new("max-request-bytes", Kind::Int, "0", "ignored: only the server limits requests"),
     Flag::new("password", Kind::Text, "", "password for --user, which is then only the name"),
     Flag::new(
         "user",
@@ -58,8 +58,8 @@ pub static GLOBAL: [Flag; 21] = [
     .short('w'),
 ];
 
-/// Flags of etcdctl that are not supported yet. They are known here so that the error says so.
-const NOT_YET: [&str; 2] = ["max-recv-bytes", "max-request-bytes"];
+/// The message size limits of etcdctl, which scripts raise for large values. This client has none.
+const SIZE_LIMITS: [&str; 2] = ["max-recv-bytes", "max-request-bytes"];
 
 /// Variables that belong to no flag.
 const OTHER_VARIABLES: [&str; 2] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
@@ -95,13 +95,8 @@ impl Settings {
                 to_stderr!("{}={}", variable(flag.name), shown(flag, flags.text(flag.name)));
             }
         }
-        for name in NOT_YET {
-            if flags.is_given(name) {
-                return Err(Failure::new(
-                    Exit::Arguments,
-                    format!("--{name} is not supported yet"),
-                ));
-            }
+        for name in SIZE_LIMITS.into_iter().filter(|name| flags.int(name) != 0) {
+            to_stderr!("warning: --{name} has no effect: this client does not limit message sizes");
         }
         let (tls, is_secure) = transport(flags, "")?;
         let Some(format) = Format::named(flags.text("write-out")) else {
@@ -248,9 +243,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_yet_is_said_and_not_ignored() {
-        let failure = settings(&["--max-recv-bytes", "9"], &[]).unwrap_err();
-        assert_eq!(failure, Failure::new(Exit::Arguments, "--max-recv-bytes is not supported yet"));
+    fn size_limits_are_accepted_and_invalid_values_are_not() {
+        settings(&["--max-recv-bytes", "9", "--max-request-bytes=10_000_000"], &[]).unwrap();
         let failure = settings(&["-w", "xml"], &[]).unwrap_err();
         assert_eq!(failure, Failure::new(Exit::Feature, "unsupported output format"));
         let failure = settings(&[], &[("ETCDCTL_DIAL_TIMEOUT", "abc")]).unwrap_err();

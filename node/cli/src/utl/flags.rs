@@ -1,8 +1,10 @@
 //! The command line of `quorate utl`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{ArgAction, Args, Parser, Subcommand};
+use quorate_common::go::{parse_bool, parse_duration};
 
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 pub const DEFAULT_TOKEN: &str = "etcd-cluster";
@@ -14,6 +16,9 @@ pub struct Line {
     /// Output format: fields, json, protobuf, simple or table
     #[arg(short, long, global = true, default_value = "simple")]
     pub write_out: String,
+    /// Ignored: a data directory that is in use is an immediate error
+    #[arg(long, global = true, hide = true, value_parser = parse_duration)]
+    pub timeout: Option<Duration>,
     #[command(subcommand)]
     pub command: Command,
 }
@@ -104,14 +109,14 @@ pub struct Restore {
     pub initial_advertise_peer_urls: Vec<String>,
     /// Accept a backup without a checksum, such as a copy of etcd's member/snap/db
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true")]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     pub skip_hash_check: bool,
     /// Amount to add to the restored revision, so that clients never see it decrease
     #[arg(long, value_name = "REVISIONS", default_value_t = 0)]
     pub bump_revision: u64,
     /// Mark all revisions of the backup as compacted; required with --bump-revision
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
-        default_value = "false", default_missing_value = "true")]
+        default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     pub mark_compacted: bool,
     /// Ignored; accepted for compatibility with etcd
     #[arg(long, value_name = "BYTES", hide = true)]

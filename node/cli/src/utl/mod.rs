@@ -23,7 +23,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 use quorate_client::failure::{Exit, Failure};
-use quorate_common::version;
+use quorate_common::{command_line, version};
 use quorate_core::store::{Database, HashStep, Restoration, Store, Summary};
 
 use self::backup::BackupFile;
@@ -36,7 +36,8 @@ const STEP: usize = 100_000;
 /// Runs `quorate utl` with the arguments after those two words.
 pub fn run(args: &[OsString]) -> ExitCode {
     let program = OsString::from(called("etcdutl", "quorate utl"));
-    match Line::try_parse_from(std::iter::once(program).chain(args.iter().cloned())) {
+    let args = command_line::normalize(&command(), args);
+    match Line::try_parse_from(std::iter::once(program).chain(args)) {
         Ok(line) => finish(perform(line)),
         Err(error) => {
             // It is no error if stdout is closed.

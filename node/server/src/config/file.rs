@@ -11,11 +11,11 @@
 //!
 //! Not here: what the values mean (`mod.rs`).
 
-use std::any::TypeId;
 use std::ffi::OsString;
 use std::path::Path;
 
 use clap::{Arg, Command};
+use quorate_common::command_line::takes_integer;
 use quorate_common::text_file::{self, decoded};
 
 use super::flags::{did_you_mean, nearest};
@@ -102,13 +102,10 @@ pub fn read(path: &Path, command: &Command) -> Result<(Vec<OsString>, Vec<Remark
 fn for_flag(flag: &Arg, value: String) -> String {
     let takes =
         |kind: &'static str| flag.get_value_names().is_some_and(|it| it.contains(&kind.into()));
-    let counts =
-        [TypeId::of::<i64>(), TypeId::of::<u64>(), TypeId::of::<u32>(), TypeId::of::<usize>()];
-    let is_count = counts.iter().any(|kind| flag.get_value_parser().type_id() == *kind);
     match (yaml::integer(&value), value.to_lowercase().as_str()) {
         // A number is in nanoseconds where a flag takes a duration.
         (Some(number), _) if takes("DURATION") => format!("{number}ns"),
-        (Some(number), _) if is_count => number.to_string(),
+        (Some(number), _) if takes_integer(flag) => number.to_string(),
         (_, "y" | "yes" | "on") if takes("BOOL") => "true".to_owned(),
         (_, "n" | "no" | "off") if takes("BOOL") => "false".to_owned(),
         _ => value,

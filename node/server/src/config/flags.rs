@@ -12,6 +12,7 @@ use std::fmt;
 use std::os::unix::ffi::OsStrExt;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use quorate_common::command_line::is_value_of;
 use quorate_common::url::without_password;
 
 use super::unused::{self, Remark};
@@ -40,9 +41,16 @@ impl Misuse {
     }
 }
 
-/// A command line with two dashes before every flag.
+/// A command line with two dashes before every flag. A value may also begin with a dash.
 pub fn dashed(line: &[OsString]) -> Vec<OsString> {
-    line.iter().map(|word| two_dashes(word)).collect()
+    let command = crate::config::command();
+    let mut words: Vec<OsString> = Vec::with_capacity(line.len());
+    for word in line {
+        let flag = two_dashes(word);
+        let is_value = words.last().is_some_and(|last| is_value_of(&command, last, &flag));
+        words.push(if is_value { word.clone() } else { flag });
+    }
+    words
 }
 
 /// Puts a second dash before every flag, and adds flags for the variables in `environment`. `names`
@@ -189,7 +197,7 @@ pub fn unquoted(value: &OsStr) -> &OsStr {
 /// Makes `-name` `--name`, and leaves `-h` and words that are no flags as they are.
 fn two_dashes(word: &OsStr) -> OsString {
     let bytes = word.as_encoded_bytes();
-    let single = bytes.len() > 2 && bytes[0] == b'-' && bytes[1].is_ascii_alphabetic();
+    let single = word != "-h" && matches!(bytes, [b'-', first, ..] if first.is_ascii_alphabetic());
     let mut out = OsString::from(if single { "-" } else { "" });
     out.push(word);
     out
@@ -213,6 +221,15 @@ mod tests {
         let names = ["name".to_owned(), "data-dir".to_owned()];
         let normal = normalize(&line(&["-name", "a", "--data-dir=-x", "-h"]), |_| None, &names);
         assert_eq!(normal.unwrap(), line(&["--name", "a", "--data-dir=-x", "-h"]));
+    }
+
+    #[test]
+    fn a_value_may_begin_with_a_dash_unless_it_is_a_flag() {
+        let given = line(&["-name", "-a", "-v", "-data-dir", "-client-cert-auth"]);
+        assert_eq!(
+            dashed(&given),
+            line(&["--name", "-a", "--v", "--data-dir", "--client-cert-auth"])
+        );
     }
 
     #[test]
