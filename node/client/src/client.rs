@@ -412,33 +412,20 @@ impl Client {
 /// Where an endpoint is, as the user wrote it, and the protocol to speak there inside of TLS.
 pub fn place(text: &str, settings: &Settings, protocol: &'static [u8]) -> Result<Place, Failure> {
     let refused = |why: String| Failure::new(Exit::Arguments, why);
-    let is_bare = !text.contains("://");
-    let scheme = if settings.is_secure { "https" } else { "http" };
-    let url = if is_bare { format!("{scheme}://{text}") } else { text.to_owned() };
-    let url: Url = url.parse().map_err(refused)?;
-    let (host, port) = url.address();
-    if url.is_file() {
-        return Ok(Place::Unix(host.to_owned()));
-    }
+    let url = Url::of_endpoint(text, settings.is_secure).map_err(refused)?;
     let tls = if url.is_secure() {
         let tls = tls::client::Client::new(settings.tls.clone(), protocol);
         Some(Arc::new(tls.map_err(|why| Failure::new(Exit::Error, why))?))
     } else {
         None
     };
-    Ok(Place::Network(host.to_owned(), port, tls))
+    Ok(Place { url, tls })
 }
 
 /// How calls to a place are made.
 pub fn endpoint(text: &str, place: &Place, settings: &Settings) -> Result<Endpoint, Failure> {
-    let (scheme, address) = match place {
-        Place::Unix(_) => ("http", "localhost".to_owned()),
-        Place::Network(host, port, tls) => {
-            let scheme = if tls.is_some() { "https" } else { "http" };
-            let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-            (scheme, format!("{host}:{port}"))
-        }
-    };
+    let scheme = if place.tls.is_some() { "https" } else { "http" };
+    let address = place.url.authority();
     let refused = || Failure::new(Exit::Arguments, format!("{text}: no valid endpoint"));
     let origin = format!("{scheme}://{address}").parse().map_err(|_| refused())?;
     // TLS is ours. Tonic, where it is built with its own, would ask for that with `https`.

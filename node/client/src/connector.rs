@@ -3,7 +3,7 @@
 //! ```text
 //!   http://h:p    plain             h:p   as the flags say: with --cacert, --cert or --key, or
 //!   https://h:p   TLS                     --insecure-transport=false, it is TLS
-//!   unix://path   a socket
+//!   unix://path   a socket          unixs://path   a socket with TLS
 //! ```
 //! Not here: which endpoint is tried (`client.rs`).
 
@@ -18,6 +18,7 @@ use quorate_common::causes::innermost;
 use quorate_common::stream::Stream;
 use quorate_common::tls;
 use quorate_common::tls::client::SharedClient;
+use quorate_common::url::Url;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::Notify;
@@ -38,20 +39,17 @@ pub struct Connector {
 
 /// Where an endpoint is.
 #[derive(Clone)]
-pub enum Place {
-    /// Host and port, and TLS if it is used.
-    Network(String, u16, Option<SharedClient>),
-    /// The file of a socket.
-    Unix(String),
+pub struct Place {
+    /// Its host and port, or its socket.
+    pub url: Url,
+    /// Set if the URL requires TLS.
+    pub tls: Option<SharedClient>,
 }
 
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Network(host, port, _) if host.contains(':') => write!(f, "[{host}]:{port}"),
-            Self::Network(host, port, _) => write!(f, "{host}:{port}"),
-            Self::Unix(path) => f.write_str(path),
-        }
+        let url = &self.url;
+        if url.is_file() { f.write_str(url.address().0) } else { f.write_str(&url.authority()) }
     }
 }
 
@@ -149,20 +147,20 @@ impl Connector {
 
     /// Connects, and begins TLS if the place asks for it.
     pub async fn connect(self) -> io::Result<TokioIo<Watched>> {
-        let stream = match self.place {
-            Place::Unix(path) => Stream::Unix(UnixStream::connect(path).await?),
-            Place::Network(host, port, tls) => {
-                let stream = TcpStream::connect((host.as_str(), port)).await?;
-                stream.set_nodelay(true)?;
-                match tls {
-                    None => Stream::Tcp(stream),
-                    Some(tls) => tls.connect(stream, &host).await.map_err(|why| {
-                        self.trouble.set(format!("{host}:{port}: {why}"));
-                        io::Error::other(why)
-                    })?,
-                }
-            }
+        let Place { url, tls } = &self.place;
+        let mut stream = if url.is_file() {
+            Stream::Unix(UnixStream::connect(url.address().0).await?)
+        } else {
+            let stream = TcpStream::connect(url.address()).await?;
+            stream.set_nodelay(true)?;
+            Stream::Tcp(stream)
         };
+        if let Some(tls) = tls {
+            stream = tls.connect(stream, url.server_name()).await.map_err(|why| {
+                self.trouble.set(format!("{}: {why}", self.place));
+                io::Error::other(why)
+            })?;
+        }
         Ok(TokioIo::new(Watched { stream, trouble: self.trouble, heard: Some(self.heard) }))
     }
 }

@@ -93,10 +93,9 @@ impl Location {
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
         let connection = Ending(tokio::spawn(connection));
-        let (host, port) = self.server.address();
         let request = request
             .method(method)
-            .header(HOST, format!("{}:{port}", bracketed(host)))
+            .header(HOST, self.server.authority())
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(Full::new(Bytes::from(form.unwrap_or_default())));
         let request = request.map_err(|error| error.to_string())?;
@@ -128,9 +127,6 @@ impl Location {
             return Ok((open(&proxy.server, None).await.map_err(through)?, request));
         };
         let stream = proxy.connect(&self.server).await.map_err(through)?;
-        let Stream::Tcp(stream) = stream else {
-            return Err(through("unexpected connection type".to_owned()));
-        };
         let stream = tls.connect(stream, self.server.address().0).await.map_err(through)?;
         Ok((stream, Request::builder().uri(path)))
     }
@@ -197,10 +193,6 @@ fn server(uri: &Uri) -> Result<Url, String> {
     let host = uri.host().filter(|host| !host.is_empty()).ok_or("has no host")?;
     let scheme = uri.scheme_str().unwrap_or_default();
     format!("{scheme}://{host}:{}", uri.port_u16().unwrap_or(port)).parse()
-}
-
-fn bracketed(host: &str) -> String {
-    if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }
 
 #[cfg(test)]

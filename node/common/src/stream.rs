@@ -16,8 +16,8 @@ pub enum Stream {
     Tcp(TcpStream),
     /// On this machine.
     Unix(UnixStream),
-    /// Over the network, encrypted.
-    Tls(Box<TlsStream<TcpStream>>),
+    /// Either of them, encrypted.
+    Tls(Box<TlsStream<Self>>),
 }
 
 impl Stream {
@@ -34,7 +34,7 @@ impl Stream {
         match self {
             Self::Tcp(stream) => Some(stream),
             Self::Unix(_) => None,
-            Self::Tls(stream) => Some(stream.get_ref().0),
+            Self::Tls(stream) => stream.get_ref().0.tcp(),
         }
     }
 }

@@ -9,8 +9,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// `http://host:port`, `https://host:port` or `unix://path`, checked. Prints as it was written, but
-/// for what makes no difference.
+/// A valid `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`. Prints as it was
+/// written, but for what makes no difference.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Url {
     text: String,
@@ -25,6 +25,7 @@ enum Scheme {
     Http,
     Https,
     Unix,
+    Unixs,
 }
 
 /// Where a server listens.
@@ -46,9 +47,25 @@ impl FromStr for Url {
 }
 
 impl Url {
+    /// Parses an endpoint as etcd's client does: the scheme and the host are optional, and a path is
+    /// ignored. `is_secure` selects the scheme of an endpoint that has none.
+    pub fn of_endpoint(text: &str, is_secure: bool) -> Result<Self, String> {
+        let text = text.trim();
+        if socket_path(text).is_some() {
+            return text.parse();
+        }
+        let default = if is_secure { "https" } else { "http" };
+        let (scheme, rest) = text.split_once("://").unwrap_or((default, text));
+        let (credentials, rest) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
+        format!("{scheme}://{credentials}{}", dial_address(rest)).parse()
+    }
+
     fn read(text: &str) -> Result<Self, String> {
         if text.contains(" #") {
             return Err(format!("\"{text}\": a comment needs a line of its own"));
+        }
+        if let Some((scheme, path)) = socket_path(text) {
+            return Self::of_file(text, scheme, path);
         }
         let Some((scheme, rest)) = text.split_once("://") else {
             return Err(format!("\"{text}\" is not a valid URL: expected http://host:port"));
@@ -56,12 +73,6 @@ impl Url {
         let (name, scheme) = match scheme.to_ascii_lowercase().as_str() {
             "http" => ("http", Scheme::Http),
             "https" => ("https", Scheme::Https),
-            "unix" => return Self::of_file(text, rest),
-            "unixs" => {
-                return Err(format!(
-                    "\"{text}\": TLS on a unix socket is not supported; use unix://"
-                ));
-            }
             other => {
                 return Err(format!("\"{text}\": unknown scheme {other}; use http:// or https://"));
             }
@@ -97,23 +108,23 @@ impl Url {
         Ok(Self { text, scheme, host: plain.to_owned(), port })
     }
 
-    fn of_file(text: &str, path: &str) -> Result<Self, String> {
+    fn of_file(text: &str, scheme: Scheme, path: &str) -> Result<Self, String> {
         if path.is_empty() {
             return Err(format!(
                 "\"{text}\" has no path: use unix:///run/quorate.sock, for example"
             ));
         }
-        Ok(Self { text: text.to_owned(), scheme: Scheme::Unix, host: path.to_owned(), port: 0 })
+        Ok(Self { text: text.to_owned(), scheme, host: path.to_owned(), port: 0 })
     }
 
     /// Whether it asks for TLS.
     pub fn is_secure(&self) -> bool {
-        self.scheme == Scheme::Https
+        matches!(self.scheme, Scheme::Https | Scheme::Unixs)
     }
 
     /// Whether it is a socket of this machine alone.
     pub fn is_file(&self) -> bool {
-        self.scheme == Scheme::Unix
+        matches!(self.scheme, Scheme::Unix | Scheme::Unixs)
     }
 
     /// Whether this is a TCP URL with port 0.
@@ -131,7 +142,7 @@ impl Url {
 
     /// Where to listen. A name other than localhost could resolve to somebody else.
     pub fn listen_place(&self) -> Result<Place, String> {
-        if self.scheme == Scheme::Unix {
+        if self.is_file() {
             return Ok(Place::File(PathBuf::from(&self.host)));
         }
         if self.host != "localhost" && self.host.parse::<IpAddr>().is_err() {
@@ -153,9 +164,31 @@ impl Url {
         (&self.host, self.port)
     }
 
+    /// The name that the server's certificate must have. As in etcd, that of a socket is its file
+    /// name without a port, such as `localhost` for `unixs://localhost:2379`.
+    pub fn server_name(&self) -> &str {
+        if !self.is_file() {
+            return &self.host;
+        }
+        let name = self.host.rsplit('/').next().unwrap_or_default();
+        name.rsplit_once(':').map_or(name, |(host, _)| host).trim_matches(['[', ']'])
+    }
+
+    /// The `Host` header of a request to this URL.
+    pub fn authority(&self) -> String {
+        let Self { host, port, .. } = self;
+        if self.is_file() {
+            "localhost".to_owned()
+        } else if host.contains(':') {
+            format!("[{host}]:{port}")
+        } else {
+            format!("{host}:{port}")
+        }
+    }
+
     /// All addresses behind it, sorted; none if the name is unknown.
     pub fn resolve(&self) -> Vec<SocketAddr> {
-        if self.scheme == Scheme::Unix {
+        if self.is_file() {
             return Vec::new();
         }
         let found = self.address().to_socket_addrs();
@@ -164,6 +197,33 @@ impl Url {
         found.dedup();
         found
     }
+}
+
+/// Splits `unix://path` or `unix:path`, and the same with `unixs`.
+fn socket_path(text: &str) -> Option<(Scheme, &str)> {
+    let (scheme, rest) = text.split_once(':')?;
+    let scheme = match scheme.to_ascii_lowercase().as_str() {
+        "unix" => Scheme::Unix,
+        "unixs" => Scheme::Unixs,
+        _ => return None,
+    };
+    Some((scheme, rest.strip_prefix("//").unwrap_or(rest)))
+}
+
+/// The `host:port` to dial for an endpoint without a scheme. As in Go, `:2379` is this machine.
+pub fn dial_address(endpoint: &str) -> String {
+    let address = endpoint.split(['/', '?']).next().unwrap_or_default();
+    with_default_host(address, "127.0.0.1")
+}
+
+/// The `host:port` to listen on. As in Go, `:2379` means all interfaces.
+pub fn listen_address(address: &str) -> String {
+    with_default_host(address, "0.0.0.0")
+}
+
+fn with_default_host(address: &str, host: &str) -> String {
+    let lacks_host = address.rfind(':') == Some(0);
+    if lacks_host { format!("{host}{address}") } else { address.to_owned() }
 }
 
 /// The refusal of a value, without what may be a password in that. The log could not tell where it is in what is no URL.
@@ -222,7 +282,7 @@ mod tests {
     fn a_refused_url_says_what_would_be_right() {
         for (text, part) in [
             ("localhost:2379", "http://host:port"),
-            ("unixs:///tmp/x", "use unix://"),
+            ("unixs:", "has no path"),
             ("unix://", "has no path"),
             ("ftp://h:1", "unknown scheme"),
             ("http://localhost", "no port"),
@@ -262,6 +322,28 @@ mod tests {
         }
         let secure: Url = "https://[::1]:1/".parse().unwrap();
         assert!(secure.is_secure() && secure.address() == ("::1", 1));
+    }
+
+    #[test]
+    fn endpoints_have_every_spelling_of_etcds_client() {
+        for (text, address, is_secure, server_name) in [
+            ("h:1", ("h", 1), false, "h"),
+            (":1", ("127.0.0.1", 1), false, "127.0.0.1"),
+            ("https://:1", ("127.0.0.1", 1), true, "127.0.0.1"),
+            ("http://h:1/v3/?a", ("h", 1), false, "h"),
+            ("HTTPS://ann:secret@[::1]:1/", ("::1", 1), true, "::1"),
+            ("unix:q.sock", ("q.sock", 0), false, "q.sock"),
+            ("unix:/run/q", ("/run/q", 0), false, "q"),
+            ("unixs:///run/localhost:1", ("/run/localhost:1", 0), true, "localhost"),
+            ("unixs://10.0.0.1:0", ("10.0.0.1:0", 0), true, "10.0.0.1"),
+        ] {
+            let url = Url::of_endpoint(text, false).unwrap();
+            let parsed = (url.address(), url.is_secure(), url.server_name());
+            assert_eq!(parsed, (address, is_secure, server_name), "{text}");
+        }
+        assert!(Url::of_endpoint("h:1", true).unwrap().is_secure());
+        assert!(!Url::of_endpoint("http://h:1", true).unwrap().is_secure());
+        assert_eq!([":1", "[::]:1"].map(listen_address), ["0.0.0.0:1", "[::]:1"]);
     }
 
     #[test]

@@ -16,6 +16,7 @@ use clap::Args;
 use quorate_client::dns::{Domain, Record, Whom, server_of};
 use quorate_common::go::parse_bool;
 use quorate_common::runtime::runtime;
+use quorate_common::stream::Stream;
 use quorate_common::tls::Options;
 use quorate_common::tls::client::Client;
 use quorate_core::proxy::Endpoint;
@@ -104,7 +105,7 @@ async fn distrust(client: &Client, record: &Record, domain: &str) -> Option<Stri
     for name in [&*record.host, domain] {
         let connected = TcpStream::connect((record.host.as_str(), record.port));
         let Ok(Ok(stream)) = timeout(PATIENCE, connected).await else { return None };
-        match timeout(PATIENCE, client.connect(stream, name)).await {
+        match timeout(PATIENCE, client.connect(Stream::Tcp(stream), name)).await {
             Ok(Ok(_)) | Err(_) => return None,
             Ok(Err(why)) => refusal = Some(why),
         }

@@ -7,11 +7,13 @@
 //!
 //! Not here: the flags (`node/server/src/config/proxy.rs`).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::settings::Settings;
 use quorate_common::logging;
 use quorate_common::net::listener::Http2;
+use quorate_common::net::tcp::Dialer;
 use quorate_common::runtime::{runtime, wait_for_signal};
 use quorate_common::tls::client::Client;
 use quorate_server::internal::{ProxyConfig, fetch_members};
@@ -75,11 +77,12 @@ pub fn run(config: &ProxyConfig) -> Result<(), String> {
 async fn members(config: &ProxyConfig) -> Result<Vec<String>, String> {
     let is_secure = config.peers.iter().any(quorate_common::url::Url::is_secure);
     let options = config.peer_tls.options.clone();
-    let tls = is_secure.then(|| Client::new(options, b"")).transpose()?;
+    let tls = is_secure.then(|| Client::new(options, b"").map(Arc::new)).transpose()?;
+    let dialer = Dialer { tls, source: None };
     let mut is_told = false;
     loop {
         for peer in &config.peers {
-            match fetch_members(peer, tls.as_ref()).await {
+            match fetch_members(peer, &dialer).await {
                 Ok((cluster, _)) => {
                     let urls = cluster.members.into_iter().flat_map(|member| member.client_ur_ls);
                     let urls: Vec<String> = urls.collect();

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use quorate_common::net::listener::KEEPALIVE;
 use quorate_common::runtime::{runtime, wait_for_signal};
+use quorate_common::url::{dial_address, listen_address};
 use quorate_common::{descriptors, systemd};
 use quorate_core::proxy::{Endpoint, Endpoints};
 use socket2::{SockRef, TcpKeepalive};
@@ -43,7 +44,7 @@ struct Gateway {
 
 /// Runs until a signal comes.
 pub fn run(flags: &GatewayFlags) -> Result<(), String> {
-    let own = resolve(&flags.listen_addr, "--listen-addr")?;
+    let own = resolve(&listen_address(&flags.listen_addr), "--listen-addr")?;
     let found = discovery::find(&flags.discovery, flags.trusted_ca_file.clone())?;
     let given = || flags.endpoints.iter().map(|address| Endpoint::new(address)).collect();
     let mut endpoints: Vec<Endpoint> = found.unwrap_or_else(given);
@@ -179,7 +180,6 @@ fn resolve(address: &str, flag: &str) -> Result<Vec<SocketAddr>, String> {
     Ok(found)
 }
 
-fn without_scheme(text: &str) -> &str {
-    let address = text.split_once("://").map_or(text, |(_, address)| address);
-    address.trim_end_matches('/')
+fn without_scheme(text: &str) -> String {
+    dial_address(text.split_once("://").map_or(text, |(_, address)| address))
 }

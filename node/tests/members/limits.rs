@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tonic::Code;
 
 use crate::common::cluster::{assert_equal, leader, start_all, started};
-use crate::common::{SOON, Server, ended, quorate, wait};
+use crate::common::{SOON, Server, wait};
 use crate::snapshot::discarded;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
@@ -120,10 +120,11 @@ async fn a_member_may_allow_less_than_etcd_does() {
     assert_eq!(many.message(), "etcdserver: too many operations in txn request");
 }
 
-#[test]
-fn requests_for_which_there_is_no_room_between_members_are_refused_at_the_start() {
-    let mut command = quorate();
-    command.arg(format!("--max-request-bytes={}", LARGEST_REQUEST_BYTES + 1));
-    let (code, text) = ended(command);
-    assert!(code == Some(1) && text.contains("the maximum is 33554432 (32 MiB)"), "{text}");
+#[tokio::test]
+async fn a_limit_above_the_maximum_is_reduced_with_a_warning() {
+    let mut member = Server::single().with("--max-request-bytes=104857600");
+    member.run();
+    assert!(member.log().contains("exceeds the maximum of 33554432 (32 MiB)"), "{}", member.log());
+    let large = member.client().await.put("a", &"x".repeat(LARGEST_REQUEST_BYTES)).await;
+    assert_eq!(large.unwrap_err().message(), "etcdserver: request is too large");
 }

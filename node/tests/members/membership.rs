@@ -240,6 +240,9 @@ async fn nobody_is_removed_whom_the_quorum_needs() {
     ctl(&members, &format!("member remove {}", ids[0]));
 }
 
+/// The line of etcd that start scripts wait for.
+const REMOVED: &str = "the member has been permanently removed from the cluster";
+
 /// Whoever was removed while it was down is told so when it comes back.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_ends_whenever_it_comes_back() {
@@ -252,6 +255,7 @@ async fn a_removed_member_ends_whenever_it_comes_back() {
     members[1].start();
     assert!(members[1].end().success(), "{}", members[1].log());
     assert!(members[1].log().contains(&format!("member {id} was removed from its cluster")));
+    assert!(members[1].log().contains(REMOVED), "{}", members[1].log());
     let list = ctl(&members, "member list");
     assert_eq!(list.lines().count(), 2, "{list}");
 }
@@ -284,7 +288,9 @@ async fn a_removed_member_ends_whenever_it_is_started() {
     let id = id_of(&members[2]).await;
     ctl(&members, &format!("member remove {id}"));
     assert!(members[2].end().success());
+    assert!(members[2].log().contains(REMOVED), "{}", members[2].log());
     let (code, said) = members[2].refused();
+    assert!(said.contains(REMOVED) && !said.contains("established TCP"), "{said}");
     assert_eq!(code, Some(0), "{said}");
     assert!(said.contains(&format!("member {id} was removed from its cluster")), "{said}");
 }

@@ -48,7 +48,7 @@ pub async fn add(
     let (name, peer_ur_ls) = named(flags, args, "member name not provided")?;
     // The server would not say which one it is.
     let is_url = |url: &&String| {
-        ["http://", "https://", "unix://", "unixs://"].iter().any(|scheme| url.starts_with(scheme))
+        ["http://", "https://", "unix:", "unixs:"].iter().any(|scheme| url.starts_with(scheme))
     };
     if let Some(url) = peer_ur_ls.iter().find(|url| !is_url(url)) {
         let text = format!("URL scheme must be http, https, unix, or unixs: {url}");

@@ -85,7 +85,7 @@ pub fn start(config: &LogConfig) -> Result<(), String> {
     for output in &config.outputs {
         let (writer, is_terminal) = output.open(config.rotation.as_ref())?;
         let lines = tracing_subscriber::fmt::layer().with_writer(Hiding(writer));
-        let usual = if is_terminal { Format::Text } else { Format::Json };
+        let usual = if is_terminal && !is_called_etcd() { Format::Text } else { Format::Json };
         layers.push(match config.format.unwrap_or(usual) {
             Format::Text => lines.with_target(false).with_ansi(false).boxed(),
             Format::Json => lines.event_format(JsonLines).boxed(),
@@ -94,6 +94,11 @@ pub fn start(config: &LogConfig) -> Result<(), String> {
     // An error: there is a subscriber already.
     let _ = tracing_subscriber::registry().with(layers).with(filter).try_init();
     Ok(())
+}
+
+/// Programs that run `etcd` expect JSON even on a terminal, such as that of `docker run -t`.
+fn is_called_etcd() -> bool {
+    std::env::args_os().next().is_some_and(|program| PathBuf::from(program).ends_with("etcd"))
 }
 
 impl Output {

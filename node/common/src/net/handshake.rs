@@ -5,10 +5,12 @@
 //!
 //! Not here: how TLS begins (`tls/server.rs`), HTTP (`listener.rs`).
 
-use std::io;
+use std::mem::MaybeUninit;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
+use socket2::SockRef;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::time::timeout;
 
 use crate::logging::throttle::Throttle;
@@ -25,6 +27,8 @@ const ANSWER: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n
 
 /// Begins the connections of a port.
 pub struct Handshake {
+    /// `client` or `peer`, for the log.
+    endpoint: &'static str,
     accepts: Accepts,
     tls: Option<SharedServer>,
     log: Throttle,
@@ -59,29 +63,29 @@ enum Refused {
 
 impl Handshake {
     /// For a port whose URLs ask for this.
-    pub fn new(accepts: Accepts, tls: Option<SharedServer>) -> Self {
-        Self { accepts, tls, log: Throttle::default() }
+    pub fn new(endpoint: &'static str, accepts: Accepts, tls: Option<SharedServer>) -> Self {
+        Self { endpoint, accepts, tls, log: Throttle::default() }
     }
 
     /// Waits for the first bytes, and begins TLS if the URL says so. None: the connection is closed,
     /// and the log says why.
-    pub async fn begin(&self, stream: TcpStream) -> Option<Stream> {
-        let from = stream.peer_addr().map_or_else(|_| "?".to_owned(), |from| from.to_string());
+    pub async fn begin(&self, stream: Stream) -> Option<Stream> {
+        let from = stream.tcp().and_then(|stream| stream.peer_addr().ok());
         match self.try_begin(stream).await {
             Ok(stream) => Some(stream),
             Err(Refused::Closed) => None,
             Err(Refused::Wrong(why)) => {
-                self.log(&from, &why);
+                self.log(from, &why);
                 None
             }
         }
     }
 
-    async fn try_begin(&self, stream: TcpStream) -> Result<Stream, Refused> {
+    async fn try_begin(&self, stream: Stream) -> Result<Stream, Refused> {
         if self.accepts != Accepts::Tls {
             let first = first_byte(&stream).await?;
             if first != TLS {
-                return Ok(Stream::Tcp(stream));
+                return Ok(stream);
             }
         }
         let Some(tls) = self.tls.as_ref().filter(|_| self.accepts != Accepts::Plain) else {
@@ -97,7 +101,7 @@ impl Handshake {
             if !first.is_ascii_alphabetic() {
                 return Err(Refused::Wrong("the client uses neither TLS nor HTTP".to_owned()));
             }
-            answer(&stream).await;
+            answer(stream).await;
             Err(Refused::Wrong(
                 "the client uses plain HTTP, but the listen URL is https://".to_owned(),
             ))
@@ -106,28 +110,37 @@ impl Handshake {
         timeout(TIME, work).await.map_err(late)?
     }
 
-    fn log(&self, from: &str, why: &str) {
+    fn log(&self, from: Option<SocketAddr>, why: &str) {
         if let Some(others) = self.log.line() {
-            tracing::warn!(remote_addr = from, "rejected a connection: {why}{others}");
+            let (endpoint, remote_addr) = (self.endpoint, from.map(|from| from.to_string()));
+            tracing::warn!(
+                remote_addr,
+                "rejected connection on {endpoint} endpoint: {why}{others}"
+            );
         }
     }
 }
 
 /// The first byte, which stays to be read.
-async fn first_byte(stream: &TcpStream) -> Result<u8, Refused> {
-    let mut first = [0];
-    match stream.peek(&mut first).await {
-        Ok(1) => Ok(first[0]),
+async fn first_byte(stream: &Stream) -> Result<u8, Refused> {
+    let mut first = [MaybeUninit::new(0)];
+    let mut peek = |socket: SockRef<'_>| socket.peek(&mut first);
+    let peeked = match stream {
+        Stream::Tcp(socket) => socket.async_io(Interest::READABLE, || peek(socket.into())).await,
+        Stream::Unix(socket) => socket.async_io(Interest::READABLE, || peek(socket.into())).await,
+        Stream::Tls(_) => unreachable!("TLS begins after the first byte"),
+    };
+    match peeked {
+        // SAFETY: the byte was initialized above.
+        Ok(1) => Ok(unsafe { first[0].assume_init() }),
         Ok(_) | Err(_) => Err(Refused::Closed),
     }
 }
 
 /// Answers a plain request, as servers in Go do. What cannot be written is not.
-async fn answer(stream: &TcpStream) {
+async fn answer(mut stream: Stream) {
     // Unread bytes would make the system take the answer back when the connection is closed.
-    let mut request = [0; 4096];
-    let read = stream.try_read(&mut request);
-    if read.is_ok() && stream.writable().await.is_ok() {
-        let _: io::Result<usize> = stream.try_write(ANSWER);
+    if stream.read(&mut vec![0; 4096]).await.is_ok() {
+        let _ = stream.write_all(ANSWER).await;
     }
 }

@@ -24,7 +24,7 @@ use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use quorate_core::actors::{RECEIVING_BYTES, REQUEST_WINDOW, UNREAD_BYTES};
 use rustix::io::Errno;
 use socket2::{Domain, SockAddr, SockRef, TcpKeepalive, Type};
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpSocket, UnixListener};
 use tokio::sync::watch;
 use tonic::body::Body;
 
@@ -56,6 +56,8 @@ const CANCELLED: usize = 65_536;
 /// The same for frames of streams that are over, in all the life of a connection. Clients cannot help these: they
 /// are under way when a request is refused before its end. But each takes memory until its client reads the answer.
 const LATE_FRAMES: usize = 65_536;
+/// The maximum size of a request's headers and gRPC metadata: as much as its body may buffer.
+const HEADER_BYTES: u32 = STREAM_WINDOW;
 /// The keep-alive interval of TCP, as etcd has it.
 pub const KEEPALIVE: Duration = Duration::from_secs(30);
 
@@ -107,6 +109,8 @@ pub fn unprocessed() -> Response<Body> {
 /// handler can follow another.
 #[derive(Clone)]
 pub struct Port {
+    /// `client` or `peer`, for the log.
+    endpoint: &'static str,
     listeners: Vec<Listener>,
 }
 
@@ -121,12 +125,6 @@ struct Listener {
 enum Socket {
     Tcp(TcpListener),
     Unix(UnixListener),
-}
-
-/// A connection that was just accepted.
-enum Accepted {
-    Tcp(TcpStream),
-    Unix(UnixStream),
 }
 
 impl Port {
@@ -150,7 +148,7 @@ impl Port {
         // An error: the machine has no IPv6, or another URL has that port there.
         let twins: Vec<Listener> = listeners.iter().filter_map(|it| it.twin().ok()?).collect();
         listeners.extend(twins);
-        Ok(Self { listeners })
+        Ok(Self { endpoint: "client", listeners })
     }
 
     /// Listens on a socket that is already bound.
@@ -159,7 +157,12 @@ impl Port {
         let place = Place::Address(socket.local_addr()?);
         let socket = Arc::new(Socket::Tcp(TcpListener::from_std(socket)?));
         let accepts = if is_secure { Accepts::Tls } else { Accepts::Plain };
-        Ok(Self { listeners: vec![Listener { place, socket, accepts }] })
+        Ok(Self { endpoint: "client", listeners: vec![Listener { place, socket, accepts }] })
+    }
+
+    /// Marks this as the peer port.
+    pub fn for_peers(self) -> Self {
+        Self { endpoint: "peer", ..self }
     }
 
     /// The bound TCP addresses, in the order of their URLs.
@@ -183,7 +186,7 @@ impl Port {
     ) {
         let ports = self.listeners.into_iter().map(|Listener { socket, accepts, .. }| {
             let end = (stop.clone(), patience);
-            let handshake = Arc::new(Handshake::new(accepts, settings.tls.clone()));
+            let handshake = Arc::new(Handshake::new(self.endpoint, accepts, settings.tls.clone()));
             let entrance = (socket, Arc::clone(&connections), handshake);
             tokio::spawn(accept(entrance, handler.clone(), settings.clone(), end))
         });
@@ -258,10 +261,10 @@ fn explain(url: &Url, place: &Place, flag: &str, error: &io::Error) -> String {
 }
 
 impl Socket {
-    async fn accept(&self) -> io::Result<Accepted> {
+    async fn accept(&self) -> io::Result<Stream> {
         Ok(match self {
-            Self::Tcp(listener) => Accepted::Tcp(listener.accept().await?.0),
-            Self::Unix(listener) => Accepted::Unix(listener.accept().await?.0),
+            Self::Tcp(listener) => Stream::Tcp(listener.accept().await?.0),
+            Self::Unix(listener) => Stream::Unix(listener.accept().await?.0),
         })
     }
 }
@@ -310,15 +313,13 @@ async fn accept(
     let _ = tokio::time::timeout(patience, open.shutdown()).await;
 }
 
-async fn begin(stream: Accepted, handshake: &Handshake) -> Option<Stream> {
-    let stream = match stream {
-        Accepted::Tcp(stream) => stream,
-        Accepted::Unix(stream) => return Some(Stream::Unix(stream)),
-    };
-    // Responses are small, and a client waits for each of them.
-    let _ = stream.set_nodelay(true);
-    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
-    let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
+async fn begin(stream: Stream, handshake: &Handshake) -> Option<Stream> {
+    if let Some(socket) = stream.tcp() {
+        // Responses are small, and a client waits for each of them.
+        let _ = socket.set_nodelay(true);
+        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
+        let _ = SockRef::from(socket).set_tcp_keepalive(&keepalive);
+    }
     handshake.begin(stream).await
 }
 
@@ -330,8 +331,11 @@ async fn connection(
 ) {
     let hosts = if stream.is_encrypted() { Hosts::default() } else { hosts };
     let remote = Arc::new(Remote::new(&stream, slot.number()));
-    let io = TokioIo::new(Wire::new((stream, slot), metrics));
+    let wire = Wire::new((stream, slot), metrics);
+    let responses = wire.responses();
+    let io = TokioIo::new(wire);
     let service = hyper::service::service_fn(move |request| {
+        let pending = responses.begin(&request);
         let response = match hosts.refusal(&request) {
             None => Ok(handler.handle(request, &remote)),
             Some(refusal) => Err(refusal),
@@ -344,7 +348,10 @@ async fn connection(
             if response.extensions().get::<Unprocessed>().is_some() {
                 return Err(h2::Error::from(h2::Reason::REFUSED_STREAM));
             }
-            Ok(response)
+            Ok(match pending {
+                Some(pending) => pending.until_sent(response),
+                None => response,
+            })
         }
     });
     let connection = builder(http2).serve_connection_with_upgrades(io, service).into_owned();
@@ -366,6 +373,7 @@ fn builder(limits: Http2) -> auto::Builder<InConnection> {
         .auto_date_header(false)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_header_list_size(HEADER_BYTES)
         .max_concurrent_streams(limits.streams)
         .max_pending_accept_reset_streams(CANCELLED)
         .max_local_error_reset_streams(LATE_FRAMES)
@@ -376,6 +384,7 @@ fn builder(limits: Http2) -> auto::Builder<InConnection> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::net::UnixStream;
 
     use super::*;
 

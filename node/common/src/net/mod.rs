@@ -3,6 +3,7 @@
 mod authority;
 pub mod connections;
 pub mod executor;
+mod half_close;
 mod handshake;
 pub mod hosts;
 pub mod listener;

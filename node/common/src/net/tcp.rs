@@ -1,16 +1,17 @@
 //! Opens outgoing connections, with TLS if the URL requires it.
 
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 use tokio::time::timeout;
 
 use crate::causes::innermost;
 use crate::platform;
 use crate::stream::Stream;
-use crate::tls::client::Client;
+use crate::tls::client::{Client, SharedClient};
 use crate::url::Url;
 
 /// How long an attempt to connect may take, for each address of a member.
@@ -22,30 +23,73 @@ const HANDSHAKE: Duration = Duration::from_secs(2);
 /// The keep-alive interval of TCP. A connection without an answer is closed after as long again.
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
+/// How a member connects to its peers.
+#[derive(Clone, Default)]
+pub struct Dialer {
+    /// For the URLs that require TLS.
+    pub tls: Option<SharedClient>,
+    /// The local address of TCP connections; by default, the system selects one.
+    pub source: Option<IpAddr>,
+}
+
+impl Dialer {
+    /// Like [`open`], from the source address.
+    pub async fn open(&self, url: &Url) -> Result<Stream, String> {
+        open_from(self.source, url, self.tls.as_deref()).await
+    }
+}
+
 /// Connects to a URL, and begins TLS if it asks for that.
 pub async fn open(url: &Url, tls: Option<&Client>) -> Result<Stream, String> {
-    let stream = connect_tcp(url).await?;
-    configure(&stream).map_err(|error| format!("cannot configure the socket: {error}"))?;
+    open_from(None, url, tls).await
+}
+
+async fn open_from(
+    source: Option<IpAddr>,
+    url: &Url,
+    tls: Option<&Client>,
+) -> Result<Stream, String> {
+    let stream = if url.is_file() {
+        let stream = UnixStream::connect(url.address().0).await;
+        Stream::Unix(stream.map_err(|error| error.to_string())?)
+    } else {
+        let stream = connect_tcp(source, url).await?;
+        configure(&stream).map_err(|error| format!("cannot configure the socket: {error}"))?;
+        Stream::Tcp(stream)
+    };
     if !url.is_secure() {
-        return Ok(Stream::Tcp(stream));
+        return Ok(stream);
     }
     let Some(tls) = tls else { return Err("peer TLS is not configured on this member".to_owned()) };
-    let secured = timeout(HANDSHAKE, tls.connect(stream, url.address().0)).await;
+    let secured = timeout(HANDSHAKE, tls.connect(stream, url.server_name())).await;
     secured.map_err(|_| format!("TLS handshake timed out after {HANDSHAKE:?}"))?
 }
 
 /// Tries the addresses of a URL one after the other. Looking them up may take as long as it does.
-async fn connect_tcp(url: &Url) -> Result<TcpStream, String> {
+async fn connect_tcp(source: Option<IpAddr>, url: &Url) -> Result<TcpStream, String> {
     let addresses = lookup_host(url.address()).await.map_err(|error| error.to_string())?;
     let mut trouble = "the host name does not resolve".to_owned();
     for address in addresses {
-        match timeout(CONNECT, TcpStream::connect(address)).await {
+        match timeout(CONNECT, connect_from(source, address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => trouble = error.to_string(),
             Err(_) => trouble = format!("connection to {address} timed out after {CONNECT:?}"),
         }
     }
     Err(trouble)
+}
+
+/// Ignores a source address from which `target` cannot be reached.
+async fn connect_from(source: Option<IpAddr>, target: SocketAddr) -> io::Result<TcpStream> {
+    let reaches = |source: &IpAddr| {
+        source.is_ipv4() == target.is_ipv4() && (!source.is_loopback() || target.ip().is_loopback())
+    };
+    let Some(source) = source.filter(reaches) else { return TcpStream::connect(target).await };
+    let socket = if source.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    socket.bind((source, 0).into()).map_err(|error| {
+        io::Error::other(format!("SetMemberLocalAddr: cannot connect from {source}: {error}"))
+    })?;
+    socket.connect(target).await
 }
 
 /// Has the system send small messages at once, and close a connection whose other end has gone.

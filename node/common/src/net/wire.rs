@@ -30,6 +30,7 @@ use tokio::time::{Instant, Sleep, sleep};
 use super::authority::AuthorityFilter;
 use super::connections::Slot;
 use super::executor::defer_write;
+use super::half_close::{HalfClose, Responses};
 use crate::metrics::clients::Clients;
 use crate::stream::Stream;
 
@@ -50,6 +51,7 @@ pub struct Wire {
     metrics: Option<Arc<Clients>>,
     gathered: BytesMut,
     delayed_ack: DelayedAck,
+    half_close: HalfClose,
     /// Released when the socket is closed, or when another member has greeted on it.
     _slot: Slot,
 }
@@ -58,7 +60,13 @@ impl Wire {
     /// Wraps a socket. Its bytes are counted in `metrics`, if there are any.
     pub fn new((stream, slot): (Stream, Slot), metrics: Option<Arc<Clients>>) -> Self {
         let (filter, gathered) = (AuthorityFilter::default(), BytesMut::new());
-        Self { stream, filter, metrics, gathered, delayed_ack: DelayedAck::default(), _slot: slot }
+        let (delayed_ack, half_close) = (DelayedAck::default(), HalfClose::default());
+        Self { stream, filter, metrics, gathered, delayed_ack, half_close, _slot: slot }
+    }
+
+    /// Where to register the responses that are sent even if the client half-closes the socket.
+    pub(super) fn responses(&self) -> Responses {
+        self.half_close.responses.clone()
     }
 
     /// The socket, and the bytes that were read from it and not handed out.
@@ -126,6 +134,9 @@ impl AsyncRead for Wire {
         let read = buffer.filled().len() - before;
         if let Some(metrics) = self.metrics.as_ref().filter(|_| read > 0) {
             metrics.received.add(read as u64);
+        }
+        if read == 0 && buffer.remaining() > 0 && matches!(result, Poll::Ready(Ok(()))) {
+            ready!(self.half_close.poll_end(context));
         }
         result
     }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::client::Resumption;
@@ -27,7 +26,7 @@ impl Client {
     }
 
     /// Begins TLS with `host`.
-    pub async fn connect(&self, stream: TcpStream, host: &str) -> Result<Stream, String> {
+    pub async fn connect(&self, stream: Stream, host: &str) -> Result<Stream, String> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| format!("\"{host}\" is not a valid TLS server name"))?;
         let connector = TlsConnector::from(self.config.get());

@@ -31,13 +31,13 @@ impl Server {
     }
 
     /// Begins TLS with whoever has connected. An error says why that failed.
-    pub async fn accept(&self, stream: TcpStream) -> Result<Stream, String> {
+    pub async fn accept(&self, stream: Stream) -> Result<Stream, String> {
         let acceptor = TlsAcceptor::from(self.config.get());
         let stream = acceptor.accept(stream).await.map_err(|error| explain(&error))?;
         let (socket, session) = stream.get_ref();
         if let Some(addresses) = &self.addresses
-            && let (Ok(from), Some([certificate, ..])) =
-                (socket.peer_addr(), session.peer_certificates())
+            && let (Some(Ok(from)), Some([certificate, ..])) =
+                (socket.tcp().map(TcpStream::peer_addr), session.peer_certificates())
         {
             addresses.check(&names::names_in(certificate), from.ip()).await?;
         }

@@ -18,9 +18,11 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::{Body as HttpBody, Incoming};
 use hyper::client::conn::http1;
 use prost::Message;
+use quorate_common::http::cmdline::{CMDLINE, cmdline};
 use quorate_common::http::profile::{PROFILE, profile};
 use quorate_common::http::response::{METRICS, NOT_FOUND, TEXT, text, with_type};
 use quorate_common::http::websocket;
+use quorate_common::url::Url;
 use quorate_core::api::etcdserverpb::RangeRequest;
 use tokio::time::timeout;
 use tonic::body::Body;
@@ -74,6 +76,7 @@ impl Pages {
                 with_type(StatusCode::OK, METRICS, self.proxy.metrics.page())
             }
             PROFILE if self.profiles => profile(request.uri().query().unwrap_or_default()).await,
+            CMDLINE if self.profiles => cmdline(),
             _ => text(StatusCode::NOT_FOUND, NOT_FOUND),
         }
     }
@@ -149,7 +152,7 @@ impl Pages {
             http1::handshake(stream).await.map_err(|error| error.to_string())?;
         // It ends when the response is read, or given up.
         tokio::spawn(connection);
-        let host = address.rsplit('/').next().unwrap_or_default();
+        let host = Url::of_endpoint(&address, false)?.authority();
         let host = HeaderValue::try_from(host).map_err(|error| error.to_string())?;
         OF_CONNECTION.iter().for_each(|name| drop(request.headers_mut().remove(name)));
         request.headers_mut().insert(HOST, host);

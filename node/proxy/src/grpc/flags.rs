@@ -8,20 +8,21 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::{ArgAction, Args};
+use clap::Args;
 use quorate_client::settings::Settings;
 use quorate_common::go::{parse_bool, parse_duration};
 use quorate_common::net::listener::Http2;
 use quorate_common::tls::flags::{pair, suites, versions};
 use quorate_common::tls::generated::load_or_make;
 use quorate_common::tls::{Options, Pair};
-use quorate_common::url::Url;
+use quorate_common::url::{Url, listen_address};
 use quorate_core::request::RequestLimits;
 use tracing_subscriber::filter::LevelFilter;
 
 use super::cluster::Registered;
 use super::upstream::MessageLimits;
 use crate::discovery::{self, DiscoveryFlags};
+use crate::flags::list_item;
 
 /// Bytes that a message of a client may have with etcd's library.
 const RECEIVED: usize = 4 << 20;
@@ -43,7 +44,7 @@ pub struct GrpcProxyFlags {
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:23790")]
     listen_addr: String,
     /// Comma-separated client endpoints of the cluster members
-    #[arg(long, value_name = "ENDPOINTS", value_delimiter = ',', action = ArgAction::Set,
+    #[arg(long, value_name = "ENDPOINTS", value_delimiter = ',', value_parser = list_item,
         default_value = "127.0.0.1:2379")]
     endpoints: Vec<String>,
     /// Interval for refreshing the endpoints from the member list; with 0, the list is used only
@@ -140,7 +141,7 @@ pub struct GrpcProxyFlags {
     #[arg(long, value_name = "YEARS", default_value_t = 1)]
     self_signed_cert_validity: u32,
     /// Comma-separated TLS 1.2 cipher suites for client connections, by their Go names
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', action = ArgAction::Set)]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = list_item)]
     listen_cipher_suites: Vec<String>,
     /// Minimum TLS version for client connections: TLS1.2 or TLS1.3
     #[arg(long, value_name = "VERSION", default_value = "TLS1.2")]
@@ -247,12 +248,8 @@ impl GrpcProxyFlags {
         let remarks = self.remarks();
         let tls = self.clients_tls()?;
         let scheme = if tls.is_some() { "https" } else { "http" };
-        let address = match self.listen_addr.strip_prefix(':') {
-            Some(port) => format!("0.0.0.0:{port}"),
-            None => self.listen_addr.clone(),
-        };
-        let listen = format!("{scheme}://{address}").parse();
-        let listen: Url = listen.map_err(|why| format!("--listen-addr: {why}"))?;
+        let listen = listen_url(scheme, &self.listen_addr);
+        let listen = listen.map_err(|why| format!("--listen-addr: {why}"))?;
         if self.metrics_addr.as_ref().is_some_and(|url| url.is_secure() && tls.is_none()) {
             return Err("--metrics-addr: https:// needs --cert-file and --key-file".to_owned());
         }
@@ -392,6 +389,18 @@ impl GrpcProxyFlags {
         let host = if host.is_empty() { "localhost" } else { host };
         let directory = data_dir.join("fixtures").join("proxy");
         load_or_make(&directory, &[host.to_owned()], self.self_signed_cert_validity)
+    }
+}
+
+/// Unlike a member, etcd's proxy also listens on a host name.
+fn listen_url(scheme: &str, address: &str) -> Result<Url, String> {
+    let url: Url = format!("{scheme}://{}", listen_address(address)).parse()?;
+    if url.listen_place().is_ok() {
+        return Ok(url);
+    }
+    match url.resolve().first() {
+        Some(address) => format!("{scheme}://{address}").parse(),
+        None => Err(format!("\"{address}\" does not resolve")),
     }
 }
 

@@ -116,7 +116,7 @@ pub fn run(config: Config) -> Result<(), String> {
 
 /// Fails if clients would act as the user in the proxy's certificate, or warns if that is allowed.
 fn check_identity(Config { members, .. }: &Config) -> Result<(), String> {
-    let is_secure = |endpoint: &String| endpoint.parse::<Url>().is_ok_and(|url| url.is_secure());
+    let is_secure = |text: &String| Url::of_endpoint(text, false).is_ok_and(|url| url.is_secure());
     if (members.is_secure || members.endpoints.iter().any(is_secure))
         && let Some(identity) = client::identity(&members.tls)?
         && let Some(name) = names::common_name(&identity.cert[0]).filter(|name| !name.is_empty())

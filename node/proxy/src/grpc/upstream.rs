@@ -135,6 +135,10 @@ impl Upstream {
 
     /// Takes over another list of endpoints. Connections to others end with their last call.
     pub fn follow(&self, endpoints: Vec<Endpoint>) {
+        let known = self.endpoints();
+        for new in endpoints.iter().filter(|new| known.iter().all(|it| it.address != new.address)) {
+            tracing::info!(address = &*new.address, "added an endpoint from the member list");
+        }
         lock(&self.channels).retain(|address, _| endpoints.iter().any(|it| it.address == *address));
         lock(&self.endpoints).replace(endpoints);
     }

@@ -3,6 +3,7 @@
 //! Not here: the flags themselves (`mod.rs`), those about one subject (`tls.rs`, `auth.rs` ..).
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::thread;
@@ -27,7 +28,7 @@ const SHORTEST_ELECTION: Ticks = Ticks(5);
 pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
     let (heartbeat, election) = (flags.heartbeat_interval, flags.election_timeout);
     check_times(heartbeat, election)?;
-    remarks.extend(check_request_bytes(flags.max_request_bytes)?);
+    remarks.extend(check_request_bytes(flags.max_request_bytes));
     let advertise_peer = flags.initial_advertise_peer_urls;
     let founders_given = flags.initial_cluster.is_some();
     let founders = match &flags.initial_cluster {
@@ -40,15 +41,19 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
     check_apart("--listen-metrics-urls", &flags.listen_metrics_urls, &listen_client)?;
     let all = [&listen_client[..], &flags.listen_metrics_urls].concat();
     check_apart("--listen-peer-urls", &flags.listen_peer_urls, &all)?;
+    if flags.listen_metrics_urls.iter().any(Url::is_secure) && !flags.tls.has_server_certificate() {
+        return Err(
+            "--listen-metrics-urls: client TLS key/cert (--cert-file, --key-file) must be \
+                    provided for metrics secure url"
+                .to_owned(),
+        );
+    }
     let takes_certificates = flags.tls.client_cert_auth;
     let (client_tls, peer_tls) = flags.tls.check(&all, &flags.listen_peer_urls)?;
-    if let Some(url) =
-        flags.listen_peer_urls.iter().chain(&advertise_peer).find(|url| url.is_file())
-    {
-        return Err(format!("{url}: peer URLs must use http:// or https://"));
-    }
     let discovery = flags.discovery.check(founders_given, &mut remarks)?;
     let features = Features::read(&flags.feature_gates, &mut remarks)?;
+    let peer_source =
+        features.sets_local_address.then(|| local_address(&advertise_peer, &mut remarks)).flatten();
     Ok(Config {
         data_dir: flags.data_dir.unwrap_or_else(|| PathBuf::from(format!("{}.etcd", flags.name))),
         wal_dir: flags.wal_dir,
@@ -69,6 +74,7 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
         advertise_client: flags.advertise_client_urls,
         listen_peer: without_repetition(flags.listen_peer_urls),
         advertise_peer,
+        peer_source,
         founders,
         listed_as: flags.name.clone(),
         founders_given,
@@ -86,7 +92,10 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
         catchup_entries: flags
             .experimental_snapshot_catchup_entries
             .unwrap_or(flags.snapshot_catchup_entries),
-        requests: RequestLimits { bytes: flags.max_request_bytes, txn_ops: flags.max_txn_ops },
+        requests: RequestLimits {
+            bytes: flags.max_request_bytes.min(LARGEST_REQUEST_BYTES),
+            txn_ops: flags.max_txn_ops,
+        },
         http2: Http2 {
             streams: NonZero::new(flags.max_concurrent_streams).map_or(u32::MAX, NonZero::get),
             ping: Some(flags.grpc_keepalive_interval).filter(|ping| !ping.is_zero()),
@@ -99,6 +108,20 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
         log: flags.log.check()?,
         name: flags.name,
     })
+}
+
+/// The first IP address that is advertised to peers, preferably not a loopback address.
+fn local_address(advertised: &[Url], remarks: &mut Vec<Remark>) -> Option<IpAddr> {
+    let hosts = advertised.iter().filter(|url| !url.is_file()).map(|url| url.address().0);
+    let addresses = hosts.filter_map(|host| host.parse::<IpAddr>().ok());
+    let address = addresses.filter(|it| !it.is_unspecified()).min_by_key(IpAddr::is_loopback);
+    let text = match address {
+        Some(address) => format!("setting member local address {address}"),
+        None => "SetMemberLocalAddr has no effect: --initial-advertise-peer-urls has no IP address"
+            .to_owned(),
+    };
+    remarks.push(Remark { is_warning: address.is_none(), text });
+    address
 }
 
 /// Those that this process may use, and 2 at least: a connection that is busy must not keep others waiting.
@@ -151,20 +174,20 @@ fn check_times(heartbeat: u64, election: u64) -> Result<(), String> {
     Ok(())
 }
 
-/// Refuses what the connections between members have no room for. As in etcd, large values cause a
-/// warning.
-fn check_request_bytes(bytes: usize) -> Result<Option<Remark>, String> {
-    if bytes > LARGEST_REQUEST_BYTES {
-        return Err(format!(
-            "--max-request-bytes={bytes} is too large: the maximum is {LARGEST_REQUEST_BYTES} \
-             (32 MiB)"
-        ));
-    }
-    let text = format!(
-        "--max-request-bytes={bytes} is more than the recommended {RECOMMENDED_REQUEST_BYTES}: a \
-         large request delays all others and uses several times its size in memory"
-    );
-    Ok((bytes > RECOMMENDED_REQUEST_BYTES).then_some(Remark { is_warning: true, text }))
+/// Warns about a large limit, as etcd does, and about one that exceeds a peer message.
+fn check_request_bytes(bytes: usize) -> Option<Remark> {
+    let text = if bytes > LARGEST_REQUEST_BYTES {
+        format!(
+            "--max-request-bytes={bytes} exceeds the maximum of {LARGEST_REQUEST_BYTES} (32 MiB), \
+             which applies instead: larger requests are rejected"
+        )
+    } else {
+        format!(
+            "--max-request-bytes={bytes} is more than the recommended {RECOMMENDED_REQUEST_BYTES}: \
+             a large request delays all others and uses several times its size in memory"
+        )
+    };
+    (bytes > RECOMMENDED_REQUEST_BYTES).then_some(Remark { is_warning: true, text })
 }
 
 /// Otherwise the port would seem to be taken by another process.

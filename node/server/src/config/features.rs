@@ -3,6 +3,8 @@
 use super::flags::{did_you_mean, nearest};
 use super::{Remark, bool_of};
 
+const LOCAL_ADDRESS: &str = "SetMemberLocalAddr";
+
 /// A feature that can be switched here.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Feature {
@@ -21,6 +23,8 @@ pub struct Features {
     gates: [Option<bool>; Feature::ALL.len()],
     /// `AllAlpha`: those of which nothing was said are on.
     all_alpha: bool,
+    /// `SetMemberLocalAddr`. `AllAlpha` does not include it, because it fails behind NAT.
+    pub sets_local_address: bool,
 }
 
 impl Feature {
@@ -58,8 +62,10 @@ impl Features {
                 features.gates[feature as usize] = Some(value);
             } else if name == "AllAlpha" {
                 features.all_alpha = value;
+            } else if name == LOCAL_ADDRESS {
+                features.sets_local_address = value;
             } else if let near @ Some(_) =
-                nearest(name, Feature::ALL.into_iter().map(Feature::name))
+                nearest(name, Feature::ALL.into_iter().map(Feature::name).chain([LOCAL_ADDRESS]))
             {
                 let text = format!("--feature-gates: {name} is not known{}", did_you_mean(near));
                 remarks.push(Remark { is_warning: true, text });
@@ -101,7 +107,7 @@ mod tests {
             let mut remarks = Vec::new();
             Features::read(&gates, &mut remarks).map(|features| (features, remarks.len()))
         };
-        let on = Features { gates: [None, Some(true), None], all_alpha: false };
+        let on = Features { gates: [None, Some(true), None], ..Features::default() };
         assert_eq!(read("CompactHashCheck=true"), Ok((on, 0)));
         assert_eq!(read("LeaseCheckpoint=true,CompactHashCheck=true"), Ok((on, 1)));
         let (all, _) = read("AllAlpha=true,InitialCorruptCheck = false").unwrap();

@@ -22,9 +22,10 @@ pub struct LogFlags {
     /// Minimum log level; dpanic, panic and fatal disable logging
     #[arg(long, default_value = "info", value_name = "LEVEL", ignore_case = true,
         value_parser = PossibleValuesParser::new(
-            ["debug", "info", "warn", "error", "dpanic", "panic", "fatal"]))]
+            ["debug", "info", "warn", "warning", "error", "dpanic", "panic", "fatal"]))]
     log_level: String,
-    /// Log format: text (or console) or json; defaults to text on a terminal and json otherwise
+    /// Log format: text (or console) or json; defaults to json, or to text on a terminal unless
+    /// the binary is invoked as etcd
     #[arg(long, value_name = "FORMAT", hide_possible_values = true,
         value_parser = PossibleValuesParser::new(["text", "console", "json"]))]
     log_format: Option<String>,
@@ -152,7 +153,7 @@ fn format(name: &str) -> Option<Format> {
 fn level(name: &str) -> LevelFilter {
     match name {
         "debug" => LevelFilter::DEBUG,
-        "warn" => LevelFilter::WARN,
+        "warn" | "warning" => LevelFilter::WARN,
         "error" => LevelFilter::ERROR,
         "dpanic" | "panic" | "fatal" => LevelFilter::OFF,
         _ => LevelFilter::INFO,

@@ -38,12 +38,14 @@ pub use self::unused::Remark;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
 use clap::parser::ValueSource;
 use clap::{ArgAction, Command, CommandFactory, FromArgMatches, Parser};
+use quorate_common::command_line;
 use quorate_common::go::parse_duration;
 use quorate_common::logging::LogConfig;
 use quorate_common::net::hosts::Hosts;
@@ -169,7 +171,7 @@ struct Flags {
     /// Deprecated alias of --snapshot-catchup-entries
     #[arg(long, value_name = "ENTRIES", hide = true)]
     experimental_snapshot_catchup_entries: Option<u64>,
-    /// Maximum client request size in bytes, up to 32 MiB
+    /// Maximum client request size in bytes; values above 32 MiB are reduced to that
     #[arg(long, value_name = "BYTES", default_value_t = MAX_REQUEST_BYTES)]
     max_request_bytes: usize,
     /// Maximum number of comparisons, and of operations per branch, in a transaction
@@ -195,8 +197,9 @@ struct Flags {
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', action = ArgAction::Set,
         default_value = "*", help_heading = SECURITY)]
     host_whitelist: Vec<String>,
-    /// Feature gates to set: InitialCorruptCheck, CompactHashCheck, StopGRPCServiceOnDefrag
-    #[arg(long, value_name = "NAME=BOOL,..", value_delimiter = ',', action = ArgAction::Set)]
+    /// Feature gates to set: InitialCorruptCheck, CompactHashCheck, StopGRPCServiceOnDefrag,
+    /// SetMemberLocalAddr
+    #[arg(long, value_name = "NAME=BOOL,..", value_delimiter = ',')]
     feature_gates: Vec<String>,
     #[command(flatten)]
     membership: MembershipFlags,
@@ -260,6 +263,8 @@ pub struct Config {
     pub listen_peer: Vec<Url>,
     /// What members are told.
     pub advertise_peer: Vec<Url>,
+    /// The local address of connections to peers; by default, the system selects one.
+    pub peer_source: Option<IpAddr>,
     /// The founding members by name, with their URLs.
     pub founders: BTreeMap<String, Vec<Url>>,
     /// Under which name this member is among them.
@@ -316,8 +321,8 @@ pub fn read_with(line: &[OsString], variables: &[(OsString, OsString)]) -> Resul
     let environment =
         |name: &str| variables.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
     let words = flags::dashed(line);
-    let only_asks =
-        words.iter().any(|word| word == "--version" || word == "--help" || word == "-h");
+    let only_asks = (command_line::normalize(&command(), &words).iter())
+        .any(|word| word == "--version" || word == "--help" || word == "-h");
     let variable = environment("ETCD_CONFIG_FILE").map(|path| flags::unquoted(&path).to_owned());
     let path = flags::value_of(&words, "config-file").or(variable);
     let path = path.filter(|path| !path.is_empty() && !only_asks);
@@ -343,6 +348,7 @@ pub fn read_with(line: &[OsString], variables: &[(OsString, OsString)]) -> Resul
     };
     let from = path.as_ref().map_or(String::new(), |path| format!("{}: ", path.display()));
     let program = OsString::from("quorate");
+    let arguments = command_line::normalize(&command(), &arguments);
     let matches = command().try_get_matches_from(std::iter::once(program).chain(arguments));
     let flags = matches.and_then(|matches| Ok((Flags::from_arg_matches(&matches)?, matches)));
     let (mut flags, matches) = match flags {

@@ -143,6 +143,11 @@ impl PortTls {
 }
 
 impl TlsFlags {
+    /// Whether the client port is given a certificate, or generates one.
+    pub fn has_server_certificate(&self) -> bool {
+        self.cert_file.is_some() || self.auto_tls
+    }
+
     /// The TLS of the port of clients, and of that of members.
     pub fn check(self, clients: &[Url], members: &[Url]) -> Result<(PortTls, PortTls), String> {
         let versions = versions(&self.tls_min_version, &self.tls_max_version)?;
@@ -246,7 +251,7 @@ fn port(
     if let Some(url) = plain.filter(|_| options.asks_clients || has_list) {
         warnings.push(format!("client certificates are not required at {url}: it is not https://"));
     }
-    let hosts = urls.iter().map(|url| url.address().0.to_owned()).collect();
+    let hosts = urls.iter().map(|url| url.server_name().to_owned()).collect();
     let make = makes.then_some((hosts, years));
     Ok(PortTls { options, make, is_used: secure.is_some(), warnings })
 }

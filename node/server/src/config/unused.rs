@@ -37,13 +37,24 @@ const NO_PROXY: Effect = Nothing("only used with --proxy=on");
 const NO_LIMIT: Effect = Nothing("each request uses its client's deadline");
 const OBSOLETE: Effect = Nothing("also ignored by etcd");
 const OLD_LOG: Effect = Nothing("use --log-level instead");
+// These three contain etcd's messages, which scripts search for.
+const BOOTSTRAP_DEFRAG: Effect =
+    Nothing("the backend is defragmented online. Skipping defragmentation at startup");
+const MAX_SNAPSHOTS: Effect = Nothing(
+    "obsolete snapshots are deleted automatically. In etcd, --max-snapshots is deprecated in 3.6 \
+     and will be decommissioned in 3.8.",
+);
+const V2_DEPRECATION: Effect = Nothing(
+    "--enable-v2 controls the v2 API. In etcd, --v2-deprecation is deprecated and scheduled for \
+     removal in v3.8. The default value is enforced, ignoring user input.",
+);
 
 /// Each flag: its name, values that ask for nothing, and its effect.
 static FLAGS: &[(&str, &[&str], Effect)] = &[
     ("backend-batch-interval", &["0"], BBOLT),
     ("backend-batch-limit", &["0"], BBOLT),
     ("backend-bbolt-freelist-type", &[], BBOLT),
-    ("bootstrap-defrag-threshold-megabytes", &["0"], BBOLT),
+    ("bootstrap-defrag-threshold-megabytes", &["0"], BOOTSTRAP_DEFRAG),
     ("cluster-active-size", &[], OBSOLETE),
     ("cluster-remove-delay", &[], OBSOLETE),
     ("cluster-sync-interval", &[], OBSOLETE),
@@ -71,7 +82,7 @@ static FLAGS: &[(&str, &[&str], Effect)] = &[
     ("log-package-levels", &[], OLD_LOG),
     ("max-result-buffer", &[], OBSOLETE),
     ("max-retry-attempts", &[], OBSOLETE),
-    ("max-snapshots", &["5"], Nothing("obsolete snapshots are deleted automatically")),
+    ("max-snapshots", &["5"], MAX_SNAPSHOTS),
     ("max-wals", &["5"], Nothing("obsolete WAL segments are deleted automatically")),
     ("memory-mlock", &["false"], Missing("memory is not locked")),
     ("peer-election-timeout", &[], OBSOLETE),
@@ -93,7 +104,7 @@ static FLAGS: &[(&str, &[&str], Effect)] = &[
     ("txn-mode-write-with-shared-buffer", &[], BBOLT),
     ("unsafe-no-fsync", &["false"], Nothing("fsync is always enabled")),
     ("v", &[], OBSOLETE),
-    ("v2-deprecation", &[], Nothing("--enable-v2 controls the v2 API")),
+    ("v2-deprecation", &[], V2_DEPRECATION),
     ("v3demo", &[], OBSOLETE),
     ("vv", &[], OBSOLETE),
 ];

@@ -8,6 +8,7 @@ use quorate_core::types::NodeId;
 use super::Founding;
 use crate::config::{Config, texts};
 use crate::error::ErrorKind;
+use crate::startup::announce;
 use crate::supervisor::{fail, fail_after};
 
 /// What the exit message needs to know.
@@ -40,6 +41,9 @@ impl Advice {
     pub fn exit(&self, rejection: Rejection, disposable: Option<&Founding>) -> ! {
         let Self { root, member, commands } = self;
         let (root, by) = (root.display(), rejection.by);
+        if rejection.reason == Refusal::Removed {
+            announce::removal();
+        }
         let message = match rejection.reason {
             Refusal::Removed if disposable.is_none() => fail(
                 ErrorKind::Removed,

@@ -112,9 +112,9 @@ pub fn addition(peer_ur_ls: Vec<String>, is_learner: bool) -> Change {
     Change::Add(Listed { id, peer_ur_ls, is_learner, ..Listed::default() })
 }
 
-/// Members are dialled at these: they must be http or https, with a port.
+/// Members are dialled at these: they must be valid URLs.
 pub fn check_urls(urls: &[String]) -> Result<(), Status> {
-    let good = |url: &String| url.parse::<Url>().is_ok_and(|url| !url.is_file());
+    let good = |url: &String| url.parse::<Url>().is_ok();
     let all_good = !urls.is_empty() && urls.iter().all(good);
     if all_good { Ok(()) } else { Err(status(Refusal::InvalidMemberUrls)) }
 }

@@ -16,7 +16,8 @@ pub mod writer;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
-use quorate_common::tls::client::{Client, SharedClient};
+use quorate_common::net::tcp::Dialer;
+use quorate_common::tls::client::Client;
 use quorate_core::raft::Envelope;
 use quorate_core::types::NodeId;
 
@@ -32,7 +33,8 @@ type Links = BTreeMap<NodeId, Arc<Link>>;
 /// The other members. They come and go.
 pub struct Peers {
     links: RwLock<Arc<Links>>,
-    tls: Option<SharedClient>,
+    /// How connections to them are opened.
+    pub dialer: Dialer,
 }
 
 /// One other member.
@@ -41,8 +43,8 @@ pub struct Link {
     pub peer: NodeId,
     /// Where it can be dialled; nowhere, if that is not known yet.
     urls: RwLock<Vec<String>>,
-    /// For those URLs that ask for it.
-    pub tls: Option<SharedClient>,
+    /// How connections to it are opened.
+    pub dialer: Dialer,
     /// The connection in use; none while there is no connection.
     route: Mutex<Option<Arc<Writer>>>,
     /// What is counted for it.
@@ -61,12 +63,9 @@ struct Bundle {
 
 impl Peers {
     /// The links to `members`, by id, with their URLs.
-    pub fn new(
-        members: impl IntoIterator<Item = (NodeId, Vec<String>)>,
-        tls: Option<SharedClient>,
-    ) -> Self {
-        let link = |(peer, urls)| (peer, Arc::new(Link::new(peer, urls, tls.clone())));
-        Self { links: RwLock::new(Arc::new(members.into_iter().map(link).collect())), tls }
+    pub fn new(members: impl IntoIterator<Item = (NodeId, Vec<String>)>, dialer: Dialer) -> Self {
+        let link = |(peer, urls)| (peer, Arc::new(Link::new(peer, urls, dialer.clone())));
+        Self { links: RwLock::new(Arc::new(members.into_iter().map(link).collect())), dialer }
     }
 
     /// The link to a peer, which is made if there is none. It can be dialled at these URLs from here
@@ -76,7 +75,7 @@ impl Peers {
             *link.urls.write().unwrap_or_else(PoisonError::into_inner) = urls;
             return link;
         }
-        let link = Arc::new(Link::new(peer, urls, self.tls.clone()));
+        let link = Arc::new(Link::new(peer, urls, self.dialer.clone()));
         self.change(|links| links.insert(peer, Arc::clone(&link)));
         link
     }
@@ -93,7 +92,7 @@ impl Peers {
 
     /// The TLS of connections to them.
     pub fn tls(&self) -> Option<&Client> {
-        self.tls.as_deref()
+        self.dialer.tls.as_deref()
     }
 
     /// Sends the messages of one round.
@@ -123,9 +122,9 @@ impl Peers {
 }
 
 impl Link {
-    fn new(peer: NodeId, urls: Vec<String>, tls: Option<SharedClient>) -> Self {
+    fn new(peer: NodeId, urls: Vec<String>, dialer: Dialer) -> Self {
         let (urls, route) = (RwLock::new(urls), Mutex::new(None));
-        Self { peer, urls, tls, route, metrics: PeerMetrics::default() }
+        Self { peer, urls, dialer, route, metrics: PeerMetrics::default() }
     }
 
     /// Where it can be dialled.

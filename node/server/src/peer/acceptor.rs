@@ -10,6 +10,7 @@
 //! Not here: what a greeting must say (`handshake.rs`), how long a connection is kept
 //! (`connections.rs`).
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -24,6 +25,7 @@ use quorate_common::net::tcp;
 use quorate_common::net::wire::Wire;
 use quorate_common::stream::Stream;
 use quorate_core::types::NodeId;
+use quorate_core::wal::Identity;
 use tokio::time::sleep;
 use tonic::body::Body;
 
@@ -37,6 +39,11 @@ use crate::member::Member;
 const FAREWELL: Duration = Duration::from_secs(3);
 /// So many members that are not in the list may be connected.
 const UNLISTED: usize = 16;
+
+thread_local! {
+    /// The last wrong recipient that was logged. Each member serves its peers on its own thread.
+    static LOGGED: Cell<Option<NodeId>> = const { Cell::new(None) };
+}
 
 /// The connections of this member to all others.
 pub struct Acceptor {
@@ -68,7 +75,7 @@ impl Acceptor {
         let mut open = self.lock();
         for peer in removed {
             let Some(connections) = open.remove(&peer) else { continue };
-            tracing::info!(%peer, "peer was removed from the cluster");
+            tracing::info!(%peer, "removed remote peer");
             // It is not dialled any more.
             self.peers.add(peer, Vec::new());
             connections.readdress();
@@ -152,6 +159,7 @@ pub fn answer(
     // A handshake for another member can also show that this one is stale.
     let checked =
         identity_check::check(member, greeting.from, greeting.recipient(), request.headers());
+    log_wrong_recipient(greeting, member.identity);
     greeting.check(member.identity)?;
     let mut response = checked
         .and_then(|()| acceptor.ok_or_else(|| identity_check::not_joined(greeting.to)))
@@ -159,6 +167,15 @@ pub fn answer(
         .unwrap_or_else(Refusal::into_response);
     identity_check::write(member, greeting.from, response.headers_mut());
     Ok(response)
+}
+
+/// Logs etcd's line if peers expect another member at this address, as after a replacement.
+fn log_wrong_recipient(greeting: Greeting, own: Identity) {
+    let Identity { cluster, member: expected } = greeting.recipient();
+    let is_wrong = cluster == own.cluster && expected != own.member;
+    if is_wrong && LOGGED.replace(Some(expected)) != Some(expected) {
+        tracing::warn!(peer = %greeting.from, %expected, "ignored streaming request; ID mismatch");
+    }
 }
 
 /// The connection below HTTP, and the bytes that have come on it behind the greeting.

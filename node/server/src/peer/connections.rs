@@ -25,6 +25,7 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
+use super::handshake::OTHER_CLUSTER;
 use super::reader::Reader;
 use super::{acceptor, dial, probe};
 use crate::link::Link;
@@ -125,7 +126,12 @@ impl PeerConnections {
             }
             Output::Route(id) => {
                 tracing::debug!(peer = %self.link.peer, "routing messages over {id:?}");
-                self.link.set_route(id.and_then(|id| state.open.get(&id)?.writer.clone()));
+                let writer = id.and_then(|id| state.open.get(&id)?.writer.clone());
+                if writer.is_some() && !self.link.is_active() {
+                    let peer = self.link.peer;
+                    tracing::info!(%peer, "established TCP streaming connection with remote peer");
+                }
+                self.link.set_route(writer);
                 if id.is_none() {
                     self.member.inbox.push(member::Input::CutOff(self.link.peer));
                 }
@@ -156,13 +162,16 @@ impl PeerConnections {
         match news {
             News::Unreached { address, why } => {
                 let url = self.link.urls().get(address).cloned();
-                tracing::warn!(%peer, url, "cannot connect to peer: {why}");
+                let error = why.contains(OTHER_CLUSTER).then_some("cluster ID mismatch");
+                tracing::warn!(%peer, url, error, "cannot connect to peer: {why}");
             }
             News::Detour => {
                 tracing::info!(%peer, "routing messages over the connection that the peer opened");
             }
-            News::Reached => tracing::info!(%peer, "connected"),
-            News::Lost(why) => tracing::info!(%peer, "connection lost: {why}"),
+            News::Reached => tracing::info!(%peer, "peer became active"),
+            News::Lost(why) => {
+                tracing::info!(%peer, "lost TCP streaming connection with remote peer: {why}");
+            }
             News::OneWay => tracing::warn!(
                 %peer,
                 "peer is reachable, but has not connected to this member for 10 s: check that it \
@@ -201,7 +210,7 @@ impl PeerConnections {
         // None: they have just changed, and the next attempt takes a new one.
         let url = urls.get(address).map_or("", String::as_str);
         let reached = || self.step(Input::Reached(attempt));
-        let place = (url, self.link.tls.as_deref());
+        let place = (url, &self.link.dialer);
         match dial::connect(place, self.link.peer, &self.member, reached).await {
             Ok((stream, said, protocol)) => {
                 let id = ConnectionId::Dialled(attempt);

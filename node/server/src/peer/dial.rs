@@ -9,9 +9,8 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use quorate_common::net::tcp::{describe, open};
+use quorate_common::net::tcp::{Dialer, describe};
 use quorate_common::stream::Stream;
-use quorate_common::tls::client::Client;
 use quorate_common::url::Url;
 use quorate_core::types::NodeId;
 
@@ -27,13 +26,13 @@ pub const REASON: usize = 4096;
 /// the greeting, and the protocol that both speak. `reached` is called between connecting and
 /// greeting.
 pub async fn connect(
-    (url, tls): (&str, Option<&Client>),
+    (url, dialer): (&str, &Dialer),
     peer: NodeId,
     member: &Member,
     reached: impl FnOnce(),
 ) -> Result<(Stream, Bytes, u64), String> {
     let url = url.parse()?;
-    let stream = open(&url, tls).await?;
+    let stream = dialer.open(&url).await?;
     reached();
     greet(stream, &url, peer, member).await
 }
@@ -77,9 +76,7 @@ pub fn request(
     peer: NodeId,
     directory: &DirectoryIdentity,
 ) -> Result<Request<Empty<Bytes>>, String> {
-    let (host, port) = url.address();
-    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-    let request = Request::get(path).header(HOST, format!("{host}:{port}")).body(Empty::new());
+    let request = Request::get(path).header(HOST, url.authority()).body(Empty::new());
     let mut request = request.map_err(|error| error.to_string())?;
     Greeting::new(directory.identity, peer).write(request.headers_mut());
     directory_headers::write(&directory.introduce(), request.headers_mut());

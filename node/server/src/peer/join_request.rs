@@ -13,9 +13,8 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use quorate_common::net::tcp::{describe, open};
+use quorate_common::net::tcp::{Dialer, describe};
 use quorate_common::stream::Stream;
-use quorate_common::tls::client::Client;
 use quorate_common::url::Url;
 use quorate_core::startup::{self, Introduction};
 use quorate_core::types::NodeId;
@@ -77,7 +76,7 @@ fn receive(headers: &HeaderMap, member: &Member) -> Result<startup::JoinReply, R
 /// Sends the request to `peer`, at the first of its URLs that answers. An error: it was not
 /// reached, or did not understand the request.
 pub async fn send(
-    (urls, tls): (&[String], Option<&Client>),
+    (urls, dialer): (&[String], &Dialer),
     peer: NodeId,
     directory: &DirectoryIdentity,
 ) -> Result<startup::JoinReply, String> {
@@ -85,7 +84,7 @@ pub async fn send(
     for url in urls {
         let url = url.parse()?;
         let answered = async {
-            let stream = open(&url, tls).await?;
+            let stream = dialer.open(&url).await?;
             let answered = timeout(TIMEOUT, send_to((stream, &url), peer, directory)).await;
             answered.map_err(|_| format!("no response within {TIMEOUT:?}"))?
         };

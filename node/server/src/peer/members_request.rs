@@ -17,9 +17,8 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use quorate_common::http::response::unavailable;
-use quorate_common::net::tcp::{describe, open};
+use quorate_common::net::tcp::{Dialer, describe};
 use quorate_common::stream::Stream;
-use quorate_common::tls::client::Client;
 use quorate_common::url::Url;
 use quorate_core::api::wire::{Configuration, Voters};
 use quorate_core::startup::RunningCluster;
@@ -69,11 +68,8 @@ pub fn answer(member: &Member) -> Response<Body> {
 }
 
 /// Asks the member at a URL.
-pub async fn send(
-    url: &Url,
-    tls: Option<&Client>,
-) -> Result<(RunningCluster, ClusterVersion), String> {
-    let stream = open(url, tls).await?;
+pub async fn send(url: &Url, dialer: &Dialer) -> Result<(RunningCluster, ClusterVersion), String> {
+    let stream = dialer.open(url).await?;
     let answered = timeout(TIMEOUT, send_to(stream, url)).await;
     answered.map_err(|_| format!("no response within {TIMEOUT:?}"))?
 }
@@ -82,8 +78,7 @@ async fn send_to(stream: Stream, url: &Url) -> Result<(RunningCluster, ClusterVe
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection);
-    let (host, port) = url.address();
-    let question = Request::get(PATH).header(HOST, format!("{host}:{port}"));
+    let question = Request::get(PATH).header(HOST, url.authority());
     let question = question.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
     let response = sender.send_request(question).await.map_err(|error| describe(&error))?;
     let id = number(response.headers(), &CLUSTER).map(ClusterId);

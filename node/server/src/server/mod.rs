@@ -21,6 +21,7 @@ use std::time::Duration;
 use quorate_common::net::connections::Connections;
 use quorate_common::net::hosts::Hosts;
 use quorate_common::net::listener::Settings;
+use quorate_common::net::tcp::Dialer;
 use quorate_common::{descriptors, systemd};
 use quorate_core::actors::{self, Comparisons};
 use quorate_core::types::NodeId;
@@ -33,7 +34,7 @@ use self::start_timeout::StartTimeout;
 use crate::error::{Classify, Error, ErrorKind};
 use crate::supervisor::{Phase, Supervisor, critical};
 
-use crate::config::{Config, texts};
+use crate::config::Config;
 use crate::datadir::DataDir;
 use crate::http::v2;
 use crate::link::Peers;
@@ -115,7 +116,8 @@ fn serve(
     let security = security
         .complete(config, data.root(), others.iter().flat_map(|(_, urls)| urls.iter()))
         .or_kind(ErrorKind::Tls)?;
-    let peers = Arc::new(Peers::new(others, security.to_members.clone()));
+    let dialer = Dialer { tls: security.to_members.clone(), source: config.peer_source };
+    let peers = Arc::new(Peers::new(others, dialer));
     let voters = state.started.voters.clone().map(|voters| {
         let (sender, voters) = watch::channel(voters);
         let cluster = state.started.wal.identity.cluster;
@@ -132,12 +134,7 @@ fn serve(
     supervisor.advance(Phase::Running);
     let (member, threads) =
         Threads::start(config, state, data.snap(), &peers, answers).or_kind(ErrorKind::Startup)?;
-    let publish = publish(
-        Arc::clone(&member),
-        Arc::clone(supervisor),
-        config.name.clone(),
-        texts(&config.advertise_client),
-    );
+    let publish = publish(Arc::clone(&member), Arc::clone(supervisor), config.clone());
     runtimes.members.spawn(critical(exit_when_rejected(Arc::clone(&member))));
     let acceptor = OnceJoined::default();
     let (joining, others) = (Arc::clone(&member), Arc::clone(&peers));
@@ -228,6 +225,7 @@ async fn serve_ports(
             startup::load::check_release(&member.store()).or_kind(ErrorKind::Version)
         }
         () = member.removed() => {
+            startup::announce::removal();
             let id = member.identity.member;
             let message = format!("member {id} was removed from its cluster and is exiting");
             tracing::info!("{message}");

@@ -28,6 +28,10 @@ pub fn configuration(config: &Config) {
         "wal-dir" = wal_dir,
         "heartbeat-interval" = ?time(config.heartbeat),
         "election-timeout" = ?time(config.election),
+        "snapshot-count" = config.snapshot_count,
+        "snapshot-catchup-entries" = config.catchup_entries,
+        "max-request-bytes" = config.requests.bytes,
+        "v2-deprecation" = if config.v2 { "not-yet" } else { "write-only" },
         "starting a member"
     );
     let urls = |urls: &[Url]| (!urls.is_empty()).then(|| texts(urls).join(","));
@@ -58,6 +62,26 @@ pub fn identity(identity: Identity, members: &[Member], version: ClusterVersion)
         "advertise-peer-urls" = own.map(|own| own.peer_ur_ls.join(",")),
         "read the data directory"
     );
+}
+
+/// Logs etcd's line for each listen URL, once the member is ready.
+pub fn serving(config: &Config) {
+    for url in &config.listen_peer {
+        tracing::info!(address = %url, "serving peer traffic");
+    }
+    for url in &config.listen_metrics {
+        tracing::info!(address = %url, "serving metrics");
+    }
+    for url in &config.listen_client {
+        let how =
+            if url.is_secure() { "securely" } else { "insecurely; this is strongly discouraged!" };
+        tracing::info!(address = %url, "serving client traffic {how}");
+    }
+}
+
+/// Logs etcd's line for a removed member. Start scripts wait for it, and then add the member again.
+pub fn removal() {
+    tracing::warn!("the member has been permanently removed from the cluster");
 }
 
 fn time(ticks: Ticks) -> Duration {

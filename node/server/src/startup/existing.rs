@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_common::clock::TICK;
-use quorate_common::tls::client::Client;
+use quorate_common::net::tcp::Dialer;
 use quorate_common::url::{Url, same_places};
 use quorate_common::version;
 use quorate_core::api::etcdserverpb::Member;
@@ -39,7 +39,7 @@ pub type Joining = (Identity, RunningCluster);
 /// Asks the other members until one of them lists this one.
 pub async fn find(
     config: &Config,
-    tls: Option<&Client>,
+    dialer: &Dialer,
     own: Option<Identity>,
     waiting: &Waiting,
 ) -> Result<Joining, String> {
@@ -63,7 +63,7 @@ pub async fn find(
         match search.step() {
             SearchStep::Ask(place) => {
                 let url = others[place];
-                match members_request::send(url, tls).await {
+                match members_request::send(url, dialer).await {
                     Ok((cluster, cluster_version)) => {
                         cluster_version.admit(version::RELEASE).map_err(|why| why.to_string())?;
                         if let Some(own) = cluster.identify(own, |it| is_advertised(config, it)) {
@@ -108,7 +108,7 @@ pub async fn follow_voters(peers: Arc<Peers>, own: ClusterId, told: Sender<BTree
         let urls: Vec<String> = peers.links().values().flat_map(|link| link.urls()).collect();
         for url in urls.iter().filter_map(|url| url.parse().ok()) {
             // The address of a member that is down may belong to another cluster by now.
-            if let Ok((cluster, _)) = members_request::send(&url, peers.tls()).await
+            if let Ok((cluster, _)) = members_request::send(&url, &peers.dialer).await
                 && cluster.id == own
             {
                 told.send_if_modified(|voters| {

@@ -89,7 +89,7 @@ async fn wait_for_admission(
                 (Arc::clone(directory), Arc::clone(peers), answers.clone());
             tokio::spawn(async move {
                 let urls = peers.urls(peer).unwrap_or_default();
-                let answer = join_request::send((&urls, peers.tls()), peer, &directory).await;
+                let answer = join_request::send((&urls, &peers.dialer), peer, &directory).await;
                 // An error: the decision was made without this response.
                 let _ = answers.send((peer, answer));
             });

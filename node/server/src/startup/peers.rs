@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use quorate_common::net::tcp::Dialer;
 use quorate_common::tls::client::{Client, SharedClient};
 use quorate_common::url::Url;
 use quorate_core::wal::Identity;
@@ -78,9 +79,9 @@ impl Others for NamedOthers<'_> {
         let found = if own.is_none() || is_in_dns { self.discover()? } else { None };
         let config = self.doors.config;
         let config = found.as_ref().unwrap_or(config);
-        let tls = self.tls(config)?;
+        let dialer = Dialer { tls: self.tls(config)?, source: config.peer_source };
         let waiting = Waiting::new(what, own);
         let _telling = self.doors.tell(&waiting)?;
-        self.until_shutdown(existing::find(config, tls.as_deref(), own, &waiting))
+        self.until_shutdown(existing::find(config, &dialer, own, &waiting))
     }
 }

@@ -18,18 +18,16 @@ use quorate_core::router::{Call, Caller, Request};
 use quorate_core::types::Ticks;
 use tokio::time::sleep;
 
+use super::announce;
+use crate::config::{Config, texts};
 use crate::member::Member;
 use crate::supervisor::{Phase, Supervisor};
 
 /// Publishes this member's name and client URLs through the log, and again whenever the store does
 /// not list them. When they are applied for the first time and the member has caught up, it is
 /// ready.
-pub async fn publish(
-    member: Arc<Member>,
-    supervisor: Arc<Supervisor>,
-    name: String,
-    urls: Vec<String>,
-) {
+pub async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: Config) {
+    let (name, urls) = (config.name.clone(), texts(&config.advertise_client));
     let mut machine = Publish::new(None);
     let mut leader = member.status.leader();
     let mut input = PublishInput::Led(leader.borrow_and_update().is_some());
@@ -44,6 +42,8 @@ pub async fn publish(
                     tracing::warn!("cannot publish this member's name yet: {failure}");
                 } else if !ready && member.waiters.ready().await.is_ok() {
                     ready = true;
+                    tracing::info!("published local member to cluster through raft");
+                    announce::serving(&config);
                     tracing::info!(name, urls = urls.join(","), "ready to serve client requests");
                     supervisor.notify(systemd::READY);
                     supervisor.advance(Phase::Ready);

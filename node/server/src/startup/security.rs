@@ -76,7 +76,7 @@ impl Security {
             }
         }
         let dials = config.advertise_peer.iter().any(Url::is_secure)
-            || others.any(|url| url.starts_with("https://"));
+            || others.any(|url| url.parse::<Url>().is_ok_and(|url| url.is_secure()));
         if self.to_members.is_none() && dials {
             let options = config.peer_tls.complete(data_dir, "peer")?;
             self.to_members = Some(Arc::new(Client::new(options, b"")?));
@@ -86,7 +86,7 @@ impl Security {
 }
 
 fn warn(options: &Options, advertised: &[Url], whom: &str) {
-    let hosts = advertised.iter().filter(|url| url.is_secure()).map(|url| url.address().0);
+    let hosts = advertised.iter().filter(|url| url.is_secure()).map(Url::server_name);
     for problem in problems_of(options, hosts) {
         tracing::warn!("{whom} will reject this member: {problem}");
     }

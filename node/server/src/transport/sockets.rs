@@ -43,7 +43,7 @@ impl Ports {
                 .map_err(|error| format!("cannot use the peer listener: {error}"))?,
             None => Port::bind(&config.listen_peer, "--listen-peer-urls")?,
         };
-        Ok(Self { clients, metrics, members })
+        Ok(Self { clients, metrics, members: members.for_peers() })
     }
 
     /// Replaces port 0 in the URLs that the member advertises.
