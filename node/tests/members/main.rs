@@ -13,6 +13,8 @@
 //! | `turnover` | a cluster under load, each of whose members is replaced |
 //! | `tls`, `options` | certificates; flags and files that were written for etcd |
 //! | `certificates` | a table of certificate chains, on every TLS endpoint and against etcd |
+//! | `command_lines`, `log_lines` | command lines that Go's parsers accept; etcd's log lines that scripts wait for |
+//! | `sockets`, `protocols` | Unix sockets and source addresses; less common features of HTTP and gRPC |
 //! | `secrets` | key files as people save them; errors that must not reveal a secret |
 //! | `backup`, `restore` | backups, and a genuine etcd that goes on from them; the same the other way |
 //! | `file_systems`, `migration` | stray files, limited file systems and partial data directories; moving from and to etcd |
@@ -45,6 +47,7 @@
 mod backup;
 mod certificates;
 mod cluster;
+mod command_lines;
 mod common;
 mod comparison;
 mod ctl_against_etcd;
@@ -76,6 +79,7 @@ mod lease;
 mod limits;
 mod locks;
 mod locks_over_json;
+mod log_lines;
 mod membership;
 mod memory;
 mod metrics;
@@ -86,6 +90,7 @@ mod patroni;
 mod peers;
 mod profile;
 mod prometheus;
+mod protocols;
 mod proxies;
 mod proxy_auth;
 mod proxy_greedy;
@@ -102,6 +107,7 @@ mod shutdown;
 mod single;
 mod slow;
 mod snapshot;
+mod sockets;
 mod split_brain;
 mod systemd;
 mod tls;

@@ -53,11 +53,17 @@ impl Connection {
 
     /// Calls `service/method`, or a whole path.
     pub async fn stream(&mut self, path: &str) -> Stream {
+        self.stream_with(path, &[]).await
+    }
+
+    /// The same with this metadata.
+    pub async fn stream_with(&mut self, path: &str, metadata: &[(&str, &str)]) -> Stream {
         poll_fn(|context| self.requests.poll_ready(context)).await.unwrap();
         let package = if path.starts_with('/') { "" } else { "/etcdserverpb." };
         let uri = format!("http://{}{package}{path}", self.authority);
         let head = Request::post(uri).version(Version::HTTP_2);
         let head = head.header("content-type", "application/grpc").header("te", "trailers");
+        let head = metadata.iter().fold(head, |head, (name, value)| head.header(*name, *value));
         let sent = self.requests.send_request(head.body(()).unwrap(), false);
         let (answer, outgoing) = sent.unwrap();
         Stream { outgoing, answer: Some(answer), incoming: None, waiting: BytesMut::new() }
@@ -72,6 +78,12 @@ impl Stream {
         frame.put_u32(u32::try_from(length).unwrap());
         message.encode(&mut frame).unwrap();
         self.outgoing.send_data(frame.freeze(), false).unwrap();
+    }
+
+    /// Sends bytes as a message that is marked as compressed.
+    pub fn send_compressed(&mut self, bytes: &[u8]) {
+        let length = u32::try_from(bytes.len()).unwrap().to_be_bytes();
+        self.outgoing.send_data([&[1], &length[..], bytes].concat().into(), false).unwrap();
     }
 
     /// Ends this side of the stream.

@@ -1,0 +1,80 @@
+//! Unix sockets on both ports, and the source address of peer connections.
+
+use crate::common::cluster::start_all;
+use crate::common::tls::{Authority, QUORATE, members};
+use crate::common::{Server, wait};
+
+/// Three members whose URLs are all sockets in the directory of `authority`.
+fn on_sockets(scheme: &str, authority: &Authority, flags: &[String]) -> Vec<Server> {
+    let url = |port: usize| format!("{scheme}://{}", authority.path(&format!("localhost:{port}")));
+    let cluster = format!("--initial-cluster=m0={},m1={},m2={}", url(0), url(1), url(2));
+    let configure = |(n, server): (usize, Server)| {
+        let own = [
+            format!("--listen-peer-urls={}", url(n)),
+            format!("--initial-advertise-peer-urls={}", url(n)),
+            format!("--listen-client-urls={}", url(10 + n)),
+            format!("--advertise-client-urls={}", url(10 + n)),
+            cluster.clone(),
+        ];
+        own.iter().chain(flags).fold(server, |server, flag| server.with_instead(flag))
+    };
+    Server::cluster(3).into_iter().enumerate().map(configure).collect()
+}
+
+#[test]
+fn a_cluster_runs_on_unix_sockets_with_and_without_tls() {
+    for scheme in ["unix", "unixs"] {
+        let authority = Authority::new("authority");
+        authority.issue("member", &["localhost"]);
+        let mut servers = on_sockets(scheme, &authority, &authority.mutual("member"));
+        start_all(&mut servers);
+        // The sockets of a killed member remain.
+        servers[2].kill();
+        servers[2].run();
+        let socket = authority.path("localhost:12");
+        let ctl = |url: &str, line: &str| {
+            let (code, text) = authority.ctl(&QUORATE, url, Some("member"), line);
+            (code == Some(0)).then_some(text)
+        };
+        wait("a write", || ctl(&format!("{scheme}://{socket}"), "put k v"));
+        let url = format!("{scheme}:{socket}");
+        assert_eq!(wait("a read", || ctl(&url, "get k")), "k\nv\n");
+        wait("all members", || ctl(&url, "endpoint health --cluster"));
+        let add = format!("member add m3 --learner --peer-urls={scheme}://{socket}3");
+        wait("an added member", || {
+            ctl(&url, &add);
+            ctl(&url, "member list").filter(|list| list.contains("localhost:123"))
+        });
+    }
+}
+
+/// Linux connects to every loopback address from 127.0.0.1, for which these certificates are invalid.
+#[test]
+#[cfg(target_os = "linux")]
+fn members_connect_from_their_advertised_address_if_asked() {
+    let authority = Authority::new("authority");
+    let hosts = ["127.0.0.2", "127.0.0.3"];
+    let cluster = |gate: &str| -> Vec<Server> {
+        let servers = members(2, &[gate]);
+        let urls = [0, 1].map(|n| {
+            servers[n].peer_url.replace("http://127.0.0.1", &format!("https://{}", hosts[n]))
+        });
+        let configure = |(n, server): (usize, Server)| {
+            let own = [
+                format!("--listen-peer-urls={}", urls[n]),
+                format!("--initial-advertise-peer-urls={}", urls[n]),
+                format!("--initial-cluster=m0={},m1={}", urls[0], urls[1]),
+            ];
+            let flags = own.into_iter().chain(authority.mutual(&format!("m{n}")));
+            flags.fold(server, |server, flag| server.with_instead(&flag))
+        };
+        servers.into_iter().enumerate().map(configure).collect()
+    };
+    authority.issue("m0", &hosts[..1]);
+    authority.issue("m1", &hosts[1..]);
+    start_all(&mut cluster("--feature-gates=SetMemberLocalAddr=true"));
+    let mut servers = cluster("--feature-gates=SetMemberLocalAddr=false");
+    servers.iter_mut().for_each(Server::start);
+    let rejection = "x509: certificate is valid for 127.0.0.3, not 127.0.0.1";
+    wait(rejection, || servers[0].log().contains(rejection).then_some(()));
+}
