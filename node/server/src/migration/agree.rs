@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use quorate_common::clock::{TICK, passed};
 use quorate_common::systemd;
+use quorate_common::url::Url;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::migration::{EXCHANGE_INTERVAL, Log, Stage, Status, Step};
 use quorate_core::types::NodeId;
@@ -32,9 +33,9 @@ pub fn run(
     status: Status,
 ) -> Result<Option<Status>, String> {
     let mut urls = status.log.members.iter().flat_map(|member| &member.peer_ur_ls);
-    let tls = doors.peer_tls(urls.any(|url| url.starts_with("https")))?;
+    let dialer = doors.dialer(urls.any(|url| url.parse().is_ok_and(|url: Url| url.is_secure())))?;
     let waiting = Waiting::new("it is migrating from etcd", Some(status.identity()));
-    let exchange = Exchange::new(status, fence.clone(), tls);
+    let exchange = Exchange::new(status, fence.clone(), dialer);
     let _telling = doors.tell_clients(&waiting, MigrationPort(Arc::clone(&exchange)))?;
     let mut driver = Driver {
         exchange,

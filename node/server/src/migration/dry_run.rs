@@ -2,8 +2,9 @@
 
 use std::fmt::Write;
 
-use quorate_common::net::tcp::open;
+use quorate_common::net::tcp::Dialer;
 use quorate_common::url::Url;
+use quorate_core::api::etcdserverpb::Member;
 use quorate_core::quorum::majority;
 use rustix::fs::{Access, access};
 
@@ -36,19 +37,13 @@ pub async fn check(config: &Config) -> Result<String, String> {
     let (keys, revision) = (store.keys(), store.revision());
     // Writing to a string cannot fail.
     let _ = writeln!(report, "cluster {}: {keys} keys at revision {revision}", own.cluster);
+    let dialer = Dialer { tls: security.to_members, source: config.peer_source };
     for member in &status.log.members {
         let role = if member.is_learner { "learner" } else { "voter" };
-        let mut note = if member.id == own.member.0 { ": this member" } else { "" }.to_owned();
-        let urls = member.peer_ur_ls.iter().filter_map(|url| url.parse::<Url>().ok());
-        // With --peer-auto-tls there is no client yet, and no certificate would be verified.
-        let tls = security.to_members.as_deref();
-        for url in
-            urls.filter(|url| member.id != own.member.0 && (tls.is_some() || !url.is_secure()))
-        {
-            if let Err(error) = open(&url, tls).await {
-                note = format!(": WARNING: cannot connect to {url}: {error}");
-            }
-        }
+        let note = match member.id == own.member.0 {
+            true => ": this member".to_owned(),
+            false => probe(member, &dialer).await.err().unwrap_or_default(),
+        };
         let _ = writeln!(report, "{role} {}{note}", describe(member));
     }
     for voters in status.log.configurations.iter().map(|voters| voters.ids.len()) {
@@ -59,4 +54,15 @@ pub async fn check(config: &Config) -> Result<String, String> {
         );
     }
     Ok(report + "nothing blocks the migration of this member\n")
+}
+
+/// Connects to a peer, which also shows whether its certificate is accepted.
+async fn probe(peer: &Member, dialer: &Dialer) -> Result<(), String> {
+    let urls = peer.peer_ur_ls.iter().filter_map(|url| url.parse::<Url>().ok());
+    // With --peer-auto-tls there is no client yet, and no certificate would be verified.
+    for url in urls.filter(|url| dialer.tls.is_some() || !url.is_secure()) {
+        let opened = dialer.open(&url).await;
+        opened.map_err(|error| format!(": WARNING: cannot connect to {url}: {error}"))?;
+    }
+    Ok(())
 }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use quorate_common::http::response::unavailable;
 use quorate_common::net::listener::Handler;
 use quorate_common::net::remote::Remote;
-use quorate_common::tls::client::SharedClient;
+use quorate_common::net::tcp::Dialer;
 use quorate_common::url::Url;
 use quorate_core::migration::{Agreement, Log, Status};
 use quorate_core::types::NodeId;
@@ -39,7 +39,7 @@ pub struct Exchange {
     /// Why the last exchange with each peer failed.
     pub errors: Mutex<BTreeMap<NodeId, String>>,
     fence: Fence,
-    tls: Option<SharedClient>,
+    dialer: Dialer,
 }
 
 /// The peer port during a migration.
@@ -47,9 +47,9 @@ pub struct Exchange {
 pub struct MigrationPort(pub Arc<Exchange>);
 
 impl Exchange {
-    pub fn new(status: Status, fence: Fence, tls: Option<SharedClient>) -> Arc<Self> {
+    pub fn new(status: Status, fence: Fence, dialer: Dialer) -> Arc<Self> {
         let (agreement, errors) = (Mutex::new(Agreement::new(status)), Mutex::default());
-        Arc::new(Self { agreement, received: Notify::new(), errors, fence, tls })
+        Arc::new(Self { agreement, received: Notify::new(), errors, fence, dialer })
     }
 
     pub fn status(&self) -> Status {
@@ -59,7 +59,7 @@ impl Exchange {
     /// Exchanges statuses with `peer`, at the first of its URLs that responds.
     pub async fn contact(&self, peer: NodeId) {
         for url in self.urls(peer) {
-            match migration_request::exchange((&url, self.tls.as_deref()), &self.status()).await {
+            match migration_request::exchange((&url, &self.dialer), &self.status()).await {
                 Ok(status) => {
                     self.errors.lock().remove(&peer);
                     return self.receive(status);
@@ -82,7 +82,7 @@ impl Exchange {
     }
 
     async fn download_from(&self, url: &Url, log: &Log) -> Result<(), String> {
-        let (peer, owner) = ((url, self.tls.as_deref()), NodeId(log.owner));
+        let (peer, owner) = ((url, &self.dialer), NodeId(log.owner));
         let mut body = migration_request::download(peer, &self.status(), owner).await?;
         let mut file = DataFile::create(self.fence.converted(owner))?;
         while file.digest().0 <= log.size

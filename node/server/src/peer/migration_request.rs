@@ -13,7 +13,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use prost::Message;
 use quorate_common::http::response::{unavailable, with_type};
-use quorate_common::tls::client::Client;
+use quorate_common::net::tcp::Dialer;
 use quorate_common::url::Url;
 use quorate_core::migration::Status;
 use quorate_core::types::NodeId;
@@ -30,7 +30,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_STATUS_BYTES: usize = 256 << 10;
 
 /// Sends `own` status to a peer, and returns the peer's.
-pub async fn exchange(peer: (&Url, Option<&Client>), own: &Status) -> Result<Status, String> {
+pub async fn exchange(peer: (&Url, &Dialer), own: &Status) -> Result<Status, String> {
     let status = read_status(post(peer, PATH, own).await?).await?;
     if status.cluster != own.cluster {
         return Err(format!("it belongs to cluster {}", status.identity().cluster));
@@ -40,7 +40,7 @@ pub async fn exchange(peer: (&Url, Option<&Client>), own: &Status) -> Result<Sta
 
 /// Requests the converted data of `owner`.
 pub async fn download(
-    peer: (&Url, Option<&Client>),
+    peer: (&Url, &Dialer),
     own: &Status,
     owner: NodeId,
 ) -> Result<Incoming, String> {
@@ -72,7 +72,7 @@ pub fn timed_out() -> String {
     format!("no response within {TIMEOUT:?}")
 }
 
-async fn post(peer: (&Url, Option<&Client>), path: &str, own: &Status) -> Result<Incoming, String> {
+async fn post(peer: (&Url, &Dialer), path: &str, own: &Status) -> Result<Incoming, String> {
     let request = async {
         let response = send(peer, Method::POST, path, Bytes::from(own.encode_to_vec())).await?;
         match response.status() {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_common::clock::TICK;
-use quorate_common::tls::client::Client;
+use quorate_common::net::tcp::Dialer;
 use quorate_common::url::{Url, same_places};
 use quorate_common::version;
 use quorate_core::api::etcdserverpb::Member;
@@ -40,7 +40,7 @@ pub type Joining = (Identity, RunningCluster);
 /// Asks the other members until one of them lists this one.
 pub async fn find(
     config: &Config,
-    tls: Option<&Client>,
+    dialer: &Dialer,
     own: Option<Identity>,
     waiting: &Waiting,
 ) -> Result<Joining, String> {
@@ -66,7 +66,7 @@ pub async fn find(
         match search.step() {
             SearchStep::Ask(place) => {
                 let url = others[place];
-                match members_request::send(url, tls).await {
+                match members_request::send(url, dialer).await {
                     Ok((cluster, cluster_version)) => {
                         cluster_version.admit(version::RELEASE).map_err(|why| why.to_string())?;
                         if let Some(own) = cluster.identify(own, |it| is_advertised(config, it)) {
@@ -75,7 +75,7 @@ pub async fn find(
                         search.not_listed();
                         has_quorate = true;
                     }
-                    Err(why) if why.starts_with("404") && runs_etcd(url, tls).await => {
+                    Err(why) if why.starts_with("404") && runs_etcd(url, dialer).await => {
                         trouble.push(format!("{url}: it runs etcd"));
                         etcd = Some(url);
                     }
@@ -97,8 +97,8 @@ pub async fn find(
     }
 }
 
-async fn runs_etcd(url: &Url, tls: Option<&Client>) -> bool {
-    timeout(5 * PAUSE, is_etcd(url, tls)).await.unwrap_or(false)
+async fn runs_etcd(url: &Url, dialer: &Dialer) -> bool {
+    timeout(5 * PAUSE, is_etcd(url, dialer)).await.unwrap_or(false)
 }
 
 fn added_to_etcd(url: &Url) -> String {
@@ -131,7 +131,7 @@ pub async fn follow_voters(peers: Arc<Peers>, own: ClusterId, told: Sender<BTree
         let urls: Vec<String> = peers.links().values().flat_map(|link| link.urls()).collect();
         for url in urls.iter().filter_map(|url| url.parse().ok()) {
             // The address of a member that is down may belong to another cluster by now.
-            if let Ok((cluster, _)) = members_request::send(&url, peers.tls()).await
+            if let Ok((cluster, _)) = members_request::send(&url, &peers.dialer).await
                 && cluster.id == own
             {
                 told.send_if_modified(|voters| {

@@ -72,9 +72,9 @@ impl Others for NamedOthers<'_> {
             let urls = peer.peer_ur_ls.iter().filter_map(|url| url.parse().ok());
             config.founders.insert(NodeId(peer.id).to_string(), urls.collect());
         }
-        let tls = self.doors.peer_tls(config.founders.values().flatten().any(Url::is_secure))?;
+        let dialer = self.doors.dialer(config.founders.values().flatten().any(Url::is_secure))?;
         let waiting = Waiting::new(what, own);
         let _telling = self.doors.tell(&waiting)?;
-        self.until_shutdown(existing::find(config, tls.as_deref(), own, &waiting))
+        self.until_shutdown(existing::find(config, &dialer, own, &waiting))
     }
 }

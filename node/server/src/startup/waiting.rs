@@ -15,7 +15,8 @@ use quorate_common::descriptors;
 use quorate_common::net::connections::Connections;
 use quorate_common::net::hosts::Hosts;
 use quorate_common::net::listener::{Handler, Port, Settings};
-use quorate_common::tls::client::{Client, SharedClient};
+use quorate_common::net::tcp::Dialer;
+use quorate_common::tls::client::Client;
 use quorate_common::tls::server::{Server, SharedServer};
 use quorate_core::actors;
 use tokio::sync::watch;
@@ -63,13 +64,14 @@ impl Doors<'_> {
         self.open(waiting, peers, Duration::ZERO)
     }
 
-    /// The TLS client for connections to peers, if `is_needed`.
-    pub fn peer_tls(&self, is_needed: bool) -> Result<Option<SharedClient>, String> {
-        if !is_needed || self.security.to_members.is_some() {
-            return Ok(self.security.to_members.clone());
+    /// How to connect to peers. `needs_tls`: whether any of their URLs requires it.
+    pub fn dialer(&self, needs_tls: bool) -> Result<Dialer, String> {
+        let mut tls = self.security.to_members.clone();
+        if needs_tls && tls.is_none() {
+            let options = self.config.peer_tls.complete(&self.config.data_dir, "peer")?;
+            tls = Some(Arc::new(Client::new(options, b"")?));
         }
-        let options = self.config.peer_tls.complete(&self.config.data_dir, "peer")?;
-        Ok(Some(Arc::new(Client::new(options, b"")?)))
+        Ok(Dialer { tls, source: self.config.peer_source })
     }
 
     fn open(
