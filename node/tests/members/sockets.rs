@@ -1,7 +1,7 @@
 //! Unix sockets on both ports, and the source address of peer connections.
 
 use crate::common::cluster::start_all;
-use crate::common::tls::{Authority, QUORATE, members};
+use crate::common::tls::{Authority, QUORATE};
 use crate::common::{Server, wait};
 
 /// Three members whose URLs are all sockets in the directory of `authority`.
@@ -55,7 +55,7 @@ fn members_connect_from_their_advertised_address_if_asked() {
     let authority = Authority::new("authority");
     let hosts = ["127.0.0.2", "127.0.0.3"];
     let cluster = |gate: &str| -> Vec<Server> {
-        let servers = members(2, &[gate]);
+        let servers = crate::common::tls::members(2, &[gate]);
         let urls = [0, 1].map(|n| {
             servers[n].peer_url.replace("http://127.0.0.1", &format!("https://{}", hosts[n]))
         });
