@@ -24,9 +24,12 @@ use crate::types::Ticks;
 
 /// The first pause after a wrong password, and the longest one: etcdctl waits 2 s for a log-in.
 const PAUSES: (Ticks, Ticks) = (Ticks::from_millis(100), Ticks::from_millis(1000));
-/// Attempts of one source that may wait. Users who were wrong leave their places slowly: once half are taken, they
-/// get one each.
+/// Attempts of one source that may always wait. Users who were wrong leave their places slowly: once half are taken,
+/// they get one each.
 const WAITING_EACH: usize = 64;
+/// A source may exceed that in a burst, as many clients behind one proxy do, while fewer than this many attempts of
+/// all sources wait.
+const BURST: usize = 1024;
 /// Sources that may have something waiting.
 const SOURCES: usize = 4096;
 /// Users by source whose failures are remembered, and for how long after the last one.
@@ -93,13 +96,19 @@ impl LogIns {
         if is_new && self.waiting.len() >= SOURCES {
             return Err(Crowded);
         }
+        let allows_burst = self.waiting.values().map(VecDeque::len).sum::<usize>() < BURST;
         let queue = self.waiting.entry(source).or_default();
         let mut digest = Digest::new(0);
         digest.bytes(user.as_bytes());
         let user = digest.finish();
         let was_wrong = self.failures.contains_key(&(source, user));
         let insists = was_wrong && queue.iter().any(|(_, waiting)| *waiting == user);
-        if queue.len() >= if insists { WAITING_EACH / 2 } else { WAITING_EACH } {
+        let limit = match (insists, allows_burst) {
+            (true, _) => WAITING_EACH / 2,
+            (false, true) => BURST,
+            (false, false) => WAITING_EACH,
+        };
+        if queue.len() >= limit {
             return Err(Crowded);
         }
         queue.push_back((attempt, user));

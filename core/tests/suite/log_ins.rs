@@ -47,12 +47,13 @@ fn only_who_was_wrong_waits_and_ever_longer() {
 #[test]
 fn what_waits_is_bounded_and_who_leaves_makes_room() {
     let mut log_ins = LogIns::new(1);
-    let attempts: Vec<_> = (1..=64).map(|attempt| (attempt, A, "root")).collect();
+    let attempts: Vec<_> = (1..=1024).map(|attempt| (attempt, A, "root")).collect();
     arrive(&mut log_ins, &attempts);
-    assert_eq!(log_ins.arrive(Attempt(65), A, "ann"), Err(Crowded));
-    assert_eq!(log_ins.arrive(Attempt(66), B, "ann"), Ok(()));
+    assert_eq!(log_ins.arrive(Attempt(1025), A, "ann"), Err(Crowded));
     log_ins.leave(Attempt(1));
-    assert_eq!(log_ins.arrive(Attempt(67), A, "ann"), Ok(()));
+    assert_eq!(log_ins.arrive(Attempt(1026), A, "ann"), Ok(()));
+    let taken = (2000..2100).filter(|attempt| log_ins.arrive(Attempt(*attempt), B, "ann").is_ok());
+    assert_eq!(taken.count(), 64, "a burst leaves the other sources their places");
     assert_eq!(log_ins.begin(), Some(Attempt(2)));
     log_ins.leave(Attempt(2));
     assert_eq!(log_ins.begin(), None, "its check goes on");

@@ -81,6 +81,7 @@ mod limits;
 mod locks;
 mod locks_over_json;
 mod log_lines;
+mod login_burst;
 mod membership;
 mod memory;
 mod metrics;

@@ -17,7 +17,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use quorate_common::net::tcp::Dialer;
-use quorate_common::tls::client::Client;
 use quorate_core::raft::Envelope;
 use quorate_core::types::NodeId;
 
@@ -88,11 +87,6 @@ impl Peers {
     fn change<T>(&self, change: impl FnOnce(&mut Links) -> T) {
         let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
         change(Arc::make_mut(&mut links));
-    }
-
-    /// The TLS of connections to them.
-    pub fn tls(&self) -> Option<&Client> {
-        self.dialer.tls.as_deref()
     }
 
     /// Sends the messages of one round.

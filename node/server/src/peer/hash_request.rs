@@ -11,7 +11,7 @@
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use quorate_common::net::tcp::{describe, open};
+use quorate_common::net::tcp::describe;
 use quorate_common::url::Url;
 use quorate_core::router::{Call, Caller, Request as RouterRequest, Response as RouterResponse};
 use quorate_core::store::KvHash;
@@ -111,7 +111,7 @@ async fn send_to(
     peer: NodeId,
     revision: i64,
 ) -> Result<KvHash, String> {
-    let stream = open(url, peers.tls()).await?;
+    let stream = peers.dialer.open(url).await?;
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection);
