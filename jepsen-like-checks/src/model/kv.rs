@@ -56,8 +56,8 @@ pub struct State {
     pub(super) leases: Map<Lease, Option<i64>>,
     /// For each revision at which the store was compacted, the compact revision from then on.
     compactions: Map<Revision, Revision>,
-    /// The keys that the current revision changed, in the order in which it did.
-    changed: Arc<Vec<ByteString>>,
+    /// The changes of the current revision, in order. A key may have several.
+    changed: Arc<Vec<(ByteString, Version)>>,
     /// Digest of the changes of keys, in order.
     ordered_digest: u128,
     /// Digest of the leases that are alive and of the compactions, in any order.
@@ -308,6 +308,10 @@ impl State {
         assert!(self.revision <= revision && revision.0 <= self.revision.0 + 1, "S1: {revision:?}");
         self.ordered_digest = digest::change(self.ordered_digest, revision, key, version.as_ref());
         let version = version.map(Arc::new);
+        if revision > self.revision {
+            (self.revision, self.changed) = (revision, Arc::default());
+        }
+        Arc::make_mut(&mut self.changed).push((key.clone(), version.clone()));
         if let Some(versions) = self.keys.get_mut(key) {
             versions.insert_mut(revision, version);
         } else {
@@ -315,19 +319,18 @@ impl State {
             versions.insert_mut(revision, version);
             self.keys.insert_mut(key.clone(), versions);
         }
-        if revision > self.revision {
-            (self.revision, self.changed) = (revision, Arc::default());
-        }
-        Arc::make_mut(&mut self.changed).push(key.clone());
     }
 
     /// What the current revision changed, in order, as a watch of all keys is told.
     #[must_use]
     pub fn events(&self) -> Vec<WatchEvent> {
-        let event = |key: &ByteString| {
+        let event = |(key, version): &(ByteString, Version)| {
             let prev_kv = self.pair(key, Revision(self.revision.0 - 1)).cloned();
-            match self.pair(key, self.revision) {
-                Some(pair) => WatchEvent { kind: EventKind::Put, kv: pair.clone(), prev_kv },
+            match version.as_deref() {
+                Some(pair) => {
+                    let prev_kv = prev_kv.filter(|_| pair.version > 1);
+                    WatchEvent { kind: EventKind::Put, kv: pair.clone(), prev_kv }
+                }
                 None => {
                     let (key, mod_revision) = (key.clone(), self.revision);
                     let kv = KeyValue { key, mod_revision, ..KeyValue::default() };

@@ -8,14 +8,15 @@
 //! ```
 //!
 //! The rules on duplicate keys hold for all that is written down, whether it is run or not (TX-8).
+//! They have etcd's exceptions (TX-17). A store may still reject those, as older releases do.
 //! How many operations a store takes is a matter of its configuration and not held against it.
 //!
 //! Not here: single operations (`kv.rs`).
 
 use super::kv::{Refused, State, View, check_key, check_put};
 use crate::history::{
-    Compare, Comparison, KeyRange, KeyValue, Lease, NestedResponse, Revision, Target, TxnOperation,
-    TxnRequest, TxnResponse, TxnResult,
+    Compare, Comparison, KeyRange, KeyValue, Lease, NestedResponse, Operation, Outcome, PutRequest,
+    Request, Revision, Target, TxnOperation, TxnRequest, TxnResponse, TxnResult,
 };
 
 impl State {
@@ -123,52 +124,77 @@ pub fn check(txn: &TxnRequest) -> Result<(), Refused> {
             TxnOperation::Txn(_) => {}
         }
     }
-    check_duplicates(&txn.success)?;
-    check_duplicates(&txn.failure)
+    written(&txn.success)?;
+    written(&txn.failure).map(|_| ())
 }
 
-/// What one list writes, the nested transactions in it included.
+/// The keys that some transaction may have both put and deleted (TX-17).
+pub(crate) fn repeated_keys(operations: &[Operation]) -> impl Iterator<Item = &[u8]> {
+    let lists =
+        operations.iter().filter_map(|operation| match (&operation.request, &operation.outcome) {
+            (_, Outcome::Refused { .. }) => None,
+            (Request::Txn(txn), _) => Some([&txn.success, &txn.failure]),
+            (_, Outcome::Ok { .. } | Outcome::Unknown { .. }) => None,
+        });
+    lists.flatten().filter_map(|list| written(list).ok()).flat_map(|written| written.repeated)
+}
+
+/// What one list writes. The flags mark the writes of nested transactions.
 #[derive(Default)]
 struct Written<'t> {
-    puts: Vec<&'t [u8]>,
-    deletes: Vec<KeyRange<'t>>,
+    puts: Vec<(&'t PutRequest, bool)>,
+    deletes: Vec<(KeyRange<'t>, bool)>,
+    repeated: Vec<&'t [u8]>,
 }
 
 /// TX-8: what a nested transaction writes clashes with its surroundings, but its two lists do not
 /// clash with each other.
-fn check_duplicates(list: &[TxnOperation]) -> Result<(), Refused> {
-    written(list).map(|_| ())
-}
-
 fn written(list: &[TxnOperation]) -> Result<Written<'_>, Refused> {
     let mut all = Written::default();
     for operation in list {
+        let mut next = Written::default();
         match operation {
-            TxnOperation::Put(put) => all.add(&[&put.key], &[])?,
-            TxnOperation::DeleteRange(delete) => all.add(&[], &[delete.keys()])?,
+            TxnOperation::Put(put) => next.puts.push((put, false)),
+            TxnOperation::DeleteRange(delete) => next.deletes.push((delete.keys(), false)),
             TxnOperation::Range(_) => {}
             TxnOperation::Txn(nested) => {
-                let (mut one, mut other) = (written(&nested.success)?, written(&nested.failure)?);
-                one.puts.append(&mut other.puts);
-                one.deletes.append(&mut other.deletes);
-                all.add(&one.puts, &one.deletes)?;
+                for inner in [written(&nested.success)?, written(&nested.failure)?] {
+                    next.puts.extend(inner.puts.into_iter().map(|(put, _)| (put, true)));
+                    next.deletes.extend(inner.deletes.into_iter().map(|(keys, _)| (keys, true)));
+                    next.repeated.extend(inner.repeated);
+                }
             }
         }
+        all.add(next)?;
     }
     Ok(all)
 }
 
-impl<'t> Written<'t> {
-    fn add(&mut self, puts: &[&'t [u8]], deletes: &[KeyRange<'t>]) -> Result<(), Refused> {
-        let clash = |puts: &[&[u8]], deletes: &[KeyRange<'_>]| {
-            puts.iter().any(|key| deletes.iter().any(|keys| keys.contains(key)))
-        };
-        let twice = puts.iter().any(|key| self.puts.contains(key));
-        if twice || clash(&self.puts, deletes) || clash(puts, &self.deletes) {
-            return Err(Refused::DuplicateKey);
+impl Written<'_> {
+    fn add(&mut self, later: Self) -> Result<(), Refused> {
+        let is_open = |keys: &KeyRange<'_>| matches!(keys, KeyRange::From(_));
+        for (put, _) in &later.puts {
+            if self.puts.iter().any(|(earlier, _)| earlier.key == put.key) {
+                return Err(Refused::DuplicateKey);
+            }
+            for (keys, _) in self.deletes.iter().filter(|(keys, _)| keys.contains(&put.key)) {
+                if !is_open(keys) || put.ignore_value || put.ignore_lease {
+                    return Err(Refused::DuplicateKey);
+                }
+                self.repeated.push(&put.key);
+            }
         }
-        self.puts.extend(puts);
-        self.deletes.extend(deletes);
+        for (keys, is_nested) in &later.deletes {
+            for (put, was_nested) in self.puts.iter().filter(|(put, _)| keys.contains(&put.key)) {
+                if !(is_open(keys) || (*was_nested && *is_nested)) {
+                    return Err(Refused::DuplicateKey);
+                }
+                self.repeated.push(&put.key);
+            }
+        }
+        self.puts.extend(later.puts);
+        self.deletes.extend(later.deletes);
+        self.repeated.extend(later.repeated);
         Ok(())
     }
 }

@@ -14,6 +14,7 @@
 //! (`against_others.rs`).
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 
 use super::messages::{CheckedWatch, Named};
 use super::proven_changes::{Change, ProvenChanges, Put, RevisionChanges, source};
@@ -40,9 +41,10 @@ impl<'s, 'h> ByKey<'s, 'h> {
         Self(events)
     }
 
-    pub(super) fn find(&self, key: &ByteString) -> Option<&(usize, &'h WatchEvent)> {
-        let place = self.0.binary_search_by_key(&key, |(_, event)| &event.kv.key);
-        place.ok().map(|place| &self.0[place])
+    /// The events of a key, in the order of delivery.
+    pub(super) fn of(&self, key: &ByteString) -> &[(usize, &'h WatchEvent)] {
+        let rest = &self.0[self.0.partition_point(|(_, event)| event.kv.key < *key)..];
+        &rest[..rest.iter().take_while(|(_, event)| event.kv.key == *key).count()]
     }
 }
 
@@ -135,8 +137,21 @@ fn check_shown(
 ) -> Result<(), Box<Fault>> {
     let (last, _) = group[group.len() - 1];
     let shown = ByKey::new(group);
+    let mut deletes: HashMap<&[u8], usize> = HashMap::new();
     for change in proven.changes.iter().filter(|change| wants(checked, change)) {
-        let Some((place, event)) = shown.find(change.key) else {
+        let mut events = shown.of(change.key).iter();
+        let found = if checked.may_repeat(change.key) {
+            let mut alike = events.filter(|(_, event)| event.kind == change.kind);
+            match change.kind {
+                EventKind::Put => alike.next(),
+                EventKind::Delete => {
+                    alike.nth(*deletes.entry(change.key).and_modify(|nth| *nth += 1).or_insert(0))
+                }
+            }
+        } else {
+            events.next()
+        };
+        let Some((place, event)) = found else {
             if checked.is_cut_short(last) {
                 continue;
             }
@@ -159,11 +174,13 @@ fn check_shown(
     let Some(by) = proven.whole else { return Ok(()) };
     let mut known = proven.changes.iter();
     for (place, event) in group {
-        if known.any(|change| *change.key == event.kv.key) {
+        let is_same =
+            |change: &Change<'_>| *change.key == event.kv.key && change.kind == event.kind;
+        if known.any(is_same) {
             continue;
         }
         let named = Named(event);
-        let other = proven.changes.iter().find(|change| *change.key == event.kv.key);
+        let other = proven.changes.iter().find(|change| is_same(change));
         let (guarantee, what) = match other {
             Some(_) => {
                 (Guarantee::Ordered, format!("{named} after a later change in the same revision"))

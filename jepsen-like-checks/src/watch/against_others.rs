@@ -28,8 +28,8 @@ struct Told<'h> {
     by: Evidence,
 }
 
-/// All changes that some watch was told, by revision and key.
-type ToldChanges<'h> = BTreeMap<(Revision, &'h [u8]), Told<'h>>;
+/// All changes that some watch was told, by revision, key and [`CheckedWatch::is_repeated_put`].
+type ToldChanges<'h> = BTreeMap<(Revision, &'h [u8], bool), Told<'h>>;
 
 pub(super) fn check(
     watches: &[CheckedWatch<'_>],
@@ -49,7 +49,8 @@ fn collect<'h>(
     counters: &mut Counters,
 ) -> Result<(), Box<Fault>> {
     for (place, event) in &checked.events {
-        match told_changes.entry((event.revision(), &event.kv.key)) {
+        match told_changes.entry((event.revision(), &event.kv.key, checked.is_repeated_put(event)))
+        {
             Entry::Vacant(new) => {
                 new.insert(Told { event, by: Evidence::Watch(checked.watch.number, *place) });
             }
@@ -114,7 +115,7 @@ fn check_complete(
         for told in
             from(told_changes, revision).take_while(|told| told.event.revision() == revision)
         {
-            let has = shown.find(&told.event.kv.key).is_some();
+            let has = shown.of(&told.event.kv.key).iter().any(|(_, it)| it.kind == told.event.kind);
             if checked.watch.request.wants(told.event) && !has && !cut_short {
                 let what = format!(
                     "only part of revision {}: {}, known from {}, is missing",
@@ -163,7 +164,7 @@ fn check_left_out(
 
 /// What was told of a revision and of all later ones.
 fn from<'t, 'h>(told: &'t ToldChanges<'h>, first: Revision) -> impl Iterator<Item = &'t Told<'h>> {
-    told.range((first, &[][..])..).map(|(_, told)| told)
+    told.range((first, &[][..], false)..).map(|(_, told)| told)
 }
 
 /// An event with its numbers.

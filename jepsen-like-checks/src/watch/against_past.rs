@@ -44,10 +44,21 @@ pub(super) fn check<'h>(
     let request = &checked.watch.request;
     let all = !request.no_put && !request.no_delete;
     for group in groups(checked) {
-        for (place, event) in group {
+        for (nth, (place, event)) in group.iter().enumerate() {
             let key = &event.kv.key[..];
-            let last = past.last_change(event.revision(), key);
-            let held = last.and_then(held_after).or_else(|| told.get(key).copied());
+            let may_repeat = checked.may_repeat(key);
+            let mut last = past.last_change(event.revision(), key, may_repeat);
+            let mut held = last.and_then(held_after).or_else(|| told.get(key).copied());
+            if checked.is_repeated_put(event) {
+                // The same revision may have deleted the key first.
+                let delete = group[..nth].iter().find(|(_, other)| other.kv.key == event.kv.key);
+                if delete.is_some() || (request.no_delete && event.is_create()) {
+                    (last, held) =
+                        (None, delete.map(|(place, _)| (None, Evidence::Message(*place))));
+                }
+            } else if may_repeat && event.prev_kv.is_none() && !matches!(held, Some((Some(_), _))) {
+                continue; // A key that this revision created and deleted has no prev_kv.
+            }
             check_event(checked, *place, event, held, counters)?;
             if let Some(put) = last.flatten().filter(|(_, change)| change.kind == EventKind::Put) {
                 check_after_put(checked, (*place, event), put)?;
@@ -80,11 +91,14 @@ impl<'c, 'h> Past<'c, 'h> {
         &self,
         revision: Revision,
         key: &[u8],
+        may_repeat: bool,
     ) -> Option<Option<(Revision, &'c Change<'h>)>> {
         let doubt = *self.doubts.get(&Revision(revision.0.saturating_sub(1)).max(EMPTY))?;
         let changes = self.changes.get(key).map_or(&[][..], Vec::as_slice);
         let last = changes[..changes.partition_point(|(at, _)| *at < revision)].last();
-        let last = last.copied().filter(|(at, _)| Some(*at) >= doubt);
+        // In a revision that is only partly known, another change of such a key may follow.
+        let is_final = |at| Some(at) > doubt || (Some(at) == doubt && !may_repeat);
+        let last = last.copied().filter(|(at, _)| is_final(*at));
         (last.is_some() || doubt.is_none()).then_some(last)
     }
 }

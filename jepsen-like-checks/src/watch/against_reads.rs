@@ -48,14 +48,16 @@ impl<'h> Reads<'h> {
         reads
     }
 
-    /// A read by which an event cannot have happened, and what it shows.
-    fn against(&self, event: &'h WatchEvent) -> Option<(OpNumber, String)> {
+    /// A read by which an event cannot have happened, and what it shows. If the key `may_repeat`,
+    /// the same revision may have deleted it again.
+    fn against(&self, event: &'h WatchEvent, may_repeat: bool) -> Option<(OpNumber, String)> {
         let (key, revision) = (&event.kv.key[..], event.revision());
         let earlier = self.lasted.range((key, Revision(i64::MIN))..(key, revision)).next_back();
         if let Some(((_, put), (at, by))) = earlier.filter(|(_, (at, _))| *at >= revision) {
             return Some((*by, format!("mod revision {} at revision {}", put.0, at.0)));
         }
-        let mut reads = self.at.get(&revision).filter(|_| event.kind == EventKind::Put)?.iter();
+        let must_exist = event.kind == EventKind::Put && !may_repeat;
+        let mut reads = self.at.get(&revision).filter(|_| must_exist)?.iter();
         let (by, ..) = reads.find(|(_, asked, told)| asked.misses(told, key))?;
         Some((*by, "no such key at that revision".to_owned()))
     }
@@ -68,7 +70,8 @@ pub(super) fn check<'h>(
     for (message, event) in checked.events.iter().copied() {
         let is_new =
             reads.checked.insert((&event.kv.key, event.revision(), event.kind == EventKind::Put));
-        if is_new && let Some((by, shown)) = reads.against(event) {
+        if is_new && let Some((by, shown)) = reads.against(event, checked.may_repeat(&event.kv.key))
+        {
             let (watch, at) = (checked.watch.number, checked.watch.messages[message].at);
             let (guarantee, evidence) = (Guarantee::Content, Evidence::Operation(by));
             let what = format!("{}, but operation {} found {shown}", Named(event), by.0);

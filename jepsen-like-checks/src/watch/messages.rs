@@ -10,13 +10,18 @@
 //!
 //! Not here: whether the events happened, and whether any is missing (`against_changes.rs`).
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
 
 use super::{Counters, Evidence, Fault, Guarantee};
 use crate::history::{
     CompactRequest, EventKind, History, Micros, Outcome, Request, Response, Revision, Watch,
     WatchEnd, WatchEvent, WatchMessage,
 };
+use crate::model::txn::repeated_keys;
+
+/// The keys that some transaction of the history may both put and delete (TX-17).
+type RepeatedKeys<'h> = Rc<HashSet<&'h [u8]>>;
 
 /// A watch whose messages agree with each other.
 pub(super) struct CheckedWatch<'h> {
@@ -29,9 +34,20 @@ pub(super) struct CheckedWatch<'h> {
     pub(super) bookmark: Option<(Revision, usize)>,
     /// For each message, the highest compact revision that may have been in force.
     compact_revisions: Vec<Option<Revision>>,
+    repeated: RepeatedKeys<'h>,
 }
 
 impl CheckedWatch<'_> {
+    /// Whether a revision may delete this key, put it, and delete it again.
+    pub(super) fn may_repeat(&self, key: &[u8]) -> bool {
+        self.repeated.contains(key)
+    }
+
+    /// Distinguishes the put of such a key from its deletes in the same revision.
+    pub(super) fn is_repeated_put(&self, event: &WatchEvent) -> bool {
+        event.kind == EventKind::Put && self.may_repeat(&event.kv.key)
+    }
+
     /// Whether a message is a part, and the last one that came. The other parts were lost with the
     /// stream, so the watch may lack events of its last revision.
     pub(super) fn is_cut_short(&self, place: usize) -> bool {
@@ -78,10 +94,10 @@ pub(super) fn all<'h>(
     for next in 1..compactions.len() {
         compactions[next].highest = compactions[next].highest.max(compactions[next - 1].highest);
     }
-    let watches = history
-        .watches()
-        .iter()
-        .map(|watch| MessageCheck::new(watch, &compactions).run(&compactions, counters));
+    let repeated: RepeatedKeys<'h> = Rc::new(repeated_keys(history.operations()).collect());
+    let watches = history.watches().iter().map(|watch| {
+        MessageCheck::new(watch, &compactions, Rc::clone(&repeated)).run(&compactions, counters)
+    });
     watches.collect()
 }
 
@@ -93,20 +109,21 @@ struct MessageCheck<'h> {
     newest: Option<(Revision, usize)>,
     /// The place of the first part, while parts of a message are coming.
     parts: Option<usize>,
-    shown: HashSet<(Revision, &'h [u8])>,
+    /// How often each change was delivered.
+    shown: HashMap<(Revision, &'h [u8], bool), usize>,
     ended: Option<usize>,
 }
 
 impl<'h> MessageCheck<'h> {
-    fn new(watch: &'h Watch, compactions: &[Compaction]) -> Self {
+    fn new(watch: &'h Watch, compactions: &[Compaction], repeated: RepeatedKeys<'h>) -> Self {
         let compacted = |message: &WatchMessage| {
             let before = compactions.partition_point(|other| other.invoked <= message.at);
             compactions[..before].last().map(|other| other.highest)
         };
         let compact_revisions = watch.messages.iter().map(compacted).collect();
         let (start, events, bookmark) = (None, Vec::new(), None);
-        let checked = CheckedWatch { watch, start, events, bookmark, compact_revisions };
-        let shown = HashSet::new();
+        let checked = CheckedWatch { watch, start, events, bookmark, compact_revisions, repeated };
+        let shown = HashMap::new();
         Self { watch, checked, newest: None, parts: None, shown, ended: None }
     }
 
@@ -238,7 +255,11 @@ impl<'h> MessageCheck<'h> {
             );
             return self.fault(Guarantee::Bookmarkable, place, Evidence::Message(earlier), what);
         }
-        if !self.shown.insert((revision, &event.kv.key)) {
+        let key = &event.kv.key[..];
+        let allowed =
+            1 + usize::from(event.kind == EventKind::Delete && self.checked.may_repeat(key));
+        let shown = self.shown.entry((revision, key, self.checked.is_repeated_put(event)));
+        if *shown.and_modify(|times| *times += 1).or_insert(1) > allowed {
             let earlier = self
                 .checked
                 .events

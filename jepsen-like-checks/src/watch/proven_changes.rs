@@ -149,7 +149,7 @@ impl<'h> ProvenChanges<'h> {
 
     fn pair(&mut self, pair: &'h KeyValue, by: Evidence) {
         let proven = self.revisions.entry(pair.mod_revision.0).or_default();
-        let known = proven.changes.iter_mut().find(|change| *change.key == pair.key);
+        let known = proven.changes.iter_mut().rfind(|change| *change.key == pair.key);
         match known {
             Some(change) if matches!(change.put, Put::Pair(_)) => {}
             Some(change) if change.kind == EventKind::Put => change.put = Put::Pair(pair),

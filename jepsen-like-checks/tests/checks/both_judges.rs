@@ -167,6 +167,15 @@ fn judges_agree_where_lost_answers_meet_leases_and_transactions() {
     assert!(corrupted.both_illegal > 1_500 && corrupted.both_legal > 1_000, "{corrupted:?}");
 }
 
+#[test]
+fn judges_agree_where_transactions_put_and_delete_a_key() {
+    let repeating = shapes().into_iter().chain(hard_gaps()).filter(|shape| shape.txns > 0);
+    let repeating = repeating.map(|shape| Shape { repeats: 500, ..shape });
+    let (legal, corrupted) = judge_both(repeating.collect(), 0..300);
+    assert!(legal.both_legal > 2_000 && legal.took_effect > 500, "too easy: {legal:?}");
+    assert!(corrupted.both_illegal > 1_000, "{corrupted:?}");
+}
+
 /// `SEEDS=100000 cargo test -p quorate-checks --release -- --ignored --nocapture soak`; a part of
 /// it with `FROM=50000`, too.
 #[test]
@@ -222,6 +231,7 @@ fn the_guided_judge_is_sure_of_large_histories_with_leases_and_transactions() {
         values: u64::MAX,
         pause: 60,
         txns: 150,
+        repeats: 0,
         leases: 50,
         expiries: 5,
         told: 1000,

@@ -64,6 +64,8 @@ pub struct Shape {
     pub pause: u64,
     /// Transactions among all operations.
     pub txns: u64,
+    /// Of their branches: those with open-ended deletes around the other operations (TX-17).
+    pub repeats: u64,
     /// Grants, revokes and questions among all operations; without any, leases are not recorded.
     pub leases: u64,
     /// Ends of leases that nobody asked for, one drawn before each operation.
@@ -244,7 +246,13 @@ fn txn(shape: Shape, rng: &mut Rng, state: &State, number: u64, depth: u64) -> T
     let compare = (0..rng.below(3)).map(|_| compare(shape, rng, number)).collect();
     let list = |rng: &mut Rng| -> Vec<TxnOperation> {
         let count = rng.below(4);
-        (0..count).map(|at| inner(shape, rng, state, number * 8 + at, depth)).collect()
+        let mut list: Vec<_> =
+            (0..count).map(|at| inner(shape, rng, state, number * 8 + at, depth)).collect();
+        while shape.repeats > 0 && rng.chance(shape.repeats) {
+            let open = DeleteRangeRequest { range_end: "\0".into(), ..delete(shape, rng) };
+            list.insert(rng.below(list.len() as u64 + 1) as usize, TxnOperation::DeleteRange(open));
+        }
+        list
     };
     let (success, failure) = (list(rng), list(rng));
     TxnRequest { compare, success, failure }

@@ -2,12 +2,13 @@
 //! name.
 
 use quorate_checks::history::{
-    EventKind, History, KeyValue, Micros, Operation, Record, Revision, Watch, WatchEnd, WatchEvent,
-    WatchMessage,
+    DeleteRangeRequest, EventKind, History, KeyValue, Micros, Operation, Record, Request, Revision,
+    TxnOperation, TxnRequest, Watch, WatchEnd, WatchEvent, WatchMessage,
 };
+use quorate_checks::model::kv::State;
 use quorate_checks::watch::{self, Counters, Guarantee};
 
-use crate::build::{compact, delete, kv, put, watching};
+use crate::build::{compact, delete, kv, put, request, watching};
 use crate::generate::Shape;
 use crate::random_watches as make;
 
@@ -28,7 +29,9 @@ fn shapes() -> Vec<Shape> {
     };
     let txns = Shape { txns: 400, ..calm };
     let leases = Shape { leases: 200, expiries: 100, told: 500, ..txns };
-    vec![calm, Shape { unknown: 0, ..txns }, txns, leases, Shape { unknown: 300, ..leases }]
+    let repeats = Shape { repeats: 500, ..leases };
+    let lossy = |shape| Shape { unknown: 300, ..shape };
+    vec![calm, Shape { unknown: 0, ..txns }, txns, leases, lossy(leases), repeats, lossy(repeats)]
 }
 
 fn add(total: &mut Counters, counters: Counters) {
@@ -300,6 +303,31 @@ fn a_revision_is_not_torn() {
         let fault = fault_of(pair_of_puts(), vec![watch]).expect_err("a fault");
         assert_eq!(fault.guarantee, guarantee, "{fault}");
     }
+}
+
+#[test]
+fn a_key_that_is_deleted_and_put_in_one_revision_has_both_events() {
+    let (first, second) = (put(1, 0..10, "a", "1").made(2), put(2, 20..30, "a", "2").made(3));
+    let (Request::Put(again), key) = (second.request.clone(), "a".into()) else { panic!("a put") };
+    let all = DeleteRangeRequest { key, range_end: "\0".into(), prev_kv: true };
+    let success = vec![TxnOperation::DeleteRange(all), TxnOperation::Put(again)];
+    let txn = Request::Txn(TxnRequest { compare: vec![], success, failure: vec![] });
+    let (before, _) = State::new().step(&first.request).unwrap();
+    let (after, response) = before.step(&txn).unwrap();
+    let operations = vec![first, request(2, 20..30, txn).answered(response)];
+    let check = |events: &[WatchEvent]| {
+        let watch = watching(1, "a", "").from(3).prev().tells(3, events).watch();
+        fault_of(operations.clone(), vec![watch]).map(|_| ()).map_err(|fault| fault.guarantee)
+    };
+    let deleted = WatchEvent { prev_kv: Some(a2().kv), ..delete_event("a", 3) };
+    let created = put_event("a", "2", 3, 3, 1);
+    assert_eq!(after.events(), [deleted.clone(), created.clone()]);
+    assert_eq!(check(&after.events()), Ok(()));
+    assert_eq!(check(&after.events()[..1]), Err(Guarantee::Atomic));
+    assert_eq!(check(&after.events()[1..]), Err(Guarantee::Atomic));
+    assert_eq!(check(&[created.clone(), deleted.clone()]), Err(Guarantee::Ordered));
+    assert_eq!(check(&[deleted.clone(), created.clone(), created]), Err(Guarantee::Unique));
+    assert_eq!(check(&[deleted, put_event("a", "2", 2, 3, 2)]), Err(Guarantee::IsCreate));
 }
 
 #[test]

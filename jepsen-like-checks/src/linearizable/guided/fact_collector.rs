@@ -24,6 +24,7 @@ use super::uncertain_keys::UncertainKeys;
 use crate::history::{
     Exchange, KeyValue, RangeRequest, RangeResponse, TxnOperation, TxnRequest, TxnResult,
 };
+use crate::model::txn::repeated_keys;
 
 /// A transaction on its way through its branches.
 struct Path<'c> {
@@ -141,6 +142,10 @@ impl<'c, 'h> FactCollector<'c, 'h> {
         self.known.iter_mut().for_each(|known| known.deletes.sort_unstable());
         self.known.iter_mut().for_each(|known| known.puts.sort_unstable());
         self.note_earliest_changes(gaps);
+        let index = self.index;
+        for key in repeated_keys(index.operations).filter_map(|key| index.keys.number(key)) {
+            self.of(Span::one(key)).iter_mut().for_each(|known| known.may_repeat = true);
+        }
     }
 
     fn of(&mut self, span: Span) -> &mut [KeyFacts] {

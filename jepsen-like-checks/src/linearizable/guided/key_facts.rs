@@ -60,6 +60,9 @@ pub(super) struct KeyFacts {
     pub(super) earliest_put: Option<i64>,
     /// The first revision that an unanswered delete of the key can have made.
     pub(super) earliest_delete: Option<i64>,
+    /// Whether a transaction may delete the key and put it again (TX-17). A new generation then does
+    /// not show that the key was gone at the revision before.
+    pub(super) may_repeat: bool,
     /// The place of the fact that was asked for last. The search goes from gap to gap, so the next
     /// one is near.
     near: Cell<usize>,
@@ -161,6 +164,9 @@ impl KeyFacts {
         };
         if seen.modified < gap {
             return Likelihood::Impossible;
+        }
+        if seen.created > gap && self.may_repeat {
+            return Likelihood::Possible;
         }
         if seen.created > gap {
             return self.before_removal(context, (held, lease), seen.created - 1);

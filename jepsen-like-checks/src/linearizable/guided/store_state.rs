@@ -141,10 +141,14 @@ impl<'h> StoreState<'h> {
         self.undo_log.last().is_some_and(|undo| undo.revision == revision)
     }
 
-    /// The keys that a revision, the newest, changed, each with what it held before.
+    /// The keys that a revision, the newest, changed, each with what it held before. A key that it
+    /// deleted and then put appears again, as having held nothing.
     pub(super) fn changes(&self, revision: i64) -> impl Iterator<Item = (KeyId, Option<Pair<'h>>)> {
         let newest = self.undo_log.iter().rev().take_while(move |undo| undo.revision == revision);
-        newest.map(|undo| (undo.key, undo.before))
+        let is_own = move |pair: Pair<'_>| pair.modified == revision;
+        newest
+            .filter(move |undo| !undo.before.is_some_and(is_own))
+            .map(|undo| (undo.key, undo.before))
     }
 
     /// Steps back to before a revision.
