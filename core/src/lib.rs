@@ -15,7 +15,7 @@
 //! Reading order: [`types`] (a newtype per quantity), [`random`]; [`api`] (the
 //! wire messages and what a client may be refused), [`request`] (the life of a request),
 //! [`mod@entry`] (a record of the log), [`quorum`] (who counts), [`version`] (of the
-//! cluster); [`raft`] (consensus), [`member`] (consensus with its
+//! cluster), [`feature`] (new apply behavior); [`raft`] (consensus), [`member`] (consensus with its
 //! clients); [`wal`] (the log on disk), [`snap`] (received snapshots on disk), [`startup`] (what a
 //! start does to a data directory, and whether it may join), [`mod@discovery`] (whom it founds a cluster
 //! with); [`store`] (the key space and its
@@ -38,6 +38,7 @@ mod compat;
 pub mod digest;
 pub mod discovery;
 pub mod entry;
+pub mod feature;
 pub mod limits;
 pub mod link;
 pub mod lock;

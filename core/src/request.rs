@@ -33,10 +33,12 @@ use crate::api::wire::{
 };
 use crate::api::{Refusal, Response, Unavailable};
 use crate::digest::Digest;
+use crate::feature::FeatureLevel;
 use crate::types::{LeaseId, LeaseLife, NodeId, RequestId, Seconds};
 
 pub use self::cost::{cost, kept_bytes};
-pub use self::txn::{MAX_TXN_DEPTH, MAX_TXN_OPS, TxnKind, check_txn, txn_kind};
+pub use self::txn::{MAX_TXN_DEPTH, MAX_TXN_OPS, TxnKind, check_txn, check_txn_at, txn_kind};
+pub(crate) use self::txn::{may_repeat_keys, txn_level};
 
 /// etcd's default for `max-request-bytes`: 1.5 MiB.
 pub const MAX_REQUEST_BYTES: usize = 1_572_864;
@@ -157,13 +159,24 @@ pub fn command(
     floor: Seconds,
     limits: RequestLimits,
 ) -> Result<Request, Refusal> {
+    command_at(origin, action, floor, limits, FeatureLevel::BASE)
+}
+
+/// Like [`command`], for members that all support `level`.
+pub(crate) fn command_at(
+    origin: Origin,
+    action: Action,
+    floor: Seconds,
+    limits: RequestLimits,
+    level: FeatureLevel,
+) -> Result<Request, Refusal> {
     match action {
         Action::LeaseGrant(grant) => lease_grant(origin, grant, floor, limits.bytes),
         Action::Publish(publish) => {
             let publish = Publish { id: origin.id.member.0, ..publish };
             propose(origin, Action::Publish(publish), limits)
         }
-        action => propose(origin, action, limits),
+        action => propose_at(origin, action, limits, level),
     }
 }
 
@@ -276,16 +289,16 @@ pub fn has_revision_filters(range: &RangeRequest) -> bool {
 /// The conditions that every command fulfils. They are checked where a client's call or a command
 /// forwarded by another member comes in, and asserted where the command is applied.
 pub fn check(action: &Action) -> Result<(), Refusal> {
-    check_within(action, usize::MAX)
+    check_within(action, usize::MAX, FeatureLevel::LATEST)
 }
 
 /// The same for a client's command, whose transaction has at most `txn_ops` operations.
-fn check_within(action: &Action, txn_ops: usize) -> Result<(), Refusal> {
+fn check_within(action: &Action, txn_ops: usize, level: FeatureLevel) -> Result<(), Refusal> {
     match action {
         Action::Put(put) => check_put(put),
         Action::DeleteRange(delete) if delete.key.is_empty() => Err(Refusal::EmptyKey),
         Action::LeaseGrant(grant) => check_grant(grant),
-        Action::Txn(txn) => check_txn(txn, txn_ops),
+        Action::Txn(txn) => check_txn_at(txn, txn_ops, level),
         Action::Auth(command) => check_auth(command),
         Action::DeleteRange(_)
         | Action::Compact(_)
@@ -428,10 +441,18 @@ fn propose(
     action: Action,
     limits: RequestLimits,
 ) -> Result<Request, Refusal> {
-    let Origin { id, caller } = origin.into();
+    propose_at(origin.into(), action, limits, FeatureLevel::BASE)
+}
+
+fn propose_at(
+    Origin { id, caller }: Origin,
+    action: Action,
+    limits: RequestLimits,
+    level: FeatureLevel,
+) -> Result<Request, Refusal> {
     assert!(id.n > 0, "request numbers count from 1");
     assert!(id.member.0 > 0 && id.boot > 0, "a zero field is left out on the wire: {id}");
-    check_within(&action, limits.txn_ops)?;
+    check_within(&action, limits.txn_ops, level)?;
     let RequestId { member, boot, n } = id;
     let command = Command { member: member.0, boot, n, caller, action: Some(action) };
     if command.encoded_len() > limits.bytes || command.action.as_ref().is_some_and(is_too_long) {

@@ -106,13 +106,19 @@ impl Observer {
             self.stage = Stage::Look; // A compaction was faster, or a right is gone.
             return;
         }
-        for event in &message.events {
+        for (position, event) in message.events.iter().enumerate() {
             let Some(kv) = &event.kv else { continue };
+            // A transaction may delete a key that it has just put (TX-17).
+            let is_undone = || {
+                let later = message.events[position + 1..].iter().filter_map(|it| it.kv.as_ref());
+                let mut same = later.take_while(|later| later.mod_revision == kv.mod_revision);
+                same.any(|later| later.key == kv.key)
+            };
             let is_put = event.r#type() == EventType::Put;
             match &self.stage {
                 Stage::WaitForChange(..) if !is_put => self.stage = Stage::Look,
                 Stage::WaitForChange(..) => self.tell(message.header, kv.clone()),
-                Stage::WaitForLeader(_) if is_put => {
+                Stage::WaitForLeader(_) if is_put && !is_undone() => {
                     let revision = kv.mod_revision;
                     let header = message.header.map(|header| ResponseHeader { revision, ..header });
                     self.tell(header, kv.clone());

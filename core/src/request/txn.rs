@@ -8,11 +8,11 @@
 //!     |<-   1  ->|<---  2   --->|<- 3: only one of its two lists is executed, they may overlap ->|
 //! ```
 //! No two operations of a list may change the same key, whether by a put or by a delete (TX-8).
-//! Only two deletes may overlap: the second one finds nothing. So a key changes at most once in a
-//! main revision (KV-6).
+//! Only two deletes may overlap: the second one finds nothing.
 //!
-//! **Departure**: etcd misses two cases of its own rule: a put in a nested transaction with a later
-//! sibling's delete of that key, and a put with a delete that has no end. Both are refused here.
+//! etcd does not check a put against an open-ended delete, or a nested put against the deletes of
+//! later nested transactions. [`FeatureLevel::REPEATED_KEYS`] has the same two exceptions (TX-17).
+//! A put that keeps the value or lease still cannot follow a delete of its key, which crashes etcd.
 //!
 //! Not here: what depends on the store (`store/txn.rs`).
 
@@ -23,6 +23,7 @@ use super::{check_put, check_range};
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::{RequestOp, TxnRequest};
 use crate::api::{KeyRange, Refusal};
+use crate::feature::FeatureLevel;
 
 /// etcd's default for `max-txn-ops`.
 pub const MAX_TXN_OPS: usize = 128;
@@ -56,12 +57,37 @@ pub fn txn_kind(txn: &TxnRequest) -> TxnKind {
 }
 
 /// Checks a transaction at the border, where `most` compares are allowed, and so many operations in
-/// one list. What depends on the store is checked when it is applied.
+/// one list. What depends on the store is checked when it is applied. Every release can apply a
+/// transaction that passes.
 pub fn check_txn(txn: &TxnRequest, most: usize) -> Result<(), Refusal> {
+    check_txn_at(txn, most, FeatureLevel::BASE)
+}
+
+/// Like [`check_txn`], for members that all support `level`.
+pub fn check_txn_at(txn: &TxnRequest, most: usize, level: FeatureLevel) -> Result<(), Refusal> {
     check_parts(txn, most, MAX_TXN_DEPTH)?;
-    Touched::by_list(&txn.success)?;
-    Touched::by_list(&txn.failure)?;
+    let repeats = level >= FeatureLevel::REPEATED_KEYS;
+    Touched::by_list(&txn.success, repeats)?;
+    Touched::by_list(&txn.failure, repeats)?;
     Ok(())
+}
+
+/// Returns the lowest level at which a transaction is valid, if there is one.
+pub(crate) fn txn_level(txn: &TxnRequest) -> Option<FeatureLevel> {
+    let levels = [FeatureLevel::BASE, FeatureLevel::REPEATED_KEYS];
+    levels.into_iter().find(|level| check_txn_at(txn, usize::MAX, *level).is_ok())
+}
+
+/// Whether a transaction may need more than the base level. Unlike [`txn_level`], it does not
+/// allocate.
+pub(crate) fn may_repeat_keys(txn: &TxnRequest) -> bool {
+    txn.success.iter().chain(&txn.failure).any(|operation| match &operation.request {
+        Some(Op::RequestDeleteRange(delete)) => {
+            matches!(KeyRange::new(&delete.key, &delete.range_end), KeyRange::From(_))
+        }
+        Some(Op::RequestTxn(_)) => true,
+        Some(Op::RequestRange(_) | Op::RequestPut(_)) | None => false,
+    })
 }
 
 fn check_parts(txn: &TxnRequest, most: usize, depth: usize) -> Result<(), Refusal> {
@@ -95,44 +121,63 @@ fn check_operation(operation: &RequestOp, most: usize, depth: usize) -> Result<(
 struct Touched<'a> {
     puts: BTreeSet<&'a [u8]>,
     deletes: Spans<'a>,
+    /// The first key of the open-ended deletes that TX-17 exempts. They are not in `deletes`.
+    deleted_from: Option<&'a [u8]>,
+    /// The last key of a put that keeps the value or lease.
+    last_kept: Option<&'a [u8]>,
 }
 
 impl<'a> Touched<'a> {
-    /// Of a whole list, whose operations must not conflict.
-    fn by_list(list: &'a [RequestOp]) -> Result<Self, Refusal> {
-        let mut all = Self::default();
+    /// Of a whole list, whose operations must not conflict. `repeats` enables TX-17.
+    fn by_list(list: &'a [RequestOp], repeats: bool) -> Result<Self, Refusal> {
+        let (mut all, mut direct_puts) = (Self::default(), BTreeSet::new());
         for operation in list {
-            let touched = Self::by_operation(operation)?;
-            if all.conflicts_with(&touched) {
+            let touched = Self::by_operation(operation, repeats)?;
+            let is_nested = matches!(operation.request, Some(Op::RequestTxn(_)));
+            let protected = if repeats && is_nested { &direct_puts } else { &all.puts };
+            if all.forbids_puts_of(&touched) || touched.deletes.cover_any(protected) {
                 return Err(Refusal::DuplicateKey);
+            }
+            if repeats && !is_nested {
+                direct_puts.extend(&touched.puts);
             }
             all.join(touched);
         }
         Ok(all)
     }
 
-    fn by_operation(operation: &'a RequestOp) -> Result<Self, Refusal> {
+    fn by_operation(operation: &'a RequestOp, repeats: bool) -> Result<Self, Refusal> {
         let mut touched = Self::default();
         match &operation.request {
             Some(Op::RequestRange(_)) | None => {}
-            Some(Op::RequestPut(put)) => drop(touched.puts.insert(&put.key)),
+            Some(Op::RequestPut(put)) => {
+                touched.puts.insert(&put.key);
+                touched.last_kept = (put.ignore_value || put.ignore_lease).then_some(&put.key);
+            }
             Some(Op::RequestDeleteRange(delete)) => {
-                touched.deletes.insert(KeyRange::new(&delete.key, &delete.range_end));
+                match KeyRange::new(&delete.key, &delete.range_end) {
+                    KeyRange::From(first) if repeats => touched.deleted_from = Some(first),
+                    range @ (KeyRange::One(_) | KeyRange::Span(..) | KeyRange::From(_)) => {
+                        touched.deletes.insert(range);
+                    }
+                }
             }
             Some(Op::RequestTxn(nested)) => {
-                touched = Self::by_list(&nested.success)?;
-                touched.join(Self::by_list(&nested.failure)?);
+                touched = Self::by_list(&nested.success, repeats)?;
+                touched.join(Self::by_list(&nested.failure, repeats)?);
             }
         }
         Ok(touched)
     }
 
-    fn conflicts_with(&self, other: &Self) -> bool {
-        other.puts.iter().any(|key| self.puts.contains(key) || self.deletes.cover(key))
-            || other.deletes.cover_any(&self.puts)
+    fn forbids_puts_of(&self, later: &Self) -> bool {
+        later.puts.iter().any(|key| self.puts.contains(key) || self.deletes.cover(key))
+            || self.deleted_from.is_some_and(|first| Some(first) <= later.last_kept)
     }
 
     fn join(&mut self, other: Self) {
+        self.deleted_from = self.deleted_from.into_iter().chain(other.deleted_from).min();
+        self.last_kept = self.last_kept.max(other.last_kept);
         self.puts.extend(other.puts);
         for (first, end) in other.deletes.0 {
             self.deletes.join(first, end);

@@ -136,7 +136,13 @@ impl Reading {
                 HashStep::More(next) => return Ok(keep(cursor, next)),
             },
             Self::HashKv(revision, cursor) => {
-                match store.hash_kv(*revision, cursor.take(), page)? {
+                // The corruption check must read the current data, or it would miss later damage.
+                let is_client = !matches!(subject, Subject::System);
+                let step = match store.compaction_hash(*revision).filter(|_| is_client) {
+                    Some(hash) => HashStep::Done(hash),
+                    None => store.hash_kv(*revision, cursor.take(), page)?,
+                };
+                match step {
                     HashStep::Done(found) => Response::HashKv(HashKvResponse {
                         header: short_header(found.current),
                         hash: found.hash,

@@ -40,12 +40,15 @@ use crate::api::etcdserverpb::{
 use crate::api::wire::auth_command::Change;
 use crate::api::wire::command::Action;
 use crate::api::wire::{self, AuthCommand};
-use crate::api::{Failure, Login, Method, Refusal, TokenId, short_header};
+use crate::api::{Failure, Login, Method, Refusal, TokenId, Unavailable, short_header};
+use crate::feature::{FeatureLevel, ReportedLevels};
 use crate::raft::View;
 use crate::request::{
     self, Request as Question, TxnKind, check_range, check_streamed_range, check_txn,
 };
-use crate::request::{Answer, Origin, RequestLimits, cost, kept_bytes, txn_kind};
+use crate::request::{
+    Answer, Origin, RequestLimits, cost, kept_bytes, may_repeat_keys, txn_kind, txn_level,
+};
 use crate::store::{Found, PasswordHash, Store, StreamCursor, Target, command_target};
 use crate::types::{LeaseId, LeaseLife, NodeId, RequestId};
 
@@ -78,6 +81,8 @@ pub struct Route {
     glances: bool,
     /// Bytes of the values that its command stores once more; none until the store has told.
     kept: Option<u64>,
+    /// The feature level at which its command is validated.
+    level: FeatureLevel,
 }
 
 #[derive(Debug)]
@@ -128,7 +133,7 @@ impl Route {
         let permitted = own || !(guarded || access.has_token());
         let stage = Stage::of(call.request, limits.requests)?;
         let kept = (!stage.keeps_values(limits.requests)).then_some(0);
-        Ok(Self { stage, access, permitted, glances: false, kept })
+        Ok(Self { stage, access, permitted, glances: false, kept, level: FeatureLevel::BASE })
     }
 
     /// Tells whether the member seems to decide alone what is committed ([`View::alone`]). If so, a
@@ -137,6 +142,30 @@ impl Route {
     #[must_use]
     pub fn at_lone_member(self, alone: bool) -> Self {
         Self { glances: alone && !self.access.is_own(), ..self }
+    }
+
+    /// Whether the driver should call [`Route::enable_features`] first. Most requests need no level
+    /// above the base, and so no lock on the store.
+    #[must_use]
+    pub fn may_need_features(&self) -> bool {
+        matches!(&self.stage, Stage::Propose(Action::Txn(txn)) if may_repeat_keys(txn))
+    }
+
+    /// Allows the command its feature level, if the cluster has reached it or all members support
+    /// it. Otherwise the command is rejected, as an older member would reject it.
+    pub fn enable_features(
+        &mut self,
+        store: &Store,
+        reported: &ReportedLevels,
+    ) -> Result<(), Unavailable> {
+        let Stage::Propose(Action::Txn(txn)) = &self.stage else { return Ok(()) };
+        let Some(level) = txn_level(txn).filter(|level| *level > self.level) else { return Ok(()) };
+        let members = store.members().iter().map(|member| NodeId(member.id));
+        if level <= store.feature_level() || reported.all_support(members, level)? {
+            // `new` considered the transaction invalid, and so skipped the size of its kept values.
+            (self.level, self.kept) = (level, None);
+        }
+        Ok(())
     }
 
     /// What the call needs next.
@@ -209,7 +238,7 @@ impl Route {
                 let origin = Origin { id, caller };
                 let size =
                     if self.access.is_own() { RequestLimits::LARGEST } else { limits.requests };
-                return request::command(origin, action, limits.lease_floor, size);
+                return request::command_at(origin, action, limits.lease_floor, size, self.level);
             }
             Stage::Confirm(_) => Question::Read,
             Stage::Renew(lease, _) => Question::KeepAlive(*lease),

@@ -282,7 +282,7 @@ impl Store {
         };
         for written in written {
             self.leases.follow(&written);
-            effects.write(written);
+            effects.write(self.space.deletion_event(written));
         }
         response
     }

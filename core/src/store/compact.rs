@@ -23,7 +23,7 @@ use alloc::vec::Vec;
 
 use super::Store;
 use super::apply::Outcome;
-use super::mvcc::{Left, Stored};
+use super::mvcc::{KvHash, Left, Stored};
 use super::rows::{Row, RowKey};
 use crate::api::etcdserverpb::{CompactionRequest, CompactionResponse};
 use crate::api::{Refusal, Response};
@@ -48,6 +48,18 @@ impl Store {
     pub(super) fn awaits(&self, outcome: &Outcome) -> Option<i64> {
         let waits = *outcome != Err(Refusal::FutureRevision);
         self.space.removal().compacted().filter(|_| waits)
+    }
+
+    /// Hashes up to `budget` records of the history that the last compaction discards (KV-39).
+    /// Returns whether more remain. Call it until then before [`Store::sweep`], or the hash is lost.
+    pub fn hash_compaction(&mut self, budget: usize) -> bool {
+        self.space.hash_compaction(budget)
+    }
+
+    /// Returns the hash at `revision` from just before a recent compaction to it (KV-39).
+    #[must_use]
+    pub fn compaction_hash(&self, revision: i64) -> Option<KvHash> {
+        self.space.compaction_hash(revision)
     }
 
     /// Removes a part of the compacted history: visits at most `budget` changes, and removes at

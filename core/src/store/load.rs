@@ -35,6 +35,7 @@ use super::mvcc::{KeySpace, Kind, Loading, Recent, Record, Removal, Revision, Vi
 use super::rows::{Damage, Position, RowKey, Tally};
 use super::v2::V2Keys;
 use super::versions::Version;
+use crate::feature::FeatureLevel;
 use crate::types::LeaseId;
 
 /// Builds a store from rows in key order.
@@ -179,6 +180,12 @@ impl Table {
         if !self.is_next(at) {
             return damage("leaves a gap in the revisions");
         }
+        if !self.is_summed
+            && self.space.last(view.key).is_some_and(|(last, _)| last.main == at.main)
+        {
+            // A backup has no feature level, so its records determine it.
+            self.position.feature_level = FeatureLevel::REPEATED_KEYS;
+        }
         if !self.follows(at, &view) {
             return damage("is inconsistent with the previous record of the same key");
         }
@@ -231,12 +238,12 @@ impl Table {
 
     /// Whether removal should have removed this record (L4): up to the compact revision to which it
     /// is finished, only the newest record of each key is left, and no tombstone from before that
-    /// revision.
+    /// revision. All records at that revision are left.
     fn should_be_removed(&self, at: Revision, record: &Record) -> bool {
         let removed = self.position.removed.filter(|removed| at.main <= *removed);
         removed.is_some_and(|removed| {
             let dead = record.kind() == Kind::Tombstone && at.main < removed;
-            dead || self.space.last(record.key()).is_some()
+            dead || self.space.last(record.key()).is_some_and(|(last, _)| last.main < removed)
         })
     }
 
@@ -257,7 +264,12 @@ impl Table {
     /// Whether a record can follow the one before it of the same key (L2).
     fn follows(&self, at: Revision, view: &View<'_>) -> bool {
         let last = self.space.last(view.key);
-        if last.is_some_and(|(before, _)| before.main >= at.main) {
+        let may_repeat = self.position.feature_level >= FeatureLevel::REPEATED_KEYS;
+        let conflicts = |(before, record): (Revision, &Record)| {
+            before.main == at.main
+                && (!may_repeat || record.view().is_tombstone() == view.is_tombstone())
+        };
+        if last.is_some_and(conflicts) {
             return false; // KV-6
         }
         let alive = last.map(|(_, record)| record.view()).filter(|before| !before.is_tombstone());
@@ -310,7 +322,7 @@ impl Table {
             let what = "a row is missing or changed: the rows do not match the stored digest";
             return Err(Damage::table(what.into()));
         }
-        let Position { applied, state_hash, size, .. } = position;
+        let Position { feature_level, applied, state_hash, size, .. } = position;
         let auth = Arc::new(auth);
         Ok(Store {
             applied,
@@ -320,6 +332,7 @@ impl Table {
             auth,
             alarms,
             version,
+            feature_level,
             v2,
             state_hash,
             tally,

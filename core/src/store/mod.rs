@@ -96,6 +96,7 @@ use self::versions::Version;
 use crate::api::Refusal;
 use crate::api::etcdserverpb::{LeaseTimeToLiveResponse, Member, RangeRequest, TxnRequest};
 use crate::digest::Digest;
+use crate::feature::FeatureLevel;
 use crate::quorum::Configuration;
 use crate::types::{LeaseId, LeaseLife, LogId, NodeId};
 
@@ -109,6 +110,7 @@ pub struct Store {
     auth: Arc<Auth>,
     alarms: Alarms,
     version: Version,
+    feature_level: FeatureLevel,
     v2: V2Keys,
     state_hash: u64,
     tally: Tally,
@@ -127,6 +129,7 @@ impl Store {
             auth: Arc::new(Auth::new()),
             alarms: Alarms::default(),
             version: Version::default(),
+            feature_level: FeatureLevel::BASE,
             v2: V2Keys::default(),
             state_hash: 0,
             tally: Tally::default(),
@@ -150,6 +153,12 @@ impl Store {
     #[must_use]
     pub fn compact_revision(&self) -> i64 {
         self.space.compacted()
+    }
+
+    /// The level that a member must support to read this store and the log before it.
+    #[must_use]
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.feature_level
     }
 
     /// The rolling hash of all effects so far: equal on all members at an equal applied index.
@@ -398,6 +407,7 @@ impl Store {
 
     fn position(&self) -> Position {
         Position {
+            feature_level: self.feature_level,
             applied: self.applied,
             revision: self.revision(),
             compacted: self.space.removal().compacted(),

@@ -16,6 +16,7 @@
 //!
 //!  position:  format | index | term | revision | compacted | removed | state hash | sum | size
 //!             8 bytes each, big-endian; behind them, their CRC-32C in 4 bytes
+//!  format:    feature level | layout, 4 bytes each; so older releases reject a raised level
 //! ```
 //! Numbers are big-endian, so records are in revision order and a new one goes to the end. The
 //! position is written in the same batch as the rows that it covers (KV-31). It comes first in the
@@ -36,10 +37,11 @@ use bytes::Bytes;
 use super::alarms::Alarm;
 use super::mvcc::{Kind, Record, Revision};
 use crate::digest::Digest;
+use crate::feature::FeatureLevel;
 use crate::types::{Index, LeaseId, LogId, NodeId, Term};
 
-/// The format that this version writes, and the only one that it reads.
-const FORMAT: u64 = 2;
+/// The layout that this version writes, and the only one that it reads.
+const LAYOUT: u32 = 2;
 const WORDS: usize = 9;
 /// Stored for a compact revision that does not exist; those that do are at least 0.
 pub const NO_REVISION: i64 = -1;
@@ -107,6 +109,8 @@ pub enum RowKey<'a> {
 /// The last entry whose effects are in a table, and what the table must hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Position {
+    /// The level that a member must support to read the table.
+    pub feature_level: FeatureLevel,
     /// The last entry whose effects are in the table.
     pub applied: LogId,
     /// The current revision.
@@ -259,7 +263,7 @@ impl Position {
     /// Encodes it for the table.
     pub fn encode(&self) -> Row {
         let words: [u64; WORDS] = [
-            FORMAT,
+            (u64::from(self.feature_level.0) << 32) | u64::from(LAYOUT),
             self.applied.index.0,
             self.applied.term.0,
             self.revision.cast_unsigned(),
@@ -288,14 +292,16 @@ impl Position {
         else {
             return Err(short());
         };
-        if format != FORMAT {
+        let feature_level = FeatureLevel((format >> 32) as u32);
+        if format as u32 != LAYOUT || feature_level > FeatureLevel::LATEST {
             return Err(damage("has an unsupported format version"));
         }
         let applied = LogId { index: Index(index), term: Term(term) };
         let optional = |word: u64| Some(word.cast_signed()).filter(|number| *number != NO_REVISION);
         let (revision, compacted, removed) =
             (revision.cast_signed(), optional(compacted), optional(removed));
-        let position = Self { applied, revision, compacted, removed, state_hash, sum, size };
+        let position =
+            Self { feature_level, applied, revision, compacted, removed, state_hash, sum, size };
         position.check().map(|()| position)
     }
 

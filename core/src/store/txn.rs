@@ -18,7 +18,7 @@
 //! request can ask for more than any memory holds, and must not end all members, and each start after that.
 //!
 //! Invariants:
-//! - X1. A refused transaction changes nothing.
+//! - X1. A refused transaction changes no key.
 //! - X2. A transaction takes one main revision if it changes something, and none otherwise.
 //!
 //! Not here: the checks before a proposal (`request/txn.rs`), compares (`mvcc/compare.rs`),
@@ -36,7 +36,7 @@ use crate::api::etcdserverpb::{
     TxnResponse,
 };
 use crate::api::{Refusal, Response};
-use crate::request::check_txn;
+use crate::request::txn_level;
 
 /// The most that the ranges of a transaction may find. etcd sends no larger answer, either.
 const FOUND_BYTES: usize = i32::MAX as usize;
@@ -74,7 +74,9 @@ impl Store {
         ranges: &mut Ranges,
         effects: &mut Effects,
     ) -> Outcome {
-        assert!(check_txn(txn, usize::MAX).is_ok(), "a malformed transaction is not proposed");
+        // Even if it is rejected below, older members cannot apply a log that contains it.
+        let level = txn_level(txn).expect("a malformed transaction is not proposed");
+        self.feature_level = self.feature_level.max(level);
         let branch = self.branch(txn);
         self.check(&branch)?;
         let (before, events) = (self.revision(), effects.events.len());

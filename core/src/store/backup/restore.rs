@@ -27,6 +27,7 @@ use crate::api::authpb::permission::Type;
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::api::wire;
 use crate::digest::Digest;
+use crate::feature::FeatureLevel;
 use crate::request::LARGEST_REQUEST_BYTES;
 use crate::store::alarms::Alarm;
 use crate::store::cluster::Cluster;
@@ -126,6 +127,7 @@ fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Posi
     }
     // Removal begins anew: how far another program has come with it does not matter.
     Ok(Position {
+        feature_level: FeatureLevel::BASE, // The loader raises it if the records need more.
         applied: RESTORED,
         revision: raised.unwrap_or(revision),
         compacted: raised.or(compacted),

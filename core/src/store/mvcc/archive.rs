@@ -164,7 +164,7 @@ impl KeySpace {
                 break;
             }
             let history = self.index.get(stored.key()).expect("M3: a record has a history");
-            let pair = history.at(at.main - 1);
+            let pair = history.replaced_by(at);
             replaced.extend(pair.map(|pair| (pair, history.at(pair.main - 1))));
             visited += 1;
             archiving.next = Revision { sub: at.sub + 1, ..at };

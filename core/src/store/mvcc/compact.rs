@@ -8,8 +8,8 @@
 //! ```
 //!
 //! Each key keeps its latest change at or below the compact revision, unless that is a tombstone
-//! below it (KV-25). A tombstone *at* the compact revision stays, so that a watch starting there
-//! sees the delete.
+//! below it (KV-25). All changes *at* the compact revision stay, including tombstones, so that a
+//! watch starting there sees them.
 //!
 //! Only superseded records and tombstones are removed. A sweep therefore visits just the changes
 //! since the last finished compaction and removes their predecessors. Unchanged keys cost nothing.
@@ -104,6 +104,7 @@ impl KeySpace {
         if revision > self.revision() {
             return Err(Refusal::FutureRevision);
         }
+        self.begin_compaction_hash(revision);
         self.removal.compacted = Some(revision);
         self.removal.pins.seal(revision);
         Ok(())
@@ -170,7 +171,7 @@ impl KeySpace {
     fn is_kept(&self, at: Revision, key: &[u8]) -> bool {
         let compacted = self.compacted();
         if at.main >= compacted {
-            return true; // At the compact revision itself, every record is the newest of its key.
+            return true;
         }
         let history = self.index.get(key).expect("M3: a record has a history");
         history.at(compacted) == Some(at)

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A change can include the key-value as of the preceding revision (WA-9). A change at the compact
-//! revision has none, because the preceding revision is no longer readable.
+//! revision has none, because the preceding revision is no longer readable. Nor has a creation, even
+//! if the same transaction deleted the key.
 //!
 //! Invariants:
 //! - V1. Every change from `from` on is visited once, in order, and returned if the caller needs
@@ -69,13 +70,24 @@ impl KeySpace {
         Ok(Events { changes, next: None })
     }
 
+    /// Converts a deletion by the current transaction to its watch event. They differ if that
+    /// transaction also put the key.
+    pub fn deletion_event(&self, written: Written) -> Written {
+        let is_own = |previous: &Record| previous.view().modified == written.at.main;
+        if written.previous.as_ref().is_some_and(is_own) {
+            return self.with_previous(written.at, written.record);
+        }
+        written
+    }
+
     fn with_previous(&self, at: Revision, record: Record) -> Written {
         let before = at.main - 1;
         let history = self.index.get(record.key()).expect("M3: a record has a history");
-        let previous = history.at(before).filter(|_| before >= self.compacted());
+        let has_replaced = history.replaced_by(at).is_some();
+        let previous = history.at(before).filter(|_| has_replaced && before >= self.compacted());
         let previous = previous.map(|at| self.record(at).into_owned());
         assert!(
-            record.kind() == Kind::Put || previous.is_some() || before < self.compacted(),
+            record.kind() == Kind::Put || has_replaced || before < self.compacted(),
             "M2: {at} deletes nothing",
         );
         Written { at, record, previous }

@@ -65,7 +65,7 @@ pub struct HashCursor {
     hash_if_empty: Option<Hasher>,
     /// Whether to include compacted records that are still stored.
     everything: bool,
-    _pin: Pin,
+    pin: Option<Pin>,
 }
 
 /// A buffered CRC-32C, which is several times faster than hashing short records one by one.
@@ -125,7 +125,7 @@ impl KeySpace {
         Ok(HashStep::Done(cursor.finish()))
     }
 
-    fn begin_hash(&self, revision: i64) -> Result<HashCursor, Refusal> {
+    pub(super) fn begin_hash(&self, revision: i64) -> Result<HashCursor, Refusal> {
         let window = self.window();
         // As in etcd, a negative revision is valid and covers no records.
         let at = if revision > 0 { window.pick(revision)? } else { revision };
@@ -133,8 +133,8 @@ impl KeySpace {
         let (hash, next) = (Hasher::new(), Revision { main: 0, sub: 0 });
         let has_keys = at == self.revision && self.index.live() > 0;
         let hash_if_empty = (!has_keys).then(|| hash.clone());
-        let (everything, _pin) = (false, self.pin());
-        Ok(HashCursor { window, at, next, hash, hash_if_empty, everything, _pin })
+        let (everything, pin) = (false, Some(self.pin()));
+        Ok(HashCursor { window, at, next, hash, hash_if_empty, everything, pin })
     }
 
     fn add<'a>(
@@ -174,6 +174,12 @@ impl KeySpace {
 }
 
 impl HashCursor {
+    /// Lets removal proceed. The next step then fails if removal has begun.
+    pub(super) fn unpinned(mut self) -> Self {
+        self.pin.take();
+        self
+    }
+
     fn finish(self) -> KvHash {
         KvHash {
             hash: self.hash_if_empty.unwrap_or(self.hash).finish(),

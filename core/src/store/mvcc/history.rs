@@ -11,7 +11,7 @@
 //! needs only revisions. Most keys have a single change, which needs no allocation.
 //!
 //! Invariants:
-//! - H1. Main revisions strictly increase: a key changes at most once per revision (KV-6).
+//! - H1. Revisions strictly increase. Several changes may share a main revision (KV-6).
 //! - H2. A tombstone follows a put (KV-5), unless compaction has removed that put.
 //! - H3. Compaction removes the oldest changes first, and drops empty histories from the index.
 
@@ -68,7 +68,7 @@ impl Change {
 impl History {
     pub fn push(&mut self, change: Change) {
         let last = self.last();
-        assert!(change.main > last.main, "H1: {} after {}", change.at(), last.at());
+        assert!(change.at() > last.at(), "H1: {} after {}", change.at(), last.at());
         assert!(!(change.tombstone && last.tombstone), "H2: {} deletes nothing", change.at());
         match self {
             Self::One(first) => *self = Self::Many(Box::new([*first, change].into())),
@@ -91,10 +91,16 @@ impl History {
         self.get(later.checked_sub(1)?).exists()
     }
 
-    /// Returns the changes before `at.main`, oldest first. `itself` makes the bound inclusive.
+    /// Returns the revision of the version that the change at `at` replaced, if the key was live.
+    pub fn replaced_by(&self, at: Revision) -> Option<Revision> {
+        let earlier = self.count_while(|change| change.at() < at);
+        self.get(earlier.checked_sub(1)?).exists()
+    }
+
+    /// Returns the changes before `at.main`, oldest first. `itself` extends that through `at`.
     pub fn until(&self, at: Revision, itself: bool) -> impl Iterator<Item = Revision> {
         let before =
-            self.count_while(|change| change.main < at.main || (itself && change.main == at.main));
+            self.count_while(|change| change.main < at.main || (itself && change.at() <= at));
         (0..before).map(|position| self.get(position).at())
     }
 

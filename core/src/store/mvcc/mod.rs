@@ -34,6 +34,7 @@
 
 mod archive;
 mod compact;
+mod compaction_hashes;
 mod compare;
 mod count;
 mod events;
@@ -73,6 +74,7 @@ pub use self::txn_result::FoundTxn;
 pub use self::window::Window;
 
 use self::archive::Archiving;
+use self::compaction_hashes::CompactionHashes;
 use self::history::{Change, History};
 use self::key_index::KeyIndex;
 use self::records::Records;
@@ -127,6 +129,7 @@ pub struct KeySpace {
     /// The number of changes in the current transaction.
     written: u32,
     removal: Removal,
+    hashes: CompactionHashes,
     index: KeyIndex,
     records: Records,
     /// None if all records are in memory.
@@ -146,6 +149,7 @@ impl KeySpace {
             revision,
             written: 0,
             removal,
+            hashes: CompactionHashes::default(),
             index: KeyIndex::new(),
             records: Records::default(),
             archiving: None,

@@ -105,6 +105,17 @@ impl Draw {
         TxnRequest { compare, success, failure }
     }
 
+    /// Adds open-ended deletes to both branches, which may cover their puts (TX-17).
+    pub fn add_open_deletes(&mut self, txn: &mut TxnRequest) {
+        for list in [&mut txn.success, &mut txn.failure] {
+            for _ in 0..=self.random.below(2) {
+                let open = DeleteRangeRequest { range_end: "\0".into(), ..self.delete() };
+                let at = self.random.below(list.len() as u64 + 1) as usize;
+                list.insert(at, RequestOp { request: Some(Op::RequestDeleteRange(open)) });
+            }
+        }
+    }
+
     fn operation(&mut self, revision: i64, depth: u64, reads: bool) -> RequestOp {
         let kind = if reads { 0 } else { self.random.below(8 + depth.min(2)) };
         let request = match kind {

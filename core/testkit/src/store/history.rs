@@ -4,6 +4,7 @@
 //! is restarted from its rows at any moment; the second removes nothing and has all in memory. Clients, HashKV and the hashes of the state must not be
 //! able to tell them apart, nor from the model.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -12,15 +13,17 @@ use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{CompactionRequest, RangeRequest, RequestOp, TxnRequest};
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::{Refusal, Response};
+use quorate_core::feature::FeatureLevel;
 use quorate_core::random::Random;
-use quorate_core::request::{MAX_TXN_OPS, TxnKind, check_txn, txn_kind};
+use quorate_core::request::{MAX_TXN_OPS, TxnKind, check_txn, check_txn_at, txn_kind};
 use quorate_core::store::{HashStep, KvHash, Left, Revision, Step, Store, TxnStep};
 
+use crate::backup;
 use crate::narration::brief;
 use crate::store::backend::DiskCopy;
 use crate::store::generator::Draw;
-use crate::store::harness::{Node, all, load, read, read_in_steps, read_txn, whole};
-use crate::store::model::{Change, Model, repeats};
+use crate::store::harness::{Node, all, load, outcome, read, read_in_steps, read_txn, whole};
+use crate::store::model::{Change, Model, conflicts, repeats};
 
 /// Both members, the model, and who draws.
 struct Trial {
@@ -29,6 +32,8 @@ struct Trial {
     copy: Arc<DiskCopy>,
     lazy: Node,
     model: Model,
+    /// The hashes that the first must remember (KV-39).
+    remembered: Vec<KvHash>,
     draw: Draw,
     seen: Seen,
 }
@@ -47,6 +52,8 @@ pub struct Seen {
     pub reads_across_compaction: usize,
     pub archived: usize,
     pub history_reads: usize,
+    pub keys_changed_twice: usize,
+    pub hashes_remembered: usize,
 }
 
 /// Changes whose replaced pairs stay in memory.
@@ -58,7 +65,7 @@ impl Trial {
         let draw = Draw { random: Random::new(seed), keys };
         let (mut sweeping, lazy, model) = (Node::new(), Node::named("replica"), Model::new());
         let copy = DiskCopy::of(&mut sweeping.store, RECENT);
-        Self { sweeping, copy, lazy, model, draw, seen: Seen::default() }
+        Self { sweeping, copy, lazy, model, remembered: Vec::new(), draw, seen: Seen::default() }
     }
 
     fn run(&mut self, commands: u64) {
@@ -83,8 +90,11 @@ impl Trial {
             }
             self.compare();
         }
+        self.check_backup();
         while self.sweeping.sweep(7) == Left::More {}
         self.check_what_stayed();
+        let changes: BTreeSet<_> = self.model.past.iter().map(|it| (it.0, &it.2)).collect();
+        self.seen.keys_changed_twice = self.model.past.len() - changes.len();
     }
 
     fn act(&mut self, action: &Action) {
@@ -98,8 +108,13 @@ impl Trial {
             other => panic!("{other:?} is not drawn"),
         };
         let before = self.sweeping.store.full_hash();
-        let answer = self.sweeping.answer(action.clone());
-        assert_eq!(answer, expected, "{action:?}");
+        let effects = self.sweeping.run(action.clone());
+        assert_eq!(outcome(&effects), expected, "{action:?}");
+        if !effects.events.is_empty() {
+            let (store, revision) = (&self.sweeping.store, self.model.revision);
+            let replayed = store.events(revision, revision, usize::MAX, whole).unwrap();
+            assert_eq!(effects.events, replayed.changes, "WA-22: {action:?}");
+        }
         assert_eq!(self.lazy.answer(action.clone()), expected, "{action:?}");
         if expected.is_err() {
             self.seen.refused += 1;
@@ -108,12 +123,18 @@ impl Trial {
     }
 
     fn txn(&mut self) {
-        let txn = self.draw.txn(self.model.revision, 2);
+        let mut txn = self.draw.txn(self.model.revision, 2);
+        if self.draw.one_in(4) {
+            self.draw.add_open_deletes(&mut txn);
+        }
         let repeating = [&txn.success, &txn.failure].map(|list| repeats(list, &self.draw.keys));
         let wanted = if repeating == [false; 2] { Ok(()) } else { Err(Refusal::DuplicateKey) };
         narrate!("validate {}", brief(&txn));
         assert_eq!(check_txn(&txn, MAX_TXN_OPS), wanted, "{txn:?}");
-        if wanted.is_err() {
+        let is_valid = !conflicts(&txn.success) && !conflicts(&txn.failure);
+        let checked = check_txn_at(&txn, MAX_TXN_OPS, FeatureLevel::LATEST);
+        assert_eq!(checked, if is_valid { Ok(()) } else { wanted }, "{txn:?}");
+        if !is_valid {
             self.seen.repeating += 1;
         } else if txn_kind(&txn) == TxnKind::Write {
             self.seen.written += 1;
@@ -139,8 +160,20 @@ impl Trial {
             1 => deletes.map(|change| change.0).next().unwrap_or(0),
             _ => below(&mut self.draw),
         };
+        let (compacted, current) = (self.model.mark.unwrap_or(-1), self.model.revision);
+        let before = KvHash { hash: self.model.hash_kv(revision), revision, compacted, current };
+        let is_hashed = revision > 0 && !self.sweeping.store.has_to_sweep();
         self.act(&Action::Compact(CompactionRequest { revision, physical: false }));
         self.seen.compactions += 1;
+        if is_hashed && self.model.mark.is_some_and(|mark| mark > compacted) {
+            narrate!("hash the compacted history, while the store changes");
+            while self.sweeping.store.hash_compaction(2) {
+                let put = self.draw.put();
+                self.act(&Action::Put(put));
+            }
+            self.remembered.push(before);
+            self.seen.hashes_remembered += 1;
+        }
     }
 
     fn sweep(&mut self) {
@@ -252,6 +285,7 @@ impl Trial {
         assert_eq!(loaded.position_row(), self.sweeping.store.position_row());
         assert_eq!(loaded.size_in_use(), self.sweeping.store.size_in_use());
         self.sweeping.store = loaded;
+        self.remembered.clear();
         self.seen.history_reads += self.copy.reads.load(Ordering::Relaxed);
         self.copy = DiskCopy::of(&mut self.sweeping.store, RECENT);
     }
@@ -273,6 +307,10 @@ impl Trial {
         assert_eq!(one.state_hash(), other.state_hash());
         assert_eq!(one.full_hash(), other.full_hash());
         assert_eq!((one.revision(), one.keys()), (model.revision, model.at(model.revision).len()));
+        for (age, hash) in self.remembered.iter().rev().enumerate() {
+            let wanted = (age < 10).then_some(KvHash { current: model.revision, ..*hash });
+            assert_eq!(one.compaction_hash(hash.revision), wanted);
+        }
         let request = self.draw.range(model.revision);
         let wanted = model.range(&request);
         narrate!("  check {}", brief(&request));
@@ -285,6 +323,14 @@ impl Trial {
             check_events(store, model, from, budget);
             check_hash(store, model, from, budget);
         }
+    }
+
+    fn check_backup(&self) {
+        narrate!("restore a backup, and restart from it");
+        let restored = backup::restore(backup::at_once(&self.sweeping.store), None).unwrap();
+        let (restored, from) = (backup::loaded(&restored), self.model.mark.unwrap_or(0));
+        check_events(&restored, &self.model, from, 3);
+        check_hash(&restored, &self.model, 0, 3);
     }
 
     fn check_what_stayed(&mut self) {
@@ -315,8 +361,8 @@ fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
         assert_eq!(start.sub, 0, "a revision was split");
         let step = store.events(start.main, to, budget, whole).unwrap();
         let mains = step.changes.iter().map(|change| change.at.main);
-        let mains: std::collections::BTreeSet<i64> = mains.collect();
-        assert!(step.changes.len() < budget + 8 || mains.len() == 1);
+        let mains: BTreeSet<i64> = mains.collect();
+        assert!(step.changes.len() < budget + 16 || mains.len() == 1);
         told.extend(step.changes);
         next = step.next;
     }
@@ -326,7 +372,8 @@ fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
         assert_eq!((told.at.main, u64::from(told.at.sub)), (*main, *sub));
         assert_eq!(told.record.key(), key.as_ref());
         let before = model.at(main - 1).get(key).map(|kv| (*kv).clone());
-        let before = before.filter(|_| *main > mark);
+        let before =
+            before.filter(|_| *main > mark && pair.as_ref().is_none_or(|it| it.version > 1));
         assert_eq!(told.previous.as_ref().map(|record| record.key_value()), before);
         let kv = pair.as_ref().map_or(0, |pair| pair.version);
         assert_eq!(told.record.key_value().version, kv);

@@ -321,6 +321,42 @@ pub fn repeats(list: &[RequestOp], keys: &[Bytes]) -> bool {
     nested_repeat || keys.iter().collect::<BTreeSet<_>>().into_iter().any(clash)
 }
 
+/// Like [`repeats`], but with the exceptions of TX-17.
+pub fn conflicts(list: &[RequestOp]) -> bool {
+    let is_nested = |op: &RequestOp| matches!(op.request, Some(Op::RequestTxn(_)));
+    let covers = |delete: &DeleteRangeRequest, put: &PutRequest| {
+        KeyRange::new(&delete.key, &delete.range_end).contains(&put.key)
+    };
+    let clash = |first: &RequestOp, second: &RequestOp| {
+        let later = writes(second);
+        let mut pairs = writes(first).into_iter().flat_map(|a| later.iter().map(move |b| (a, *b)));
+        pairs.any(|pair| match pair {
+            (Op::RequestPut(one), Op::RequestPut(other)) => one.key == other.key,
+            (Op::RequestDeleteRange(delete), Op::RequestPut(put)) if covers(delete, put) => {
+                delete.range_end != "\0" || put.ignore_value || put.ignore_lease
+            }
+            (Op::RequestPut(put), Op::RequestDeleteRange(delete)) if covers(delete, put) => {
+                delete.range_end != "\0" && !(is_nested(first) && is_nested(second))
+            }
+            _ => false,
+        })
+    };
+    list.iter().enumerate().any(|(at, op)| {
+        list[at + 1..].iter().any(|later| clash(op, later))
+            || matches!(&op.request, Some(Op::RequestTxn(it))
+                if conflicts(&it.success) || conflicts(&it.failure))
+    })
+}
+
+/// The puts and deletes in all branches of an operation.
+fn writes(op: &RequestOp) -> Vec<&Op> {
+    match op.request.as_ref().unwrap() {
+        Op::RequestRange(_) => vec![],
+        Op::RequestTxn(it) => it.success.iter().chain(&it.failure).flat_map(writes).collect(),
+        write @ (Op::RequestPut(_) | Op::RequestDeleteRange(_)) => vec![write],
+    }
+}
+
 /// Whether an operation may put a key, and whether it may delete it.
 fn touches(op: &RequestOp, key: &Bytes) -> (bool, bool) {
     match op.request.as_ref().unwrap() {

@@ -25,11 +25,14 @@ fn random_histories_of_transactions_and_compactions() {
         seen.reads_across_compaction += new.reads_across_compaction;
         seen.archived += new.archived;
         seen.history_reads += new.history_reads;
+        seen.keys_changed_twice += new.keys_changed_twice;
+        seen.hashes_remembered += new.hashes_remembered;
     }
     let Seen { written, refused, only_read, repeating, compactions, removed, pinned, .. } = seen;
     let counts = [written, refused, only_read, repeating, compactions, removed, pinned];
     let rare = [seen.restarts_amid_removal, seen.reads_across_compaction, seen.archived];
     assert!(seen.history_reads > 1000, "{seen:?}");
+    assert!(seen.keys_changed_twice > 100 && seen.hashes_remembered > 20, "{seen:?}");
     assert!(counts.iter().all(|count| *count > 50) && rare.iter().all(|n| *n > 10), "{seen:?}");
 }
 

@@ -66,7 +66,7 @@ fn tx_8_a_key_changes_once_in_a_list() {
         (vec![nested(vec![deletes("a", "")], vec![]), nested(vec![puts("a")], vec![])], clash),
         (vec![nested(vec![puts("a"), puts("a")], vec![])], clash),
         (vec![nested(vec![nested(vec![puts("a")], vec![])], vec![]), puts("a")], clash),
-        // Departures: etcd lets these two through, and changes a key twice in one revision.
+        // These two need a higher feature level (TX-17).
         (vec![nested(vec![puts("a")], vec![]), nested(vec![deletes("a", "")], vec![])], clash),
         (vec![deletes("a", end), puts("b")], clash),
     ];

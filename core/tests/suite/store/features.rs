@@ -1,0 +1,127 @@
+//! Feature levels (CL-16), and the transactions that level 1 enables (TX-17).
+
+use prost::Message as _;
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
+use quorate_core::api::wire::Command;
+use quorate_core::api::{Failure, Refusal, Unavailable};
+use quorate_core::feature::{FeatureLevel, ReportedLevels};
+use quorate_core::request::{self, RequestLimits, check_txn, check_txn_at};
+use quorate_core::router::{Call, Limits, Next, Request, Room, Route};
+use quorate_core::store::{Left, Store};
+use quorate_core::types::{NodeId, Seconds};
+use quorate_testkit::backup;
+use quorate_testkit::store::harness::{Node, asker, configuration, delete, load, put};
+
+const BASE: FeatureLevel = FeatureLevel::BASE;
+const NEW: FeatureLevel = FeatureLevel::REPEATED_KEYS;
+
+fn puts(put: PutRequest) -> RequestOp {
+    RequestOp { request: Some(Op::RequestPut(put)) }
+}
+
+fn deletes(key: &str, end: &str) -> RequestOp {
+    RequestOp { request: Some(Op::RequestDeleteRange(delete(key, end))) }
+}
+
+fn then(success: Vec<RequestOp>) -> TxnRequest {
+    TxnRequest { success, ..Default::default() }
+}
+
+fn replace_all() -> TxnRequest {
+    then(vec![deletes("a", "\0"), puts(put("b", "new"))])
+}
+
+#[test]
+fn level_1_has_the_exceptions_of_etcd() {
+    let nested = |it| RequestOp { request: Some(Op::RequestTxn(then(vec![it]))) };
+    let (b, open, one) = (|| puts(put("b", "v")), || deletes("a", "\0"), || deletes("b", ""));
+    let keeps = || puts(PutRequest { ignore_value: true, ..put("b", "") });
+    for (list, is_valid) in [
+        (vec![open(), b()], true),
+        (vec![b(), open()], true),
+        (vec![open(), b(), open()], true),
+        (vec![nested(open()), nested(b())], true),
+        (vec![nested(b()), nested(one())], true),
+        (vec![keeps(), open()], true),
+        (vec![open(), keeps()], false),
+        (vec![nested(open()), nested(keeps())], false),
+        (vec![b(), open(), b()], false),
+        (vec![open(), deletes("a", "c"), b()], false),
+        (vec![nested(one()), nested(b())], false),
+        (vec![nested(b()), one()], false),
+        (vec![b(), nested(one())], false),
+    ] {
+        let txn = then(list);
+        assert_eq!(check_txn(&txn, 9), Err(Refusal::DuplicateKey), "{txn:?}");
+        assert_eq!(check_txn_at(&txn, 9, NEW).is_ok(), is_valid, "{txn:?}");
+    }
+}
+
+/// Routes a transaction as far as its proposal. Members 1, 2 and so on have reported `levels`.
+fn propose(store: &Store, txn: TxnRequest, levels: &[FeatureLevel]) -> Result<(), Failure> {
+    let limits = Limits { lease_floor: Seconds(2), requests: RequestLimits::USUAL, page: 1 };
+    let mut reported = ReportedLevels::default();
+    (1..).zip(levels).for_each(|(id, level)| reported.note(NodeId(id), *level));
+    let mut route = Route::new(Call::of_client(Request::Txn(txn)), false, &limits)?;
+    if route.may_need_features() {
+        route.enable_features(store, &reported)?;
+    }
+    if route.next() == Next::Look {
+        route.look(store, |_| None, || unreachable!("it needs no view"), &limits)?;
+    }
+    let asked = route.ask(asker(1), Room::new(None, store, NodeId(1)), &limits)?;
+    let request::Request::Propose(command) = asked else { panic!("{asked:?}") };
+    let forwarded = Command::decode(command).unwrap().action.unwrap();
+    assert_eq!(request::check(&forwarded), Ok(()), "the leader would drop it");
+    Ok(())
+}
+
+#[test]
+fn the_first_use_needs_the_support_of_all_members() {
+    let mut node = Node::new();
+    node.run(configuration(&[1, 2, 3]));
+    let (old, unknown) =
+        (Err(Refusal::DuplicateKey.into()), Err(Unavailable::UnknownRelease.into()));
+    assert_eq!(propose(&node.store, replace_all(), &[NEW, BASE, NEW]), old);
+    assert_eq!(propose(&node.store, replace_all(), &[NEW, BASE]), old);
+    assert_eq!(propose(&node.store, replace_all(), &[NEW, NEW]), unknown);
+    assert_eq!(propose(&node.store, replace_all(), &[NEW, NEW, NEW]), Ok(()));
+
+    let disjoint = then(vec![deletes("c", "\0"), puts(put("b", "v"))]);
+    assert_eq!(propose(&node.store, disjoint.clone(), &[]), Ok(()));
+    node.txn(disjoint).unwrap();
+    assert_eq!(node.store.feature_level(), BASE);
+
+    node.txn(replace_all()).unwrap();
+    assert_eq!(propose(&node.store, replace_all(), &[NEW]), Ok(()), "members may now be down");
+}
+
+#[test]
+fn the_level_survives_restarts_and_snapshots_and_changes_the_format() {
+    let format = |store: &Store| store.position_row().value.unwrap()[..8].to_vec();
+    let mut node = Node::new();
+    node.put("b", "old");
+    assert_eq!(format(&node.store), [0, 0, 0, 0, 0, 0, 0, 2]);
+    node.txn(replace_all()).unwrap();
+    assert_eq!(format(&node.store), [0, 0, 0, 1, 0, 0, 0, 2]);
+    node.flush();
+    assert_eq!(load(&node.disk).unwrap().feature_level(), NEW);
+    assert_eq!(backup::loaded(&node.store).feature_level(), NEW);
+}
+
+#[test]
+fn a_restored_backup_has_the_level_that_its_history_needs() {
+    let restored = |node: &Node| backup::restore(backup::at_once(&node.store), None).unwrap();
+    let mut node = Node::new();
+    node.put("b", "old");
+    node.txn(replace_all()).unwrap();
+    for (revision, level) in [(3, NEW), (4, BASE)] {
+        node.put("c", "v");
+        node.compact(revision).unwrap();
+        while node.sweep(1) == Left::More {}
+        assert_eq!(node.store.feature_level(), NEW);
+        assert_eq!(restored(&node).feature_level(), level);
+        assert_eq!(backup::hash(&restored(&node)), backup::hash(&node.store));
+    }
+}
