@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::feature::{FeatureLevel, ReportedLevels};
 use quorate_core::member::Input;
 use quorate_core::types::NodeId;
 use quorate_core::version::{ClusterVersion, Release, TooEarly};
@@ -52,6 +53,18 @@ pub fn end_if_too_early(cluster: &mut Cluster, hooks: &mut Hooks, member: usize)
 
 pub fn release_of(cluster: &Cluster, member: usize) -> Release {
     cluster.releases.runs.get(&member).map_or(Release::FIRST, |(release, _)| *release)
+}
+
+/// The feature levels of the members that have ever started; none in plans that use only the base.
+pub fn reported_levels(cluster: &Cluster) -> Option<ReportedLevels> {
+    cluster.plan.settings.has_latest_features().then(|| {
+        let mut levels = ReportedLevels::default();
+        for member in (0..cluster.hosts.len()).filter(|it| cluster.hosts[*it].boots > 0) {
+            let is_old = cluster.is_former(member);
+            levels.note(id(member), if is_old { FeatureLevel::BASE } else { FeatureLevel::LATEST });
+        }
+        levels
+    })
 }
 
 /// Restarts a member with a release that its cluster accepts.

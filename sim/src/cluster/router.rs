@@ -14,7 +14,7 @@ use quorate_core::types::RequestId;
 use super::boot::setting_or;
 use super::hooks::Hooks;
 use super::timeline::Phase;
-use super::{Cluster, Name, disk_space, lifecycle, passwords, responses};
+use super::{Cluster, Name, disk_space, lifecycle, passwords, releases, responses};
 use crate::clock::Micros;
 use crate::counters::Counter;
 use crate::plan::{Actor, Stream};
@@ -124,6 +124,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
     let (outdated, learner) = (cluster.has_former(cluster), cluster.is_learner(member));
     // A server looks at this apart from the store, and the cluster may grow in between.
     let seems_alone = cluster.fate("seems alone").of(cluster.now).below(8) == 0;
+    let levels = releases::reported_levels(cluster);
     let Some(running) = cluster.hosts[member].running() else { return };
     let view = running.view;
     let (ready, led) = (running.waiters.is_ready(), view.leader.is_some());
@@ -137,10 +138,12 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
             return cluster.fail(Violation { invariant: Invariant::AnswersHold, what });
         }
         Admission::Enter => {
-            let route = Route::new(call, guarded, &limits);
-            route
-                .map(|route| route.at_lone_member(view.alone || seems_alone))
-                .map_err(Failure::from)
+            Route::new(call, guarded, &limits).map_err(Failure::from).and_then(|mut route| {
+                if let Some(levels) = levels.filter(|_| route.may_need_features()) {
+                    route.enable_features(&running.store, &levels)?;
+                }
+                Ok(route.at_lone_member(view.alone || seems_alone))
+            })
         }
         Admission::Refuse(why) => Err(why.into()),
         Admission::Wait => match running.waiters.wait_until_ready(PendingCall::New(origin, call)) {

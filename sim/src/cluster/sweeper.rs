@@ -21,6 +21,7 @@ pub fn wake_sweeper(cluster: &mut Cluster, member: usize) {
 
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let budget = (cluster.plan.settings.sweep as usize).max(1);
+    let hashes = cluster.plan.settings.has_latest_features();
     let Some(running) = cluster.hosts[member].running() else { return };
     if running.store.has_to_archive() {
         let visited = running.store.archive(budget);
@@ -32,6 +33,10 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     cluster.out.add(Counter::HistoryReads, running.history.take_reads());
     if !running.store.has_to_sweep() {
         return;
+    }
+    if hashes && running.store.hash_compaction(budget) {
+        allow_for_pause(cluster, budget);
+        return wake_sweeper(cluster, member);
     }
     let swept = running.store.sweep(budget);
     let gone = swept.rows.len();

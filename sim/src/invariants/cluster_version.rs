@@ -7,6 +7,7 @@ use prost::Message as _;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::raft::{Entry, Envelope, Message, RoleKind};
+use quorate_core::request::check_txn;
 use quorate_core::version::{ClusterVersion, Running};
 use quorate_core::wal::Write;
 
@@ -43,7 +44,7 @@ impl Checker for VersionRules {
                     | Action::RaisedAlarm(_)
                     | Action::MemberChange(_)
                     | Action::Voters(_)
-            )
+            ) || matches!(action, Action::Txn(txn) if check_txn(txn, usize::MAX).is_err())
         };
         if command.action.as_ref().is_some_and(unknown) {
             let what =

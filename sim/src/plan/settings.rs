@@ -192,7 +192,8 @@ settings! {
     led_streams "led-streams" Number,
     /// Whether some ask for what cannot be, and others count the history that is kept: 1 or 0. With 2, the
     /// seed may also give values a long common prefix, nearly fill disks in a plan with a quota, and choose any range
-    /// of a read-only transaction as its only linearizable one.
+    /// of a read-only transaction as its only linearizable one. With 3, transactions also put and delete the same key,
+    /// and members remember the hashes of compactions.
     oddities "oddities" Number,
     /// Whether answers of the leader to a process also reach the next process of that member: 1 or 0.
     late_answers "late-answers" Number,
@@ -221,6 +222,11 @@ impl Settings {
     /// Whether the run has the variations that `oddities 2` adds.
     pub(crate) const fn has_extended_oddities(&self) -> bool {
         self.oddities >= 2
+    }
+
+    /// Whether the run has the repeated keys and compaction hashes that `oddities 3` adds.
+    pub(crate) const fn has_latest_features(&self) -> bool {
+        self.oddities >= 3
     }
 }
 

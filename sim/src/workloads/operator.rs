@@ -80,6 +80,9 @@ pub fn read_at_early_learner(cluster: &mut Cluster, member: usize) {
 
 /// The present or an earlier revision.
 fn hashed_revision(cluster: &Cluster, member: usize, fate: Fate) -> i64 {
+    if cluster.plan.settings.has_latest_features() && fate.named("compacted").below(2) == 0 {
+        return cluster.hosts[member].store().map_or(0, |store| store.compact_revision());
+    }
     let newest = cluster.hosts[member].store().map_or(0, |store| store.revision());
     let back = fate.named("revision").below(12).cast_signed();
     if back < 6 { 0 } else { (newest - back).max(0) }

@@ -1,5 +1,7 @@
 //! A thousand runs on the raw engine. A failure prints the command that replays it.
 
+use std::collections::BTreeSet;
+
 use quorate_sim::counters::Counter;
 use quorate_sim::plan::FaultKind;
 use quorate_sim::sweep::Sweep;
@@ -37,4 +39,18 @@ fn plans_come_to_what_they_are_drawn_for() {
         let reached = outcomes.filter(|outcome| outcome.counters.get(counter) > 0).count();
         assert!(reached >= least, "{}: in {reached} of 20 such runs", counter.name());
     }
+}
+
+#[test]
+fn plans_with_the_latest_features_change_a_key_twice_in_a_revision() {
+    let plans = (1..).map(Plan::draw).filter(|plan| plan.settings.oddities >= 3).take(20);
+    let repeats = |plan: &Plan| {
+        let history = run(plan.clone(), Engine::Raw, None, None).history.unwrap();
+        history.revealed().iter().any(|revision| {
+            let keys: BTreeSet<_> = revision.events.iter().map(|event| &event.kv.key).collect();
+            keys.len() < revision.events.len()
+        })
+    };
+    let reached = plans.filter(repeats).count();
+    assert!(reached >= 8, "in {reached} of 20 such runs");
 }

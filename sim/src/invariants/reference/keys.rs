@@ -18,8 +18,8 @@ pub struct Keys {
     /// The compact revision; none before the first.
     pub compacted: Option<i64>,
     pairs: BTreeMap<Bytes, Vec<(i64, Option<KeyValue>)>>,
-    /// What the present entry has changed, each with the pair before.
-    changes: Vec<(Bytes, Option<KeyValue>)>,
+    /// What the present entry has changed, each with the new pair and the event's `prev_kv`.
+    changes: Vec<(Bytes, Option<KeyValue>, Option<KeyValue>)>,
 }
 
 impl Default for Keys {
@@ -73,8 +73,8 @@ impl Keys {
                 _ => put.lease,
             },
         };
-        let prev_kv = before.clone().filter(|_| put.prev_kv);
-        self.change(&put.key, Some(pair), before);
+        let prev_kv = before.filter(|_| put.prev_kv);
+        self.change(&put.key, Some(pair));
         PutResponse { header: header(self.revision), prev_kv }
     }
 
@@ -100,9 +100,9 @@ impl Keys {
     pub fn difference(&self, told: &[Written]) -> Option<String> {
         let same = told.len() == self.changes.len()
             && told.iter().zip(&self.changes).zip(0..).all(|((told, change), sub)| {
-                let (key, before) = change;
+                let (key, after, before) = change;
                 (told.at.main, told.at.sub) == (self.revision, sub)
-                    && is_pair(&told.record, key, self.pair(key, self.revision))
+                    && is_pair(&told.record, key, after.as_ref())
                     && told.previous.is_some() == before.is_some()
                     && told.previous.as_ref().is_none_or(|it| is_pair(it, key, before.as_ref()))
             });
@@ -112,7 +112,7 @@ impl Keys {
     fn delete_all(&mut self, gone: &[KeyValue]) {
         for pair in gone {
             self.next();
-            self.change(&pair.key, None, Some(pair.clone()));
+            self.change(&pair.key, None);
         }
     }
 
@@ -122,9 +122,11 @@ impl Keys {
         self.revision
     }
 
-    fn change(&mut self, key: &Bytes, pair: Option<KeyValue>, before: Option<KeyValue>) {
-        self.pairs.entry(key.clone()).or_default().push((self.revision, pair));
-        self.changes.push((key.clone(), before));
+    fn change(&mut self, key: &Bytes, pair: Option<KeyValue>) {
+        let creates = pair.as_ref().is_some_and(|pair| pair.version == 1);
+        let before = self.pair(key, self.revision - 1).filter(|_| !creates).cloned(); // WA-9
+        self.pairs.entry(key.clone()).or_default().push((self.revision, pair.clone()));
+        self.changes.push((key.clone(), pair, before));
     }
 }
 

@@ -27,6 +27,8 @@ const BACKUPS: u32 = 80_000;
 const VERSIONS: u32 = 80_000;
 /// And in how many there are keys of API version 2.
 const V2_KEYS: u32 = 80_000;
+/// And how many have `oddities 3`. Its deletes keep the keyspace small, which hides other bugs.
+const LATEST_FEATURES: u32 = 150_000;
 
 impl Draw {
     /// Adds a quota, a retention, comparisons, backups or releases to some plans.
@@ -61,7 +63,7 @@ impl Draw {
             let bytes = fate.named("bytes under way").below(3);
             self.settings.window = [100, 300, 1000][bytes as usize];
         }
-        self.settings.oddities = 2;
+        self.settings.oddities = 2 + u64::from(fate.named("features").happens(LATEST_FEATURES));
         self.settings.backups =
             fate.named("backups").happens(self.density.of_harmless(BACKUPS)).into();
         // The first release stops at an entry about versions, or about keys of API version 2.

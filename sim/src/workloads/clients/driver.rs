@@ -8,7 +8,7 @@ use quorate_core::types::LeaseId;
 use super::requests::{RequestBuilder, watch_request};
 use super::statistics::count_reply;
 use super::watcher::Watcher;
-use super::{Clients, Pending, identity};
+use super::{Clients, Pending, identity, repeated_keys};
 use crate::clock::{MILLI, Micros};
 use crate::cluster::Cluster;
 use crate::cluster::checker::Checker;
@@ -199,7 +199,12 @@ impl Clients {
             writes: 0,
             pads_in_front,
         };
-        let Some(call) = asking.call(request) else { return self.think(cluster, client) };
+        let Some(mut call) = asking.call(request) else { return self.think(cluster, client) };
+        if let ApiRequest::Txn(txn) = &mut call
+            && cluster.plan.settings.has_latest_features()
+        {
+            repeated_keys::add_deletes(txn, cluster.fate("repeated keys").of(u64::from(number)));
+        }
         let credentials = identity::credentials(cluster, &self.list, client, &call);
         let keepers = self.planned..self.probers();
         let caller = &mut self.list[client];

@@ -12,6 +12,7 @@ pub mod identity;
 mod keep_alive;
 mod known;
 pub mod range_streams;
+mod repeated_keys;
 pub mod requests;
 mod statistics;
 mod users;

@@ -5,7 +5,7 @@
 
 use quorate_core::api::etcdserverpb::{RequestOp, TxnRequest};
 
-use super::txns::{delete, inside, put};
+use super::txns::{delete, inside, last_end, put};
 use crate::fate::Fate;
 
 /// The keys that are put, and at which spans begin and end. At the last one they only end.
@@ -13,29 +13,30 @@ const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
 /// How many are put.
 const PUT: usize = KEYS.len() - 1;
 
-/// One put and some deletes, in any order.
-pub fn draw(fate: Fate) -> Vec<RequestOp> {
+/// One put and some deletes, in any order. If `strict`, they avoid the exceptions of TX-17.
+pub fn draw(fate: Fate, strict: bool) -> Vec<RequestOp> {
     let fate = fate.named("conflict");
     let key = fate.named("key").below(PUT as u64) as usize;
     let many = 1 + fate.named("how many").below(6);
     let culprit = fate.named("culprit").below(many);
     let mut operations: Vec<RequestOp> = (0..many)
         .map(|nth| {
-            let mut spans = (0..).map(|attempt| span(fate.of(nth).of(attempt), key));
+            let mut spans = (0..).map(|attempt| span(fate.of(nth).of(attempt), key, strict));
             let fits = spans.find(|(_, covers)| *covers == (nth == culprit));
             perhaps_inside(fate.of(nth), fits.expect("there are spans of both kinds").0)
         })
         .collect();
     let place = fate.named("place").below(2 * many).min(many) as usize;
-    operations.insert(place, perhaps_inside(fate, put(KEYS[key])));
+    let put = put(KEYS[key]);
+    operations.insert(place, if strict { put } else { perhaps_inside(fate, put) });
     operations
 }
 
 /// A delete of one key, of a span, which may be empty, or of all keys from one on; and whether it covers `key`.
-fn span(fate: Fate, key: usize) -> (RequestOp, bool) {
+fn span(fate: Fate, key: usize, strict: bool) -> (RequestOp, bool) {
     let first = fate.named("first").below(PUT as u64) as usize;
     let (range_end, covers) = match fate.named("kind").below(8) {
-        0 => ("\0", first <= key),
+        0 => (last_end(strict), first <= key),
         1 => ("", first == key),
         2 => (KEYS[first], false),
         _ => {

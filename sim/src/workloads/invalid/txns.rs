@@ -9,13 +9,19 @@ use quorate_core::router::Request;
 use super::keys::{NO_LEASE, NOWHERE};
 use super::{InvalidRequest, conflicts};
 use crate::fate::Fate;
+use crate::plan::Settings;
 use crate::spec::{MAX_TXN_DEPTH, MAX_TXN_OPS};
 
 /// One of them, sometimes inside another one.
-pub fn draw(fate: Fate) -> InvalidRequest {
+pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
+    // Where TX-17 applies, the conflicts must avoid its exceptions.
+    let strict = settings.has_latest_features();
     let (mut txn, refusal) = if fate.named("txn").below(2) == 0 {
-        let list =
-            if fate.named("drawn").below(3) == 0 { twice(fate) } else { conflicts::draw(fate) };
+        let list = if fate.named("drawn").below(3) == 0 {
+            twice(fate, strict)
+        } else {
+            conflicts::draw(fate, strict)
+        };
         (of_list(list), "etcdserver: duplicate key given in txn request")
     } else {
         malformed(fate)
@@ -27,21 +33,27 @@ pub fn draw(fate: Fate) -> InvalidRequest {
 }
 
 /// Operations of which one changes a key that another one changes as well.
-fn twice(fate: Fate) -> Vec<RequestOp> {
+fn twice(fate: Fate, strict: bool) -> Vec<RequestOp> {
+    let end = last_end(strict);
     let among = |list| inside(of_list(list));
     let otherwise = |failure| inside(TxnRequest { failure, ..TxnRequest::default() });
     match fate.named("twice").below(9) {
         0 => vec![put("b"), put("a"), put("b")],
         1 => vec![put("b"), delete("a", "c")],
-        2 => vec![delete("a", "\0"), put("b")],
+        2 => vec![delete("a", end), put("b")],
         3 => vec![delete("b", ""), put("b")],
         4 => vec![among(vec![put("b")]), delete("b", "")],
-        5 => vec![otherwise(vec![delete("a", "\0")]), among(vec![put("b")])],
+        5 => vec![otherwise(vec![delete("a", end)]), among(vec![put("b")])],
         // The deletes make one span, and nothing is in the empty one.
         6 => vec![delete("a", "c"), delete("b", "e"), delete("d", "d"), put("d")],
-        7 => vec![delete("d", "e"), delete("a", "\0"), delete("b", ""), put("f")],
+        7 => vec![delete("d", "e"), delete("a", end), delete("b", ""), put("f")],
         _ => vec![delete("b", "c"), delete("a", "d"), among(vec![put("c")])],
     }
+}
+
+/// The end of a range that covers all later keys of a conflict.
+pub const fn last_end(strict: bool) -> &'static str {
+    if strict { "j" } else { "\0" }
 }
 
 fn malformed(fate: Fate) -> (TxnRequest, &'static str) {
