@@ -202,10 +202,14 @@ impl Cluster {
         }
         let mut hashes = Vec::new();
         for (name, mut client) in clients {
-            let ask = api::HashKvRequest { revision: newest };
+            // At an explicit compact revision, only some members may remember an earlier hash.
+            let ask = api::HashKvRequest { revision: 0 };
             let told = timeout(QUESTION * 3, client.hash_kv(ask)).await;
             let told = told.map_err(|_| format!("HashKV timed out on {name}"))?;
             let told = told.map_err(|s| format!("HashKV failed on {name}: {}", s.message()))?;
+            if told.get_ref().header.is_none_or(|header| header.revision != newest) {
+                return Err(format!("{name} is not at revision {newest}"));
+            }
             hashes.push((name, (told.get_ref().hash, told.get_ref().compact_revision)));
         }
         Ok(hashes)

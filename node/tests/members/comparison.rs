@@ -93,6 +93,25 @@ fn healthy_members_agree_also_after_a_compaction() {
         assert_eq!(ctl(&members, &format!("compaction {n}")).0, Some(0));
         wait("a comparison", || (compared() > before).then_some(()));
     }
+    let has_finished = |member: &Server| member.log().contains("finished compaction hash check");
+    wait("etcd's message", || members.iter().any(has_finished).then_some(()));
+}
+
+/// Only the restarted member has forgotten the hash from before the compaction (KV-39).
+#[test]
+fn a_restarted_member_is_compared_at_the_compact_revision() {
+    let mut members = started(&["--corrupt-check-time=500ms"]);
+    for line in ["put k 2", "put k 3", "compaction --physical 3"] {
+        assert_eq!(ctl(&members, line).0, Some(0));
+    }
+    members[2].kill();
+    members[2].start();
+    let logs = || members.iter().map(Server::log).collect::<String>();
+    let compared = || logs().matches("members=3 wrong=0").count();
+    // One comparison may have begun before the restart.
+    let before = compared();
+    wait("two comparisons", || (compared() > before + 1).then_some(()));
+    assert!(!logs().contains("keyspace hash differs"), "{}", logs());
 }
 
 #[test]

@@ -8,6 +8,7 @@
 //! ```
 //! Not here: any decision. Core's router says what a call needs next.
 
+pub mod etcd_log;
 pub mod queues;
 mod releases;
 mod store_mut;
@@ -304,7 +305,10 @@ impl Member {
     }
 
     fn route(&self, call: Call) -> Result<Route, Failure> {
-        let route = Route::new(call, self.auth.is_enabled(), &self.limits)?;
+        let mut route = Route::new(call, self.auth.is_enabled(), &self.limits)?;
+        if route.may_need_features() {
+            route.enable_features(&self.store(), &self.releases.levels())?;
+        }
         Ok(route.at_lone_member(self.status.is_alone()))
     }
 
@@ -370,6 +374,7 @@ impl Member {
     /// asked for is still answered.
     pub async fn removed(&self) {
         self.removed.notified().await;
+        etcd_log::permanently_removed();
         tokio::time::sleep(FAREWELL).await;
     }
 

@@ -13,6 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_common::version;
 use quorate_core::api::Unavailable;
+use quorate_core::feature::{FeatureLevel, ReportedLevels};
 use quorate_core::link;
 use quorate_core::store::Store;
 use quorate_core::types::NodeId;
@@ -23,6 +24,7 @@ use tokio::sync::Notify;
 #[derive(Debug)]
 pub struct KnownReleases {
     told: Mutex<Releases>,
+    levels: Mutex<ReportedLevels>,
     /// Members that are known to run the first release.
     old: Mutex<BTreeSet<NodeId>>,
     /// Whether there are any, which can be read without the lock.
@@ -36,13 +38,22 @@ impl KnownReleases {
     pub fn new(own: NodeId) -> Self {
         let mut told = Releases::default();
         told.note(own, Some(version::RELEASE));
+        let mut levels = ReportedLevels::default();
+        levels.note(own, FeatureLevel::LATEST);
+        let (told, levels) = (Mutex::new(told), Mutex::new(levels));
         let (old, has_old) = Default::default();
-        Self { told: Mutex::new(told), old, has_old, too_early: Notify::new() }
+        Self { told, levels, old, has_old, too_early: Notify::new() }
     }
 
     /// Another member runs this release; none: it does not say.
-    pub fn note(&self, member: NodeId, release: Option<Release>) {
+    pub fn note(&self, member: NodeId, release: Option<Release>, level: FeatureLevel) {
         self.told().note(member, release);
+        self.levels().note(member, level);
+    }
+
+    /// The feature levels that members have reported since this one started.
+    pub fn levels(&self) -> MutexGuard<'_, ReportedLevels> {
+        self.levels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Another member speaks this protocol, which tells which commands its release knows.

@@ -1,26 +1,30 @@
-//! The header that tells which release of etcd a member stands in for.
+//! The headers that report a member's etcd version and its highest feature level.
 //!
 //! ```text
 //!   quorate-release: 3.6
+//!   quorate-feature-level: 1
 //! ```
-//! It is in each greeting and in the answer. The first release of Quorate neither sends nor reads it:
-//! such a member may take part until the log says something about versions, which it cannot read.
+//! Both sides of a handshake send them. A member that omits one is accepted until the log contains
+//! an entry that it cannot apply.
 //!
-//! Not here: who may take part (core's `version.rs`).
+//! Not here: who may take part (core's `version.rs` and `feature.rs`).
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use quorate_common::version;
+use quorate_core::feature::FeatureLevel;
 use quorate_core::member::Input;
 use quorate_core::types::NodeId;
 use quorate_core::version::Release;
 
-use super::handshake::Refusal;
+use super::handshake::{Refusal, forbid, malformed};
 use crate::member::Member;
 
 const RELEASE: HeaderName = HeaderName::from_static("quorate-release");
+const FEATURE_LEVEL: HeaderName = HeaderName::from_static("quorate-feature-level");
 
-/// Adds the header.
+/// Adds the headers.
 pub fn write(headers: &mut HeaderMap) {
+    headers.insert(FEATURE_LEVEL, FeatureLevel::LATEST.0.into());
     // Digits and a dot are always valid in a header.
     if let Ok(value) = HeaderValue::try_from(version::RELEASE.to_string()) {
         headers.insert(RELEASE, value);
@@ -40,10 +44,23 @@ fn read(headers: &HeaderMap) -> Result<Option<Release>, Refusal> {
     }
 }
 
+fn read_level(headers: &HeaderMap) -> Result<FeatureLevel, Refusal> {
+    let Some(value) = headers.get(FEATURE_LEVEL) else { return Ok(FeatureLevel::BASE) };
+    let level = value.to_str().ok().and_then(|text| text.parse().ok());
+    level.map(FeatureLevel).ok_or_else(|| malformed(&FEATURE_LEVEL))
+}
+
 /// Another member has greeted, or has answered a greeting: refuses it if it runs too early a release for
 /// this cluster.
 pub fn meet(member: &Member, other: NodeId, headers: &HeaderMap) -> Result<(), Refusal> {
-    let release = read(headers)?;
+    let (release, level) = (read(headers)?, read_level(headers)?);
+    let required = member.store().feature_level();
+    if level < required {
+        return Err(forbid(format!(
+            "this cluster uses feature level {required}, but member {other} supports only level \
+             {level}: upgrade it to a later release of Quorate"
+        )));
+    }
     let refused = {
         let store = member.store();
         match release {
@@ -58,7 +75,7 @@ pub fn meet(member: &Member, other: NodeId, headers: &HeaderMap) -> Result<(), R
     if let Some(text) = refused {
         return Err(Refusal { status: StatusCode::PRECONDITION_FAILED, text, directory: None });
     }
-    member.releases.note(other, release);
+    member.releases.note(other, release, level);
     member.inbox.push(Input::Runs(other, release));
     Ok(())
 }
@@ -77,5 +94,15 @@ mod tests {
             headers.insert(RELEASE, HeaderValue::from_static(wrong));
             assert!(read(&headers).is_err(), "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn a_missing_feature_level_is_the_base_level() {
+        let mut headers = HeaderMap::new();
+        assert_eq!(read_level(&headers), Ok(FeatureLevel::BASE));
+        write(&mut headers);
+        assert_eq!(read_level(&headers), Ok(FeatureLevel::LATEST));
+        headers.insert(FEATURE_LEVEL, HeaderValue::from_static("new"));
+        assert!(read_level(&headers).is_err());
     }
 }

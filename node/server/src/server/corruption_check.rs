@@ -36,6 +36,13 @@ pub async fn compare_members(member: Arc<Member>, peers: Arc<Peers>, when: Compa
         for wrong in comparison.next().await {
             raise(&comparison.member, wrong).await;
         }
+        // etcd's messages for its two checks. One comparison serves as both.
+        if when.compactions.is_some() {
+            tracing::info!("finished compaction hash check");
+        }
+        if when.regular.is_some() {
+            tracing::info!("finished peer corruption check");
+        }
     }
 }
 

@@ -26,10 +26,11 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use quorate_core::actors::{self, Urgency, are_brief};
+use quorate_core::api::etcdserverpb;
 use quorate_core::member::Input;
 use quorate_core::raft::{Entry, RoleKind};
 use quorate_core::request::Answer;
-use quorate_core::store::{Image, Left};
+use quorate_core::store::{Image, Left, Store};
 use quorate_core::types::{LogId, RequestId};
 use quorate_core::watch::WatchInput;
 
@@ -40,7 +41,7 @@ use crate::backend::History;
 use crate::backend::space::log_alarms;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::member::queues::waiters::By;
-use crate::member::{Member, StoreMut};
+use crate::member::{Member, StoreMut, etcd_log};
 use crate::metrics::{Op, Outcome};
 use crate::supervisor::PanicGuard;
 
@@ -53,7 +54,9 @@ const BATCH_AGE: Duration = Duration::from_secs(3);
 const SWEEP: usize = 1000;
 /// Between two steps of removal.
 const SWEEP_PAUSE: Duration = Duration::from_millis(10);
-/// The same while all that is left to remove is still being read.
+/// Between two steps of the hash that precedes removal. It visits every key but writes nothing.
+const HASH_PAUSE: Duration = Duration::from_millis(1);
+/// Between two steps while all that is left to remove is still being read.
 const PINNED_PAUSE: Duration = Duration::from_millis(100);
 
 /// Changes that one step of archiving looks at.
@@ -75,6 +78,8 @@ pub struct ApplyThread {
     pub sweep_due: Option<Instant>,
     /// When the removal began that is under way.
     pub sweeping: Option<Instant>,
+    /// The member list whose changes have been logged.
+    pub members: Vec<etcdserverpb::Member>,
     /// What the store reads again from its durable copy.
     pub history: Arc<History>,
     /// When the next replaced pairs are archived.
@@ -204,6 +209,7 @@ impl ApplyThread {
         self.member.watchers.backlog().close();
         self.member.auth.note(&store);
         self.member.space.note(&store);
+        log_members(&self.member, &mut self.members, &store);
         self.member.note_members(&store);
         self.member.releases.follow(&store);
         drop(store);
@@ -241,6 +247,8 @@ impl ApplyThread {
         if self.sweep_due.is_none() && store.has_to_sweep() {
             self.sweep_due = Some(Instant::now());
             self.sweeping = self.sweep_due;
+            // A small keyspace is hashed before the client gets its response.
+            store.hash_compaction(SWEEP);
         }
         let changes = self.member.watchers.backlog().hand_over(effects.events, &store);
         let auth = effects.auth.then(|| WatchInput::auth(&store));
@@ -252,6 +260,7 @@ impl ApplyThread {
             false => self.member.space.note(&store),
         }
         if effects.members {
+            log_members(&self.member, &mut self.members, &store);
             self.member.note_members(&store);
         }
         if effects.version {
@@ -297,6 +306,9 @@ impl ApplyThread {
     /// Takes one step of removal; returns when the next one is due.
     fn sweep(&mut self) -> Option<Instant> {
         let mut store = self.member.store_mut();
+        if store.hash_compaction(SWEEP) {
+            return Some(Instant::now() + HASH_PAUSE);
+        }
         let begin = Instant::now();
         let swept = store.sweep(SWEEP);
         let removed = store.removed();
@@ -305,6 +317,9 @@ impl ApplyThread {
         let is_over = matches!(swept.left, Left::Nothing);
         let compaction = self.sweeping.take_if(|_| is_over);
         self.member.metrics.keys.count_sweep(swept.rows.len(), begin.elapsed(), compaction);
+        if let Some(revision) = removed.filter(|_| is_over) {
+            etcd_log::compaction_finished(revision, compaction);
+        }
         self.image.push(swept.rows);
         // Also without rows, and though nobody waits yet: a defragmentation may come when nothing is written any more.
         if is_over && !self.member.update_held(|held| held.is_durable(removed)) {
@@ -369,4 +384,9 @@ impl ApplyThread {
             let _ = self.tasks.send(Task::Write(batch));
         }
     }
+}
+
+fn log_members(member: &Member, logged: &mut Vec<etcdserverpb::Member>, store: &Store) {
+    let before = std::mem::replace(logged, store.members().to_vec());
+    etcd_log::members_changed(member.identity, &before, logged);
 }

@@ -24,12 +24,13 @@ use quorate_core::actors::{Consensus, Gathering, Load, Round, Urgency, Wait};
 use quorate_core::member::Input;
 use quorate_core::raft::RoleKind;
 use quorate_core::snap::Order;
-use quorate_core::types::Ticks;
+use quorate_core::types::{NodeId, Ticks};
 use quorate_core::wal::Write;
 
 use super::apply::Applier;
 use crate::link::Peers;
 use crate::member::Member;
+use crate::member::etcd_log::RaftState;
 use crate::member::queues::inbox::{Inbox, InboxState, Refused, Sleeper, WakeOn};
 use crate::member::queues::waiters::By;
 use crate::supervisor::{self, PanicGuard};
@@ -63,6 +64,7 @@ pub struct Driver {
     clock: Clock,
     gathering: Gathering,
     inputs: Vec<Input>,
+    logged: RaftState,
 }
 
 /// Runs until the inbox is closed and empty, then closes the inboxes of the next threads.
@@ -148,9 +150,16 @@ impl Drop for Driver {
 
 impl Driver {
     /// Drives a member that was just started.
-    pub fn new(consensus: Consensus, next: Next, peers: Arc<Peers>, heartbeat: Ticks) -> Self {
+    pub fn new(
+        id: NodeId,
+        consensus: Consensus,
+        next: Next,
+        peers: Arc<Peers>,
+        heartbeat: Ticks,
+    ) -> Self {
         let (clock, gathering) = (Clock::new(), Gathering::new(GATHER_FROM, GATHER_TIME));
-        Self { consensus, next, peers, heartbeat, clock, gathering, inputs: Vec::new() }
+        let logged = RaftState::start(id, &consensus.view());
+        Self { consensus, next, peers, heartbeat, clock, gathering, inputs: Vec::new(), logged }
     }
 
     /// Until when nothing has to be done, unless one of these inputs comes.
@@ -202,10 +211,12 @@ impl Driver {
     /// Hands out what a round asks for. The disk takes longest, so it gets its work first. The
     /// status is published before the entries are handed over: nobody sees them applied before he
     /// can see them committed.
-    fn hand_out(&self, member: &Member, round: Round, by: By) {
+    fn hand_out(&mut self, member: &Member, round: Round, by: By) {
         log_round(&round);
         self.next.writes.push_all(round.writes);
-        member.status.publish(self.consensus.view());
+        let view = self.consensus.view();
+        self.logged.update(member.identity.member, &view);
+        member.status.publish(view);
         self.next.apply.hand_over(round.install, round.apply, by);
         self.peers.send(&round.sends);
         self.next.orders.push_all(round.orders);

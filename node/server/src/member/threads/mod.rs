@@ -46,7 +46,6 @@ use self::preallocate::Preallocator;
 use self::snapshots::{PART_BYTES, SnapshotThread, Snapshots};
 use self::storage::StorageThread;
 use self::wal::WalThread;
-use super::Member;
 use super::queues::inbox::Inbox;
 use super::queues::responses::AnswerQueue;
 use super::queues::waiters::Waiters;
@@ -59,6 +58,8 @@ use crate::diagnostics::slow::SlowLog;
 use crate::diagnostics::status::MemberStatus;
 use crate::disk::Disk;
 use crate::link::Peers;
+use crate::member::Member;
+use crate::member::etcd_log::Checkpoints;
 use crate::metrics::Metrics;
 use crate::supervisor::spawn;
 
@@ -126,6 +127,7 @@ impl Threads {
         let parts = Parts {
             consensus,
             heartbeat: config.heartbeat,
+            snapshot_count: config.snapshot_count,
             wal,
             disk,
             storage,
@@ -144,6 +146,7 @@ impl Threads {
 struct Parts {
     consensus: Consensus,
     heartbeat: Ticks,
+    snapshot_count: u64,
     wal: Wal,
     disk: Disk,
     storage: Storage,
@@ -159,6 +162,7 @@ impl Parts {
         let Self {
             consensus,
             heartbeat,
+            snapshot_count,
             wal,
             disk,
             storage,
@@ -168,7 +172,7 @@ impl Parts {
             files,
             snapshotter,
         } = self;
-        let share = || Arc::clone(member);
+        let (id, share) = (member.identity.member, || Arc::clone(member));
         // No limit: consensus itself bounds how much it has under way.
         let writes = Arc::new(Inbox::new(0));
         let work = Arc::new(Inbox::new(0));
@@ -183,6 +187,7 @@ impl Parts {
             unflushed: 0,
             work: Arc::clone(&work),
             loaded,
+            checkpoints: Checkpoints { interval: snapshot_count, reported: loaded },
             tasks: taken,
             snap,
             member: share(),
@@ -203,6 +208,7 @@ impl Parts {
             rows_due: None,
             sweep_due: Some(Instant::now()),
             sweeping: None,
+            members: member.store().members().to_vec(),
             history,
             archiving: None,
             snapshots,
@@ -213,7 +219,7 @@ impl Parts {
         let closer = Closer::start()?;
         let wal = WalThread { wal, disk, preallocator, closer, writes: log, member };
         let next = Next { writes, apply: Applier::of(&apply), orders };
-        let driver = Driver::new(consensus, next, Arc::clone(peers), heartbeat);
+        let driver = Driver::new(id, consensus, next, Arc::clone(peers), heartbeat);
         let member = share();
         let threads = Threads(share());
         spawn("storage", move || storage.run())?;

@@ -24,6 +24,7 @@ use crate::backend::error::give_up;
 use crate::backend::{History, Storage, Tables};
 use crate::error::ErrorKind;
 use crate::member::Member;
+use crate::member::etcd_log::Checkpoints;
 use crate::member::queues::inbox::Inbox;
 use crate::supervisor::{fail, spawn};
 
@@ -47,6 +48,8 @@ pub struct StorageThread {
     pub work: Arc<Inbox<Work>>,
     /// The last entry in it at the start.
     pub loaded: Index,
+    /// Logs some of the syncs.
+    pub checkpoints: Checkpoints,
     /// From the apply thread.
     pub tasks: Receiver<Task>,
     /// The directory of received snapshots.
@@ -144,9 +147,11 @@ impl StorageThread {
         self.member.inbox.push(Input::Installed(snapshot));
     }
 
-    fn sync(&self, applied: LogId, removed: Option<i64>) {
+    fn sync(&mut self, applied: LogId, removed: Option<i64>) {
         let begin = Instant::now();
-        self.storage.sync().unwrap_or_else(|error| give_up(&self.storage.path, &error));
+        self.checkpoints.save(self.member.identity.member, applied.index, || {
+            self.storage.sync().unwrap_or_else(|error| give_up(&self.storage.path, &error));
+        });
         self.member.metrics.disk.store_syncs.observe(begin.elapsed());
         self.member.inbox.push(Input::Stored(applied.index));
         self.member.update_held(|held| held.synced(removed));
