@@ -103,6 +103,7 @@ mod refusals;
 mod repair;
 mod replacing;
 mod restore;
+mod results;
 mod rolling_migration;
 mod room;
 mod secrets;

@@ -28,6 +28,7 @@ use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::api::wire;
 use crate::digest::Digest;
 use crate::entry::Entry;
+use crate::feature::FeatureLevel;
 use crate::request::{LARGEST_REQUEST_BYTES, found};
 use crate::store::alarms::Alarm;
 use crate::store::cluster::Cluster;
@@ -135,6 +136,7 @@ fn position<F: ReadAt>(database: &Database<F>, bump: Option<i64>) -> Result<Posi
     }
     // Removal begins anew: how far another program has come with it does not matter.
     Ok(Position {
+        feature_level: FeatureLevel::BASE, // The loader raises it if the records need more.
         applied: RESTORED,
         revision: raised.unwrap_or(revision),
         compacted: raised.or(compacted),
