@@ -11,6 +11,7 @@
 //! Anything invalid passes unchanged, so that clap reports it.
 
 use std::any::TypeId;
+use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
@@ -118,6 +119,11 @@ fn with_value(flag: &Arg, value: &OsStr) -> Option<OsString> {
         Ok(_) | Err(_) => word.push(value),
     }
     Some(word)
+}
+
+/// An item of a list, which Go's flags read as CSV.
+pub fn list_item(text: &str) -> Result<String, Infallible> {
+    Ok(text.trim().trim_matches('"').to_owned())
 }
 
 #[cfg(test)]

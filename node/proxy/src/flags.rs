@@ -1,10 +1,10 @@
 //! The command lines of the gateway and of the gRPC proxy.
 
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use quorate_common::command_line::list_item;
 use quorate_common::go::parse_duration;
 
 use crate::discovery::DiscoveryFlags;
@@ -56,9 +56,4 @@ pub struct GatewayFlags {
     /// CA bundle for verifying discovered endpoints
     #[arg(long, value_name = "FILE")]
     pub trusted_ca_file: Option<PathBuf>,
-}
-
-/// An item of a list, which Go's flags read as CSV.
-pub fn list_item(text: &str) -> Result<String, Infallible> {
-    Ok(text.trim().trim_matches('"').to_owned())
 }

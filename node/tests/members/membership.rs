@@ -252,6 +252,7 @@ async fn a_removed_member_ends_whenever_it_comes_back() {
     // What is forwarded to a leader that is gone is lost.
     leader(&members).await;
     ctl(&members, &format!("member remove {id}"));
+    wait("the log line", || members[0].log().contains("removed member").then_some(()));
     members[1].start();
     assert!(members[1].end().success(), "{}", members[1].log());
     assert!(members[1].log().contains(&format!("member {id} was removed from its cluster")));

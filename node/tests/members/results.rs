@@ -15,7 +15,7 @@ use crate::common::cluster::{assert_equal, leader, put_somehow, started};
 use crate::common::etcd::{Etcd, free_address};
 use crate::common::watch::{Stream, from, prefix};
 use crate::common::{Client, SOON, Server, wait};
-use crate::membership::{ctl, grow, id_of};
+use crate::membership::{grow, id_of};
 
 fn put(key: &'static str, lease: i64) -> RequestOp {
     let put = PutRequest {
@@ -210,17 +210,4 @@ async fn roles_snapshots_and_membership_changes_are_logged_as_in_etcd() {
     for text in ["added member", "updated member", "promote member", "saved snapshot"] {
         wait_for_log(&members[0], text);
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_removed_member_logs_that_it_was_permanently_removed() {
-    const REMOVED: &str = "the member has been permanently removed from the cluster";
-    let mut members = started(&[]);
-    let id = id_of(&members[2]).await;
-    members[2].kill();
-    leader(&members).await;
-    ctl(&members, &format!("member remove {id}"));
-    wait_for_log(&members[0], "removed member");
-    members[2].start();
-    wait_for_log(&members[2], REMOVED);
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_client::settings::Settings;
+use quorate_common::command_line::list_item;
 use quorate_common::go::{parse_bool, parse_duration};
 use quorate_common::net::listener::Http2;
 use quorate_common::tls::flags::{pair, suites, versions};
@@ -22,7 +23,6 @@ use tracing_subscriber::filter::LevelFilter;
 use super::cluster::Registered;
 use super::upstream::MessageLimits;
 use crate::discovery::{self, DiscoveryFlags};
-use crate::flags::list_item;
 
 /// Bytes that a message of a client may have with etcd's library.
 const RECEIVED: usize = 4 << 20;

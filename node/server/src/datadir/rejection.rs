@@ -8,7 +8,6 @@ use quorate_core::types::NodeId;
 use super::Founding;
 use crate::config::{Config, texts};
 use crate::error::ErrorKind;
-use crate::startup::announce;
 use crate::supervisor::{fail, fail_after};
 
 /// What the exit message needs to know.
@@ -42,7 +41,7 @@ impl Advice {
         let Self { root, member, commands } = self;
         let (root, by) = (root.display(), rejection.by);
         if rejection.reason == Refusal::Removed {
-            announce::removal();
+            log_removal();
         }
         let message = match rejection.reason {
             Refusal::Removed if disposable.is_none() => fail(
@@ -76,4 +75,12 @@ impl Advice {
             ErrorKind::Rejected.with(message),
         )
     }
+}
+
+/// Logs etcd's line for a removed member. Start scripts wait for it, and then add the member again.
+pub fn log_removal() {
+    tracing::warn!(
+        error = "the member has been permanently removed from the cluster",
+        "server error"
+    );
 }

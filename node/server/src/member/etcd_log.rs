@@ -93,14 +93,6 @@ pub fn members_changed(identity: Identity, before: &[Member], after: &[Member]) 
     }
 }
 
-/// Logs that this member exits because it was removed.
-pub fn permanently_removed() {
-    tracing::warn!(
-        error = "the member has been permanently removed from the cluster",
-        "server error"
-    );
-}
-
 /// Logs that no history below `revision` is left. Removal `began` then, unless it was resumed.
 pub fn compaction_finished(revision: i64, began: Option<Instant>) {
     let took = began.map(|began| tracing::field::debug(began.elapsed()));

@@ -45,6 +45,7 @@ use crate::backend::space::Space;
 use crate::config::membership::MemberChanges;
 use crate::config::{self, Compared};
 use crate::datadir::identity::DirectoryIdentity;
+use crate::datadir::rejection;
 use crate::diagnostics::catching_up::CatchingUp;
 use crate::diagnostics::slow::{Part, SlowLog, Stopwatch, Summary};
 use crate::diagnostics::status::MemberStatus;
@@ -374,7 +375,7 @@ impl Member {
     /// asked for is still answered.
     pub async fn removed(&self) {
         self.removed.notified().await;
-        etcd_log::permanently_removed();
+        rejection::log_removal();
         tokio::time::sleep(FAREWELL).await;
     }
 

@@ -235,7 +235,6 @@ async fn serve_ports(
             startup::load::check_release(&member.store()).or_kind(ErrorKind::Version)
         }
         () = member.removed() => {
-            startup::announce::removal();
             let id = member.identity.member;
             let message = format!("member {id} was removed from its cluster and is exiting");
             tracing::info!("{message}");

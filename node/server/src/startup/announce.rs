@@ -79,11 +79,6 @@ pub fn serving(config: &Config) {
     }
 }
 
-/// Logs etcd's line for a removed member. Start scripts wait for it, and then add the member again.
-pub fn removal() {
-    tracing::warn!("the member has been permanently removed from the cluster");
-}
-
 fn time(ticks: Ticks) -> Duration {
     TICK * u32::try_from(ticks.0).unwrap_or(u32::MAX)
 }
