@@ -338,7 +338,11 @@ pub fn read_with(line: &[OsString], variables: &[(OsString, OsString)]) -> Resul
                 path.display()
             );
             let read = file::read(Path::new(path), &command());
-            let (arguments, mut remarks) = read.map_err(Misuse::new)?;
+            let (mut arguments, mut remarks) = read.map_err(Misuse::new)?;
+            // etcd shares the file, and an ignored dry run would be a real start.
+            let is_migration =
+                |word: &&OsString| word.as_encoded_bytes().starts_with(b"--migrate-");
+            arguments.extend(words.iter().filter(is_migration).cloned());
             remarks.push(Remark { is_warning: false, text });
             (arguments, remarks)
         }

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::{Command, FromArgMatches};
 use quorate_reached::fuzz::Fuzz;
 
-use super::{Config, Flags, check, command, file, flag_names, flags, unused};
+use super::{Config, Flags, Task, check, command, file, flag_names, flags, read_with, unused};
 
 /// What a file comes to.
 fn of_file(text: &str) -> Result<Config, String> {
@@ -14,6 +14,16 @@ fn of_file(text: &str) -> Result<Config, String> {
     let (words, remarks) = file::read(file.path(), &command())?;
     let matches = command().get_matches_from([OsString::from("quorate")].into_iter().chain(words));
     check::check(Flags::from_arg_matches(&matches).unwrap(), remarks)
+}
+
+#[test]
+fn the_migration_flags_take_effect_beside_a_file() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "name: m\n").unwrap();
+    let read =
+        |flag: &str| read_with(&["--config-file".into(), file.path().into(), flag.into()], &[]);
+    assert!(matches!(read("--migrate-dry-run"), Ok(Task::CheckMigration(_))));
+    assert!(matches!(read("-migrate-from-etcd"), Ok(Task::Serve(it)) if it.migrate_from_etcd));
 }
 
 #[test]
