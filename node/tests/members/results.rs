@@ -11,7 +11,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::mvccpb::{Event, KeyValue};
 
-use crate::common::cluster::{assert_equal, leader, put_somehow, started};
+use crate::common::cluster::{assert_equal, put_somehow, started};
 use crate::common::etcd::{Etcd, free_address};
 use crate::common::watch::{Stream, from, prefix};
 use crate::common::{Client, SOON, Server, wait};
