@@ -359,7 +359,7 @@ fn the_last_writes_of_a_killed_etcd_with_users_come_along() {
     assert_eq!(http_post_with(&etcd.client_url, "/v3/kv/txn", &token, txn).0, 403);
     etcd.kill();
     let (code, said) = utl(["snapshot", "save", &data, text(&file)]);
-    assert!(code == Some(1) && said.contains("authorized a transaction"), "{said}");
+    assert!(code == Some(1) && said.contains("authorized a write"), "{said}");
     etcd.run();
     shown(&["etcdctl"], &etcd.client_url, "--user=root:r put any 1");
     etcd.stop("TERM");
