@@ -109,6 +109,7 @@ impl Round {
             wrong.extend(cluster.holds_one_state(AGREEING).await.err());
         }
         wrong.extend(stop(&mut cluster, self.promises).await);
+        cluster.close().await;
         line.set_message("checking the history");
         let tally = scene.recorder.tally();
         if wrong.is_empty() && tally.events == 0 {
