@@ -58,16 +58,19 @@
 //! See `lease/timers.rs` for deadlines and `store/lease.rs` for the replicated state.
 
 mod calls;
+mod promotion;
 mod rounds;
 mod timers;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::num::NonZeroUsize;
 
 use bytes::Bytes;
 use prost::Message as _;
 
 use self::calls::Calls;
+use self::promotion::LEASES_PER_STEP;
 use self::rounds::{Batch, Call, Caller, Rounds};
 use self::timers::{CHECKPOINTS_PER_ENTRY, Renewal, Timers};
 use super::{Member, Output};
@@ -86,6 +89,8 @@ pub struct Leases {
     /// Lease changes applied since the last flush.
     facts: Vec<Fact>,
     timers: Timers,
+    /// The number of inherited leases that get their deadlines in one step.
+    promotion_step: usize,
     rounds: Rounds,
     calls: Calls,
     /// Renewals waiting for an expiry or a checkpoint reset to be applied.
@@ -103,6 +108,7 @@ impl Leases {
         Self {
             facts: Vec::new(),
             timers: Timers::new(interval),
+            promotion_step: LEASES_PER_STEP,
             rounds: Rounds::default(),
             calls: Calls::default(),
             parked: BTreeMap::new(),
@@ -160,12 +166,21 @@ impl Leases {
 }
 
 impl Member {
+    /// Overrides how many leases a new leader visits in one step, so that tests with few leases
+    /// take several steps.
+    #[must_use]
+    pub fn with_lease_step(mut self, leases: NonZeroUsize) -> Self {
+        self.leases.promotion_step = leases.get();
+        self
+    }
+
     /// Runs all lease work that is due. The next Raft flush emits its proposals and messages.
     pub(super) fn process_leases(&mut self) {
         for fact in core::mem::take(&mut self.leases.facts) {
             self.apply_lease_fact(&fact);
         }
         self.maybe_promote();
+        self.leases.timers.continue_promotion(self.leases.promotion_step);
         if self.leases.calls.has_unsent() {
             self.send_lease_requests();
         }

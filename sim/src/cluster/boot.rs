@@ -1,6 +1,7 @@
 //! Starts a process: first the startup planner, then admission, then the actors.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use quorate_core::actors::{self, Connections, Consensus, INBOX_BYTES, Inbox};
@@ -166,7 +167,7 @@ fn assemble(
     let mut held = Held::default();
     held.synced(removed);
     let consensus = actors::start(config, &mut recovered, &store, others)?;
-    let consensus = consensus.with_bounds(bounds(cluster));
+    let consensus = consensus.with_bounds(bounds(cluster)).with_lease_step(NonZeroUsize::MIN);
     let limits = Limits {
         lease_floor,
         requests: RequestLimits::USUAL,

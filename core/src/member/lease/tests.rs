@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use super::promotion::LEASES_PER_STEP;
 use super::rounds::{Call, Caller, Rounds};
 use super::timers::{Due, Renewal, Timers};
 use crate::store::{Fact, Span};
@@ -30,6 +31,7 @@ fn timers(facts: &[Fact]) -> Timers {
 fn checks(timers: &mut Timers, from: u64, to: u64) -> Vec<(u64, Due)> {
     let mut found = Vec::new();
     for now in from..=to {
+        timers.continue_promotion(LEASES_PER_STEP);
         if timers.is_check_due(Ticks(now)) {
             found.push((now, timers.check(Ticks(now))));
         }
@@ -93,6 +95,7 @@ fn a_renewal_takes_back_what_spreading_has_added_and_leaves_the_grace() {
     let mut timers = Timers::new(FIVE_MINUTES);
     (1..=8000).for_each(|id| timers.learn(&granted(id, 2, None), Ticks(0)));
     timers.promote(Term(2), Ticks(0), Ticks(SECOND));
+    timers.continue_promotion(8000);
     assert!(matches!(timers.renew(LeaseId(8000), Ticks(1)), Renewal::Renewed(_)));
     let found = checks(&mut timers, 0, 20 * SECOND);
     let expired =
@@ -157,6 +160,45 @@ fn many_leases_that_would_end_at_once_are_spread_out() {
         assert!(due.expired.len() <= 500 && *now < 75 * SECOND, "{now}: {}", due.expired.len());
     }
     assert_eq!(found.iter().map(|(_, due)| due.expired.len()).sum::<usize>(), 10_000);
+}
+
+#[test]
+fn a_promotion_step_starts_a_bounded_number_of_timers_in_order_of_expiry() {
+    let facts: Vec<Fact> = (1..=5).map(|id| granted(id, 10 - id, None)).collect();
+    let mut timers = timers(&facts);
+    for expected in [&[][..], &[5, 4], &[3, 2], &[1], &[]] {
+        let expired = timers.check(Ticks(60 * SECOND)).expired;
+        assert_eq!(expired.iter().map(|id| id.0).collect::<Vec<_>>(), expected);
+        timers.continue_promotion(2);
+    }
+}
+
+#[test]
+fn deadlines_and_checkpoints_do_not_depend_on_the_step_size() {
+    let facts: Vec<Fact> = (1..=5000).map(|id| granted(id, 2 + id % 3 * 200, None)).collect();
+    let (mut stepwise, mut at_once) = (timers(&facts), timers(&facts));
+    at_once.continue_promotion(usize::MAX);
+    let found = checks(&mut stepwise, 0, 500 * SECOND);
+    assert_eq!(found.iter().map(|(_, due)| due.expired.len()).sum::<usize>(), 5000);
+    assert_eq!(found, checks(&mut at_once, 0, 500 * SECOND));
+}
+
+#[test]
+fn a_lease_can_be_used_before_the_promotion_reaches_it() {
+    let mut facts: Vec<Fact> = (1..=4).map(|id| granted(id, 10, None)).collect();
+    facts.push(granted(5, 10, Some(5)));
+    let (mut timers, now) = (timers(&facts), Ticks(2 * SECOND));
+    assert!(matches!(timers.renew(LeaseId(1), now), Renewal::Renewed(_)));
+    assert_eq!(timers.life(LeaseId(2), now).unwrap().left, Seconds(8));
+    timers.learn(&Fact::LeaseRevoked(LeaseId(3)), now);
+    timers.learn(&Fact::LeaseRevoked(LeaseId(4)), now);
+    timers.learn(&granted(4, 20, None), now);
+    assert!(timers.needs_entry(LeaseId(5), now));
+    let expiries: Vec<(u64, i64)> = checks(&mut timers, now.0, 30 * SECOND)
+        .iter()
+        .flat_map(|(now, due)| due.expired.iter().map(move |id| (now / SECOND, id.0)))
+        .collect();
+    assert_eq!(expiries, [(5, 5), (10, 2), (12, 1), (22, 4)]);
 }
 
 /// Sends one call per tick for a minute to a leader whose store lags by `seconds`. Returns the

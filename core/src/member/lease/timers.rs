@@ -16,8 +16,9 @@
 //!
 //! Invariants:
 //! - C1. On the primary, every lease has a timer, one item in `ends` until its expiry is detected,
-//!   and at most one in `checkpoints`.
-//! - C2. A deadline moves earlier only when a renewal removes the delay added by [`spread`] (LE-7).
+//!   and at most one in `checkpoints`. An inherited lease gets them when the [`Promotion`] reaches
+//!   it or when it is first used.
+//! - C2. A deadline moves earlier only when a renewal removes the delay added by spreading (LE-7).
 //! - C3. A lease is never renewed past its deadline.
 //! - C4. No checkpoint is proposed while a reset is in flight, or for one interval afterwards.
 //!   Otherwise the renewal waiting for the reset would have to start over.
@@ -25,6 +26,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use super::promotion::{ExpiryOrder, Promotion};
 use crate::api::wire::{LeaseEnd, LeaseRemaining};
 use crate::store::{Fact, Span};
 use crate::types::{LeaseId, LeaseLife, Seconds, Term, Ticks};
@@ -35,13 +37,12 @@ const CHECK_INTERVAL: Ticks = Ticks::from_millis(500);
 const EXPIRIES_PER_CHECK: usize = 500;
 /// The maximum number of leases in one checkpoint entry.
 pub const CHECKPOINTS_PER_ENTRY: usize = 1000;
-/// Spreads the deadlines after a leader change to at most 800 per second (LE-7).
-const EXPIRIES_PER_TICK: usize = 8;
 
 /// All leases, and their deadlines while this member is primary.
 #[derive(Clone, Debug)]
 pub struct Timers {
     spans: BTreeMap<LeaseId, Span>,
+    order: ExpiryOrder,
     primary: Option<Primary>,
     /// The checkpoint interval. A lease with less time remaining is not checkpointed.
     interval: Ticks,
@@ -53,6 +54,7 @@ struct Primary {
     term: Term,
     /// The end of the grace period. Inherited and renewed TTLs start no earlier.
     start: Ticks,
+    promotion: Promotion,
     timers: BTreeMap<LeaseId, Timer>,
     /// The expiry queue.
     ends: BTreeSet<(Ticks, LeaseId)>,
@@ -64,7 +66,7 @@ struct Primary {
 #[derive(Clone, Debug)]
 struct Timer {
     deadline: Ticks,
-    /// Whether [`spread`] delayed the deadline.
+    /// Whether [`Promotion::spread`] delayed the deadline.
     is_spread: bool,
     stage: Stage,
     /// When the next checkpoint is due.
@@ -108,7 +110,7 @@ pub struct Due {
 
 impl Timers {
     pub fn new(interval: Ticks) -> Self {
-        Self { spans: BTreeMap::new(), primary: None, interval }
+        Self { spans: BTreeMap::new(), order: ExpiryOrder::new(), primary: None, interval }
     }
 
     /// Mirrors an applied lease change. A new lease's TTL starts when the leader applies the grant,
@@ -117,23 +119,33 @@ impl Timers {
         match *fact {
             Fact::Restored => {
                 self.spans.clear();
+                self.order.clear();
                 self.primary = None;
             }
             Fact::LeaseGranted(id, span) => {
-                self.spans.insert(id, span);
+                if let Some(before) = self.spans.insert(id, span) {
+                    self.order.remove(&(before.left(), id));
+                }
+                self.order.insert((span.left(), id));
                 if let Some(primary) = &mut self.primary {
                     primary.start(id, Timer::new(after(now, span.ttl), now, self.interval));
                 }
             }
             Fact::LeaseRevoked(id) | Fact::LeaseExpired(id) => {
-                self.spans.remove(&id);
+                self.ensure_timer(id);
+                if let Some(span) = self.spans.remove(&id) {
+                    self.order.remove(&(span.left(), id));
+                }
                 if let Some(primary) = &mut self.primary {
                     primary.stop(id);
                 }
             }
             Fact::LeaseRemaining(id, remaining) => {
+                self.ensure_timer(id);
                 let span = self.spans.get_mut(&id).expect("facts come in order");
+                self.order.remove(&(span.left(), id));
                 span.remaining = remaining;
+                self.order.insert((span.left(), id));
                 if let Some(primary) = &mut self.primary {
                     primary.remaining_applied(id, now, self.interval);
                 }
@@ -148,18 +160,31 @@ impl Timers {
     }
 
     /// Makes this member primary. Every lease gets its remaining TTL plus `grace`, and clustered
-    /// deadlines are spread out (LE-7).
+    /// deadlines are spread out (LE-7). [`Self::continue_promotion`] does the work.
     pub fn promote(&mut self, term: Term, now: Ticks, grace: Ticks) {
         let start = Ticks(now.0 + grace.0);
-        let mut deadlines: Vec<Ticks> =
-            self.spans.values().map(|span| after(start, span.left())).collect();
-        spread(&mut deadlines);
-        let timers = self.spans.iter().zip(deadlines).map(|((id, span), deadline)| {
-            let checkpointed = span.remaining.is_some();
-            let is_spread = deadline > after(start, span.left());
-            (*id, Timer { checkpointed, is_spread, ..Timer::new(deadline, now, self.interval) })
-        });
-        self.primary = Some(Primary::new(term, now, start, timers.collect()));
+        self.primary = Some(Primary::new(term, now, start));
+    }
+
+    /// Starts the timers of at most `limit` inherited leases.
+    pub fn continue_promotion(&mut self, limit: usize) {
+        let Some(primary) = &mut self.primary else { return };
+        for _ in 0..limit {
+            let Some(id) = primary.promotion.next_lease(&self.order) else { return };
+            if let Some(deadline) = primary.inherit(id, &self.spans[&id], self.interval) {
+                primary.promotion.reserve(deadline);
+            }
+        }
+    }
+
+    /// Starts the timer of a lease that is used before the promotion reaches it.
+    fn ensure_timer(&mut self, id: LeaseId) {
+        if let Some(primary) = &mut self.primary
+            && !primary.promotion.is_complete()
+            && let Some(span) = self.spans.get(&id)
+        {
+            primary.inherit(id, span, self.interval);
+        }
     }
 
     /// Drops all deadlines.
@@ -170,7 +195,7 @@ impl Timers {
     pub fn is_check_due(&self, now: Ticks) -> bool {
         self.primary
             .as_ref()
-            .is_some_and(|primary| primary.next_check <= now && !primary.timers.is_empty())
+            .is_some_and(|primary| primary.next_check <= now && !self.spans.is_empty())
     }
 
     /// Collects a bounded number of expired leases and due checkpoints.
@@ -220,6 +245,7 @@ impl Timers {
     /// Renews a lease. An applied or in-flight checkpoint must be reset first, or the next leader
     /// would use it and expire the lease before the acknowledged TTL has elapsed.
     pub fn renew(&mut self, id: LeaseId, now: Ticks) -> Renewal {
+        self.ensure_timer(id);
         let Some(span) = self.spans.get(&id) else { return Renewal::NotFound };
         let primary = self.primary.as_mut().expect("N1: a renewal by a member that is not primary");
         let timer = primary.timer(id);
@@ -240,13 +266,15 @@ impl Timers {
     }
 
     /// Whether a renewal would have to wait for an entry.
-    pub fn needs_entry(&self, id: LeaseId, now: Ticks) -> bool {
+    pub fn needs_entry(&mut self, id: LeaseId, now: Ticks) -> bool {
+        self.ensure_timer(id);
         let timer = self.primary.as_ref().and_then(|primary| primary.timers.get(&id));
         timer.is_some_and(|timer| has_passed(timer.deadline, now) || timer.may_have_checkpoint())
     }
 
     /// Returns the granted and remaining TTL in whole seconds, if the lease exists.
-    pub fn life(&self, id: LeaseId, now: Ticks) -> Option<LeaseLife> {
+    pub fn life(&mut self, id: LeaseId, now: Ticks) -> Option<LeaseLife> {
+        self.ensure_timer(id);
         let span = self.spans.get(&id)?;
         let primary = self.primary.as_ref().expect("N1: deadlines on a member that is not primary");
         let timer = primary.timers.get(&id).expect("C1: a lease without a clock");
@@ -262,12 +290,23 @@ impl Timers {
 }
 
 impl Primary {
-    /// Builds the queues in bulk, because this delays heartbeats and there may be a million leases.
-    fn new(term: Term, now: Ticks, start: Ticks, timers: BTreeMap<LeaseId, Timer>) -> Self {
-        let ends = timers.iter().map(|(id, timer)| (timer.deadline, *id)).collect();
-        let checkpoints = timers.iter().filter_map(|(id, timer)| Some((timer.checkpoint?, *id)));
-        let checkpoints = checkpoints.collect();
-        Self { term, start, timers, ends, checkpoints, next_check: now }
+    fn new(term: Term, now: Ticks, start: Ticks) -> Self {
+        let (timers, ends, checkpoints) = Default::default();
+        let promotion = Promotion::new(now);
+        Self { term, start, promotion, timers, ends, checkpoints, next_check: now }
+    }
+
+    /// Starts the timer of an inherited lease and returns its deadline, unless it has a timer.
+    fn inherit(&mut self, id: LeaseId, span: &Span, interval: Ticks) -> Option<Ticks> {
+        if self.timers.contains_key(&id) {
+            return None;
+        }
+        let earliest = after(self.start, span.left());
+        let deadline = self.promotion.spread(earliest);
+        let timer = Timer::new(deadline, self.promotion.started_at, interval);
+        let checkpointed = span.remaining.is_some();
+        self.start(id, Timer { checkpointed, is_spread: deadline > earliest, ..timer });
+        Some(deadline)
     }
 
     fn start(&mut self, id: LeaseId, timer: Timer) {
@@ -349,19 +388,6 @@ impl Timer {
 /// Returns the time of the next checkpoint, unless the lease expires first.
 fn next_checkpoint(deadline: Ticks, now: Ticks, interval: Ticks) -> Option<Ticks> {
     (ticks_left(deadline, now) > interval.0).then_some(Ticks(now.0 + interval.0))
-}
-
-/// Delays deadlines until no tick has more than `EXPIRIES_PER_TICK`.
-fn spread(deadlines: &mut [Ticks]) {
-    let mut in_order: Vec<(Ticks, usize)> = deadlines.iter().copied().zip(0..).collect();
-    in_order.sort_unstable();
-    let mut last = (Ticks(0), 0);
-    for (deadline, index) in in_order {
-        let full = last.1 == EXPIRIES_PER_TICK;
-        let deadline = deadline.max(Ticks(last.0.0 + u64::from(full)));
-        last = if deadline == last.0 { (deadline, last.1 + 1) } else { (deadline, 1) };
-        deadlines[index] = deadline;
-    }
 }
 
 const PER_SECOND: u64 = Ticks::from_millis(1000).0;
