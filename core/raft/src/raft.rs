@@ -315,8 +315,7 @@ impl<E: LogEntry, M> Raft<E, M> {
     pub fn is_backlogged(&self) -> bool {
         let Node { log, last_applied, config, .. } = &self.node;
         let backlog = log.bytes_between(*last_applied, log.commit_index());
-        // The others may need a recovering node's acknowledgments before they can send a snapshot.
-        backlog > config.limits.max_unapplied_bytes && !self.is_recovering()
+        backlog > config.limits.max_unapplied_bytes
     }
 
     /// Whether entries are waiting for a call to [`Self::applied`].

@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message as _;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
+use quorate_core::member::Input;
 use quorate_core::raft::{Envelope, Message, RETENTION_BYTES, RoleKind};
 use quorate_core::request::requester_of;
 use quorate_core::snap::Order;
-use quorate_core::types::{NodeId, Term};
+use quorate_core::types::{Index, NodeId, Term};
 use quorate_core::wal::Write;
 
 use crate::clock::{MILLI, Micros, TICK};
@@ -50,6 +51,8 @@ pub struct Efficiency {
     /// For each member, the size of the last command that it has written at each index.
     sizes: BTreeMap<usize, Vec<usize>>,
     peace: Option<StablePeriod>,
+    /// The lowest commit index among the AppendEntries requests of the current turn.
+    leader_commit: Option<Index>,
 }
 
 /// How often a question has left.
@@ -88,6 +91,16 @@ struct StablePeriod {
 }
 
 impl Checker for Efficiency {
+    fn on_inputs(&mut self, _: &Cluster, _: usize, inputs: &[Input]) -> Check {
+        let commits = inputs.iter().filter_map(|input| {
+            let Input::Receive(envelope) = input else { return None };
+            let Message::Append { commit, .. } = envelope.message else { return None };
+            Some(commit)
+        });
+        self.leader_commit = commits.min();
+        Ok(())
+    }
+
     /// A message leaves. `digest` stands for all of its bytes.
     fn on_send(
         &mut self,
@@ -255,7 +268,10 @@ impl Efficiency {
         let Turn { before, after } = turn;
         let most = cluster.plan.settings.unapplied as usize;
         let follows = [before.role, after.role] == [RoleKind::Follower; 2];
-        if most == 0 || write.entries.is_empty() || !follows || cluster.hosts[member].store_lost {
+        // Such a leader cannot send a snapshot until it has committed more entries.
+        let is_needed = cluster.hosts[member].store_lost
+            && self.leader_commit.is_some_and(|commit| commit < before.base.index);
+        if most == 0 || write.entries.is_empty() || !follows || is_needed {
             return Ok(());
         }
         let sizes = self.sizes.get(&member).into_iter().flatten();

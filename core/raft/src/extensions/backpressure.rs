@@ -1,8 +1,9 @@
-//! Bounds the memory of a follower whose state machine is slow.
+//! Bounds the memory of a follower whose state machine is slow or lost.
 //!
 //! Entries stay in memory until they are applied. A follower with too large a backlog therefore
 //! ignores AppendEntries, as if the network had lost them, but still responds to heartbeats. Only
-//! committed entries count as backlog, so it drains without help from other nodes.
+//! committed entries count as backlog, so it drains without help from other nodes. A follower that
+//! has lost its state machine resumes once it has installed a snapshot.
 
 use alloc::vec::Vec;
 

@@ -99,7 +99,11 @@ impl<E: LogEntry, M> Raft<E, M> {
 
     fn admit_append_entries(&mut self, leader: NodeId, request: AppendEntries<E>) {
         self.node.recognize_leader(leader);
-        if self.is_backlogged() {
+        // A recovering node needs a snapshot that reaches its log's base. A leader that has not
+        // committed that far may need this node's acknowledgment before it can provide one.
+        let blocks_recovery =
+            self.is_recovering() && request.leader_commit < self.node.log.base().index;
+        if self.is_backlogged() && !blocks_recovery {
             self.backpressure.defer(self.node.current_term, request);
         } else {
             self.node.handle_append_entries(leader, request);

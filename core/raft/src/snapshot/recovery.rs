@@ -3,7 +3,8 @@
 //! Everything that the node has promised is in its log, so it keeps voting and acknowledging, and
 //! the cluster keeps its quorum. But it cannot replay compacted entries, so it requests a snapshot
 //! from each other node in turn, leader or not. The snapshot must reach the log's base, and the log
-//! retains all entries after it.
+//! retains all entries after it. If they exceed the limit on unapplied bytes, the node stops
+//! accepting more until the snapshot is installed.
 //!
 //! Meanwhile the node does not campaign, because it has lost the membership too.
 

@@ -208,19 +208,25 @@ fn check_stall(node: &mut Node, election: Ticks) {
     );
 }
 
-/// Hands a message over. A node without its store takes each append that fits: a quorum may need it.
-pub fn receive_and_check(node: &mut Node, envelope: Envelope) {
+/// Delivers a message. A node without its store accepts each matching append, because a quorum may need
+/// it, until its backlog exceeds `max_unapplied` and the leader has committed enough to send a snapshot.
+pub fn receive_and_check(node: &mut Node, envelope: Envelope, max_unapplied: u64) {
     if let Message::SnapshotKept { outgoing, .. } = envelope.message {
         node.unanswered.remove(&(envelope.from, outgoing));
     }
     let raft = &mut node.raft;
-    let due = if let Message::Append { prev, entries, .. } = &envelope.message {
-        let fits = raft.lacks_store() && envelope.term >= raft.term() && raft.log().holds(*prev);
-        entries.last().filter(|_| fits).map(|entry| entry.id())
-    } else {
-        None
-    };
+    let before = raft.view();
+    let (mut due, mut is_full) = (None, false);
+    if let Message::Append { prev, entries, commit, .. } = &envelope.message
+        && raft.lacks_store()
+    {
+        let backlog = raft.log().bytes_between(before.base.index, before.commit);
+        is_full = backlog > max_unapplied && *commit >= before.base.index;
+        let fits = !is_full && envelope.term >= raft.term() && raft.log().holds(*prev);
+        due = entries.last().filter(|_| fits).map(|entry| entry.id());
+    }
     raft.receive(envelope);
+    assert!(!is_full || raft.log().last() == before.last, "the backlog grows without a store");
     assert!(due.is_none_or(|end| raft.log().holds(end)), "{due:?} is not taken without a store");
 }
 

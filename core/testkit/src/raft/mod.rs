@@ -233,7 +233,7 @@ impl Cluster {
     fn receive(&mut self, envelope: Envelope) -> usize {
         let at = envelope.to.0 as usize - 1;
         narrate!("deliver {envelope}");
-        receive_and_check(&mut self.nodes[at], envelope);
+        receive_and_check(&mut self.nodes[at], envelope, self.bounds.unapplied);
         at
     }
 
