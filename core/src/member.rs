@@ -241,6 +241,12 @@ impl Member {
         }
     }
 
+    /// Reports that a peer [appears to be down](crate::link::Link::refused). If it is the leader,
+    /// the following ticks start a pre-vote, unless a message from it is handled first.
+    pub fn report_down(&mut self, peer: NodeId) {
+        self.raft.report_down(peer);
+    }
+
     /// Appends to `out` what the caller must do, in order.
     pub fn flush(&mut self, out: &mut Vec<Output>) {
         loop {
@@ -338,6 +344,7 @@ impl Member {
         if !self.raft.is_for_us(&envelope) || self.has_removed(envelope.from) {
             return;
         }
+        self.raft.report_alive(envelope.from);
         match envelope.message {
             Message::Forward { command } => self.on_forward(envelope.from, envelope.term, command),
             Message::Returned { term, command } => self.on_returned(term, command),

@@ -2,6 +2,7 @@
 
 mod backpressure;
 mod check_quorum;
+mod fast_failover;
 mod flow_control;
 mod log_repair;
 mod retention;
@@ -11,6 +12,7 @@ mod transfer;
 pub(crate) use backpressure::Backpressure;
 pub use check_quorum::Activity;
 pub(crate) use check_quorum::QuorumCheck;
+pub(crate) use fast_failover::FastFailover;
 pub(crate) use flow_control::Inflights;
 pub(crate) use log_repair::LogRepair;
 pub(crate) use retention::Retention;

@@ -10,7 +10,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::extensions::{Backpressure, QuorumCheck, Retention, StallDetector, Transfer};
+use crate::extensions::{
+    Backpressure, FastFailover, QuorumCheck, Retention, StallDetector, Transfer,
+};
 use crate::outbox::WaitFor;
 use crate::snapshot::{SnapshotReceiver, SnapshotSender};
 use crate::{
@@ -26,6 +28,7 @@ use crate::{
 pub struct Raft<E: LogEntry = Entry, M = ()> {
     node: Node<E, M>,
     backpressure: Backpressure<E>,
+    failover: FastFailover,
     retention: Retention,
     sender: SnapshotSender,
     receiver: SnapshotReceiver,
@@ -59,6 +62,7 @@ impl<E: LogEntry, M> Raft<E, M> {
         let node = Node::new(config, state);
         Self {
             backpressure: Backpressure::new(),
+            failover: FastFailover::default(),
             // The state machine may have been read from the page cache, so it proves no checkpoint.
             retention: Retention::new(node.log.base().index),
             sender: SnapshotSender::default(),
@@ -90,7 +94,9 @@ impl<E: LogEntry, M> Raft<E, M> {
             StallDetector::tick(&mut self.node);
             QuorumCheck::tick(&mut self.node);
         } else {
-            self.node.tick_election(self.can_campaign());
+            let eligible = self.can_campaign();
+            self.failover.tick(&mut self.node, eligible);
+            self.node.tick_election(eligible);
         }
     }
 
@@ -298,6 +304,18 @@ impl<E: LogEntry, M> Raft<E, M> {
         if let Some(progress) = self.node.role.progress_mut(id) {
             progress.activity.record_unreachable();
         }
+    }
+
+    /// Reports that all connections to `id` have closed and that it refused a new one. If a quorum
+    /// reports this of the leader, it elects another without waiting for the election timeout.
+    pub fn report_down(&mut self, id: NodeId) {
+        self.failover.suspect(&mut self.node, id);
+    }
+
+    /// Reports a message from `id`, which cancels [`Self::report_down`]. Only messages that bypass
+    /// [`Self::step`] need this call.
+    pub fn report_alive(&mut self, id: NodeId) {
+        self.failover.cancel(&mut self.node, id);
     }
 
     /// Sends an application message in the current term, once that term is durable.

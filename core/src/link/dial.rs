@@ -11,6 +11,7 @@
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+use core::ops::Range;
 
 use super::{News, Output};
 use crate::types::Ticks;
@@ -30,6 +31,8 @@ pub(super) struct Dialler {
     /// The number of the newest attempt.
     attempt: u64,
     phase: Phase,
+    /// The latest consecutive attempts that were refused while no connection was open.
+    refused: Range<u64>,
     pause: Ticks,
     pub is_prompt: bool,
     /// The failure that was reported last of each address, until a connection has lasted.
@@ -56,6 +59,7 @@ impl Dialler {
             addresses,
             address: 0,
             attempt: 0,
+            refused: 0..0,
             phase,
             pause,
             is_prompt: false,
@@ -129,6 +133,18 @@ impl Dialler {
         (before.as_ref() != Some(&why)).then_some((address, why))
     }
 
+    /// Records that the latest attempt was refused. Returns whether every address has now refused.
+    pub fn on_refused(&mut self) -> bool {
+        let first =
+            if self.refused.end == self.attempt { self.refused.start } else { self.attempt };
+        self.refused = first..self.attempt + 1;
+        self.refused.end - first >= self.addresses as u64
+    }
+
+    pub fn forget_refusals(&mut self) {
+        self.refused.start = self.refused.end;
+    }
+
     /// The next attempt comes after a pause, and the next pause is longer.
     pub fn rest(&mut self, now: Ticks) {
         if self.is_prompt {
@@ -142,6 +158,7 @@ impl Dialler {
     /// The peer has other addresses from here on, or none.
     pub fn readdress(&mut self, addresses: usize, now: Ticks) {
         (self.addresses, self.address, self.pause) = (addresses, 0, PAUSES.0);
+        self.forget_refusals();
         self.hurry(now);
     }
 

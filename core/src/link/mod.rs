@@ -220,6 +220,17 @@ impl Link {
         self.check_invariants();
     }
 
+    /// Handles [`Input::Failed`] for an attempt that failed with "connection refused".
+    ///
+    /// Returns whether the peer appears to be down: no connection is open, and each of its addresses
+    /// has refused one since. Pass that to [`Member::report_down`](crate::member::Member::report_down).
+    #[must_use]
+    pub fn refused(&mut self, attempt: u64, reason: String, out: &mut Vec<Output>) -> bool {
+        let is_evidence = self.dialler.is_trying(attempt) && self.open.is_empty();
+        self.step(Input::Failed(attempt, reason), out);
+        is_evidence && self.dialler.on_refused()
+    }
+
     /// The time until something is due, if there is no other input.
     #[must_use]
     pub fn rest(&self) -> Ticks {
@@ -302,6 +313,7 @@ impl Link {
             out.push(Output::Close(former.id));
         }
         self.open.push(Connection::greeted(id, protocol, self.now));
+        self.dialler.forget_refusals();
         // A peer that dials is up, so dialling it will probably succeed.
         self.dialler.hurry(self.now);
     }

@@ -19,7 +19,7 @@ use crate::raft::{self, Entry, Envelope, View};
 use crate::request::Answer;
 use crate::snap::Order;
 use crate::store::Store;
-use crate::types::{LogId, RequestId};
+use crate::types::{LogId, NodeId, RequestId};
 use crate::wal::Write;
 
 /// Consensus as an actor: consumes all waiting inputs, then emits their outputs as one round.
@@ -70,6 +70,11 @@ impl Consensus {
             }
         }
         round
+    }
+
+    /// See [`Member::report_down`].
+    pub fn report_down(&mut self, peer: NodeId) {
+        self.member.report_down(peer);
     }
 
     /// Whether an [`Input::Applied`] without facts should be handed in at once

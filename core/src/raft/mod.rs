@@ -127,6 +127,8 @@ impl Raft {
         list_members(members: BTreeSet<NodeId>) = set_members;
         hand_over(target: NodeId) = transfer_leadership;
         cut_off(node: NodeId) = report_unreachable;
+        report_down(node: NodeId) = report_down;
+        report_alive(node: NodeId) = report_alive;
     }
 
     forward! { &Self, Raft, (.0):

@@ -245,3 +245,33 @@ fn addresses_that_fail_in_different_ways_are_told_of_once_each() {
     }
     assert_eq!(told, 2);
 }
+
+/// Advances the time until the link dials, and returns the attempt.
+fn next_attempt(link: &mut Link) -> u64 {
+    let mut out = Vec::new();
+    (0..=PAUSES.1.0).for_each(|_| link.step(Input::Tick(Ticks(1)), &mut out));
+    let attempt = |it| if let Output::Dial { attempt, .. } = it { Some(attempt) } else { None };
+    out.into_iter().find_map(attempt).expect("the link dials")
+}
+
+#[test]
+fn a_peer_is_down_once_no_connection_is_open_and_all_its_addresses_refuse() {
+    let refuse = |link: &mut Link| {
+        let attempt = next_attempt(link);
+        link.refused(attempt, "refused".into(), &mut Vec::new())
+    };
+    let (link, out) = (&mut Link::new(2, None), &mut Vec::new());
+    link.step(Input::Accepted(1, TWO_WAY), out);
+    assert_eq!([refuse(link), refuse(link)], [false; 2], "a connection is open");
+    link.step(Input::Broken(Accepted(1), "closed".into()), out);
+    assert_eq!([refuse(link), refuse(link), refuse(link)], [false, true, true]);
+    assert!(!link.refused(1, "refused".into(), out), "that attempt is outdated");
+
+    let attempt = next_attempt(link);
+    link.step(Input::Failed(attempt, "timed out".into()), out);
+    assert_eq!([refuse(link), refuse(link)], [false, true], "a timeout is not a refusal");
+
+    link.step(Input::Accepted(2, TWO_WAY), out);
+    link.step(Input::Broken(Accepted(2), "closed".into()), out);
+    assert_eq!([refuse(link), refuse(link)], [false, true], "the peer was up in between");
+}

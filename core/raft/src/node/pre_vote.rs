@@ -11,11 +11,16 @@ use crate::outbox::WaitFor;
 use crate::{LogEntry, LogId, Message, NodeId, Quorum, Term};
 
 impl<E: LogEntry, M> Node<E, M> {
-    /// Requests pre-votes for the next term without entering it.
+    /// Gives up on the current leader or election, and starts a pre-vote.
     pub(super) fn become_pre_candidate(&mut self) {
-        self.role = Role::PreCandidate { votes: BTreeSet::new() };
         self.leader_id = None;
         self.reset_election_timer();
+        self.request_pre_votes();
+    }
+
+    /// Requests pre-votes for the next term without entering it.
+    pub(crate) fn request_pre_votes(&mut self) {
+        self.role = Role::PreCandidate { votes: BTreeSet::new() };
         for voter in self.other_voters() {
             let request = Message::PreVote { last_log: self.log.last() };
             self.outbox.send(voter, self.current_term.next(), request, WaitFor::HardState);

@@ -18,6 +18,7 @@ impl<E: LogEntry, M> Raft<E, M> {
     pub fn step(&mut self, envelope: Envelope<E, M>) {
         let Envelope { from, to, term, message } = envelope;
         assert!(to == self.node.id() && from != to, "misrouted message from {from} to {to}");
+        self.report_alive(from);
         if !ignores_term(&message) {
             self.node.observe_term(term);
             // A pre-vote is valid even if the voter is still in an earlier term.
@@ -43,7 +44,7 @@ impl<E: LogEntry, M> Raft<E, M> {
     }
 
     fn dispatch(&mut self, from: NodeId, term: Term, message: Message<E, M>) {
-        let Self { node, sender, receiver, .. } = self;
+        let Self { node, failover, sender, receiver, .. } = self;
         match message {
             Message::RequestVote { last_log } => node.handle_request_vote(from, last_log),
             Message::RequestVoteResponse { vote_granted } => {
@@ -62,7 +63,10 @@ impl<E: LogEntry, M> Raft<E, M> {
             Message::HeartbeatResponse { read_round } => {
                 node.handle_heartbeat_response(from, read_round);
             }
-            Message::PreVote { last_log } => node.handle_pre_vote(from, term, last_log),
+            Message::PreVote { last_log } => {
+                failover.yield_to(node, from, last_log);
+                node.handle_pre_vote(from, term, last_log);
+            }
             Message::PreVoteResponse { proposed_term, vote_granted } => {
                 node.handle_pre_vote_response(from, proposed_term, vote_granted);
             }

@@ -161,6 +161,12 @@ impl Node {
                 self.waiters.wait(id, 0, Bytes::new()).expect("there is room");
                 self.take_in([Input::Request(id, Request::MoveLeader(target))]);
             }
+            "refused" => {
+                let by = words.next()? == "by";
+                self.member
+                    .report_down(words.node().filter(|_| by).ok_or("refused by which node?")?);
+                self.take_in([]);
+            }
             "crash" => self.crash()?,
             "lose-store" => {
                 let others = words.next()? == "ask";

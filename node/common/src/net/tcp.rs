@@ -32,26 +32,60 @@ pub struct Dialer {
     pub source: Option<IpAddr>,
 }
 
+/// A failure to connect, with a message for the operator.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum DialError {
+    /// An address of the host refused the connection, and no other accepted it.
+    Refused(String),
+    /// Any other failure.
+    Other(String),
+}
+
+impl From<io::Error> for DialError {
+    fn from(error: io::Error) -> Self {
+        let is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
+        if is_refused { Self::Refused(error.to_string()) } else { Self::Other(error.to_string()) }
+    }
+}
+
+impl From<String> for DialError {
+    fn from(message: String) -> Self {
+        Self::Other(message)
+    }
+}
+
+impl From<DialError> for String {
+    fn from(error: DialError) -> Self {
+        let (DialError::Refused(message) | DialError::Other(message)) = error;
+        message
+    }
+}
+
 impl Dialer {
     /// Like [`open`], from the source address.
     pub async fn open(&self, url: &Url) -> Result<Stream, String> {
+        Ok(self.dial(url).await?)
+    }
+
+    /// Like [`Self::open`], but distinguishes a refused connection from other failures.
+    pub async fn dial(&self, url: &Url) -> Result<Stream, DialError> {
         open_from(self.source, url, self.tls.as_deref()).await
     }
 }
 
 /// Connects to a URL, and begins TLS if it asks for that.
 pub async fn open(url: &Url, tls: Option<&Client>) -> Result<Stream, String> {
-    open_from(None, url, tls).await
+    Ok(open_from(None, url, tls).await?)
 }
 
 async fn open_from(
     source: Option<IpAddr>,
     url: &Url,
     tls: Option<&Client>,
-) -> Result<Stream, String> {
+) -> Result<Stream, DialError> {
     let stream = if url.is_file() {
-        let stream = UnixStream::connect(url.address().0).await;
-        Stream::Unix(stream.map_err(|error| error.to_string())?)
+        Stream::Unix(UnixStream::connect(url.address().0).await?)
     } else {
         let stream = connect_tcp(source, url).await?;
         configure(&stream).map_err(|error| format!("cannot configure the socket: {error}"))?;
@@ -60,23 +94,27 @@ async fn open_from(
     if !url.is_secure() {
         return Ok(stream);
     }
-    let Some(tls) = tls else { return Err("peer TLS is not configured on this member".to_owned()) };
+    let tls = tls.ok_or_else(|| "peer TLS is not configured on this member".to_owned())?;
     let secured = timeout(HANDSHAKE, tls.connect(stream, url.server_name())).await;
-    secured.map_err(|_| format!("TLS handshake timed out after {HANDSHAKE:?}"))?
+    Ok(secured.map_err(|_| format!("TLS handshake timed out after {HANDSHAKE:?}"))??)
 }
 
 /// Tries the addresses of a URL one after the other. Looking them up may take as long as it does.
-async fn connect_tcp(source: Option<IpAddr>, url: &Url) -> Result<TcpStream, String> {
+async fn connect_tcp(source: Option<IpAddr>, url: &Url) -> Result<TcpStream, DialError> {
     let addresses = lookup_host(url.address()).await.map_err(|error| error.to_string())?;
-    let mut trouble = "the host name does not resolve".to_owned();
+    let mut failure = None;
     for address in addresses {
-        match timeout(CONNECT, connect_from(source, address)).await {
+        let error = match timeout(CONNECT, connect_from(source, address)).await {
             Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => trouble = error.to_string(),
-            Err(_) => trouble = format!("connection to {address} timed out after {CONNECT:?}"),
+            Ok(Err(error)) => DialError::from(error),
+            Err(_) => format!("connection to {address} timed out after {CONNECT:?}").into(),
+        };
+        // A name often has an address that this host cannot use, such as ::1 without IPv6.
+        if !matches!(failure, Some(DialError::Refused(_))) {
+            failure = Some(error);
         }
     }
-    Err(trouble)
+    Err(failure.unwrap_or_else(|| "the host name does not resolve".to_owned().into()))
 }
 
 /// Ignores a source address from which `target` cannot be reached.

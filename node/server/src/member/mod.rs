@@ -205,6 +205,13 @@ impl Member {
         self.stand_in(self.inbox.push_awake([(input, urgency)]), By::Thread);
     }
 
+    /// Tells consensus that a peer appears to be down.
+    pub fn report_down(&self, peer: NodeId) {
+        if let Some(driver) = self.driver.get() {
+            consensus::report_down(driver, peer);
+        }
+    }
+
     /// Does a round of consensus if its thread sleeps through one.
     pub fn stand_in(&self, thread: Option<Sleeper<'_, Input>>, by: By) {
         match (thread, self.driver.get()) {

@@ -16,6 +16,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use hyper::upgrade::OnUpgrade;
 use quorate_common::clock::{TICK, passed};
+use quorate_common::net::tcp::DialError;
 use quorate_common::stream::Stream;
 use quorate_core::link::{self, ConnectionId, Input, News, Output, PROBES, TWO_WAY};
 use quorate_core::member;
@@ -216,11 +217,25 @@ impl PeerConnections {
                 let id = ConnectionId::Dialled(attempt);
                 self.serve(id, Input::Dialled(attempt, protocol), protocol, stream, said).await;
             }
-            Err(why) => {
-                tracing::debug!(peer = %self.link.peer, "attempt {attempt}: {why}");
-                self.lock().open.remove(&ConnectionId::Dialled(attempt));
-                self.step(Input::Failed(attempt, why));
-            }
+            Err(error) => self.fail_attempt(attempt, error),
+        }
+    }
+
+    fn fail_attempt(self: &Arc<Self>, attempt: u64, error: DialError) {
+        let is_refused = matches!(error, DialError::Refused(_));
+        let reason = String::from(error);
+        tracing::debug!(peer = %self.link.peer, "attempt {attempt}: {reason}");
+        self.lock().open.remove(&ConnectionId::Dialled(attempt));
+        if !is_refused {
+            return self.step(Input::Failed(attempt, reason));
+        }
+        let (mut state, mut outputs) = (self.lock(), Vec::new());
+        let is_down = state.machine.refused(attempt, reason, &mut outputs);
+        outputs.into_iter().for_each(|output| self.execute(&mut state, output));
+        drop(state);
+        self.changed.notify_one();
+        if is_down {
+            self.member.report_down(self.link.peer);
         }
     }
 

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use quorate_common::net::tcp::{Dialer, describe};
+use quorate_common::net::tcp::{DialError, Dialer, describe};
 use quorate_common::stream::Stream;
 use quorate_common::url::Url;
 use quorate_core::types::NodeId;
@@ -33,11 +33,11 @@ pub async fn connect(
     peer: NodeId,
     member: &Member,
     reached: impl FnOnce(),
-) -> Result<(Stream, Bytes, u64), String> {
+) -> Result<(Stream, Bytes, u64), DialError> {
     let url = url.parse()?;
-    let stream = dialer.open(&url).await?;
+    let stream = dialer.dial(&url).await?;
     reached();
-    greet(stream, &url, peer, member).await
+    Ok(greet(stream, &url, peer, member).await?)
 }
 
 async fn greet(

@@ -93,6 +93,12 @@ pub fn stand_in(member: &Member, driver: &Mutex<Driver>, thread: Sleeper<'_, Inp
     thread.wake();
 }
 
+/// Reports a peer as down, for the next tick to act on. If a message from that peer is still in the
+/// inbox, it cancels the report, and the next refused redial repeats it.
+pub fn report_down(driver: &Mutex<Driver>, peer: NodeId) {
+    lock(driver).consensus.report_down(peer);
+}
+
 /// The round that a client's request has made due, if the consensus thread sleeps through it. Dropped, it wakes
 /// that thread.
 #[must_use]
