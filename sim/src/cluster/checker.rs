@@ -103,6 +103,8 @@ observations! {
     fn on_turn_end(member: usize, turn: &Turn, ticked: bool);
     /// A member dials a peer to which it already has a connection.
     fn on_redundant_dial(member: usize, peer: usize);
+    /// A member with fast failover has no connection to a peer, and its redial is refused.
+    fn on_redial_refused(member: usize, peer: usize);
     /// A member is about to apply an entry.
     fn before_apply(member: usize, entry: &Entry);
     /// A member is about to apply a command that no member has applied before.

@@ -18,6 +18,8 @@ use crate::network::connections::{End, EndOwner, Signal};
 use crate::plan::Actor;
 use crate::verdict::{Invariant, Violation};
 
+/// The failure of a dial to a port on which no process listens, or that a firewall rejects.
+const REFUSED: &str = "connection refused";
 /// The time until the system reports that a machine cannot be reached.
 const UNREACHED: Micros = SECOND;
 /// What arrives for a stalled process is tried again after this time.
@@ -177,6 +179,12 @@ pub fn on_signal(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
             }
             Input::Dialled(attempt, TWO_WAY)
         }
+        Signal::Failed(REFUSED)
+            if cluster.plan.settings.has_fast_failover() && !cluster.is_former(host) =>
+        {
+            forget_end(cluster, end);
+            return on_refused(cluster, hooks, host, peer, attempt);
+        }
         Signal::Failed(why) => {
             forget_end(cluster, end);
             Input::Failed(attempt, why.to_owned())
@@ -191,6 +199,28 @@ pub fn on_signal(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
         }
     };
     step_link(cluster, hooks, host, peer, input);
+}
+
+fn on_refused(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, peer: usize, attempt: u64) {
+    let Some(peer_link) = peer_link(cluster, member, peer) else { return };
+    let mut outputs = Vec::new();
+    let is_down = peer_link.link.refused(attempt, REFUSED.to_owned(), &mut outputs);
+    if peer_link.open.is_empty() {
+        cluster.report(hooks.checker.on_redial_refused(cluster, member, peer));
+    }
+    outputs.into_iter().for_each(|output| follow_output(cluster, hooks, member, peer, output));
+    if is_down && let Some(running) = cluster.hosts[member].running() {
+        running.consensus.report_down(crate::ids::id(peer));
+        cluster.log(format_args!("{} suspects that {} is down", Name(member), Name(peer)));
+    }
+}
+
+/// A firewall resets the connections on these links, and refuses new ones until the fault ends.
+pub fn reject(cluster: &mut Cluster, fault: u32, links: &[(usize, usize)]) {
+    for end in cluster.network.connections.begin_rejecting(fault, links) {
+        let latency = cluster.network.connections.next_latency(end);
+        schedule_signal(cluster, end, Signal::Gone("connection reset"), latency);
+    }
 }
 
 /// Whether all members that can dial each other are connected. One that nobody can dial must
@@ -306,7 +336,9 @@ fn dial(
         schedule_signal(cluster, end, Signal::Failed("the name has no address"), MILLI);
     } else if (address as u64) < cluster.plan.settings.dead_addresses {
         cluster.out.count(Counter::DeadDialled);
-        schedule_signal(cluster, end, Signal::Failed("connection refused"), MILLI);
+        schedule_signal(cluster, end, Signal::Failed(REFUSED), MILLI);
+    } else if cluster.network.connections.is_rejected(member, peer) {
+        schedule_signal(cluster, end, Signal::Failed(REFUSED), MILLI);
     } else if cluster.network.is_cut(member, peer) || cluster.network.is_cut(peer, member) {
         schedule_signal(cluster, end, Signal::Failed("it was not reached"), UNREACHED);
     } else {
@@ -332,7 +364,7 @@ fn on_greeting(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
         (cluster.network.connections.host(end), cluster.network.connections.host(end.other()));
     let boot = cluster.hosts[host].boot();
     let (Some(boot), Some(_)) = (boot, peer_link(cluster, host, peer)) else {
-        return schedule_signal(cluster, end.other(), Signal::Failed("connection refused"), MILLI);
+        return schedule_signal(cluster, end.other(), Signal::Failed(REFUSED), MILLI);
     };
     if !has_room(cluster, host) {
         return schedule_signal(cluster, end.other(), Signal::Failed("connection reset"), MILLI);

@@ -16,7 +16,7 @@ use crate::cluster::hooks::{Hooks, Injector};
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name, consensus, lifecycle, links, process, wal_writer};
 use crate::counters::Counter;
-use crate::plan::{Fault, FaultKind, Moment, Plan, Target, Trigger, Who};
+use crate::plan::{Fault, FaultKind, InFlight, Moment, Plan, Target, Trigger, Who};
 
 impl Injector for Faults {
     fn on_moment(&mut self, cluster: &mut Cluster, hooks: &mut Hooks, member: usize, what: Moment) {
@@ -156,6 +156,7 @@ impl Faults {
             }),
             FaultKind::Isolate { .. } | FaultKind::Cut(..) => {
                 cluster.network.cut(&active.links, false);
+                cluster.network.connections.end_rejecting(fault.id);
             }
             FaultKind::Loss(..)
             | FaultKind::Duplicate(..)
@@ -293,6 +294,11 @@ fn apply_fault(
         }
         FaultKind::Isolate { in_flight, .. } | FaultKind::Cut(_, in_flight) => {
             partitions::cut(cluster, links, *in_flight);
+            if cluster.plan.settings.has_fast_failover()
+                && matches!(what, FaultKind::Cut(_, InFlight::Drops))
+            {
+                links::reject(cluster, id, links);
+            }
         }
         FaultKind::Loss(target, _)
         | FaultKind::Duplicate(target, _)

@@ -3,6 +3,7 @@
 //!
 //! Leaving early fails reads and may depose a working leader. Staying sends clients to a dead one.
 //! Time is counted as members count it for elections: a pause of any length is one tick.
+//! After a refused redial, the rules of `fast_failover.rs` decide when a follower may leave.
 
 use quorate_core::member::Input;
 use quorate_core::raft::{Envelope, Message};
@@ -66,6 +67,13 @@ impl ElectionTimeout {
 }
 
 impl Checker for ElectionTimeout {
+    fn on_redial_refused(&mut self, cluster: &Cluster, member: usize, peer: usize) -> Check {
+        if cluster.hosts[member].view().is_some_and(|view| view.leader == Some(id(peer))) {
+            self.timers[member].heard = None;
+        }
+        Ok(())
+    }
+
     fn on_inputs(&mut self, _: &Cluster, _: usize, inputs: &[Input]) -> Check {
         self.heard = inputs.iter().filter_map(leading).max();
         Ok(())
@@ -109,7 +117,7 @@ impl Checker for ElectionTimeout {
 }
 
 /// The leader that speaks in an input, and its term.
-fn leading(input: &Input) -> Option<(Term, NodeId)> {
+pub fn leading(input: &Input) -> Option<(Term, NodeId)> {
     match input {
         Input::Receive(Envelope {
             from,

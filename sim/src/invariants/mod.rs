@@ -18,6 +18,7 @@ mod cluster_version;
 mod configuration;
 mod efficiency;
 mod election_timeout;
+mod fast_failover;
 mod follower_commit;
 mod join_quorum;
 mod latency;
@@ -65,6 +66,7 @@ pub fn all(machines: usize) -> impl Checker + Send {
         .and(efficiency::Efficiency::default())
         .and(availability::Availability::default())
         .and(election_timeout::ElectionTimeout::new(machines))
+        .and(fast_failover::FastFailover::new(machines))
         .and(permissions::Permissions::default())
         .and(monotonic_revision::MonotonicRevision::default())
         .and(replies::Replies::default())

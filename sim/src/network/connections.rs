@@ -88,6 +88,8 @@ pub struct Connections {
     undialled: Vec<u32>,
     /// Faults by which the connections of a member carry one way only.
     one_way: Vec<u32>,
+    /// The links on which a firewall refuses connections, each with its fault.
+    rejected: Vec<(u32, (usize, usize))>,
 }
 
 impl Connections {
@@ -106,6 +108,7 @@ impl Connections {
             all: Vec::new(),
             undialled,
             one_way: vec![0; members],
+            rejected: Vec::new(),
         }
     }
 
@@ -169,6 +172,26 @@ impl Connections {
         for connection in self.open_to(host) {
             self.all[connection].muted = [true; 2];
         }
+    }
+
+    /// Begins a fault that refuses connections on these links. Returns the ends of the established
+    /// connections, which the caller must reset.
+    pub(crate) fn begin_rejecting(&mut self, fault: u32, links: &[(usize, usize)]) -> Vec<End> {
+        self.rejected.extend(links.iter().map(|link| (fault, *link)));
+        let is_hit = |connection: &usize| {
+            let Connection { hosts: [from, to], owners, .. } = self.all[*connection];
+            owners.iter().all(Option::is_some) && self.is_rejected(from, to)
+        };
+        let ends = |connection| [0, 1].map(|side| End { connection, side });
+        (0..self.all.len()).filter(is_hit).flat_map(ends).collect()
+    }
+
+    pub(crate) fn end_rejecting(&mut self, fault: u32) {
+        self.rejected.retain(|(id, _)| *id != fault);
+    }
+
+    pub(crate) fn is_rejected(&self, from: usize, to: usize) -> bool {
+        self.rejected.iter().any(|(_, link)| [(from, to), (to, from)].contains(link))
     }
 
     /// The process that has an end, unless it has closed it.

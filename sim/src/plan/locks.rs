@@ -7,6 +7,7 @@
 use quorate_core::planted::Bug;
 
 use super::Plan;
+use super::draw::{Density, draw};
 use crate::fate::Fate;
 
 /// One in so many seeds has clients that take locks.
@@ -16,7 +17,11 @@ impl Plan {
     /// The plan of a seed, to be run with this planted bug.
     #[must_use]
     pub fn of(seed: u64, planted: Option<Bug>) -> Self {
-        Self::draw(seed).for_hunting(planted)
+        match planted {
+            None => Self::draw(seed),
+            // The recorded seeds assume plans without fast failover.
+            Some(_) => draw(seed, Density::of_seed(seed)).for_hunting(planted),
+        }
     }
 
     /// The same plan, to be run with this planted bug: it has lock clients only if the bug is about locks.

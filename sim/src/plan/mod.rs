@@ -26,6 +26,7 @@
 
 mod draw;
 mod expect;
+mod failover;
 mod locks;
 mod op;
 mod settings;
@@ -349,18 +350,18 @@ impl Plan {
     /// The plan that a seed decides.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
-        draw::draw(seed, draw::Density::of_seed(seed))
+        draw::draw(seed, draw::Density::of_seed(seed)).with_fast_failover()
     }
 
     /// A plan with many of the things that few plans have. Some seeds draw it by themselves.
     #[must_use]
     pub fn dense(seed: u64) -> Self {
-        draw::draw(seed, draw::Density::Dense)
+        draw::draw(seed, draw::Density::Dense).with_fast_failover()
     }
 
     /// A long plan with many requests, and fewer faults at once than a dense one. The guided search draws these.
     #[must_use]
     pub fn busy(seed: u64) -> Self {
-        draw::draw(seed, draw::Density::Busy)
+        draw::draw(seed, draw::Density::Busy).with_fast_failover()
     }
 }

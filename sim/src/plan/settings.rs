@@ -124,7 +124,8 @@ settings! {
     /// Whether, after the faults, a follower that was cut off must catch up while others write: 1
     /// or 0.
     catch_up "race" Number,
-    /// Whether members must dial each other: 1 or 0. If not, all are always connected.
+    /// Whether members must dial each other: 1 or 0. If not, all are always connected. With 2, they
+    /// also use refused redials for fast failover, and `cut drops` resets connections and refuses new ones.
     connections "connections" Number,
     /// The member that nobody can ever dial, counted from 1; 0: all can be.
     undialled "undialled" Number,
@@ -217,6 +218,11 @@ impl Settings {
     #[must_use]
     pub const fn machines(&self) -> usize {
         (self.members + self.reserve) as usize
+    }
+
+    /// Whether the run has the fast failover and the rejecting firewalls that `connections 2` adds.
+    pub(crate) const fn has_fast_failover(&self) -> bool {
+        self.connections >= 2
     }
 
     /// Whether the run has the variations that `oddities 2` adds.
