@@ -90,6 +90,7 @@ explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=nam
 bugs: ## Verify that the simulator finds every planted bug (BUG=name SHRINK=seconds QUICK=1 RECORD=1 RELEASE=1)
 	$(PLANTED) bugs $(if $(BUG),--bug $(BUG)) \
 	  $(if $(SHRINK),--seconds $(SHRINK)) $(if $(QUICK),--quick) $(if $(RECORD),--record)
+	$(if $(BUG),,sim/bugs/mistakes.sh $(or $(CARGO_TARGET_DIR),target)/planted/$(if $(RELEASE),release,debug)/quorate-sim)
 
 fuzz: ## Fuzz the parsers (TARGET=name SECONDS=120 INPUT=file)
 	@TARGET="$(TARGET)" TIME="$(SECONDS)" INPUT="$(INPUT)" sim/reached/fuzz.sh

@@ -77,7 +77,7 @@ claim_directory() {
   echo $$ >"$OWNER"
 }
 
-answering() { "${CTL[@]}" --endpoints "$1" --command-timeout 1s get greeting; }
+writable() { "${CTL[@]}" --endpoints "$1" --command-timeout 1s put probe ok; }
 
 # Whether every member has told its name.
 published() { ! "${CTL[@]}" --endpoints "$ALL" member list | grep -q unstarted; }
@@ -122,8 +122,8 @@ GONE=${PID[$FIRST]}
 unset "PID[$FIRST]"
 disown "$GONE" # Otherwise bash reports the signal.
 run kill -KILL "$GONE"
-TIMEFORMAT='The other members served a read after %2R s.'
-{ time await answering "$LEFT"; } 2>&1
+TIMEFORMAT='Writes paused for %3R s. The election timeout is 1 s.'
+{ time await writable "$LEFT"; } 2>&1
 
 step "Two of three members are a quorum: no data is lost, and writes continue"
 expect $'greeting\nhello' "${CTL[@]}" --endpoints "$LEFT" get greeting

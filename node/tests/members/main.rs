@@ -69,6 +69,7 @@ mod etcd_client_crate;
 mod etcd_client_crate_with_users;
 mod etcdctl_urls;
 mod etcdctl_with_users;
+mod failover;
 mod file_systems;
 mod gateway;
 mod gateway_against_etcd;

@@ -11,6 +11,7 @@
 //! explore       the guided search
 //! exhaust       everything that can happen to a small cluster
 //! startup       stale directories, forced clusters, interrupted startups
+//! failover      which failures of a leader end before the election timeout
 //! locks         clients with locks
 //! page          the picture of a run
 //! ```
@@ -19,6 +20,7 @@
 mod determinism;
 mod exhaust;
 mod explore;
+mod failover;
 mod fuzz;
 mod guard;
 mod locks;
