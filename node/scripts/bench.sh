@@ -3,12 +3,13 @@
 # machine, one at a time, in turns (A B A B), always on fresh data; medians are what counts.
 #
 #   ETCD=<program>      that etcd instead of Debian's
-#   QUICK=1             a slice of two minutes      ROUNDS=3      turns of each store
+#   QUICK=1             smaller sizes, 1 round      ROUNDS=3      turns of each store
 #   KEY_SIZE VAL_SIZE   20 and 256 bytes            BASE_PORT     25000
 #   QUORATE=<path>      this program instead of a built one; it is also the load generator
 #   SUBJECT=<path>      the server under test, if it is not $QUORATE (etcd: how fair is the script?)
 #   BENCHMARK=<path>    etcd's load generator: adds the part `go`, in which that is the client
 #   ONLY=loads|guarded|watch|values|large|catch-up|go   some parts of it (several: ONLY="watch large")
+#   ONLY=memory|history|delete|failover                 more parts; bench_limits.sh has their sizes
 #
 # What is fair here:
 # - Both run with their defaults, so both wait for the disk before they acknowledge.
@@ -29,7 +30,7 @@ SUBJECT=${SUBJECT:-$QUORATE}
 BASE_PORT=${BASE_PORT:-25000}
 KEY_SIZE=${KEY_SIZE:-20}
 VAL_SIZE=${VAL_SIZE:-256}
-ONLY=${ONLY:-loads guarded watch values large catch-up${BENCHMARK:+ go}}
+ONLY=${ONLY:-loads guarded watch values large catch-up memory history delete failover${BENCHMARK:+ go}}
 CTL=("$QUORATE" ctl)
 if [[ -n ${QUICK:-} ]]; then
   ROUNDS=${ROUNDS:-1} CLIENTS=(1 64) KEYS=10000 SCALE=1 MILLION=100000 MANY=20000 WINDOW=2
@@ -43,6 +44,7 @@ for name in ${!ETCDCTL_*} ${!ETCD_*}; do unset "$name"; done
 
 source node/scripts/cluster.sh
 source node/scripts/bench_go.sh
+source node/scripts/bench_limits.sh
 trap 'stop_all; rm -rf "$DIR"' EXIT
 
 install_etcd() {
@@ -289,6 +291,7 @@ fi
 [[ -x $QUORATE ]] || fail "there is no program $QUORATE"
 [[ $ONLY != *go* ]] || command -v "${BENCHMARK:-}" >/dev/null ||
   fail "BENCHMARK must name etcd's load generator (tools/benchmark of its source)"
+[[ $ONLY != *delete* ]] || command -v curl >/dev/null || fail "the delete benchmark needs curl"
 install_etcd
 MEMBERS=3
 check_ports
@@ -347,6 +350,9 @@ fi
 if [[ $ONLY == *catch-up* ]]; then
   in_turns catch_up "catching up a member"
 fi
+for part in memory history delete failover; do
+  [[ $ONLY != *$part* ]] || in_turns "${part}_turn" "$part"
+done
 if [[ $ONLY == *go* ]]; then
   for MEMBERS in 1 3; do in_turns go_turn "$MEMBERS member(s), etcd's load generator"; done
 fi

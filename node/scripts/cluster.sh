@@ -71,12 +71,13 @@ check_running() {
   done
 }
 
-# Waits until condition "$@" holds, at most 30 s, while every member lives.
+# Waits until condition "$@" holds, at most AWAIT_SECONDS (30), while every member lives.
 await() {
-  local end=$((SECONDS + 30))
+  local limit=${AWAIT_SECONDS:-30}
+  local end=$((SECONDS + limit))
   until "$@" >/dev/null 2>&1; do
     check_running
-    ((SECONDS < end)) || fail "timed out after 30 s: $*; the logs are in $DIR"
+    ((SECONDS < end)) || fail "timed out after $limit s: $*; the logs are in $DIR"
     pause 0.1
   done
 }

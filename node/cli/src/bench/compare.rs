@@ -6,6 +6,7 @@
 //! {"kind":"restart","store":"etcd","members":1,"seconds":3.1}
 //! {"kind":"backup","store":"etcd","members":1,"seconds":4.2}
 //! {"kind":"catch-up","store":"etcd","members":3,"share":0.71,"share_of_three":0.9,"seconds":4.2}
+//! {"kind":"figure","store":"etcd","members":3,"title":"Write pause, ms","value":1160}
 //! ```
 
 use std::collections::BTreeMap;
@@ -39,6 +40,8 @@ enum Kind {
     Backup { seconds: f64 },
     /// The throughput that is left while a member is caught up, and how long that took.
     CatchUp { share: f64, share_of_three: f64, seconds: f64 },
+    /// A measurement whose title includes its unit.
+    Figure { title: String, value: f64 },
 }
 
 #[derive(Deserialize)]
@@ -84,6 +87,7 @@ pub fn tables(lines: &str) -> Result<String, String> {
     write_loads(&mut text, &loads)
         .and_then(|()| write_floor(&mut text, &loads))
         .and_then(|()| write_others(&mut text, &all))
+        .and_then(|()| write_figures(&mut text, &all))
         .map_err(|_| "cannot format a table".to_owned())?;
     Ok(text)
 }
@@ -95,7 +99,8 @@ impl Line {
             Kind::Memory { .. }
             | Kind::Restart { .. }
             | Kind::Backup { .. }
-            | Kind::CatchUp { .. } => None,
+            | Kind::CatchUp { .. }
+            | Kind::Figure { .. } => None,
         }
     }
 }
@@ -155,6 +160,23 @@ fn write_others(text: &mut String, lines: &[Line]) -> fmt::Result {
         if !(of(OURS).is_empty() && of(THEIRS).is_empty()) {
             writeln!(text, "{title}: {}.\n", versus(of))?;
         }
+    }
+    Ok(())
+}
+
+fn write_figures(text: &mut String, lines: &[Line]) -> fmt::Result {
+    let mut rows: BTreeMap<&str, BTreeMap<&str, Vec<f64>>> = BTreeMap::new();
+    for line in lines {
+        if let Kind::Figure { title, value } = &line.kind {
+            rows.entry(title).or_default().entry(&line.store).or_default().push(*value);
+        }
+    }
+    if !rows.is_empty() {
+        writeln!(text, "| measurement | {OURS} / {THEIRS} (ratio) |\n|---|---:|")?;
+    }
+    for (title, stores) in rows {
+        let cell = versus(|store| stores.get(store).cloned().unwrap_or_default());
+        writeln!(text, "| {title} | {cell} |")?;
     }
     Ok(())
 }
@@ -261,6 +283,16 @@ mod tests {
         format!(
             r#"{{"kind":"{kind}","store":"{store}","members":3,"run":{{"load":"{load}","clients":64,{rest}}}}}"#
         )
+    }
+
+    #[test]
+    fn figures_with_one_title_share_a_row() {
+        let figures = [(OURS, "a", 10), (OURS, "b", 1), (THEIRS, "a", 80), (OURS, "a", 30)];
+        let lines = figures.map(|(store, title, value)| {
+            format!(r#"{{"kind":"figure","store":"{store}","members":1,"title":"{title}","value":{value}}}"#)
+        });
+        let text = tables(&lines.join("\n")).unwrap();
+        assert!(text.ends_with("| a | 20.0 / 80.0 (0.25) |\n| b | 1.00 / - |\n"), "{text}");
     }
 
     #[test]

@@ -1,0 +1,130 @@
+# shellcheck shell=bash
+# The parts of bench.sh that measure memory, stalls and failover. Each function takes the name of a
+# store and its server binary.
+#
+#   Part       Size             Default   QUICK=1
+#   memory     LIVE_KEYS        500000    50000     keys with values of 4 kB
+#   history    HISTORY_MB       400       40        overwritten values of 100 kB
+#   delete     DELETED_KEYS     500000    50000     a multiple of 100
+#   failover   KILLS            5         1         per round
+#
+# ETCDUTL names the tool that restores etcd's backup. The default is the etcdutl beside $ETCD, or
+# else an etcdctl that can restore.
+
+source node/scripts/large_store.sh
+
+if [[ -n ${QUICK:-} ]]; then
+  : "${LIVE_KEYS:=50000}" "${HISTORY_MB:=40}" "${DELETED_KEYS:=50000}" "${KILLS:=1}"
+else
+  : "${LIVE_KEYS:=500000}" "${HISTORY_MB:=400}" "${DELETED_KEYS:=500000}" "${KILLS:=5}"
+fi
+
+# Appends a result: the store, the title with its unit, and the value.
+figure() {
+  printf '{"kind":"figure","store":"%s","members":%d,"title":"%s","value":%s}\n' \
+    "$1" "$MEMBERS" "$2" "$3" >>"$RESULTS"
+}
+
+# Restart time, memory and random reads, with far more live data than the value cache holds.
+memory_turn() {
+  local MEMBERS=1 EXTRA=(--quota-backend-bytes $((8 << 30))) title="$LIVE_KEYS values of 4 kB"
+  begin "$2"
+  load_4kb_values "$LIVE_KEYS" --key-size "$KEY_SIZE"
+  pause 5
+  observe_restart
+  figure "$1" "$title: restart after SIGKILL, s" "$(over "$ELAPSED_MS" 1000)"
+  pause 5
+  figure "$1" "$title: anonymous memory 5 s after a restart, MiB" "$(anonymous_mib "${PID[1]}")"
+  record load "$1" 1 range --endpoints "$TARGET" --key-space-size "$LIVE_KEYS" --clients 64 --conns 9 \
+    --total $((LIVE_KEYS / 2)) --title "random range among $title"
+  stop_cluster
+}
+
+# Prints the tool that restores etcd's backups, if there is one. etcdctl 3.6 has no such command.
+etcd_restorer() {
+  local directory tool
+  directory=$(dirname "$(command -v "$ETCD")")
+  for tool in "${ETCDUTL:-$directory/etcdutl}" "$directory/etcdctl"; do
+    [[ $("$tool" snapshot restore --help 2>&1) != *--data-dir* ]] || { echo "$tool"; return; }
+  done
+}
+
+# The memory of a learner and of a restore, for a store with few keys and much history.
+history_turn() {
+  local MEMBERS=1 EXTRA=(--snapshot-count 1000) title="$HISTORY_MB MB of history" tool=("$2" utl)
+  begin "$2"
+  local puts=(load put --endpoints "$TARGET" --key-space-size 10)
+  "${puts[@]}" --clients 16 --val-size 100000 --total $((HISTORY_MB * 10)) >/dev/null
+  # More entries than either store retains for followers, so that the learner needs a snapshot.
+  "${puts[@]}" --clients 64 --val-size 8 --total 7000 >/dev/null
+  pause 5
+  slow_ctl snapshot save "$DIR/backup" >/dev/null
+  observe_learner
+  figure "$1" "$title: peak anonymous memory of a joining learner, MiB" "$PEAK_MIB"
+  stop_cluster
+  [[ $1 != etcd ]] || tool=("$(etcd_restorer)")
+  if [[ -z ${tool[0]} ]]; then
+    progress "skipping etcd's restore: set ETCDUTL"
+    return
+  fi
+  observe_restore "${tool[@]}"
+  figure "$1" "$title: peak anonymous memory of a restore, MiB" "$PEAK_MIB"
+}
+
+# Requests path $1 while $DIR/probing exists, and prints the seconds that each response took.
+probe() {
+  while [[ -e $DIR/probing ]]; do
+    curl --silent --noproxy '*' --output /dev/null --write-out '%{time_total}\n' "http://$TARGET$1" "${@:2}"
+    sleep 0.01
+  done
+}
+
+is_empty() { [[ $(slow_ctl get 0 --from-key --limit 1 --keys-only || echo failed) == '' ]]; }
+
+# The longest wait of a reader while one request deletes every key. etcd 3.4 has no /livez.
+delete_turn() {
+  local MEMBERS=1 title="Delete of $DELETED_KEYS keys" reads checks start elapsed longest
+  begin "$2"
+  load txn --endpoints "$TARGET" --clients 8 --puts 100 --val-size 16 --sequential-keys \
+    --key-space-size "$DELETED_KEYS" --total $((DELETED_KEYS / 100)) >/dev/null
+  pause 3
+  touch "$DIR/probing"
+  probe /v3/kv/range --fail --data '{"key":"IQ==","serializable":true}' >"$DIR/reads" &
+  reads=$!
+  probe /livez >"$DIR/checks" &
+  checks=$!
+  pause 0.5
+  start=$(now_ms)
+  # The delete continues even if its request times out.
+  slow_ctl del 0 --from-key >/dev/null || AWAIT_SECONDS=300 await is_empty
+  elapsed=$(($(now_ms) - start))
+  rm "$DIR/probing"
+  wait "$reads" || fail "a read failed during the delete"
+  wait "$checks" || fail "/livez did not respond during the delete"
+  longest=$(sort -g "$DIR/reads" "$DIR/checks" | awk '{ms = $1 * 1000} END {print ms}')
+  figure "$1" "$title: duration, ms" "$elapsed"
+  figure "$1" "$title: longest serializable read or /livez, ms" "$longest"
+  figure "$1" "$title: longest wait relative to the duration" "$(over "$longest" "$elapsed")"
+  stop_cluster
+}
+
+# The time from SIGKILL of the leader to the next successful write. The client retries after 100 ms,
+# because etcd lets a write that was forwarded to the dead leader wait for its timeout.
+failover_turn() {
+  local MEMBERS=3 victim survivor start
+  begin "$2"
+  for _ in $(seq "$KILLS"); do
+    pause 2
+    victim=$(leader 1 2 3)
+    survivor=$(client "$(other_than "$victim")")
+    start=$(now_ms)
+    kill_member "$victim"
+    until "${CTL[@]}" --endpoints "$survivor" --command-timeout 100ms put key value >/dev/null 2>&1; do
+      (($(now_ms) - start < 30000)) || fail "no write succeeded within 30 s of killing the leader"
+    done
+    figure "$1" "Write pause after SIGKILL of the leader, ms" $(($(now_ms) - start))
+    start_member "$victim"
+    await healthy 1 2 3
+  done
+  stop_cluster
+}
