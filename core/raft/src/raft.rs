@@ -163,6 +163,11 @@ impl<E: LogEntry, M> Raft<E, M> {
         }
     }
 
+    /// Reports that the state machine is making progress on a large entry, so it has not stalled.
+    pub fn apply_progressed(&mut self) {
+        StallDetector::apply_progressed(&mut self.node);
+    }
+
     /// Returns the outputs caused by all inputs since the previous flush.
     #[must_use = "the driver must perform the outputs"]
     pub fn flush(&mut self) -> Vec<Output<E, M>> {

@@ -77,6 +77,11 @@ impl Consensus {
         self.member.report_down(peer);
     }
 
+    /// Reports a step of an unfinished entry. A leader whose store makes progress keeps leading.
+    pub fn apply_progressed(&mut self) {
+        self.member.raft.apply_progressed();
+    }
+
     /// Whether an [`Input::Applied`] without facts should be handed in at once
     /// ([`Member::awaits_store`]).
     #[must_use]

@@ -120,6 +120,7 @@ impl Raft {
         tick(elapsed: Ticks) = tick;
         send(to: NodeId, message: Message) = send_custom;
         applied(index: Index) = applied;
+        apply_progressed() = apply_progressed;
         stored(index: Index) = checkpointed;
         captured(id: OutgoingId, chunk: Chunk) = chunk_read;
         installed(snapshot: LogId) = snapshot_installed;

@@ -5,7 +5,8 @@
 //! election timeouts it tries to transfer leadership, and after three it steps down.
 //!
 //! The disk counts as stalled only while it lacks a committed entry, which proves that a quorum is
-//! faster. There is no such evidence for the state machine, so it gets a grace period.
+//! faster. There is no such evidence for the state machine, so it gets a grace period, which
+//! restarts whenever it reports progress.
 
 use super::Transfer;
 use crate::node::Role;
@@ -40,6 +41,12 @@ impl StallDetector {
             if node.progress(target).is_some_and(|progress| progress.activity.is_active()) {
                 Transfer::start(node, target);
             }
+        }
+    }
+
+    pub fn apply_progressed<E: LogEntry, M>(node: &mut Node<E, M>) {
+        if let Role::Leader(leader) = &mut node.role {
+            leader.stalls.apply = Wait::default();
         }
     }
 

@@ -11,12 +11,14 @@ const NEW: [NodeId; 3] = [IDS[1], IDS[2], IDS[3]];
 struct Cluster {
     nodes: [Raft; 4],
     applied: [Vec<Payload>; 4],
+    /// Whether the state machines are stuck in an entry.
+    is_busy: bool,
 }
 
 impl Cluster {
     fn new() -> Self {
         let start = |id| Raft::new(Config::new(id, id.0), InitialState::new(Membership::new(OLD)));
-        Self { nodes: IDS.map(start), applied: Default::default() }
+        Self { nodes: IDS.map(start), applied: Default::default(), is_busy: false }
     }
 
     /// Returns a cluster that node 0 leads.
@@ -45,6 +47,7 @@ impl Cluster {
         match output {
             Output::Persist(write) => self.nodes[n].persisted(write.number),
             Output::Send(envelope) => self.nodes[envelope.to.0 as usize].step(envelope),
+            Output::Apply(_) if self.is_busy => {}
             Output::Apply(entries) => {
                 for entry in entries {
                     self.applied[n].push(entry.payload);
@@ -134,5 +137,24 @@ fn the_tail_is_the_longest_suffix_within_a_size() {
         [(15, 100, 5), (15, 99, 6), (15, 35, 12), (15, 30, 12), (10, 15, 9), (10, 50, 5)]
     {
         assert_eq!(log.tail(Index(last), bytes), Index(after), "{bytes} bytes through {last}");
+    }
+}
+
+#[test]
+fn a_slow_entry_moves_leadership_only_when_it_stops_making_progress() {
+    let mut cluster = Cluster::with_leader();
+    cluster.is_busy = true;
+    cluster.nodes[0].propose("large".into()).unwrap();
+    for makes_progress in [true, false] {
+        for _second in 0..if makes_progress { 60 } else { 7 } {
+            if makes_progress {
+                cluster.nodes[0].apply_progressed();
+            }
+            for _ in 0..Ticks::from_millis(1000).0 {
+                cluster.tick(1);
+                cluster.settle();
+            }
+        }
+        assert_eq!(cluster.nodes[0].node().is_leader(), makes_progress);
     }
 }
