@@ -59,6 +59,7 @@ pub use self::response::Response;
 pub use self::room::{DiskRoom, Past, Room, USUAL_QUOTA, quota};
 pub use self::route::{Next, Route};
 pub use self::waiters::{WaitLimits, Waiters};
+pub use crate::limits::{Reservation, ResponseBudget};
 
 /// A call of the API, and its caller.
 #[derive(Clone, PartialEq, Debug)]

@@ -15,11 +15,12 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::fmt;
+use core::task::Poll;
 
 use crate::member::Input;
 use crate::planted::Bug;
 use crate::snap::{Chunk, IncomingId, Kept, OutgoingId, Piece, SnapshotFiles, SnapshotRoom};
-use crate::store::{Capture, Damage, Loader, Reader, Store};
+use crate::store::{Capture, Damage, Loader, Reader, Recent, Store, Values};
 use crate::types::{ClusterId, LogId};
 use crate::wal::{FileOp, Identity};
 
@@ -35,6 +36,8 @@ pub struct Snapshotter {
     incoming: Option<(IncomingId, LogId, Reader)>,
     /// The store that a complete snapshot contains, until it is installed or forgotten.
     ready: Option<(LogId, Store)>,
+    /// The limits on the values that such a store has in memory.
+    cache: Option<(Recent, u64)>,
 }
 
 /// A result that is valid once the file operations planned with it have succeeded.
@@ -83,18 +86,44 @@ impl Snapshotter {
         _: Option<Bug>,
     ) -> Self {
         let (captures, incoming, ready) = (BTreeMap::new(), None, None);
-        Self { cluster: identity.cluster, budget, snapshot_files, captures, incoming, ready }
+        Self {
+            cluster: identity.cluster,
+            budget,
+            snapshot_files,
+            captures,
+            incoming,
+            ready,
+            cache: None,
+        }
+    }
+
+    /// Loads received snapshots with [`Loader::caching`]. The driver must then give each installed
+    /// store its [`SnapshotFile`](crate::store::SnapshotFile) as an archive.
+    #[must_use]
+    pub fn caching(self, recent: Recent, bytes: u64) -> Self {
+        Self { cache: Some((recent, bytes)), ..self }
     }
 
     /// The next part for an outgoing snapshot; none if the store was replaced since it began, which
     /// ends it. The store must not change during the call.
     pub fn capture(&mut self, store: &Store, outgoing: OutgoingId, offset: u64) -> Option<Input> {
+        self.capture_with(store, outgoing, offset, &mut Values::default())
+    }
+
+    /// Like [`Self::capture`]. If `values` are then waiting, load them and repeat the call.
+    pub fn capture_with(
+        &mut self,
+        store: &Store,
+        outgoing: OutgoingId,
+        offset: u64,
+        values: &mut Values,
+    ) -> Option<Input> {
         let capture = self.captures.entry(outgoing).or_insert_with(|| store.capture(self.cluster));
         if !capture.is_of(store) || capture.offset() < offset {
             return None;
         }
         assert_eq!(capture.offset(), offset, "Y1: parts come in order");
-        let chunk = capture.next(store, self.budget);
+        let Poll::Ready(chunk) = capture.next_with(store, self.budget, values) else { return None };
         if chunk.last {
             // Its receiver may take any time from here on, and must not hold up removal.
             self.release(outgoing);
@@ -147,7 +176,11 @@ impl Snapshotter {
 
     fn read(&mut self, incoming: IncomingId, chunk: &Chunk) -> Result<(), Damage> {
         if chunk.offset == 0 {
-            let reader = Reader::new(self.cluster, Loader::new());
+            let mut loader = Loader::new();
+            if let Some((recent, bytes)) = self.cache {
+                loader = loader.caching(recent, bytes);
+            }
+            let reader = Reader::new(self.cluster, loader);
             self.incoming = Some((incoming, chunk.snapshot, reader));
         }
         let incoming = self.incoming.as_mut().filter(|(id, ..)| *id == incoming);

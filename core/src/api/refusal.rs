@@ -179,7 +179,7 @@ pub enum Unavailable {
     UnknownRelease,
     /// This member is a learner, which serves hardly anything (CL-10).
     Learner,
-    /// A transaction was applied, and its ranges have found more than an answer may hold.
+    /// The response exceeds the memory available for responses. A write has taken effect.
     AnswerTooLarge,
 }
 
@@ -341,8 +341,8 @@ impl Unavailable {
             }
             Self::AnswerTooLarge => (
                 Code::ResourceExhausted,
-                "the transaction was applied, but its range results exceed 2 GiB: set limits, or \
-                 read the ranges separately",
+                "the response exceeds the free part of --response-memory-bytes: request fewer \
+                 keys, or retry later; if the request was a write, it was applied",
             ),
         }
     }

@@ -20,7 +20,7 @@ use crate::api::{Method, Refusal, Response as Applied, Subject, Unavailable, sho
 use crate::raft::View;
 use crate::store::{
     Cursor, HashCursor, HashStep, KvHash, Step, Store, StreamCursor, StreamStep, Target, TxnCursor,
-    TxnStep, alarm_name,
+    TxnStep, Values, alarm_name,
 };
 use crate::types::{LeaseId, LeaseLife};
 use crate::version::Release;
@@ -89,6 +89,17 @@ impl Reading {
         }
     }
 
+    /// Estimates the bytes that the unfinished result holds.
+    pub fn memory(&self) -> usize {
+        if let Self::Range(_, Some(cursor)) = self {
+            cursor.memory()
+        } else if let Self::Txn(_, Some(cursor)) = self {
+            cursor.memory()
+        } else {
+            0
+        }
+    }
+
     /// Reads a page. Returns the next stage; none if another page follows.
     pub fn go_on(
         &mut self,
@@ -96,9 +107,10 @@ impl Reading {
         subject: &Subject,
         view: impl FnOnce() -> View,
         page: usize,
+        values: &mut Values,
     ) -> Result<Option<Stage>, Refusal> {
         let is_begun = matches!(self, Self::Range(_, Some(_)));
-        match self.read(store, subject, view, page) {
+        match self.read(store, subject, view, page, values) {
             // A snapshot has replaced the store. Nothing is sent yet, so it begins anew (KV-10).
             Err(Refusal::Compacted) if is_begun => Ok(None),
             read => read,
@@ -111,25 +123,28 @@ impl Reading {
         subject: &Subject,
         view: impl FnOnce() -> View,
         page: usize,
+        values: &mut Values,
     ) -> Result<Option<Stage>, Refusal> {
-        let header = short_header(store.revision());
+        let (header, space) = (short_header(store.revision()), store.keyspace());
         Ok(Some(Stage::Done(match self {
-            Self::Range(range, cursor) => match store.find(range, cursor.take(), page)? {
+            Self::Range(range, cursor) => match space.find(range, cursor.take(), page, values)? {
                 Step::Done(found) => Response::Range(found),
                 Step::More(next) => return Ok(keep(cursor, next)),
             },
-            Self::Stream(range, cursor) => match store.stream(range, cursor.take(), page)? {
-                StreamStep::Last(found) => Response::Range(found),
-                StreamStep::More(next) => return Ok(keep(cursor, next)),
-                StreamStep::Page(found, next) => {
-                    return Ok(Some(Stage::Send(found, mem::take(range), next)));
+            Self::Stream(range, cursor) => {
+                match space.stream(range, cursor.take(), page, values)? {
+                    StreamStep::Last(found) => Response::Range(found),
+                    StreamStep::More(next) => return Ok(keep(cursor, next)),
+                    StreamStep::Page(found, next) => {
+                        return Ok(Some(Stage::Send(found, mem::take(range), next)));
+                    }
                 }
-            },
-            Self::Txn(txn, cursor) => match store.read_txn(txn, cursor.take(), page)? {
+            }
+            Self::Txn(txn, cursor) => match space.read_txn(txn, cursor.take(), page, values)? {
                 TxnStep::Done(found) => Response::Txn(found),
                 TxnStep::More(next) => return Ok(keep(cursor, next)),
             },
-            Self::Hash(cursor) => match store.hash_stored(cursor.take(), page)? {
+            Self::Hash(cursor) => match space.hash_stored(cursor.take(), page, values)? {
                 HashStep::Done(KvHash { hash, current, .. }) => {
                     Response::Hash(HashResponse { header: short_header(current), hash })
                 }
@@ -140,7 +155,7 @@ impl Reading {
                 let is_client = !matches!(subject, Subject::System);
                 let step = match store.compaction_hash(*revision).filter(|_| is_client) {
                     Some(hash) => HashStep::Done(hash),
-                    None => store.hash_kv(*revision, cursor.take(), page)?,
+                    None => space.hash(*revision, cursor.take(), page, values)?,
                 };
                 match step {
                     HashStep::Done(found) => Response::HashKv(HashKvResponse {

@@ -32,7 +32,9 @@ use prost::Message as _;
 
 use super::access::Access;
 use super::reading::Reading;
-use super::{Call, Caller, Limits, Request, Response, Room, WaitLimits};
+use super::{
+    Call, Caller, Limits, Request, Reservation, Response, ResponseBudget, Room, WaitLimits,
+};
 use crate::api::etcdserverpb::{
     AlarmMember, AlarmType, LeaseKeepAliveResponse, LeaseTimeToLiveRequest, RangeRequest,
     ResponseHeader,
@@ -49,11 +51,12 @@ use crate::request::{
 use crate::request::{
     Answer, Origin, RequestLimits, cost, kept_bytes, may_repeat_keys, txn_kind, txn_level,
 };
-use crate::store::{Found, PasswordHash, Store, StreamCursor, Target, command_target};
+use crate::store::{Found, PasswordHash, Store, StreamCursor, Target, Values, command_target};
 use crate::types::{LeaseId, LeaseLife, NodeId, RequestId};
 
-/// The most that kept values add to a call's weight. It is less than what may wait at a member, so any call can have its turn.
-const KEPT_WEIGHT: u64 = WaitLimits::REAL.bytes as u64 / 2;
+/// The limit on the values that one command stores again with `ignore_value`. They stay in memory
+/// until the backend has them. It is less than what may wait at a member, so any call can run.
+const MAX_KEPT: u64 = WaitLimits::REAL.bytes as u64 / 2;
 
 /// What a call needs next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,6 +86,9 @@ pub struct Route {
     kept: Option<u64>,
     /// The feature level at which its command is validated.
     level: FeatureLevel,
+    values: Values,
+    /// The memory of an unfinished read.
+    reservation: Reservation,
 }
 
 #[derive(Debug)]
@@ -133,7 +139,20 @@ impl Route {
         let permitted = own || !(guarded || access.has_token());
         let stage = Stage::of(call.request, limits.requests)?;
         let kept = (!stage.keeps_values(limits.requests)).then_some(0);
-        Ok(Self { stage, access, permitted, glances: false, kept, level: FeatureLevel::BASE })
+        let (level, (values, reservation)) = (FeatureLevel::BASE, Default::default());
+        Ok(Self { stage, access, permitted, glances: false, kept, level, values, reservation })
+    }
+
+    /// The values that the call reads from the backend. A driver that sets them to
+    /// [`Values::deferred`] loads them before each [`Route::look`].
+    pub fn values(&mut self) -> &mut Values {
+        &mut self.values
+    }
+
+    /// Charges the unfinished result of a read to `budget`. Call it between two steps.
+    pub fn reserve(&mut self, budget: &ResponseBudget) -> Result<(), Unavailable> {
+        let Stage::Read(reading) = &self.stage else { return Ok(()) };
+        budget.grow(&mut self.reservation, reading.memory())
     }
 
     /// Tells whether the member seems to decide alone what is committed ([`View::alone`]). If so, a
@@ -193,7 +212,7 @@ impl Route {
     /// About how many bytes the call's command takes until it is answered, with the values that it keeps.
     #[must_use]
     pub fn weight(&self) -> usize {
-        let kept = self.kept.unwrap_or(0).min(KEPT_WEIGHT) as usize;
+        let kept = self.kept.unwrap_or(0).min(MAX_KEPT) as usize;
         match &self.stage {
             Stage::Propose(Action::Put(put)) => put.key.len() + put.value.len() + kept,
             Stage::Propose(Action::Txn(txn)) => txn.encoded_len() + kept,
@@ -229,6 +248,7 @@ impl Route {
                 let (alarm, floor) = (Action::RaisedAlarm(alarm), limits.lease_floor);
                 return request::command(id.into(), alarm, floor, RequestLimits::LARGEST);
             }
+            Stage::Propose(_) if self.kept > Some(MAX_KEPT) => return Err(Refusal::TooLarge),
             Stage::Propose(action) => {
                 let proposed = Stage::Proposed(LogIn::of(action));
                 let Stage::Propose(action) = mem::replace(&mut self.stage, proposed) else {
@@ -318,7 +338,8 @@ impl Route {
         if let Stage::Propose(action) = &self.stage {
             self.kept = Some(kept_bytes(action, |key| store.value_len(key)));
         } else if let Stage::Read(reading) = &mut self.stage
-            && let Some(stage) = reading.go_on(store, self.access.subject(), view, limits.page)?
+            && let Some(stage) =
+                reading.go_on(store, self.access.subject(), view, limits.page, &mut self.values)?
         {
             self.stage = stage;
         }

@@ -16,31 +16,32 @@
 //! - A1. Entries are applied one by one, in log order, each once.
 //! - A2. The outcome depends only on the state and the entry.
 //!
-//! Not here: the checks before a proposal (`request.rs`); transactions (`txn.rs`) and compaction
-//! (`compact.rs`).
+//! Not here: the checks before a proposal (`request.rs`); puts and deletes (`write.rs`),
+//! transactions (`txn.rs`), compaction (`compact.rs`), and the division into steps (`steps.rs`).
 
 use alloc::vec::Vec;
+use core::task::Poll;
 
 use prost::Message;
 
 use super::auth::command_target;
 use super::held::Held;
 use super::lease::Span;
-use super::mvcc::{Put, Record, Written};
+use super::mvcc::{Values, Written};
 use super::operation::Operation;
-use super::rows::Row;
-use super::txn::Ranges;
+use super::rows::{Row, Tally};
+use super::steps::Applier;
+use super::txn::Txn;
+use super::write::{Allowance, Context, Delete};
 use super::{Standing, Store};
-use crate::api::etcdserverpb::{
-    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, ResponseHeader,
-};
+use crate::api::etcdserverpb::{LeaseRevokeRequest, PutRequest, ResponseHeader};
 use crate::api::wire::command::Action;
-use crate::api::wire::{Caller, Command, Configuration, Publish, V2Action};
-use crate::api::{KeyRange, Login, Refusal, Response, Subject, TokenId, Unavailable, short_header};
+use crate::api::wire::{Caller, Command, Configuration, LeaseEnd, Publish, V2Action};
+use crate::api::{Login, Refusal, Response, Subject, TokenId, Unavailable, short_header};
 use crate::digest::Digest;
 use crate::entry::Entry;
 use crate::request::{Answer, requester};
-use crate::types::{Index, LeaseId, NodeId, RequestId, Seconds};
+use crate::types::{Index, LeaseId, LogId, NodeId, RequestId, Seconds};
 use crate::version::ClusterVersion;
 
 /// What applied entries lead to. Each list is in the order of the entries.
@@ -116,6 +117,40 @@ impl Fact {
 /// The result of a command: an answer or a refusal.
 pub(super) type Outcome = Result<Response, Refusal>;
 
+/// An entry that has been decoded and authorized.
+#[derive(Debug)]
+pub(super) struct Started {
+    pub entry: LogId,
+    pub task: Task,
+    pub allowance: Allowance,
+    request: Option<RequestId>,
+    operation: Option<Operation>,
+    is_physical: bool,
+    /// The sums and hashes of the rows from earlier steps.
+    tally: Tally,
+    hashes: Vec<u64>,
+}
+
+/// The part of a command that may take several steps.
+#[derive(Debug)]
+pub(super) enum Task {
+    Put(PutRequest),
+    Delete(Delete),
+    Txn(Txn),
+    Revoke(LeaseRevokeRequest),
+    Expire(LeaseEnd),
+    /// The command has finished. A no-op has no outcome.
+    Done(Option<Outcome>),
+}
+
+impl Started {
+    /// Hashes the new ones among the entry's `rows`, so that its last step does not have to.
+    pub fn hash_rows(&mut self, rows: &[Row]) {
+        let new = &rows[self.hashes.len()..];
+        self.hashes.extend(new.iter().map(|row| self.tally.add_row(row)));
+    }
+}
+
 impl Store {
     /// Applies committed entries. The caller releases the store before it hands out the answers,
     /// and hands the facts to consensus last.
@@ -123,9 +158,11 @@ impl Store {
         self.apply_each(entries, |_| true, |_, _| {})
     }
 
-    /// Applies an entry for whose answer nobody waits.
+    /// Applies an entry that no client or watcher waits for. Its events lack evicted values.
     pub fn replay(&mut self, entry: &Entry) -> Effects {
-        self.apply_each(core::slice::from_ref(entry), |_| false, |_, _| {})
+        let mut applier = Applier::new(Values::default());
+        applier.event_bytes = 0;
+        applier.step(self, core::slice::from_ref(entry), |_| false, |_, _| {}).effects
     }
 
     /// Applies entries, and tells the caller of each, with what it was and whether it was done: he may
@@ -134,61 +171,88 @@ impl Store {
         &mut self,
         entries: &[Entry],
         is_awaited: impl Fn(RequestId) -> bool,
-        mut applied: impl FnMut(&Entry, Option<(Operation, bool)>),
+        applied: impl FnMut(&Entry, Option<(Operation, bool)>),
     ) -> Effects {
-        // Most entries change one key and have one answer.
-        let mut effects = Effects {
-            answers: Vec::with_capacity(entries.len()),
-            rows: Vec::with_capacity(entries.len()),
-            events: Vec::with_capacity(entries.len()),
-            ..Effects::default()
-        };
-        for entry in entries {
-            let done = self.apply_one(entry, &is_awaited, &mut effects);
-            applied(entry, done);
-        }
-        effects
+        Applier::new(Values::default()).step(self, entries, is_awaited, applied).effects
     }
 
-    fn apply_one(
+    /// Starts an entry. A command that changes no keys takes effect here.
+    pub(super) fn start(
         &mut self,
         entry: &Entry,
         is_awaited: impl Fn(RequestId) -> bool,
+        limits: &Applier,
         effects: &mut Effects,
-    ) -> Option<(Operation, bool)> {
+    ) -> Started {
         assert_eq!(entry.index, self.applied.index.next(), "A1: {entry} after {}", self.applied);
         assert!(entry.term >= self.applied.term, "A1: {entry} after {}", self.applied);
+        assert_eq!(self.space.head(), self.revision(), "A1: {entry} is already in progress");
         let command = decode(entry);
-        let id = requester(&command);
-        let physical = is_physical(&command);
-        let (rows, events, facts) = (effects.rows.len(), effects.events.len(), effects.facts.len());
-        self.space.begin();
+        let (request, is_physical) = (requester(&command), is_physical(&command));
         let Command { caller, action, .. } = command;
         let operation = action.as_ref().and_then(Operation::of);
-        let mut ranges =
-            if id.is_some_and(is_awaited) { Ranges::Read(0) } else { Ranges::Unwanted };
-        let outcome = action.map(|action| {
+        let is_awaited = request.is_some_and(is_awaited);
+        let allowance = Allowance {
+            reads_ranges: is_awaited,
+            reads_previous: is_awaited || self.space.cached_bytes().is_none(),
+            response: Some(limits.response_bytes),
+            events: limits.event_bytes,
+            has_previous: true,
+        };
+        let task = action.map_or(Ok(Task::Done(None)), |action| {
             self.permit_command(caller.as_ref(), &action)?;
             self.check_alarms(&action)?;
-            self.act(action, (entry.index, id), &mut ranges, effects)
+            self.act(action, (entry.index, request), effects)
         });
-        self.applied = entry.id();
-        self.account(&effects.rows[rows..], outcome.as_ref());
+        let task = task.unwrap_or_else(|refusal| Task::Done(Some(Err(refusal))));
+        let (entry, tally, hashes) = (entry.id(), Tally::default(), Vec::new());
+        Started { entry, task, allowance, request, operation, is_physical, tally, hashes }
+    }
+
+    pub(super) fn resume(
+        &mut self,
+        task: &mut Task,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Outcome>> {
+        let outcome = match task {
+            Task::Put(put) => self.write_put(put, cx).map(|put| Ok(Response::Put(put))),
+            Task::Delete(delete) => {
+                self.write_delete(delete, cx).map(Response::DeleteRange).map(Ok)
+            }
+            Task::Txn(txn) => self.txn(txn, cx),
+            Task::Revoke(revoke) => self.lease_revoke(*revoke, cx),
+            Task::Expire(end) => self.lease_end(*end, cx).map(|()| Ok(Response::Done)),
+            Task::Done(outcome) => return Poll::Ready(outcome.take()),
+        };
+        outcome.map(Some)
+    }
+
+    /// Makes an entry visible. Its rows and events in `effects` begin at the given positions.
+    pub(super) fn finish(
+        &mut self,
+        started: &Started,
+        outcome: Option<Outcome>,
+        (rows, events): (usize, usize),
+        effects: &mut Effects,
+    ) -> Option<(Operation, bool)> {
+        self.space.commit();
+        self.applied = started.entry;
+        self.account(started, &effects.rows[rows..], outcome.as_ref());
         let done = !matches!(&outcome, Some(Err(refusal)) if *refusal != Refusal::Compacted);
         let keys = effects.events.len() - events;
-        if keys > 0 && effects.facts[facts..].iter().any(Fact::ends_lease) {
+        if keys > 0 && started.operation == Some(Operation::LeaseRevoke) {
             effects.released.push(keys);
         }
-        if let Some(id) = id.filter(|id| !self.cluster.awaits_removal(*id)) {
+        if let Some(id) = started.request.filter(|id| !self.cluster.awaits_removal(*id)) {
             let outcome = outcome.unwrap_or(Ok(Response::Done));
-            let awaits = if physical { self.awaits(&outcome) } else { None };
-            let answer = match ranges {
-                Ranges::Read(_) | Ranges::Unwanted => Answer::Applied(outcome),
-                Ranges::TooLarge => Answer::Failed(Unavailable::AnswerTooLarge),
+            let awaits = if started.is_physical { self.awaits(&outcome) } else { None };
+            let answer = match started.allowance.response {
+                Some(_) => Answer::Applied(outcome),
+                None => Answer::Failed(Unavailable::AnswerTooLarge),
             };
             effects.answer(id, answer, awaits);
         }
-        operation.map(|operation| (operation, done))
+        started.operation.map(|operation| (operation, done))
     }
 
     /// What users may do is decided here, at this position of the log (AU-7).
@@ -204,20 +268,17 @@ impl Store {
         &mut self,
         action: Action,
         (at, id): (Index, Option<RequestId>),
-        ranges: &mut Ranges,
         effects: &mut Effects,
-    ) -> Outcome {
-        match action {
-            Action::Put(put) => self.put(&put, effects),
-            Action::DeleteRange(delete) => {
-                Ok(Response::DeleteRange(self.write_delete(&delete, effects)))
-            }
-            Action::Txn(txn) => self.txn(&txn, ranges, effects),
+    ) -> Result<Task, Refusal> {
+        let outcome = match action {
+            Action::Put(put) => return self.check_put(&put).map(|()| Task::Put(put)),
+            Action::DeleteRange(delete) => return Ok(Task::Delete(Delete::new(delete))),
+            Action::Txn(txn) => return Ok(Task::Txn(Txn::new(txn))),
+            Action::LeaseRevoke(revoke) => return Ok(Task::Revoke(revoke)),
+            Action::LeaseEnd(end) => return Ok(Task::Expire(end)),
             Action::Compact(compaction) => self.compact(&compaction),
             Action::LeaseGrant(grant) => self.lease_grant(&grant, at, effects),
-            Action::LeaseRevoke(revoke) => self.lease_revoke(&revoke, effects),
             Action::LeaseCheckpoint(checkpoint) => Ok(self.lease_checkpoint(&checkpoint, effects)),
-            Action::LeaseEnd(end) => Ok(self.lease_end(end, effects)),
             Action::Configuration(members) => Ok(self.configure(members, effects)),
             Action::Publish(publish) => Ok(self.publish(publish, effects)),
             Action::MemberChange(change) => self.change_members(&change, id, effects),
@@ -228,63 +289,14 @@ impl Store {
             Action::Downgrade(ask) => self.downgrade(&ask, effects),
             Action::Running(running) => Ok(self.follow_releases(running, effects)),
             Action::V2Change(change) => Ok(self.change_v2(&change, effects)),
-        }
+        };
+        Ok(Task::Done(Some(outcome)))
     }
 
-    fn put(&mut self, put: &PutRequest, effects: &mut Effects) -> Outcome {
+    fn check_put(&self, put: &PutRequest) -> Result<(), Refusal> {
         assert!(!put.key.is_empty(), "a command with an empty key is not proposed");
         self.check_lease(put)?;
-        self.check_kept(put)?;
-        Ok(Response::Put(self.write_put(put, effects)))
-    }
-
-    /// The lease that a put names must exist (KV-18).
-    pub(super) fn check_lease(&self, put: &PutRequest) -> Result<(), Refusal> {
-        let exists = put.lease == 0 || self.leases.exists(LeaseId(put.lease));
-        if exists { Ok(()) } else { Err(Refusal::LeaseNotFound) }
-    }
-
-    /// A put that keeps the value or the lease needs an existing key (KV-17).
-    pub(super) fn check_kept(&self, put: &PutRequest) -> Result<(), Refusal> {
-        let keeps = put.ignore_value || put.ignore_lease;
-        if keeps && self.space.get(&put.key).is_none() { Err(Refusal::KeyNotFound) } else { Ok(()) }
-    }
-
-    /// Writes a pair. The put was checked.
-    pub(super) fn write_put(&mut self, put: &PutRequest, effects: &mut Effects) -> PutResponse {
-        let written = self.space.put(Put {
-            key: &put.key,
-            value: (!put.ignore_value).then_some(&put.value),
-            lease: (!put.ignore_lease).then_some(put.lease),
-        });
-        let previous = written.previous.as_ref().filter(|_| put.prev_kv);
-        let prev_kv = previous.map(Record::key_value);
-        self.leases.follow(&written);
-        let kept = || written.record.view().value.len();
-        let value = if put.ignore_value { kept() } else { put.value.len() };
-        effects.put_bytes += put.key.len() + value;
-        effects.write(written);
-        PutResponse { header: self.header(), prev_kv }
-    }
-
-    pub(super) fn write_delete(
-        &mut self,
-        delete: &DeleteRangeRequest,
-        effects: &mut Effects,
-    ) -> DeleteRangeResponse {
-        assert!(!delete.key.is_empty(), "a command with an empty key is not proposed");
-        let written = self.space.delete(KeyRange::new(&delete.key, &delete.range_end));
-        let removed = written.iter().filter_map(|written| written.previous.as_ref());
-        let response = DeleteRangeResponse {
-            header: self.header(),
-            deleted: i64::try_from(written.len()).expect("keys fit in memory"),
-            prev_kvs: removed.filter(|_| delete.prev_kv).map(Record::key_value).collect(),
-        };
-        for written in written {
-            self.leases.follow(&written);
-            effects.write(self.space.deletion_event(written));
-        }
-        response
+        self.check_kept(put)
     }
 
     fn configure(&mut self, configuration: Configuration, effects: &mut Effects) -> Response {
@@ -315,13 +327,15 @@ impl Store {
     }
 
     /// Adds the effect of an entry to the sums and the rolling hash.
-    fn account(&mut self, rows: &[Row], outcome: Option<&Outcome>) {
+    fn account(&mut self, started: &Started, rows: &[Row], outcome: Option<&Outcome>) {
         let mut digest = Digest::new(self.state_hash);
         digest.word(self.applied.index.0);
         digest.word(self.applied.term.0);
         digest.word(outcome.map_or(0, code));
         digest.word(self.compact_revision().cast_unsigned());
-        for row in rows {
+        self.tally.merge(started.tally);
+        started.hashes.iter().for_each(|hash| digest.word(*hash));
+        for row in &rows[started.hashes.len()..] {
             digest.word(self.tally.add_row(row));
         }
         self.state_hash = digest.finish();
@@ -354,6 +368,12 @@ impl Effects {
             None => self.answers.push((id, answer)),
             Some(revision) => self.held.hold(revision, id, answer),
         }
+    }
+
+    /// Allocates for the deletion of `keys` and their lease, because growing would copy the lists.
+    pub(super) fn reserve(&mut self, keys: usize) {
+        self.rows.reserve(keys + 1);
+        self.events.reserve(keys);
     }
 
     /// Adds a change of a key, for the durable copy and for the watchers.

@@ -1,21 +1,20 @@
-//! Replaced pairs leave the memory: only the durable copy has their bytes then.
+//! Moves values out of memory once the backend has them.
 //!
 //! ```text
-//!   apply --rows--> durable copy --written()--> archive --> stubs in place of records
-//!                        ^                                     |
-//!                        +------------- read <-----------------+-- who asks for the past
+//!   apply --rows--> backend --written()--> archive --> stubs in place of records
+//!                      ^                                  |
+//!                      +------------- Values <------------+-- reads
 //! ```
-//! The driver says from when on there is a durable copy, and lets the store archive in steps. A store
-//! without one keeps everything in memory.
 //!
-//! Not here: which pairs are archived (`mvcc/archive.rs`).
+//! The driver provides the backend, and lets the store archive in steps. A store without a backend
+//! keeps everything in memory. `mvcc/archive.rs` and `mvcc/cache.rs` choose what to evict.
 
 use alloc::sync::Arc;
 
 use bytes::Bytes;
 
 use super::Store;
-use super::mvcc::{Archive, Kind, Recent, Record, Revision};
+use super::mvcc::{Archive, Kind, Recent, Revision, Values};
 use super::rows::{RowKey, hash_of};
 
 /// The key of a pair's row in the durable copy.
@@ -39,20 +38,43 @@ impl Store {
         self.space.archive_in(archive, recent);
     }
 
+    /// Also archives current values, as far as all values in memory exceed `bytes`.
+    pub fn limit_cache(&mut self, bytes: u64) {
+        self.space.limit_cache(bytes);
+    }
+
+    /// Returns the size of the values in memory that [`Store::limit_cache`] applies to.
+    #[must_use]
+    pub fn cached_bytes(&self) -> u64 {
+        self.space.cached_bytes().unwrap_or(0)
+    }
+
+    /// Offers the values that a client's read has loaded to the cache. This is optional. Returns
+    /// whether the cache was full.
+    pub fn cache(&mut self, values: &Values) -> bool {
+        self.space.cache(values)
+    }
+
     /// Whether it is time for [`Store::archive`].
     #[must_use]
     pub fn has_to_archive(&self) -> bool {
         self.space.has_to_archive()
     }
 
-    /// Takes a step: visits at most `budget` changes, and gives up the memory of the pairs that they
-    /// have replaced. Returns how many it has visited: less than `budget` if there is nothing left to do.
+    /// Whether [`Store::archive`] is urgent, because the cache is over its capacity.
+    #[must_use]
+    pub fn has_to_evict(&self) -> bool {
+        self.space.has_to_evict()
+    }
+
+    /// Visits at most `budget` changes, and frees the values that they replaced or that exceed the
+    /// cache. Returns less than `budget` if there is nothing left to do.
     pub fn archive(&mut self, budget: usize) -> usize {
-        self.space.archive(budget, hash_of_pair)
+        self.space.archive(budget)
     }
 }
 
 /// The hash of a pair's row.
-pub(super) fn hash_of_pair(at: Revision, record: &Record) -> u64 {
-    hash_of(&pair_key(at), record.as_ref())
+pub(super) fn hash_of_pair(at: Revision, record: &[u8]) -> u64 {
+    hash_of(&pair_key(at), record)
 }

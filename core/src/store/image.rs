@@ -81,6 +81,8 @@ impl Image {
     pub fn push(&mut self, rows: Vec<Row>) {
         self.bytes += rows.iter().map(Row::weight).sum::<usize>();
         self.rows.extend(rows);
+        // `take` adds the position while it holds the store, and must not copy all rows for that.
+        self.rows.reserve(1);
     }
 
     /// Notes entries that were applied.

@@ -10,6 +10,8 @@
 //! every write updates, so the two cannot diverge (etcd #10686). The sets are sorted so that every
 //! member deletes a lease's keys in the same order (etcd #6558).
 //!
+//! While an entry is applied in steps, readers see the key sets from before it.
+//!
 //! The TTL and periodic checkpoints of the remaining TTL are replicated. Deadlines exist only on
 //! the leader (LE-3, `member/lease.rs`).
 //!
@@ -24,8 +26,8 @@ mod apply;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::vec::Vec;
 use core::ops::Bound;
+use core::{iter, mem};
 
 use bytes::Bytes;
 
@@ -38,12 +40,21 @@ use crate::types::{Index, LeaseId, Seconds};
 #[derive(Clone, Debug, Default)]
 pub struct Leases {
     table: BTreeMap<LeaseId, Lease>,
+    /// The keys that the entry in progress has moved out of `table`. Readers still see them.
+    detached: Detached,
+    /// The keys that it will attach. The request size limits their number.
+    attaching: BTreeMap<Box<[u8]>, LeaseId>,
 }
+
+type Keys = BTreeSet<Box<[u8]>>;
+
+/// The keys that one entry has detached from each lease.
+pub type Detached = BTreeMap<LeaseId, Keys>;
 
 #[derive(Clone, Debug)]
 struct Lease {
     span: Span,
-    keys: BTreeSet<Box<[u8]>>,
+    keys: Keys,
 }
 
 /// The replicated timing state of a lease.
@@ -73,13 +84,30 @@ impl Leases {
 
     /// Returns the attached keys in order. An unknown lease has none.
     pub fn keys(&self, id: LeaseId) -> impl Iterator<Item = &[u8]> {
+        let mut remaining = self.remaining_keys(id).peekable();
+        let mut detached =
+            self.detached.get(&id).into_iter().flatten().map(|key| &**key).peekable();
+        iter::from_fn(move || {
+            let next = detached.next_if(|key| remaining.peek().is_none_or(|other| key < other));
+            next.or_else(|| remaining.next())
+        })
+    }
+
+    /// Like [`Self::keys`], but without those that the entry in progress has detached.
+    pub fn remaining_keys(&self, id: LeaseId) -> impl DoubleEndedIterator<Item = &[u8]> {
         self.table.get(&id).into_iter().flat_map(|lease| lease.keys.iter().map(|key| &**key))
     }
 
     /// Returns the first attached key at or after `from`.
     pub fn first_key_from(&self, id: LeaseId, from: &[u8]) -> Option<&[u8]> {
-        let keys = &self.table.get(&id)?.keys;
-        keys.range::<[u8], _>((Bound::Included(from), Bound::Unbounded)).next().map(|key| &**key)
+        let sets = iter::once(&self.table.get(&id)?.keys).chain(self.detached.get(&id));
+        let bounds = (Bound::Included(from), Bound::Unbounded);
+        sets.filter_map(|keys| keys.range::<[u8], _>(bounds).next()).min().map(|key| &**key)
+    }
+
+    /// Returns the length of [`Self::remaining_keys`].
+    pub fn remaining_count(&self, id: LeaseId) -> usize {
+        self.table.get(&id).map_or(0, |lease| lease.keys.len())
     }
 
     pub fn grant(&mut self, id: LeaseId, span: Span) {
@@ -87,10 +115,10 @@ impl Leases {
         assert!(before.is_none(), "lease {id} is granted twice");
     }
 
-    /// Removes a lease and returns its keys in order. They are already detached, and the caller
-    /// must delete them.
-    pub fn revoke(&mut self, id: LeaseId) -> Vec<Box<[u8]>> {
-        self.table.remove(&id).into_iter().flat_map(|lease| lease.keys).collect()
+    /// Removes a lease whose keys have been deleted.
+    pub fn revoke(&mut self, id: LeaseId) {
+        let lease = self.table.remove(&id);
+        assert!(lease.is_some_and(|lease| lease.keys.is_empty()), "T1: lease {id} has keys");
     }
 
     /// Records a checkpoint, or resets it with `None`.
@@ -116,14 +144,26 @@ impl Leases {
         }
         let key = written.record.key();
         if let Some(id) = before {
-            let lease = self.table.get_mut(&id);
-            let detached = lease.is_some_and(|lease| lease.keys.remove(key));
-            assert!(detached, "T1: {written:?} was not attached to {id}");
+            let detached = self.attaching.remove(key).is_some() || self.detach(id, key);
+            assert!(detached, "T1: {} was not attached to {id}", written.at);
         }
         if let Some(id) = after {
-            let attached = self.attach(id, key);
-            assert!(attached, "T1: {written:?} names lease {id}, which does not exist");
+            self.attaching.insert(key.into(), id);
         }
+    }
+
+    fn detach(&mut self, id: LeaseId, key: &[u8]) -> bool {
+        let key = self.table.get_mut(&id).and_then(|lease| lease.keys.take(key));
+        key.is_some_and(|key| self.detached.entry(id).or_default().insert(key))
+    }
+
+    /// Shows readers the changes of the entry in progress. Returns the detached keys, if any, to be
+    /// dropped after the store is released.
+    pub fn commit(&mut self) -> Option<Detached> {
+        while let Some((key, id)) = self.attaching.pop_first() {
+            self.table.get_mut(&id).expect("T1: a put names a lease that exists").keys.insert(key);
+        }
+        (!self.detached.is_empty()).then(|| mem::take(&mut self.detached))
     }
 
     /// Attaches a key to a lease (T1). Returns whether the lease exists.

@@ -27,7 +27,6 @@ use alloc::vec::Vec;
 
 use super::Store;
 use super::alarms::Alarms;
-use super::archive::hash_of_pair;
 use super::auth::Auth;
 use super::cluster::Cluster;
 use super::lease::{Leases, Span};
@@ -45,6 +44,8 @@ pub struct Loader {
     last_key: Vec<u8>,
     /// How much replaced history stays in memory; none: all.
     recent: Option<Recent>,
+    /// The limit on all values in memory.
+    cache: Option<u64>,
 }
 
 /// The rows behind the position, as far as they are read.
@@ -70,7 +71,7 @@ impl Loader {
     /// Before the first row.
     #[must_use]
     pub fn new() -> Self {
-        Self { table: None, last_key: Vec::new(), recent: None }
+        Self { table: None, last_key: Vec::new(), recent: None, cache: None }
     }
 
     /// Has it keep only recent replaced pairs in memory, so that a start takes no more than the member did before. The
@@ -80,10 +81,28 @@ impl Loader {
         Self { recent, ..self }
     }
 
+    /// Like [`Self::keeping`], but also keeps at most `bytes` of values in all. The store then needs
+    /// its backend for current values too.
+    #[must_use]
+    pub fn caching(self, recent: Recent, bytes: u64) -> Self {
+        Self { recent: Some(recent), cache: Some(bytes), ..self }
+    }
+
     /// For rows that no store has written, so that nobody knows their sums yet. `position` tells all
     /// else that they must fit.
-    pub(super) fn behind(position: Position) -> Self {
-        Self { table: Some(Table { is_summed: false, ..Table::at(position) }), ..Self::new() }
+    pub(super) fn behind(self, position: Position) -> Self {
+        Self { table: Some(Table { is_summed: false, ..self.table_at(position) }), ..self }
+    }
+
+    fn table_at(&self, position: Position) -> Table {
+        let mut table = Table::at(position);
+        if let Some(recent) = self.recent {
+            table.space.archive_in(Arc::new(Loading), recent);
+        }
+        if let Some(bytes) = self.cache {
+            table.space.limit_cache(bytes);
+        }
+        table
     }
 
     /// Takes the next row.
@@ -94,13 +113,7 @@ impl Loader {
         self.last_key.clear();
         self.last_key.extend_from_slice(key);
         match (RowKey::parse(key)?, &mut self.table) {
-            (RowKey::Position, _) => {
-                let mut table = Table::at(Position::parse(value)?);
-                if let Some(recent) = self.recent {
-                    table.space.archive_in(Arc::new(Loading), recent);
-                }
-                self.table = Some(table);
-            }
+            (RowKey::Position, _) => self.table = Some(self.table_at(Position::parse(value)?)),
             (_, None) => return Err(Damage::row(key, "has no position before it")),
             (RowKey::Record(at, kind), Some(table)) => return table.record(key, at, kind, value),
             (RowKey::Lease(id), Some(table)) => return table.lease(key, id, value),
@@ -165,16 +178,16 @@ impl Table {
 
     fn record(&mut self, key: &[u8], at: Revision, kind: Kind, value: &[u8]) -> Result<(), Damage> {
         let damage = |what: &str| Err(Damage::row(key, what));
-        let Some((record, view)) = Record::parse_with_view(value) else {
+        let Some(view) = View::parse(value) else {
             return damage("is not a valid record");
         };
-        if record.kind() != kind {
+        if view.is_tombstone() != (kind == Kind::Tombstone) {
             return damage("is not consistent with its tombstone marker");
         }
         if at.main > self.position.revision {
             return damage("is newer than the position");
         }
-        if self.should_be_removed(at, &record) {
+        if self.should_be_removed(at, &view) {
             return damage("should have been removed");
         }
         if !self.is_next(at) {
@@ -189,11 +202,11 @@ impl Table {
         if !self.follows(at, &view) {
             return damage("is inconsistent with the previous record of the same key");
         }
-        self.tally.add(key, value);
+        let hash = self.tally.add(key, value);
         self.note_lease(&view);
-        self.space.restore(at, record);
+        self.space.restore(at, &view, value, hash);
         if self.space.has_to_archive() {
-            self.space.archive(usize::MAX, hash_of_pair);
+            self.space.archive(usize::MAX);
         }
         self.newest = Some(at);
         Ok(())
@@ -239,11 +252,11 @@ impl Table {
     /// Whether removal should have removed this record (L4): up to the compact revision to which it
     /// is finished, only the newest record of each key is left, and no tombstone from before that
     /// revision. All records at that revision are left.
-    fn should_be_removed(&self, at: Revision, record: &Record) -> bool {
+    fn should_be_removed(&self, at: Revision, view: &View<'_>) -> bool {
         let removed = self.position.removed.filter(|removed| at.main <= *removed);
         removed.is_some_and(|removed| {
-            let dead = record.kind() == Kind::Tombstone && at.main < removed;
-            dead || self.space.last(record.key()).is_some_and(|(last, _)| last.main < removed)
+            let dead = view.is_tombstone() && at.main < removed;
+            dead || self.space.last(view.key).is_some_and(|(last, _)| last.main < removed)
         })
     }
 

@@ -18,8 +18,8 @@
 //! Only the apply thread changes the store. Equal logs make equal stores: nothing here depends on
 //! the member, on time or on chance, and a rolling hash over all effects lets members compare.
 //!
-//! Memory: each pair is one allocation, its encoded record (`mvcc/record.rs`). The index and the
-//! list of revisions are packed pages.
+//! Memory: each cached key-value is one allocation, its encoded record (`mvcc/record.rs`), and the
+//! others are stubs (`archive.rs`). The index and the list of revisions are packed pages.
 //!
 //! Invariants:
 //! - S1. Stores that applied the same entries are equal, whether or not they were loaded from rows
@@ -48,9 +48,12 @@ mod operation;
 mod refill;
 mod rows;
 mod snapshot;
+mod snapshot_file;
+mod steps;
 mod txn;
 mod v2;
 mod versions;
+mod write;
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -74,22 +77,25 @@ pub use self::image::{Batch, Image};
 pub use self::inline_apply::are_brief;
 pub use self::lease::Span;
 pub use self::load::Loader;
+pub(crate) use self::mvcc::Selection;
 pub use self::mvcc::{
     Archive, Cursor, Detail, Events, Found, FoundTxn, Freeze, HashCursor, HashStep, InParts, Kind,
-    KvHash, Left, Recent, Record, Revision, Step, StreamCursor, StreamStep, TxnCursor, TxnStep,
-    Written,
+    KvHash, Left, Pin, Recent, Record, Revision, Step, StreamCursor, StreamStep, TxnCursor,
+    TxnStep, Values, Written,
 };
 pub use self::operation::Operation;
 pub use self::refill::{Refill, RefillStep, position_key, position_of};
 pub use self::rows::{Damage, Row};
 pub use self::snapshot::{Blocks, Capture, Reader};
+pub use self::snapshot_file::SnapshotFile;
+pub use self::steps::{AppliedStep, Applier};
 pub use self::v2::V2Limits;
 pub use crate::api::v2_path;
 
 use self::alarms::Alarms;
 use self::cluster::Cluster;
 use self::lease::Leases;
-use self::mvcc::KeySpace;
+use self::mvcc::{KeySpace, blocking};
 use self::rows::{Position, Tally};
 use self::v2::V2Keys;
 use self::versions::Version;
@@ -278,7 +284,7 @@ impl Store {
 
     /// Bytes of a key's present value; 0 if there is none.
     pub(crate) fn value_len(&self, key: &[u8]) -> u64 {
-        self.space.get(key).map_or(0, |pair| pair.view().value.len() as u64)
+        self.space.get(key).map_or(0, |(_, stored)| stored.value_len() as u64)
     }
 
     /// The maximum that [`Store::size_in_use`] ever was.
@@ -301,7 +307,7 @@ impl Store {
         cursor: Option<Cursor>,
         budget: usize,
     ) -> Result<Step, Refusal> {
-        self.space.range(request, cursor, budget)
+        Ok(self.find(request, cursor, budget)?.map(|found| found.response()))
     }
 
     /// As [`Store::range`], but returns the records instead of a message.
@@ -311,7 +317,7 @@ impl Store {
         cursor: Option<Cursor>,
         budget: usize,
     ) -> Result<Step<Found>, Refusal> {
-        self.space.find(request, cursor, budget)
+        self.space.find(request, cursor, budget, &mut Values::default())
     }
 
     /// Reads the first page of a streamed range, or the one at `cursor`, and visits at most `budget`
@@ -322,7 +328,7 @@ impl Store {
         cursor: Option<StreamCursor>,
         budget: usize,
     ) -> Result<StreamStep, Refusal> {
-        self.space.stream(request, cursor, budget)
+        self.space.stream(request, cursor, budget, &mut Values::default())
     }
 
     /// Executes a transaction that only reads ([`txn_kind`](crate::request::txn_kind)) from its
@@ -334,7 +340,7 @@ impl Store {
         cursor: Option<TxnCursor>,
         budget: usize,
     ) -> Result<TxnStep, Refusal> {
-        self.space.read_txn(txn, cursor, budget)
+        self.space.read_txn(txn, cursor, budget, &mut Values::default())
     }
 
     /// Hashes the records up to a revision as etcd's HashKV does, from the beginning or from
@@ -345,7 +351,7 @@ impl Store {
         cursor: Option<HashCursor>,
         budget: usize,
     ) -> Result<HashStep, Refusal> {
-        self.space.hash(revision, cursor, budget)
+        self.space.hash(revision, cursor, budget, &mut Values::default())
     }
 
     /// Hashes every record that this member stores (MA-6), those below the compact revision
@@ -355,7 +361,7 @@ impl Store {
         cursor: Option<HashCursor>,
         budget: usize,
     ) -> Result<HashStep, Refusal> {
-        self.space.hash_stored(cursor, budget)
+        self.space.hash_stored(cursor, budget, &mut Values::default())
     }
 
     /// All changes of the main revisions in `from..=to`, in order, each with the pair as of the
@@ -372,7 +378,14 @@ impl Store {
         budget: usize,
         needs: impl FnMut(Revision, &[u8]) -> Option<Detail>,
     ) -> Result<Events, Refusal> {
-        self.space.events(from, to, budget, needs)
+        let mut selection = Selection::new(from, to, budget);
+        self.space.select(&mut selection, usize::MAX, needs)?;
+        Ok(blocking(|values| selection.read(values)))
+    }
+
+    /// The keyspace, for reads that defer their loads. The methods above block on the backend.
+    pub(crate) fn keyspace(&self) -> &KeySpace {
+        &self.space
     }
 
     /// How many reads and copies are under way that take several steps.

@@ -327,6 +327,13 @@ impl Tally {
         }
     }
 
+    /// Adds the rows of another tally.
+    pub fn merge(&mut self, other: Self) {
+        self.rows += other.rows;
+        self.bytes += other.bytes;
+        self.sum = self.sum.wrapping_add(other.sum);
+    }
+
     /// Subtracts a row that is replaced or deleted.
     pub fn remove_row(&mut self, row: &Row) {
         if let Some(value) = &row.value {

@@ -30,12 +30,13 @@
 
 use alloc::vec::Vec;
 use core::mem::take;
+use core::task::{Poll, ready};
 
 use bytes::Bytes;
 use crc32c::crc32c_append;
 
 use super::load::Loader;
-use super::mvcc::Revision;
+use super::mvcc::{Revision, Stored, Values, blocking};
 use super::rows::{Damage, Position, Row};
 use super::{Freeze, Store, rows};
 use crate::snap::Chunk;
@@ -43,9 +44,9 @@ use crate::types::{ClusterId, Index, LogId, Term};
 
 const MAGIC: &[u8; 8] = b"quorate\x01";
 const VERSION: u32 = 1;
-const HEADER: usize = 56;
-const BLOCK: usize = 16;
-const LAST: u32 = 1;
+pub(super) const HEADER: usize = 56;
+pub(super) const BLOCK: usize = 16;
+pub(super) const LAST: u32 = 1;
 /// Bytes of a row beside its key and value.
 const ROW: usize = 8;
 
@@ -125,19 +126,32 @@ impl Capture {
     /// The next part, with at most `budget` bytes of rows, but at least one row. `store` is the
     /// captured one, in its present state.
     pub fn next(&mut self, store: &Store, budget: usize) -> Chunk {
+        blocking(|values| self.next_with(store, budget, values))
+    }
+
+    /// Like [`Self::next`], but returns nothing if `values` must be loaded first.
+    pub(crate) fn next_with(
+        &mut self,
+        store: &Store,
+        budget: usize,
+        values: &mut Values,
+    ) -> Poll<Chunk> {
         assert!(store.applied.index >= self.id().index, "Y1: the store went back");
+        if let Some(from) = self.next {
+            ready!(store.space.fetch_from(from, budget, Stored::len, values));
+        }
         let mut block = Block::default();
         block.move_in(&mut self.before, budget);
         if self.before.is_empty() {
             self.next = self
                 .next
                 .take()
-                .and_then(|from| self.take_records(&mut block, store, from, budget));
+                .and_then(|from| self.take_records(&mut block, store, from, budget, values));
         }
         if self.next.is_none() {
             block.move_in(&mut self.behind, budget);
         }
-        self.seal(block)
+        Poll::Ready(self.seal(block))
     }
 
     /// Adds records up to the budget. Returns the first one that did not fit.
@@ -147,11 +161,13 @@ impl Capture {
         store: &Store,
         from: Revision,
         budget: usize,
+        values: &Values,
     ) -> Option<Revision> {
         let until = self.position.revision;
         let records = store.space.records_from(from).take_while(|(at, _)| at.main <= until);
-        for (at, record) in records {
-            if !block.push(&Row::record(at, &record), budget) {
+        for (at, stored) in records {
+            let is_full = block.rows > 0 && block.body.len() >= budget;
+            if is_full || !block.push(&Row::record(at, values.record(at, stored)), budget) {
                 return Some(at);
             }
         }
@@ -343,14 +359,14 @@ fn damage(what: &str) -> Damage {
     Damage::snapshot(what)
 }
 
-fn field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(super) fn field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (len, behind) = rest.split_first_chunk::<4>()?;
     let (field, behind) = behind.split_at_checked(u32::from_be_bytes(*len) as usize)?;
     *rest = behind;
     Some(field)
 }
 
-fn word(bytes: &[u8], at: usize) -> u32 {
+pub(super) fn word(bytes: &[u8], at: usize) -> u32 {
     let mut word = [0; 4];
     word.copy_from_slice(&bytes[at..at + 4]);
     u32::from_be_bytes(word)

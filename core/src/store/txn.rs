@@ -11,8 +11,8 @@
 //! checked against the compact revision, which is equal on all members, unlike the progress of
 //! removal (TX-14).
 //!
-//! The apply thread executes it in one step, so a transaction over huge ranges delays the entries
-//! behind it. Consensus has a thread of its own and is not delayed.
+//! Compares, ranges and writes all run in bounded steps (`steps.rs`). Later entries wait meanwhile,
+//! but readers do not.
 //!
 //! Ranges change nothing, so only the process whose client waits reads them, and only up to a bound. A small
 //! request can ask for more than any memory holds, and must not end all members, and each start after that.
@@ -24,97 +24,139 @@
 //! Not here: the checks before a proposal (`request/txn.rs`), compares (`mvcc/compare.rs`),
 //! transactions that only read (`mvcc/read_txn.rs`).
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::mem;
+use core::task::{Poll, ready};
 
 use super::Store;
-use super::apply::{Effects, Outcome};
-use super::mvcc::{InParts, Step};
+use super::apply::Outcome;
+use super::mvcc::{CompareCursor, Cursor, Found, InParts, Step, Window};
+use super::write::{Context, Delete, PAIR_BYTES};
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{
-    DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseOp, TxnRequest,
-    TxnResponse,
+    PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseOp, TxnRequest, TxnResponse,
 };
+use crate::api::mvccpb::KeyValue;
 use crate::api::{Refusal, Response};
+use crate::feature::FeatureLevel;
 use crate::request::txn_level;
 
-/// The most that the ranges of a transaction may find. etcd sends no larger answer, either.
-const FOUND_BYTES: usize = i32::MAX as usize;
-/// What a pair of an answer takes in memory, besides its bytes.
-const PAIR_BYTES: usize = 100;
-
-/// Whether the ranges of a transaction are read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Ranges {
-    /// Yes. So many bytes were found so far.
-    Read(usize),
-    /// No: nobody waits for the answer here.
-    Unwanted,
-    /// No longer: they have found too much.
-    TooLarge,
+/// A transaction in progress.
+#[derive(Debug)]
+pub struct Txn {
+    level: FeatureLevel,
+    is_checked: bool,
+    branch: Branch,
 }
 
-/// The list of a transaction that its compares choose, with those of nested transactions.
-struct Branch<'a> {
-    succeeded: bool,
-    operations: Vec<Operation<'a>>,
+/// One level of a transaction.
+#[derive(Debug, Default)]
+struct Branch {
+    request: TxnRequest,
+    /// The number of compares that hold, and the progress of the next.
+    held: usize,
+    compare: CompareCursor,
+    /// The result of the compares, once they have chosen the `operations`.
+    succeeded: Option<bool>,
+    operations: Vec<Operation>,
+    responses: Vec<ResponseOp>,
 }
 
-enum Operation<'a> {
-    Range(&'a RangeRequest),
-    Put(&'a PutRequest),
-    Delete(&'a DeleteRangeRequest),
-    Txn(Branch<'a>),
+#[derive(Debug)]
+enum Operation {
+    Range(Box<Range>),
+    Put(PutRequest),
+    Delete(Delete),
+    Txn(Box<Branch>),
+}
+
+/// A range, which is first read and then converted to a message.
+#[derive(Debug, Default)]
+struct Range {
+    request: RangeRequest,
+    cursor: Option<Cursor>,
+    found: Option<Found>,
+    kvs: Vec<KeyValue>,
+}
+
+impl Txn {
+    pub fn new(request: TxnRequest) -> Self {
+        let level = txn_level(&request).expect("a malformed transaction is not proposed");
+        Self { level, is_checked: false, branch: Branch { request, ..Branch::default() } }
+    }
+}
+
+impl Operation {
+    fn new(operation: RequestOp) -> Self {
+        match operation.request.expect("a transaction with an empty operation is not proposed") {
+            Op::RequestRange(request) => {
+                Self::Range(Box::new(Range { request, ..Range::default() }))
+            }
+            Op::RequestPut(put) => Self::Put(put),
+            Op::RequestDeleteRange(delete) => Self::Delete(Delete::new(delete)),
+            Op::RequestTxn(request) => Self::Txn(Box::new(Branch { request, ..Branch::default() })),
+        }
+    }
 }
 
 impl Store {
-    pub(super) fn txn(
-        &mut self,
-        txn: &TxnRequest,
-        ranges: &mut Ranges,
-        effects: &mut Effects,
-    ) -> Outcome {
-        // Even if it is rejected below, older members cannot apply a log that contains it.
-        let level = txn_level(txn).expect("a malformed transaction is not proposed");
-        self.feature_level = self.feature_level.max(level);
-        let branch = self.branch(txn);
-        self.check(&branch)?;
-        let (before, events) = (self.revision(), effects.events.len());
-        let mut response = self.run(&branch, ranges, effects);
-        let changed = i64::from(effects.events.len() > events);
-        assert_eq!(self.revision(), before + changed, "X2: a transaction takes one revision");
-        response.header = self.header();
-        Ok(Response::Txn(response))
+    pub(super) fn txn(&mut self, txn: &mut Txn, cx: &mut Context<'_>) -> Poll<Outcome> {
+        let outcome = ready!(self.check_and_run(txn, cx));
+        // Even if it was rejected, older members cannot apply a log that contains it.
+        self.feature_level = self.feature_level.max(txn.level);
+        Poll::Ready(outcome)
+    }
+
+    fn check_and_run(&mut self, txn: &mut Txn, cx: &mut Context<'_>) -> Poll<Outcome> {
+        if !txn.is_checked {
+            ready!(self.choose(&mut txn.branch, cx));
+            self.check(&txn.branch)?;
+            txn.is_checked = true;
+        }
+        let response = ready!(self.run(&mut txn.branch, cx));
+        Poll::Ready(Ok(Response::Txn(TxnResponse { header: self.write_header(), ..response })))
     }
 
     /// Evaluates the compares of all levels, before anything is written.
-    fn branch<'a>(&self, txn: &'a TxnRequest) -> Branch<'a> {
-        let succeeded = self.space.holds(&txn.compare);
-        let list = if succeeded { &txn.success } else { &txn.failure };
-        Branch {
-            succeeded,
-            operations: list.iter().map(|operation| self.resolve(operation)).collect(),
+    fn choose(&self, branch: &mut Branch, cx: &mut Context<'_>) -> Poll<()> {
+        if branch.succeeded.is_none() {
+            let succeeded = ready!(self.holds(branch, cx));
+            let TxnRequest { success, failure, .. } = &mut branch.request;
+            let list = if succeeded { success } else { failure };
+            branch.responses.reserve_exact(list.len());
+            branch.operations = list.drain(..).map(Operation::new).collect();
+            branch.succeeded = Some(succeeded);
         }
+        for operation in &mut branch.operations {
+            if let Operation::Txn(nested) = operation {
+                ready!(self.choose(nested, cx));
+            }
+        }
+        Poll::Ready(())
     }
 
-    fn resolve<'a>(&self, operation: &'a RequestOp) -> Operation<'a> {
-        match &operation.request {
-            Some(Op::RequestRange(range)) => Operation::Range(range),
-            Some(Op::RequestPut(put)) => Operation::Put(put),
-            Some(Op::RequestDeleteRange(delete)) => Operation::Delete(delete),
-            Some(Op::RequestTxn(nested)) => Operation::Txn(self.branch(nested)),
-            None => panic!("a transaction with an empty operation is not proposed"),
+    fn holds(&self, branch: &mut Branch, cx: &mut Context<'_>) -> Poll<bool> {
+        let Branch { request, held, compare: cursor, .. } = branch;
+        while let Some(compare) = request.compare.get(*held) {
+            match self.space.compare(compare, self.revision(), cursor, &mut cx.budget, cx.values) {
+                None => return Poll::Pending,
+                Some(false) => return Poll::Ready(false),
+                Some(true) => (*held, *cursor) = (*held + 1, CompareCursor::default()),
+            }
         }
+        Poll::Ready(true)
     }
 
-    /// Checks what can be refused, in order: the first refusal counts (X1).
-    fn check(&self, branch: &Branch<'_>) -> Result<(), Refusal> {
+    /// Validates the chosen operations in order, and returns the first error (X1).
+    fn check(&self, branch: &Branch) -> Result<(), Refusal> {
         branch.operations.iter().try_for_each(|operation| self.check_operation(operation))
     }
 
-    fn check_operation(&self, operation: &Operation<'_>) -> Result<(), Refusal> {
+    fn check_operation(&self, operation: &Operation) -> Result<(), Refusal> {
         match operation {
-            Operation::Range(range) => self.space.window().check(range.revision),
+            Operation::Range(range) => self.space.window().check(range.request.revision),
             Operation::Put(put) => self.check_put_of_txn(put),
             Operation::Delete(_) => Ok(()),
             Operation::Txn(nested) => self.check(nested),
@@ -128,53 +170,58 @@ impl Store {
         self.check_lease(put)
     }
 
-    fn run(
-        &mut self,
-        branch: &Branch<'_>,
-        ranges: &mut Ranges,
-        effects: &mut Effects,
-    ) -> TxnResponse {
-        let mut responses = Vec::with_capacity(branch.operations.len());
-        for operation in &branch.operations {
-            let response = Some(self.run_operation(operation, ranges, effects));
-            responses.push(ResponseOp { response });
+    fn run(&mut self, branch: &mut Branch, cx: &mut Context<'_>) -> Poll<TxnResponse> {
+        while let Some(operation) = branch.operations.get_mut(branch.responses.len()) {
+            ready!(cx.has_budget());
+            let response = Some(ready!(self.run_operation(operation, cx)));
+            branch.responses.push(ResponseOp { response });
         }
-        // As in etcd, a nested answer has an empty header, not none (TX-10).
-        let header = Some(Default::default());
-        TxnResponse { header, succeeded: branch.succeeded, responses }
+        Poll::Ready(TxnResponse {
+            // As in etcd, a nested response has an empty header, not none (TX-10).
+            header: Some(Default::default()),
+            succeeded: branch.succeeded == Some(true),
+            responses: mem::take(&mut branch.responses),
+        })
     }
 
     fn run_operation(
         &mut self,
-        operation: &Operation<'_>,
-        ranges: &mut Ranges,
-        effects: &mut Effects,
-    ) -> OpResponse {
+        operation: &mut Operation,
+        cx: &mut Context<'_>,
+    ) -> Poll<OpResponse> {
         match operation {
-            Operation::Range(range) => OpResponse::ResponseRange(self.range_of_txn(range, ranges)),
-            Operation::Put(put) => OpResponse::ResponsePut(self.write_put(put, effects)),
+            Operation::Range(range) => self.range_of_txn(range, cx).map(OpResponse::ResponseRange),
+            Operation::Put(put) => self.write_put(put, cx).map(OpResponse::ResponsePut),
             Operation::Delete(delete) => {
-                OpResponse::ResponseDeleteRange(self.write_delete(delete, effects))
+                self.write_delete(delete, cx).map(OpResponse::ResponseDeleteRange)
             }
-            Operation::Txn(nested) => OpResponse::ResponseTxn(self.run(nested, ranges, effects)),
+            Operation::Txn(nested) => self.run(nested, cx).map(OpResponse::ResponseTxn),
         }
     }
 
-    /// Reads in one step: the entries behind this one must wait for it anyway.
-    fn range_of_txn(&self, range: &RangeRequest, ranges: &mut Ranges) -> RangeResponse {
-        let Ranges::Read(before) = *ranges else { return RangeResponse::default() };
-        let window = self.space.window();
-        let found = match self.space.find_in(range, window, None, &mut { usize::MAX }) {
-            Ok(Step::Done(found)) => found,
-            Ok(Step::More(_)) => unreachable!("an unlimited budget was used up"),
-            Err(refusal) => panic!("X1: a checked range is refused: {refusal}"),
-        };
-        let bytes = before + found.encoded_len(None) + found.pairs() * PAIR_BYTES;
-        if bytes > FOUND_BYTES {
-            *ranges = Ranges::TooLarge;
-            return RangeResponse::default();
+    fn range_of_txn(&self, range: &mut Range, cx: &mut Context<'_>) -> Poll<RangeResponse> {
+        let Range { request, cursor, found, kvs } = range;
+        if let Some(cursor) = cursor.take_if(|it| Some(it.memory()) > cx.allowance.response) {
+            cx.allowance.charge(cursor.memory());
         }
-        *ranges = Ranges::Read(bytes);
-        found.response()
+        if found.is_none() && cx.allowance.reads_ranges {
+            let window = Window { newest: self.space.head(), ..self.space.window() };
+            match self.space.find_in(request, window, cursor.take(), &mut cx.budget, cx.values) {
+                Ok(Step::Done(all)) => {
+                    let bytes = all.encoded_len(None) + all.pairs() * PAIR_BYTES;
+                    *found = cx.allowance.charge(bytes).then_some(all);
+                }
+                Ok(Step::More(next)) => {
+                    *cursor = Some(next);
+                    return Poll::Pending;
+                }
+                Err(refusal) => panic!("X1: a validated range is rejected: {refusal}"),
+            }
+        }
+        let Some(found) = found else { return Poll::Ready(RangeResponse::default()) };
+        if !found.drain_into(kvs, &mut cx.budget) {
+            return Poll::Pending;
+        }
+        Poll::Ready(RangeResponse { kvs: mem::take(kvs), ..found.response() })
     }
 }

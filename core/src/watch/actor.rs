@@ -11,13 +11,18 @@
 //! one chunk. A drain stops consuming inputs at a message limit, which bounds its memory. Changes
 //! count against the backlog until they are consumed here, whichever queue they are in
 //! (`backlog.rs`). The driver owns the threads and sockets, and reports what clients have read.
+//!
+//! While the values of a chunk are loaded from the backend, synced watchers keep receiving events.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::limits::Load;
-use crate::store::Store;
-use crate::watch::{Audience, Ending, Fetch, Hub, Message, StreamId, WatchInput, WatchOutput};
+use crate::store::{Store, Values};
+use crate::types::Ticks;
+use crate::watch::{
+    Audience, Ending, Fetch, Fetched, Hub, Message, StreamId, WatchInput, WatchOutput,
+};
 
 /// The default number of messages at which a drain stops consuming inputs.
 const MAX_MESSAGES: usize = 2048;
@@ -28,6 +33,12 @@ pub trait StoreAccess {
     fn now(&self) -> [WatchInput; 2];
     /// Reads the changes in a chunk of history that `audience` needs.
     fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput;
+
+    /// Like [`Self::read`]. Override it with [`Fetch::read_with`] to defer backend reads, and call
+    /// [`Watching::take_load`] after each drain.
+    fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, _values: &mut Values) -> Fetched {
+        Fetched::Ready(self.read(fetch, audience))
+    }
 }
 
 impl StoreAccess for Store {
@@ -46,6 +57,8 @@ pub struct Watching {
     hub: Hub,
     max_messages: usize,
     wanted: Option<Fetch>,
+    /// The values for `wanted`, or `None` while the driver loads them.
+    values: Option<Values>,
     outputs: Vec<WatchOutput>,
 }
 
@@ -66,7 +79,8 @@ impl Watching {
     /// Wraps a hub.
     #[must_use]
     pub fn new(hub: Hub) -> Self {
-        Self { hub, max_messages: MAX_MESSAGES, wanted: None, outputs: Vec::new() }
+        let values = Some(Values::deferred());
+        Self { hub, max_messages: MAX_MESSAGES, wanted: None, values, outputs: Vec::new() }
     }
 
     /// Sets the number of messages at which a drain stops consuming inputs.
@@ -95,12 +109,45 @@ impl Watching {
             dispatch.taken.add(Load::of(&input));
             self.step(input, &mut dispatch);
         }
-        if let Some(fetch) = self.wanted.take() {
-            let past = store.read(fetch, &self.hub.audience(fetch));
-            self.step(past, &mut dispatch);
+        if self.can_fetch() {
+            self.fetch(store, &mut dispatch);
         }
-        dispatch.more = self.wanted.is_some() || !inputs.is_empty();
+        dispatch.more = self.can_fetch() || !inputs.is_empty();
         dispatch
+    }
+
+    /// Takes the values that a fetch waits for. Load them, and return them to [`Self::loaded`].
+    pub fn take_load(&mut self) -> Option<Values> {
+        self.values.take_if(|values| values.is_waiting())
+    }
+
+    /// Lets the next drain continue its fetch.
+    pub fn loaded(&mut self, values: Values) {
+        self.values = Some(values);
+    }
+
+    fn can_fetch(&self) -> bool {
+        self.wanted.is_some() && self.values.as_ref().is_some_and(|values| !values.is_waiting())
+    }
+
+    fn fetch(&mut self, store: &impl StoreAccess, dispatch: &mut Dispatch) {
+        let (Some(fetch), Some(values)) = (self.wanted, &mut self.values) else { return };
+        match store.read_with(fetch, &self.hub.audience(fetch), values) {
+            Fetched::Ready(past) => {
+                values.clear();
+                self.wanted = None;
+                self.step(past, dispatch);
+            }
+            Fetched::Waiting => {}
+            // Isolate the revision first, so that only the watchers that need it are canceled.
+            Fetched::Oversized(revision, _) if fetch.from < fetch.to => {
+                self.wanted = Some(Fetch { to: fetch.from.max(revision - 1), ..fetch });
+            }
+            Fetched::Oversized(_, key) => {
+                self.hub.cancel_oversized(fetch, &key);
+                self.step(WatchInput::Tick(Ticks(0)), dispatch); // Emits the cancellations.
+            }
+        }
     }
 
     /// The hub, for metrics and invariants.

@@ -6,15 +6,20 @@
 //! ```
 //!
 //! Most watchers cover a small part of the keyspace. Each previous key-value costs a separate read,
-//! so they are loaded only if a recipient requested `prev_kv`.
+//! so they are loaded only for keys on which a recipient requested `prev_kv`.
 //!
 //! Invariants:
 //! - C4. A chunk contains every change that its recipients need, provided that the hub takes no
 //!   step between computing the audience and receiving the chunk.
 
+use alloc::vec::Vec;
+
 use super::index::Index;
 use super::{Fetch, Hub};
 use crate::store::Detail;
+
+const OVERSIZED: &str = "the previous values of one revision exceed --response-memory-bytes: \
+                         watch without prev_kv, or from a later revision";
 
 /// The potential recipients of a chunk of history.
 #[derive(Debug)]
@@ -22,23 +27,36 @@ pub struct Audience<'a> {
     swept: &'a Index,
     /// The unsynced watchers to serve in this step.
     unsynced: Index,
-    /// Whether any recipient requested `prev_kv`.
-    wants_previous: bool,
+    /// The recipients in each group that requested `prev_kv`.
+    swept_with_previous: Option<&'a Index>,
+    unsynced_with_previous: Index,
 }
 
 impl Hub {
     /// Returns the recipients of the pending fetch, whose result must be the next input (C4).
     #[must_use]
     pub fn audience(&self, fetch: Fetch) -> Audience<'_> {
-        let (mut unsynced, mut wants_previous) = (Index::default(), self.swept_with_previous > 0);
+        let (mut unsynced, mut unsynced_with_previous) = (Index::default(), Index::default());
         // Every revision after the first has a change, so the budget also bounds the last revision.
         let to = fetch.to.min(fetch.from.saturating_add_unsigned(fetch.budget as u64));
         for (_, id) in self.waiting(to).take(self.settings.watchers_per_step) {
             let watcher = &self.watchers[&id];
             unsynced.insert(&watcher.keys, id);
-            wants_previous |= watcher.filter.previous;
+            if watcher.filter.previous {
+                unsynced_with_previous.insert(&watcher.keys, id);
+            }
         }
-        Audience { swept: &self.swept, unsynced, wants_previous }
+        let is_at_front = self.front() == Some(fetch.from);
+        let swept_with_previous = is_at_front.then_some(&self.swept_with_previous);
+        Audience { swept: &self.swept, unsynced, swept_with_previous, unsynced_with_previous }
+    }
+
+    /// Cancels the recipients of `fetch` that requested the previous value of `key`.
+    pub(super) fn cancel_oversized(&mut self, fetch: Fetch, key: &[u8]) {
+        let audience = self.audience(fetch);
+        let hits = audience.with_previous().flat_map(|index| index.hits([key].into_iter()));
+        let watchers: Vec<_> = hits.flat_map(|hit| hit.members).collect();
+        watchers.into_iter().for_each(|id| self.cancel_with_reason(id, OVERSIZED));
     }
 }
 
@@ -46,7 +64,13 @@ impl Audience<'_> {
     /// Returns how much to read of a change to `key`, or `None` if no recipient watches it.
     #[must_use]
     pub fn needs(&self, key: &[u8]) -> Option<Detail> {
-        let detail = if self.wants_previous { Detail::WithPrevious } else { Detail::Alone };
-        (self.swept.has(key) || self.unsynced.has(key)).then_some(detail)
+        if self.with_previous().any(|index| index.has(key)) {
+            return Some(Detail::WithPrevious);
+        }
+        (self.swept.has(key) || self.unsynced.has(key)).then_some(Detail::Alone)
+    }
+
+    fn with_previous(&self) -> impl Iterator<Item = &Index> {
+        self.swept_with_previous.into_iter().chain([&self.unsynced_with_previous])
     }
 }

@@ -98,7 +98,9 @@ impl Hub {
         self.leave(id);
         let watcher = &self.watchers[&id];
         let interest = self.swept.insert(&watcher.keys, id);
-        self.swept_with_previous += usize::from(watcher.filter.previous);
+        if watcher.filter.previous {
+            self.swept_with_previous.insert(&watcher.keys, id);
+        }
         self.enter(id, Group::Swept(interest));
     }
 
@@ -144,7 +146,9 @@ impl Hub {
         let removed = match group {
             Group::Synced(interest) => self.synced.remove(interest, id),
             Group::Swept(interest) => {
-                self.swept_with_previous -= usize::from(watcher.filter.previous);
+                if let Some(interest) = self.swept_with_previous.interest(&watcher.keys) {
+                    self.swept_with_previous.remove(interest, id);
+                }
                 self.swept.remove(interest, id)
             }
             Group::Future(next) => self.future.remove(&(next, id)),

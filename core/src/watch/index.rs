@@ -49,16 +49,19 @@ pub struct Hit {
 
 impl Index {
     pub fn insert(&mut self, keys: &Keys, watcher: WatcherId) -> InterestId {
-        let known = match keys {
-            Keys::One(key) => self.exact.get(key).copied(),
-            Keys::Interval(interval) => self.intervals.get(interval),
-        };
-        let id = known.unwrap_or_else(|| self.add_interest(keys));
+        let id = self.interest(keys).unwrap_or_else(|| self.add_interest(keys));
         let interest = self.interests.get_mut(&id).expect("X1: the interest is known");
         let fresh = interest.members.insert(watcher);
         assert!(fresh, "X1: {watcher:?} is there already");
         self.watchers += 1;
         id
+    }
+
+    pub fn interest(&self, keys: &Keys) -> Option<InterestId> {
+        match keys {
+            Keys::One(key) => self.exact.get(key).copied(),
+            Keys::Interval(interval) => self.intervals.get(interval),
+        }
     }
 
     /// Removes a watcher. Returns whether it was there.

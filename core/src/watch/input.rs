@@ -4,12 +4,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
+use super::CreateRequest;
 use super::message::Message;
-use super::synced::check_batch;
-use super::{Audience, CreateRequest};
 use crate::api::etcdserverpb::WatchCreateRequest;
 use crate::api::{Subject, Unavailable};
-use crate::store::{Auth, Events, Revision, Store, Written};
+use crate::store::{Auth, Store, Written};
 use crate::types::{Term, Ticks};
 
 /// Identifies a watch stream. The driver never reuses an ID within one process.
@@ -119,7 +118,7 @@ pub struct Fetch {
 pub struct Past {
     /// The first revision, as requested.
     pub from: i64,
-    /// The changes of the revisions `from..=to` that the [`Audience`] needs, in order.
+    /// The changes of the revisions `from..=to` that the [`Audience`](super::Audience) needs, in order.
     pub changes: Vec<Written>,
     /// The last revision that was read.
     pub to: i64,
@@ -134,29 +133,6 @@ pub enum Ending {
     Stopped,
     /// The client keeps sending requests without reading the responses.
     TooManyRequests,
-}
-
-impl Fetch {
-    /// Executes the fetch, reading only the changes that `audience` needs.
-    #[must_use]
-    pub fn read(self, store: &Store, audience: &Audience<'_>) -> WatchInput {
-        let Self { from, to, budget } = self;
-        // A restored store may lack changes at its compact revision, because the revision was
-        // bumped or etcd removed the tombstones.
-        let (whole_from, mut visited) = (from.max(store.compact_revision() + 1), Vec::new());
-        let needs = |at: Revision, key: &[u8]| {
-            visited.extend((at.main >= whole_from).then_some(at));
-            audience.needs(key)
-        };
-        match store.events(from, to, budget, needs) {
-            Ok(Events { changes, next }) => {
-                let to = next.map_or(to, |next| next.main - 1);
-                check_batch(visited.iter().copied(), whole_from, to);
-                WatchInput::History(Past { from, changes, to })
-            }
-            Err(_) => WatchInput::Compacted(store.compact_revision()),
-        }
-    }
 }
 
 impl WatchInput {

@@ -40,6 +40,7 @@ mod audience;
 mod backlog;
 mod catchup;
 mod events;
+mod fetch;
 mod group;
 mod ids;
 mod index;
@@ -61,6 +62,7 @@ use alloc::vec::Vec;
 pub use self::actor::{Dispatch, StoreAccess, Watching};
 pub use self::audience::Audience;
 pub use self::backlog::{BACKLOG_BYTES, Backlog};
+pub use self::fetch::Fetched;
 pub use self::input::{Ending, Fetch, Past, StreamId, WatchId, WatchInput, WatchOutput};
 pub use self::intervals::{End, Interval};
 pub use self::message::{Events, Message};
@@ -151,8 +153,8 @@ pub struct Hub {
     resuming: VecDeque<StreamId>,
     /// The watchers that have joined the sweep.
     swept: Index,
-    /// The number of swept watchers that requested `prev_kv`.
-    swept_with_previous: usize,
+    /// The swept watchers that requested `prev_kv`.
+    swept_with_previous: Index,
     sweep: Sweep,
     /// When each stream's next progress notifications are due.
     rounds: BTreeSet<(Ticks, StreamId)>,
@@ -193,7 +195,7 @@ impl Hub {
             lagging: BTreeSet::new(),
             resuming: VecDeque::new(),
             swept: Index::default(),
-            swept_with_previous: 0,
+            swept_with_previous: Index::default(),
             sweep: Sweep::default(),
             rounds: BTreeSet::new(),
             out: Vec::new(),

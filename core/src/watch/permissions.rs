@@ -12,7 +12,6 @@ use super::message::Message;
 use super::request::Refused;
 use super::stream::Stream;
 use super::{Hub, WatcherId};
-use crate::api::Refusal;
 use crate::api::etcdserverpb::WatchResponse;
 use crate::store::Auth;
 
@@ -34,10 +33,12 @@ impl Hub {
             }
         }
         self.auth = Some(auth);
-        denied.into_iter().for_each(|(id, reason)| self.cancel_as_denied(id, reason));
+        denied
+            .into_iter()
+            .for_each(|(id, reason)| self.cancel_with_reason(id, Refused::Denied(reason).reason()));
     }
 
-    fn cancel_as_denied(&mut self, id: WatcherId, reason: Refusal) {
+    pub(super) fn cancel_with_reason(&mut self, id: WatcherId, reason: &str) {
         let (stream, name) = (self.watchers[&id].stream, self.watchers[&id].name);
         if let Some(open) = self.streams.get_mut(&stream) {
             open.end(name);
@@ -46,7 +47,7 @@ impl Hub {
         let response = WatchResponse {
             watch_id: name.0,
             canceled: true,
-            cancel_reason: Refused::Denied(reason).reason().to_string(),
+            cancel_reason: reason.to_string(),
             ..self.response(self.published)
         };
         self.send(stream, Message::bare(response));

@@ -552,7 +552,7 @@ fn a_value_that_a_put_keeps_counts_for_the_quota_and_for_what_may_wait() {
 }
 
 #[test]
-fn kept_values_neither_hide_that_a_transaction_is_invalid_nor_make_it_too_heavy_for_ever() {
+fn kept_values_are_limited_and_do_not_hide_that_a_transaction_is_invalid() {
     let mut node = Node::new();
     node.put("a", &"v".repeat(1 << 20));
     let keeps = PutRequest { key: "a".into(), ignore_value: true, ..Default::default() };
@@ -574,4 +574,5 @@ fn kept_values_neither_hide_that_a_transaction_is_invalid_nor_make_it_too_heavy_
     let mut heavy = Route::new(Call::of_client(txn), false, &limits).unwrap();
     heavy.look(&node.store, |_| None, || unreachable!("it needs no view"), &limits).unwrap();
     assert_eq!(heavy.weight() >> 20, 256);
+    assert_eq!(heavy.ask(id(3), Room::ENDLESS, &limits), Err(Refusal::TooLarge));
 }

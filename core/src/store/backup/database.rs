@@ -228,6 +228,18 @@ impl<F: ReadAt> Pairs<'_, F> {
         Ok(None)
     }
 
+    /// Skips the leaves before the one that would contain `key`. Call it before the first pair.
+    pub(super) fn seek(&mut self, key: &[u8]) -> Result<(), Damage> {
+        while let Some((page, next)) = self.path.last_mut().filter(|(page, _)| page.count > 0) {
+            let is_before = |place: &usize| page.separator(*place).is_some_and(|it| it <= key);
+            let place = (1..page.count).take_while(is_before).count();
+            let (id, Element::Child(child)) = (page.id, page.element(place)?) else { break };
+            *next = place + 1;
+            self.descend(id, child)?;
+        }
+        Ok(())
+    }
+
     fn descend(&mut self, from: u64, child: u64) -> Result<(), Damage> {
         self.read += 1;
         if self.path.len() == HEIGHT || self.read > self.database.pages {
@@ -271,6 +283,13 @@ impl Page {
             return Err(damage(format!("page {id} of the database has an invalid header")));
         }
         Ok(Self { bytes, is_leaf, count, id })
+    }
+
+    /// Returns the first key of a branch's child.
+    fn separator(&self, place: usize) -> Option<&[u8]> {
+        let at = HEAD + place * ELEMENT;
+        let (offset, len) = (short(&self.bytes, at) as usize, short(&self.bytes, at + 4) as usize);
+        self.bytes.get(at..)?.get(offset..)?.get(..len).filter(|_| !self.is_leaf)
     }
 
     fn element(&self, place: usize) -> Result<Element, Damage> {

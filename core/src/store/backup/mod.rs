@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   capture    copies the small tables, and keeps records from being removed
-//!   step ..    reads all records once to count the pages of the file
-//!   step ..    reads them again, and returns the file part by part
+//!   step ..    counts the pages of the file from the lengths of all records
+//!   step ..    reads the records, and returns the file part by part
 //! ```
 //! Entries can be applied between two steps: a record never changes. So a backup costs no more memory
 //! than one of its parts, whatever it holds, and nobody waits for it.
@@ -22,8 +22,10 @@ mod pages;
 mod restore;
 mod summary;
 mod tables;
+mod values;
 
 use alloc::vec::Vec;
+use core::task::{Poll, ready};
 
 pub use self::database::{Database, Pair, Pairs, ReadAt};
 pub use self::restore::{RESTORED, Restoration};
@@ -31,7 +33,8 @@ pub use self::summary::Summary;
 
 use self::pages::{Pages, Tree};
 use self::tables::{Table, tables};
-use super::{Freeze, Kind, Revision, Store};
+use super::mvcc::{Stored, blocking};
+use super::{Freeze, Kind, Revision, Store, Values};
 
 /// The bucket with all revisions of all keys.
 const KEYS: &str = "key";
@@ -100,17 +103,30 @@ impl Backup {
     /// Goes on, and reads records of about `budget` bytes. `store` is the one that is backed up, in its
     /// present state.
     pub fn step(&mut self, store: &Store, budget: usize) -> BackupStep {
+        blocking(|values| self.step_with(store, budget, values))
+    }
+
+    /// Like [`Self::step`], but returns nothing if `values` must be loaded first.
+    pub fn step_with(
+        &mut self,
+        store: &Store,
+        budget: usize,
+        values: &mut Values,
+    ) -> Poll<BackupStep> {
         if self.stage == Stage::Done {
-            return BackupStep::Done;
+            return Poll::Ready(BackupStep::Done);
         }
         if !store.space.is_kept_by(&self.freeze) {
-            return BackupStep::Replaced;
+            return Poll::Ready(BackupStep::Replaced);
         }
-        let is_read = self.read(store, budget);
+        if !self.is_counting() {
+            ready!(store.space.fetch_from(self.next, budget, cost, values));
+        }
+        let is_read = self.read(store, budget, values);
         if is_read {
             self.add_tables();
         }
-        match self.stage {
+        Poll::Ready(match self.stage {
             Stage::Counts if is_read => {
                 let total = self.pages.count();
                 self.stage = Stage::Writes(total * pages::PAGE as u64);
@@ -126,13 +142,13 @@ impl Backup {
                 BackupStep::Part(self.pages.take(), size)
             }
             Stage::Done => BackupStep::Done,
-        }
+        })
     }
 
     /// Adds records to their tree. Returns whether there are no more (R1).
-    fn read(&mut self, store: &Store, budget: usize) -> bool {
-        let mut read = 0;
-        for (at, record) in store.space.records_from(self.next) {
+    fn read(&mut self, store: &Store, budget: usize, values: &Values) -> bool {
+        let (mut read, mut blank) = (0, Vec::new());
+        for (at, stored) in store.space.records_from(self.next) {
             if at.main > self.revision {
                 break;
             }
@@ -140,10 +156,16 @@ impl Backup {
                 self.next = at;
                 return false;
             }
-            let (bytes, key) = (record.as_ref().as_ref(), record_key(at.main, at.sub));
-            let key = &key[..KEY + usize::from(record.kind() == Kind::Tombstone)];
+            let bytes = if self.is_counting() {
+                blank.resize(blank.len().max(stored.len()), 0);
+                &blank[..stored.len()]
+            } else {
+                values.record(at, stored).as_ref()
+            };
+            let key = record_key(at.main, at.sub);
+            let key = &key[..KEY + usize::from(stored.kind() == Kind::Tombstone)];
             self.records.add(&mut self.pages, key, bytes);
-            read += bytes.len() + RECORD;
+            read += cost(stored);
         }
         true
     }
@@ -166,6 +188,10 @@ impl Backup {
         }
         root.finish(&mut self.pages);
     }
+}
+
+fn cost(stored: &Stored) -> usize {
+    stored.len() + RECORD
 }
 
 /// The key of a record in etcd's database. The last byte marks a tombstone, and others do without it.

@@ -15,6 +15,7 @@
 
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -23,6 +24,7 @@ use prost::Message;
 use super::KEYS;
 use super::database::{Database, Pair, Pairs, ReadAt};
 use super::tables::{Lease, Role, User};
+use super::values::BackupValues;
 use crate::api::authpb::permission::Type;
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::api::wire;
@@ -33,7 +35,7 @@ use crate::request::{LARGEST_REQUEST_BYTES, found};
 use crate::store::alarms::Alarm;
 use crate::store::cluster::Cluster;
 use crate::store::rows::{Position, Row, RowKey};
-use crate::store::{Damage, Loader, Span, Store};
+use crate::store::{Damage, Loader, Recent, Span, Store};
 use crate::types::{Index, LeaseId, LogId, NodeId, Seconds, Term};
 
 /// The highest revision at which a store may begin. Those behind it last for thousands of years.
@@ -43,6 +45,9 @@ const HIGHEST_RAISED: i64 = 9_000_000_000_000_000_000;
 
 /// Bytes of a pair that still fit into a part of a snapshot. etcd has no bound.
 const LARGEST_RECORD: usize = LARGEST_REQUEST_BYTES + (512 << 10);
+
+/// What [`Store::open_backup`] keeps in memory.
+const RECENT: Recent = Recent { changes: 1000, bytes: 1 << 20 };
 
 /// The entry at which a restored store stands, and behind which its log begins.
 pub const RESTORED: LogId = LogId { index: Index(1), term: Term(1) };
@@ -63,8 +68,27 @@ impl Store {
         database: &Database<F>,
         restoration: Restoration,
     ) -> Result<Self, Damage> {
-        let position = position(database, restoration.bump)?;
-        let mut loader = Loader::behind(position);
+        Self::restore_with(Loader::new(), database, restoration)
+    }
+
+    /// Like [`Store::restore`], but leaves the values in the backup, which must not change. A later
+    /// read error panics.
+    pub fn open_backup<F: ReadAt + Send + Sync + 'static>(
+        database: Database<F>,
+        restoration: Restoration,
+    ) -> Result<Self, Damage> {
+        let loader = Loader::new().caching(RECENT, RECENT.bytes);
+        let mut store = Self::restore_with(loader, &database, restoration)?;
+        store.archive_in(Arc::new(BackupValues { database, revision: store.revision() }), RECENT);
+        Ok(store)
+    }
+
+    fn restore_with<F: ReadAt>(
+        loader: Loader,
+        database: &Database<F>,
+        restoration: Restoration,
+    ) -> Result<Self, Damage> {
+        let mut loader = loader.behind(position(database, restoration.bump)?);
         let mut records = required(database, KEYS)?;
         while let Some(pair) = records.next_pair()? {
             if pair.value.len() > LARGEST_RECORD {
@@ -103,7 +127,10 @@ fn lineage(position: Position) -> u64 {
     digest.finish()
 }
 
-fn required<'a, F: ReadAt>(database: &'a Database<F>, name: &str) -> Result<Pairs<'a, F>, Damage> {
+pub(super) fn required<'a, F: ReadAt>(
+    database: &'a Database<F>,
+    name: &str,
+) -> Result<Pairs<'a, F>, Damage> {
     let missing =
         || damage(format!("the database has no bucket \"{name}\": it is not an etcd v3 database"));
     database.bucket(name)?.ok_or_else(missing)
@@ -153,7 +180,7 @@ fn main_of(revision: &[u8]) -> Option<i64> {
 }
 
 /// The key of a row from that of a record, which differs in two letters.
-fn record_key(key: &[u8]) -> Vec<u8> {
+pub(super) fn record_key(key: &[u8]) -> Vec<u8> {
     let (main, rest) = key.split_at(key.len().min(8));
     let sub = rest.strip_prefix(b"_").unwrap_or_default();
     [&crate::store::rows::FIRST_RECORD, main, sub].concat()

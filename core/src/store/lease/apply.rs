@@ -11,6 +11,8 @@
 //! Removing a lease deletes its keys in one main revision, in key order (LE-6). If it has no keys,
 //! the revision does not change. The ID and TTL are chosen before the proposal (`request.rs`).
 
+use core::task::{Poll, ready};
+
 use super::Span;
 use crate::api::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse,
@@ -20,6 +22,7 @@ use crate::api::{Refusal, Response};
 use crate::store::Store;
 use crate::store::apply::{Effects, Fact, Outcome};
 use crate::store::rows::Row;
+use crate::store::write::{Context, Victims};
 use crate::types::{Index, LeaseId, Seconds};
 
 impl Store {
@@ -45,25 +48,27 @@ impl Store {
 
     pub(in crate::store) fn lease_revoke(
         &mut self,
-        revoke: &LeaseRevokeRequest,
-        effects: &mut Effects,
-    ) -> Outcome {
+        revoke: LeaseRevokeRequest,
+        cx: &mut Context<'_>,
+    ) -> Poll<Outcome> {
         let id = LeaseId(revoke.id);
-        let Some(span) = self.leases.span(id) else { return Err(Refusal::LeaseNotFound) };
-        effects.facts.push(Fact::LeaseRevoked(id));
-        self.end(id, span, effects);
-        Ok(Response::LeaseRevoke(LeaseRevokeResponse { header: self.header() }))
+        let Some(span) = self.leases.span(id) else {
+            return Poll::Ready(Err(Refusal::LeaseNotFound));
+        };
+        ready!(self.end(id, span, cx));
+        cx.effects.facts.push(Fact::LeaseRevoked(id));
+        Poll::Ready(Ok(Response::LeaseRevoke(LeaseRevokeResponse { header: self.write_header() })))
     }
 
     /// Applies an expiry. Does nothing if that lease is already gone, even if its ID was reused.
-    pub(in crate::store) fn lease_end(&mut self, end: LeaseEnd, effects: &mut Effects) -> Response {
+    pub(in crate::store) fn lease_end(&mut self, end: LeaseEnd, cx: &mut Context<'_>) -> Poll<()> {
         let id = LeaseId(end.id);
         let target = self.leases.span(id).filter(|span| span.since == Index(end.since));
         if let Some(span) = target {
-            effects.facts.push(Fact::LeaseExpired(id));
-            self.end(id, span, effects);
+            ready!(self.end(id, span, cx));
+            cx.effects.facts.push(Fact::LeaseExpired(id));
         }
-        Response::Done
+        Poll::Ready(())
     }
 
     pub(in crate::store) fn lease_checkpoint(
@@ -88,13 +93,18 @@ impl Store {
         effects.facts.push(Fact::LeaseRemaining(id, remaining));
     }
 
-    fn end(&mut self, id: LeaseId, span: Span, effects: &mut Effects) {
-        let keys = self.leases.revoke(id);
+    fn end(&mut self, id: LeaseId, span: Span, cx: &mut Context<'_>) -> Poll<()> {
+        cx.effects.reserve(self.leases.remaining_count(id));
+        while self.leases.remaining_count(id) > 0 {
+            ready!(cx.has_budget());
+            let live = |key| self.space.get(key).expect("T1: an attached key exists");
+            let victims = Victims::of(self.leases.remaining_keys(id).map(live), false, cx);
+            ready!(self.delete_all(&victims, None, cx));
+        }
+        self.leases.revoke(id);
         let row = span.row(id);
         self.tally.remove_row(&row);
-        for written in self.space.delete_keys(&keys) {
-            effects.write(written);
-        }
-        effects.rows.push(Row { key: row.key, value: None });
+        cx.effects.rows.push(Row { key: row.key, value: None });
+        Poll::Ready(())
     }
 }

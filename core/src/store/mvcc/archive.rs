@@ -9,44 +9,43 @@
 //!
 //! A sweep trails the current revision and, for each change, archives the version that it
 //! superseded. Everything that was live at the sweep's position or written since stays in memory,
-//! so current reads and slightly lagging watchers never touch the disk.
+//! for current reads and slightly lagging watchers, unless the cache evicts it (`cache.rs`).
 //!
 //! A tombstone or short value can supersede a large one. Whenever such changes have shrunk the live
 //! data by the whole memory allowance, the sweep advances past the last of them.
 //!
 //! An archived record keeps its key in memory, for compaction and the row checksums. Historical
-//! reads load the rest from the backend, which the driver provides.
+//! reads load the rest from the backend, which the driver provides (`values.rs`).
 //!
 //! Invariants:
-//! - X1. A record is archived only after it is superseded and the backend has its row.
+//! - X1. A record is archived only after the backend has its row, and keeps its metadata until it
+//!   is superseded.
 //! - X2. Archiving is not observable. Members may archive different amounts.
 
-use alloc::borrow::Cow;
 use alloc::sync::Arc;
-use alloc::vec::{self, Vec};
+use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
 
-use super::history::History;
-use super::records::Stored;
-use super::{BYTES_PER_CHANGE, KeySpace, Record, Revision};
+use super::cache::Cache;
+use super::{KeySpace, Revision, Values};
 
-/// Read access to the history in the backend.
+/// Read access to the records in the backend.
 pub trait Archive: fmt::Debug + Send + Sync {
     /// Returns the revision up to which the backend has every record.
     fn written(&self) -> i64;
 
-    /// Returns the record at `from`, which must exist, and any following records that are cheap to
-    /// read, up to `max` in total.
+    /// Returns the record at `from` and any following records that are cheap to read, up to `max`
+    /// in total. The record exists, unless it was removed during a [deferred](Values::deferred)
+    /// load. An I/O error must stop the member.
     fn read(&self, from: Revision, max: usize) -> Vec<(Revision, Bytes)>;
-}
 
-/// The initial and maximum read-ahead, in records. It starts small because many scans are short,
-/// and doubles with each read.
-const READ_AHEAD: (usize, usize) = (4, 256);
-/// Limits the read-ahead of sparse scans, per record used from the previous read.
-const READ_AHEAD_PER_HIT: usize = 8;
+    /// Stops the member, because the record at `at` is missing or corrupted.
+    fn lost(&self, at: Revision) -> ! {
+        panic!("X1: the archive lacks {at}, or has another record there")
+    }
+}
 
 /// Limits on the recent history that stays in memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,17 +54,6 @@ pub struct Recent {
     pub changes: u64,
     /// Their maximum total size.
     pub bytes: u64,
-}
-
-/// The part of an archived record that stays in memory.
-#[derive(Clone, Debug)]
-pub struct Archived {
-    /// Shared with the previous archived version of the key.
-    pub key: Arc<[u8]>,
-    /// The encoded length of the record.
-    pub len: usize,
-    /// The hash of the backend row.
-    pub hash: u64,
 }
 
 /// The state of the archiving sweep.
@@ -100,8 +88,7 @@ impl Archive for Loading {
 
 impl Archiving {
     /// Accounts for a new change. `replaced` is the size of the record that it superseded.
-    pub fn note(&mut self, at: Revision, record: &Record, replaced: Option<usize>) {
-        let len = record.as_ref().len();
+    pub fn note(&mut self, at: Revision, len: usize, replaced: Option<usize>) {
         self.changes += 1;
         self.bytes += len as u64;
         if let Some(replaced) = replaced {
@@ -146,15 +133,42 @@ impl KeySpace {
         self.archiving = Some(archiving);
     }
 
+    pub(super) fn backend(&self) -> Option<&Arc<dyn Archive>> {
+        self.archiving.as_ref().map(|archiving| &archiving.archive)
+    }
+
+    /// Enables the eviction of current values too.
+    pub fn limit_cache(&mut self, bytes: u64) {
+        self.cache = Some(Cache::new(bytes, &mut self.records));
+    }
+
+    /// Returns the size of the cached values, if there is a cache.
+    pub fn cached_bytes(&self) -> Option<u64> {
+        self.cache.as_ref().map(|_| self.records.cached_bytes())
+    }
+
+    /// Offers loaded values to the cache. Returns whether it was full.
+    pub fn cache(&mut self, values: &Values) -> bool {
+        let (Some(cache), Some(all)) = (&mut self.cache, &self.archiving) else { return false };
+        let loaded = values.loaded_from(&all.archive);
+        loaded.is_some_and(|loaded| cache.admit(&mut self.records, loaded, all.archive.written()))
+    }
+
     /// Whether an archiving step is due.
     pub fn has_to_archive(&self) -> bool {
         let is_due = |all: &Archiving| all.exceeds(1) && all.next.main <= all.archive.written();
-        self.archiving.as_ref().is_some_and(is_due)
+        self.archiving.as_ref().is_some_and(is_due) || self.has_to_evict()
     }
 
-    /// Archives superseded records until recent history is down to half its limits. `hash` computes
-    /// a row's hash. Returns the number of changes visited, at most `budget`.
-    pub fn archive(&mut self, budget: usize, hash: impl Fn(Revision, &Record) -> u64) -> usize {
+    /// Whether the cache is over its capacity, and an archiving step can reduce it.
+    pub fn has_to_evict(&self) -> bool {
+        let both = self.cache.as_ref().zip(self.backend());
+        both.is_some_and(|(cache, backend)| cache.has_to_evict(&self.records, backend.written()))
+    }
+
+    /// Archives superseded records until recent history is down to half its limits, then evicts
+    /// values until the cache fits. Returns the part of `budget` that it used.
+    pub fn archive(&mut self, budget: usize) -> usize {
         let Some(archiving) = &mut self.archiving else { return 0 };
         let written = archiving.archive.written(); // X1
         let (mut replaced, mut visited) = (Vec::new(), 0);
@@ -167,79 +181,12 @@ impl KeySpace {
             let pair = history.replaced_by(at);
             replaced.extend(pair.map(|pair| (pair, history.at(pair.main - 1))));
             visited += 1;
-            archiving.next = Revision { sub: at.sub + 1, ..at };
+            archiving.next = at.successor();
             archiving.changes -= 1;
             archiving.bytes -= stored.len() as u64;
         }
-        replaced.into_iter().for_each(|(at, before)| self.records.archive(at, before, &hash));
-        visited
-    }
-
-    /// Returns a record, loading it from the archive if necessary.
-    pub(super) fn record(&self, at: Revision) -> Cow<'_, Record> {
-        let mut reader = Reader { max: 1, ..self.reader() };
-        reader.load(at, self.records.get(at))
-    }
-
-    /// Returns the budget cost of reading a key at revision `at`. Large archived records cost more.
-    pub(super) fn cost_of(&self, history: &History, at: i64) -> usize {
-        if history.last().at().main <= at {
-            return 1; // X1
-        }
-        match history.at(at).map(|pair| self.records.get(pair)) {
-            Some(Stored::Archived(archived)) => 1 + archived.len / BYTES_PER_CHANGE,
-            Some(Stored::Held(_)) | None => 1,
-        }
-    }
-
-    pub(super) fn reader(&self) -> Reader<'_> {
-        let archive = self.archiving.as_ref().map(|archiving| &*archiving.archive);
-        Reader { archive, max: READ_AHEAD.0, used: 1, ahead: Vec::new().into_iter(), last: None }
-    }
-}
-
-/// Reads records in revision order, with read-ahead from the archive.
-#[derive(Debug)]
-pub struct Reader<'a> {
-    archive: Option<&'a dyn Archive>,
-    max: usize,
-    /// The number of records used from the last read.
-    used: usize,
-    ahead: vec::IntoIter<(Revision, Bytes)>,
-    /// Caches the last record loaded.
-    last: Option<(Revision, Record)>,
-}
-
-impl<'a> Reader<'a> {
-    /// Returns the full record for `stored`. `at` must not decrease between calls.
-    pub fn load(&mut self, at: Revision, stored: &'a Stored) -> Cow<'a, Record> {
-        let archived = match stored {
-            Stored::Held(record) => return Cow::Borrowed(record),
-            Stored::Archived(archived) => archived,
-        };
-        if let Some((_, record)) = self.last.as_ref().filter(|(last, _)| *last == at) {
-            return Cow::Owned(record.clone());
-        }
-        let record = Record::parse(&self.read(at)).filter(|record| {
-            record.as_ref().len() == archived.len && *record.key() == *archived.key
-        });
-        let record = record.unwrap_or_else(|| panic!("X1: the archive has another record at {at}"));
-        self.last = Some((at, record.clone()));
-        Cow::Owned(record)
-    }
-
-    fn read(&mut self, at: Revision) -> Bytes {
-        // Skip ahead, because the archive also returns records that are still in memory.
-        let is_next = |(found, _): &(Revision, Bytes)| *found >= at;
-        let found = self.ahead.find(is_next).filter(|(found, _)| *found == at);
-        self.used += usize::from(found.is_some());
-        let found = found.or_else(|| {
-            let archive = self.archive.expect("X1: whoever archives has an archive");
-            let max = self.max.min(READ_AHEAD_PER_HIT * self.used);
-            self.ahead = archive.read(at, max).into_iter();
-            (self.max, self.used) = ((2 * max).min(READ_AHEAD.1), 1);
-            self.ahead.next().filter(|(found, _)| *found == at)
-        });
-        found.map(|(_, record)| record).unwrap_or_else(|| panic!("X1: the archive lacks {at}"))
+        replaced.into_iter().for_each(|(at, before)| self.records.archive(at, before));
+        let evict = |cache: &mut Cache| cache.evict(&mut self.records, written, budget - visited);
+        visited + self.cache.as_mut().map_or(0, evict)
     }
 }

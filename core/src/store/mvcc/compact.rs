@@ -21,12 +21,11 @@
 //!
 //! `store/compact.rs` deletes the backend rows and handles requests that wait for removal.
 
-use alloc::borrow::Cow;
 use alloc::vec::Vec;
+use core::iter;
 
 use super::pins::Pins;
-use super::records::Stored;
-use super::{KeySpace, Kind, Record, Revision};
+use super::{KeySpace, Kind, Record, Revision, Stored, blocking};
 use crate::api::Refusal;
 
 /// The compact revision, and the progress of removal.
@@ -126,7 +125,7 @@ impl KeySpace {
         let changes: Vec<Revision> = changes.take(budget).map(|(at, _)| at).collect();
         match changes.last() {
             Some(last) if changes.len() == budget => {
-                let next = Revision { sub: last.sub + 1, ..*last };
+                let next = last.successor();
                 self.removal.sweep = Some((target, next));
             }
             Some(_) | None => {
@@ -161,10 +160,15 @@ impl KeySpace {
     }
 
     /// Returns the records that survive compaction, oldest first.
-    pub fn kept(&self) -> impl Iterator<Item = (Revision, Cow<'_, Record>)> {
-        let kept = self.records.iter().filter(|(at, stored)| self.is_kept(*at, stored.key()));
-        let mut reader = self.reader();
-        kept.map(move |(at, stored)| (at, reader.load(at, stored)))
+    pub fn kept(&self) -> impl Iterator<Item = (Revision, Record)> {
+        let committed = self.records.iter().take_while(|(at, _)| at.main <= self.revision);
+        let kept = committed.filter(|(at, stored)| self.is_kept(*at, stored.key()));
+        kept.map(|found| {
+            (
+                found.0,
+                blocking(|values| self.read(found, iter::empty, 1, values).map(Record::clone)),
+            )
+        })
     }
 
     /// Whether a record survives compaction (KV-25).

@@ -5,7 +5,7 @@
 
 use alloc::collections::VecDeque;
 
-use super::{HashCursor, HashStep, KeySpace, KvHash};
+use super::{HashCursor, HashStep, KeySpace, KvHash, Values};
 
 /// The number of hashes that etcd remembers.
 const CAPACITY: usize = 10;
@@ -34,9 +34,9 @@ impl KeySpace {
     }
 
     /// Continues the hash in progress. Returns whether it needs another step.
-    pub fn hash_compaction(&mut self, budget: usize) -> bool {
+    pub fn hash_compaction(&mut self, budget: usize, values: &mut Values) -> bool {
         let Some(cursor) = self.hashes.pending.take() else { return false };
-        match self.hash(0, Some(cursor), budget) {
+        match self.hash(0, Some(cursor), budget, values) {
             Ok(HashStep::More(cursor)) => self.hashes.pending = Some(cursor),
             Ok(HashStep::Done(hash)) => {
                 if self.hashes.finished.len() == CAPACITY {

@@ -15,9 +15,10 @@
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
+use core::task::Poll;
 
-use super::KeySpace;
 use super::record::View;
+use super::{KeySpace, Values};
 use crate::api::KeyRange;
 use crate::api::etcdserverpb::Compare;
 use crate::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -32,37 +33,38 @@ pub struct CompareCursor {
 }
 
 impl KeySpace {
-    /// Whether all compares hold now. Visits every key of their ranges.
-    pub fn holds(&self, compares: &[Compare]) -> bool {
-        let now = self.revision();
-        compares.iter().all(|compare| {
-            let outcome =
-                self.compare(compare, now, &mut CompareCursor::default(), &mut { usize::MAX });
-            outcome.expect("the budget is unlimited")
-        })
-    }
-
     /// Continues a compare at revision `at`, charging the visited keys to `budget`. Returns whether
-    /// it holds, or `None` if the budget ran out.
+    /// it holds, or `None` if the budget ran out or values must be loaded.
     pub fn compare(
         &self,
         compare: &Compare,
         at: i64,
         cursor: &mut CompareCursor,
         budget: &mut usize,
+        values: &mut Values,
     ) -> Option<bool> {
         let keys = KeyRange::new(&compare.key, &compare.range_end);
         let next = cursor.next.take();
         let keys = next.as_deref().map_or(keys, |next| keys.going_on_at(next));
-        for history in self.index.walk(keys, at) {
-            let Some(left) = budget.checked_sub(1) else {
+        let mut walk = self.index.walk(keys, at);
+        while let Some(history) = walk.next() {
+            let found = history.at(at).map(|at| (at, self.records.get(at)));
+            let metadata = found.and_then(|(_, stored)| stored.metadata());
+            let record = match found {
+                _ if *budget == 0 => Poll::Pending,
+                Some(found) if metadata.is_none() || targets_value(compare) => {
+                    self.read(found, || walk.ahead(), *budget, values).map(Some)
+                }
+                Some(_) | None => Poll::Ready(metadata),
+            };
+            let Poll::Ready(record) = record else {
                 cursor.next = Some(self.key_of(history).to_vec());
                 return None;
             };
-            *budget = left;
-            let Some(at) = history.at(at) else { continue };
+            *budget -= 1;
+            let Some(record) = record else { continue };
             cursor.found = true;
-            if !matches(compare, &self.record(at).view()) {
+            if !matches(compare, &record.view()) {
                 return Some(false);
             }
         }

@@ -33,12 +33,12 @@ impl KeySpace {
         at: i64,
         budget: &mut usize,
     ) -> Counted {
-        if *budget == 0 && at < self.revision {
+        if *budget == 0 && at < self.head() {
             return Counted { keys: 0, next: Some(first.to_vec()) };
         }
         let range = range.going_on_at(first);
         let mut keys = self.index.count(range);
-        if at >= self.revision {
+        if at >= self.head() {
             return Counted { keys, next: None };
         }
         let mut changed = self.index.changed_after(range, at);

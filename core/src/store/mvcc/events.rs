@@ -14,9 +14,12 @@
 //!   it.
 //! - V2. The result depends on the compact revision, never on the progress of removal.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::iter;
+use core::task::{Poll, ready};
 
-use super::{BYTES_PER_CHANGE, KeySpace, Kind, Record, Revision, Written};
+use super::{Archive, BYTES_PER_CHANGE, KeySpace, Kind, Revision, Stored, Values, Written};
 use crate::api::Refusal;
 
 /// The changes read in one step.
@@ -37,59 +40,104 @@ pub enum Detail {
     WithPrevious,
 }
 
+/// The changes chosen for one read, before their values are loaded. A read covers whole revisions,
+/// which can be of any size, so choosing takes steps of its own.
+#[derive(Debug)]
+pub struct Selection {
+    from: i64,
+    to: i64,
+    budget: usize,
+    /// The last change visited.
+    last: Option<Revision>,
+    /// The first change that is left to the next read.
+    next: Option<Revision>,
+    /// Each change with its previous key-value.
+    changes: Vec<(Version, Option<Version>)>,
+    archive: Option<Arc<dyn Archive>>,
+}
+
+type Version = (Revision, Stored);
+
+impl Selection {
+    /// Selects from `from..=to`, up to the first main revision boundary after `budget` changes.
+    /// Large changes cost extra ([`BYTES_PER_CHANGE`]).
+    pub fn new(from: i64, to: i64, budget: usize) -> Self {
+        Self { from, to, budget, last: None, next: None, changes: Vec::new(), archive: None }
+    }
+
+    /// Returns the change at which the previous key-values to load exceed `bytes`, and its key.
+    pub fn exceeds(&self, bytes: usize) -> Option<(Revision, &[u8])> {
+        let mut total = 0;
+        self.changes.iter().find_map(|((at, stored), previous)| {
+            total += previous.as_ref().filter(|(_, previous)| previous.is_archived())?.1.len();
+            (total > bytes).then(|| (*at, stored.key()))
+        })
+    }
+
+    /// Returns the events, without needing the store. After a deferred load, select them again.
+    pub fn read(self, values: &mut Values) -> Poll<Events> {
+        let all = self.changes.iter().flat_map(|(new, previous)| iter::once(new).chain(previous));
+        ready!(values.fetch(self.archive.as_ref(), all.map(|(at, stored)| (*at, stored))));
+        let record = |(at, stored): Version| match stored {
+            Stored::Held(record) => record,
+            Stored::Archived(_) => values.record(at, &stored).clone(),
+        };
+        let changes = self.changes.into_iter().map(|(new, previous)| Written {
+            at: new.0,
+            record: record(new),
+            previous: previous.map(record),
+        });
+        Poll::Ready(Events { changes: changes.collect(), next: self.next })
+    }
+}
+
 impl KeySpace {
-    /// Returns the changes in `from..=to` that `needs` selects. Stops at the first main revision
-    /// boundary after `budget` changes. Large changes cost extra ([`BYTES_PER_CHANGE`]).
-    pub fn events(
+    /// Visits up to `max` changes, and selects those that the caller `needs`. Returns whether the
+    /// selection is complete.
+    pub fn select(
         &self,
-        from: i64,
-        to: i64,
-        budget: usize,
+        selection: &mut Selection,
+        max: usize,
         mut needs: impl FnMut(Revision, &[u8]) -> Option<Detail>,
-    ) -> Result<Events, Refusal> {
-        if from < self.compacted() {
+    ) -> Result<bool, Refusal> {
+        let Selection { from, to, budget, last, next, changes, archive } = selection;
+        if *from < self.compacted() {
             return Err(Refusal::Compacted);
         }
-        let (mut changes, mut reader, mut last) = (Vec::new(), self.reader(), to);
-        let records = self.records.since(Revision { main: from, sub: 0 });
-        let mut spent = 0;
-        for (at, stored) in records.take_while(|(at, _)| at.main <= to) {
-            if spent >= budget && last < at.main {
-                return Ok(Events { changes, next: Some(at) });
+        *archive = self.backend().cloned();
+        let start = last.map_or(Revision { main: *from, sub: 0 }, Revision::successor);
+        let to = self.revision.min(*to);
+        let records = self.records.since(start).take_while(|(at, _)| at.main <= to);
+        for (visited, (at, stored)) in records.enumerate() {
+            if *budget == 0 && last.is_some_and(|last| last.main < at.main) {
+                *next = Some(at);
+                break;
             }
-            (last, spent) = (at.main, spent + 1);
-            let Some(detail) = needs(at, stored.key()) else { continue };
-            let record = reader.load(at, stored).into_owned();
-            let change = match detail {
-                Detail::Alone => Written { at, record, previous: None },
-                Detail::WithPrevious => self.with_previous(at, record),
+            if visited == max {
+                return Ok(false);
+            }
+            (*last, *budget) = (Some(at), budget.saturating_sub(1));
+            let previous = match needs(at, stored.key()) {
+                None => continue,
+                Some(Detail::Alone) => None,
+                Some(Detail::WithPrevious) => self.previous(at, stored),
             };
-            spent += change.bytes() / BYTES_PER_CHANGE;
-            changes.push(change);
+            let bytes = stored.len() + previous.as_ref().map_or(0, |(_, stored)| stored.len());
+            *budget = budget.saturating_sub(bytes / BYTES_PER_CHANGE);
+            changes.push(((at, stored.clone()), previous));
         }
-        Ok(Events { changes, next: None })
+        Ok(true)
     }
 
-    /// Converts a deletion by the current transaction to its watch event. They differ if that
-    /// transaction also put the key.
-    pub fn deletion_event(&self, written: Written) -> Written {
-        let is_own = |previous: &Record| previous.view().modified == written.at.main;
-        if written.previous.as_ref().is_some_and(is_own) {
-            return self.with_previous(written.at, written.record);
-        }
-        written
-    }
-
-    fn with_previous(&self, at: Revision, record: Record) -> Written {
+    fn previous(&self, at: Revision, stored: &Stored) -> Option<Version> {
         let before = at.main - 1;
-        let history = self.index.get(record.key()).expect("M3: a record has a history");
+        let history = self.index.get(stored.key()).expect("M3: a record has a history");
         let has_replaced = history.replaced_by(at).is_some();
-        let previous = history.at(before).filter(|_| has_replaced && before >= self.compacted());
-        let previous = previous.map(|at| self.record(at).into_owned());
         assert!(
-            record.kind() == Kind::Put || has_replaced || before < self.compacted(),
+            stored.kind() == Kind::Put || has_replaced || before < self.compacted(),
             "M2: {at} deletes nothing",
         );
-        Written { at, record, previous }
+        let previous = history.at(before).filter(|_| has_replaced && before >= self.compacted());
+        previous.map(|at| (at, self.records.get(at).clone()))
     }
 }

@@ -20,12 +20,10 @@
 
 use alloc::vec::Vec;
 
-use super::archive::Reader;
 use super::history::History;
 use super::pins::Pin;
 use super::record::{Kind, Record};
-use super::records::Stored;
-use super::{BYTES_PER_CHANGE, KeySpace, Revision, Window};
+use super::{BYTES_PER_CHANGE, KeySpace, Revision, Stored, Values, Window};
 use crate::api::Refusal;
 
 /// The name of etcd's key bucket.
@@ -83,13 +81,14 @@ impl KeySpace {
         revision: i64,
         cursor: Option<HashCursor>,
         budget: usize,
+        values: &mut Values,
     ) -> Result<HashStep, Refusal> {
         assert!(budget > 0, "a step needs a budget");
         let cursor = match cursor {
             Some(cursor) => cursor,
             None => self.begin_hash(revision)?,
         };
-        self.continue_hash(cursor, budget)
+        self.continue_hash(cursor, budget, values)
     }
 
     /// Hashes every stored record, compacted or not.
@@ -97,21 +96,31 @@ impl KeySpace {
         &self,
         cursor: Option<HashCursor>,
         budget: usize,
+        values: &mut Values,
     ) -> Result<HashStep, Refusal> {
         assert!(budget > 0, "a step needs a budget");
         let cursor = match cursor {
             Some(cursor) => cursor,
             None => HashCursor { everything: true, ..self.begin_hash(0)? },
         };
-        self.continue_hash(cursor, budget)
+        self.continue_hash(cursor, budget, values)
     }
 
-    fn continue_hash(&self, mut cursor: HashCursor, budget: usize) -> Result<HashStep, Refusal> {
+    fn continue_hash(
+        &self,
+        mut cursor: HashCursor,
+        budget: usize,
+        values: &mut Values,
+    ) -> Result<HashStep, Refusal> {
         // Unlike a range read, a hash needs all history since its initial compact revision.
         if !self.removal.keeps(cursor.window.compacted()) {
             return Err(Refusal::Compacted); // The store was replaced between two steps.
         }
-        let (mut reader, mut spent) = (self.reader(), 0);
+        let cost = |stored: &Stored| 1 + stored.len() / BYTES_PER_CHANGE;
+        if self.fetch_from(cursor.next, budget, cost, values).is_pending() {
+            return Ok(HashStep::More(cursor));
+        }
+        let mut spent = 0;
         for (at, stored) in self.records.since(cursor.next) {
             if spent >= budget {
                 return Ok(HashStep::More(HashCursor { next: at, ..cursor }));
@@ -119,8 +128,8 @@ impl KeySpace {
             if at.main > cursor.at {
                 return Ok(HashStep::Done(cursor.finish()));
             }
-            self.add(at, stored, &mut reader, &mut cursor);
-            spent += 1 + stored.len() / BYTES_PER_CHANGE;
+            self.add(at, values.record(at, stored), &mut cursor);
+            spent += cost(stored);
         }
         Ok(HashStep::Done(cursor.finish()))
     }
@@ -131,33 +140,27 @@ impl KeySpace {
         let at = if revision > 0 { window.pick(revision)? } else { revision };
         let at = if at == 0 { window.newest } else { at };
         let (hash, next) = (Hasher::new(), Revision { main: 0, sub: 0 });
-        let has_keys = at == self.revision && self.index.live() > 0;
+        let has_keys = at == self.revision && self.keys() > 0;
         let hash_if_empty = (!has_keys).then(|| hash.clone());
         let (everything, pin) = (false, Some(self.pin()));
         Ok(HashCursor { window, at, next, hash, hash_if_empty, everything, pin })
     }
 
-    fn add<'a>(
-        &'a self,
-        at: Revision,
-        stored: &'a Stored,
-        reader: &mut Reader<'a>,
-        cursor: &mut HashCursor,
-    ) {
-        let mut add = |hash: &mut Hasher| hash.add(at, &reader.load(at, stored));
+    fn add(&self, at: Revision, record: &Record, cursor: &mut HashCursor) {
+        let add = |hash: &mut Hasher| hash.add(at, record);
         if cursor.everything {
             cursor.hash_if_empty = None;
             return add(&mut cursor.hash);
         }
         let compacted = cursor.window.compacted();
         let below = at.main <= compacted;
-        if at.main == compacted && stored.kind() == Kind::Tombstone {
+        if at.main == compacted && record.kind() == Kind::Tombstone {
             return;
         }
         if !below && cursor.hash_if_empty.is_none() {
             return add(&mut cursor.hash);
         }
-        let history = self.index.get(stored.key());
+        let history = self.index.get(record.key());
         let exists_at = |when| history.and_then(|history: &History| history.at(when)) == Some(at);
         let counts = exists_at(cursor.at);
         if !below || counts {

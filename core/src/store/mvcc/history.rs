@@ -97,6 +97,12 @@ impl History {
         self.get(earlier.checked_sub(1)?).exists()
     }
 
+    /// Returns the first change after revision `main`.
+    pub fn first_after(&self, main: i64) -> Option<Revision> {
+        let earlier = self.count_while(|change| change.main <= main);
+        (earlier < self.len()).then(|| self.get(earlier).at())
+    }
+
     /// Returns the changes before `at.main`, oldest first. `itself` extends that through `at`.
     pub fn until(&self, at: Revision, itself: bool) -> impl Iterator<Item = Revision> {
         let before =

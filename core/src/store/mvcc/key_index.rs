@@ -29,9 +29,9 @@ mod prune;
 use alloc::vec::Vec;
 use core::slice;
 
-use super::Revision;
 use super::history::{Change, History};
 use super::page::{Page, shared_len};
+use super::{MAX_LOAD_COST, Revision};
 use crate::api::KeyRange;
 
 /// All keys in order.
@@ -54,7 +54,7 @@ enum Content {
 }
 
 /// The histories of a range, in key order.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Walk<'a> {
     range: KeyRange<'a>,
     /// Nodes that have changed after this revision are visited.
@@ -122,6 +122,14 @@ impl KeyIndex {
             KeyRange::Span(..) | KeyRange::From(_) => path.push(slice::from_ref(&self.root).iter()),
         }
         Walk { range, at, visits_unchanged: true, histories: histories.iter(), path }
+    }
+}
+
+impl<'a> Walk<'a> {
+    /// Returns the visible versions among the next few keys, without advancing.
+    pub fn ahead(&self) -> impl Iterator<Item = Revision> + use<'a> {
+        let at = self.at;
+        self.clone().take(MAX_LOAD_COST).filter_map(move |history| history.at(at))
     }
 }
 

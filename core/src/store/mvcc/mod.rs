@@ -21,7 +21,8 @@
 //!  by revision  ---------------------> Records: revision -> Record
 //! ```
 //!
-//! Old superseded records may be stored only on disk (`archive.rs`).
+//! The same rule hides a transaction in progress: its changes are above the current revision until
+//! it commits. Values may be stored only on disk (`archive.rs`, `cache.rs`).
 //!
 //! Invariants:
 //! - M1. The revision starts at 1 and increases by exactly 1 for each transaction that changes
@@ -33,6 +34,7 @@
 //! See `range.rs` for reads and `store/rows.rs` for the backend format.
 
 mod archive;
+mod cache;
 mod compact;
 mod compaction_hashes;
 mod compare;
@@ -50,30 +52,33 @@ mod read_txn;
 mod record;
 mod records;
 mod sorter;
+mod stored;
 mod txn_result;
+mod values;
 mod window;
 
-use alloc::borrow::Cow;
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
 pub(super) use self::archive::Loading;
 pub use self::archive::{Archive, Recent};
 pub use self::compact::{Left, Removal};
-pub use self::events::{Detail, Events};
+pub use self::compare::CompareCursor;
+pub use self::events::{Detail, Events, Selection};
 pub use self::hash::{HashCursor, HashStep, KvHash};
-pub use self::pins::Freeze;
+pub use self::pins::{Freeze, Pin};
 pub use self::range::{Cursor, Step};
 pub use self::range_result::{Found, InParts};
 pub use self::range_stream::{StreamCursor, StreamStep};
 pub use self::read_txn::{TxnCursor, TxnStep};
 pub use self::record::{Kind, Record, View};
-pub use self::records::Stored;
+pub use self::stored::Stored;
 pub use self::txn_result::FoundTxn;
+pub use self::values::{MAX_LOAD_COST, Values, blocking};
 pub use self::window::Window;
 
 use self::archive::Archiving;
+use self::cache::Cache;
 use self::compaction_hashes::CompactionHashes;
 use self::history::{Change, History};
 use self::key_index::KeyIndex;
@@ -120,7 +125,7 @@ impl Written {
 }
 
 /// Reading this many bytes costs one extra unit of a step's budget.
-const BYTES_PER_CHANGE: usize = 1024;
+pub const BYTES_PER_CHANGE: usize = 1024;
 
 /// All keys with their history.
 #[derive(Clone, Debug)]
@@ -128,12 +133,16 @@ pub struct KeySpace {
     revision: i64,
     /// The number of changes in the current transaction.
     written: u32,
+    /// The number of live keys before those changes.
+    committed_keys: usize,
     removal: Removal,
     hashes: CompactionHashes,
     index: KeyIndex,
     records: Records,
     /// None if all records are in memory.
     archiving: Option<Archiving>,
+    /// None if all current values are in memory.
+    cache: Option<Cache>,
     scratch: Vec<u8>,
 }
 
@@ -148,27 +157,42 @@ impl KeySpace {
         Self {
             revision,
             written: 0,
+            committed_keys: 0,
             removal,
             hashes: CompactionHashes::default(),
             index: KeyIndex::new(),
             records: Records::default(),
             archiving: None,
+            cache: None,
             scratch: Vec::new(),
         }
     }
 
     /// Adds a record from the backend. The caller validates records (M2) and passes them in order.
-    pub fn restore(&mut self, at: Revision, record: Record) {
-        let change = match record.kind() {
-            Kind::Put => Change::put(at),
-            Kind::Tombstone => Change::delete(at),
+    /// `view` is the decoded `bytes`, and `hash` that of the row.
+    pub fn restore(&mut self, at: Revision, view: &View<'_>, bytes: &[u8], hash: u64) {
+        let change = if view.is_tombstone() { Change::delete(at) } else { Change::put(at) };
+        let before = self.index.change(view.key, change);
+        let is_full = |cache: &Cache| !cache.has_space(&self.records, bytes.len());
+        let is_evicted = self.cache.as_ref().is_some_and(is_full)
+            && self.records.is_evictable(view.key, bytes.len());
+        let stored = if is_evicted {
+            let head = Record::new(&View { value: &[], ..*view }, &mut self.scratch);
+            Stored::stub(head, true, bytes.len(), hash)
+        } else {
+            Stored::Held(Record::parse(bytes).expect("the caller has decoded it"))
         };
-        let before = self.index.change(record.key(), change);
-        self.push(at, record, before.map(|before| self.records.get(before).len()));
+        self.push(at, stored, before.map(|before| self.records.get(before).len()));
     }
 
+    /// Returns the revision that readers see.
     pub fn revision(&self) -> i64 {
         self.revision
+    }
+
+    /// Returns the revision that the transaction in progress sees, and that the index reflects.
+    pub fn head(&self) -> i64 {
+        self.revision + i64::from(self.written > 0)
     }
 
     /// The compact revision; 0 if nothing was ever compacted.
@@ -187,7 +211,7 @@ impl KeySpace {
     }
 
     /// Protects the currently readable history from removal until the pin is dropped.
-    fn pin(&self) -> pins::Pin {
+    fn pin(&self) -> Pin {
         self.removal.pins.pin()
     }
 
@@ -196,22 +220,22 @@ impl KeySpace {
         self.removal.pins.readers()
     }
 
-    /// Begins a transaction: all changes until the next call share a main revision.
-    pub fn begin(&mut self) {
-        self.written = 0;
+    /// Makes all changes since the last call visible, under one main revision.
+    pub fn commit(&mut self) {
+        (self.revision, self.written) = (self.head(), 0);
     }
 
     /// Allocates the revision of the next change.
     fn next(&mut self) -> Revision {
-        self.revision += i64::from(self.written == 0);
-        let at = Revision { main: self.revision, sub: self.written };
+        self.committed_keys = self.keys();
+        let at = Revision { main: self.revision + 1, sub: self.written };
         self.written += 1;
         at
     }
 
-    /// Returns the number of live keys.
+    /// Returns the number of live keys that readers see.
     pub fn keys(&self) -> usize {
-        self.index.live()
+        if self.written > 0 { self.committed_keys } else { self.index.live() }
     }
 
     /// Suspends all removal until the freeze is dropped.
@@ -225,75 +249,88 @@ impl KeySpace {
     }
 
     /// The records from a revision on, oldest first.
-    pub fn records_from(
-        &self,
-        from: Revision,
-    ) -> impl Iterator<Item = (Revision, Cow<'_, Record>)> {
-        let mut reader = self.reader();
-        self.records.since(from).map(move |(at, stored)| (at, reader.load(at, stored)))
+    pub fn records_from(&self, from: Revision) -> impl Iterator<Item = (Revision, &Stored)> {
+        self.records.since(from)
     }
 
-    /// Returns the current version of a live key.
-    pub fn get(&self, key: &[u8]) -> Option<&Record> {
-        self.index.get(key).and_then(History::live).map(|at| self.records.newest(at))
+    /// Returns the latest version of a live key, even if it is not committed.
+    pub fn get(&self, key: &[u8]) -> Option<(Revision, &Stored)> {
+        self.index.get(key).and_then(History::live).map(|at| (at, self.records.get(at)))
     }
 
-    /// Returns the latest record of a key, which may be a tombstone.
+    /// Returns the metadata of a key's latest record, which may be a tombstone.
     pub fn last(&self, key: &[u8]) -> Option<(Revision, &Record)> {
         let at = self.index.get(key)?.last().at();
-        Some((at, self.records.newest(at)))
+        Some((at, self.records.get(at).latest()))
     }
 
-    /// Writes a new version of a key.
-    pub fn put(&mut self, put: Put<'_>) -> Written {
+    /// Returns the latest records of the live keys in `range`, and of some deleted ones.
+    pub fn latest_in<'a>(
+        &'a self,
+        range: KeyRange<'a>,
+    ) -> impl Iterator<Item = (Revision, &'a Stored)> {
+        let latest = self.index.walk(range, self.head()).map(|history| history.last().at());
+        latest.map(|at| (at, self.records.get(at)))
+    }
+
+    /// Returns the number of live keys in `range`, including uncommitted changes.
+    pub fn count(&self, range: KeyRange<'_>) -> usize {
+        self.index.count(range)
+    }
+
+    /// Returns the sub revision at which the transaction in progress first changed `key`.
+    pub fn first_change(&self, key: &[u8]) -> Option<u32> {
+        Some(self.index.get(key)?.first_after(self.revision)?.sub)
+    }
+
+    /// Whether any current value may be missing from memory.
+    pub fn may_have_evicted(&self) -> bool {
+        self.records.has_evicted()
+    }
+
+    /// Writes a new version of a key. Also returns whether `previous` has its value, which it lacks
+    /// if that is neither cached nor in `values`.
+    pub fn put(&mut self, put: Put<'_>, values: &Values) -> (Written, bool) {
         let at = self.next();
-        let previous =
-            self.index.change(put.key, Change::put(at)).map(|at| self.records.newest(at).clone());
+        let before = self.index.change(put.key, Change::put(at));
+        let before = before.map(|before| self.replaced(before, values));
+        let (previous, replaced) = before.unzip();
+        let is_whole = previous.as_ref().map(|record| record.as_ref().len()) == replaced;
+        assert!(is_whole || put.value.is_some(), "{at} keeps a value that was not fetched");
         let view = next_version(at, put, previous.as_ref().map(Record::view));
         let record = Record::new(&view, &mut self.scratch);
-        self.push(at, record.clone(), previous.as_ref().map(|pair| pair.as_ref().len()));
-        Written { at, record, previous }
+        self.push(at, Stored::Held(record.clone()), replaced);
+        (Written { at, record, previous }, is_whole)
     }
 
-    /// Deletes every key of a range, in key order (KV-19). A key that does not exist gets no
-    /// tombstone (KV-5).
-    pub fn delete(&mut self, range: KeyRange<'_>) -> Vec<Written> {
-        let pairs = self.index.walk(range, self.revision).filter_map(History::live);
-        let pairs = pairs.map(|at| self.records.newest(at).clone()).collect();
-        self.delete_pairs(pairs)
-    }
-
-    /// Deletes `keys`, which must be live and sorted.
-    pub fn delete_keys(&mut self, keys: &[Box<[u8]>]) -> Vec<Written> {
-        assert!(keys.is_sorted(), "LE-6: keys end in key order");
-        let pair = |key: &[u8]| self.get(key).expect("a key to delete").clone();
-        let pairs = keys.iter().map(|key| pair(key)).collect();
-        self.delete_pairs(pairs)
-    }
-
-    fn delete_pairs(&mut self, pairs: Vec<Record>) -> Vec<Written> {
-        pairs.into_iter().map(|previous| self.delete_pair(previous)).collect()
-    }
-
-    fn delete_pair(&mut self, previous: Record) -> Written {
+    /// Deletes the key whose latest version is at `live`. Returns the same as [`Self::put`].
+    pub fn delete(&mut self, live: Revision, values: &Values) -> (Written, bool) {
         let at = self.next();
+        let (previous, replaced) = self.replaced(live, values);
         let before = self.index.change(previous.key(), Change::delete(at));
-        assert!(before.is_some(), "M3: {at} deletes a key that exists");
+        assert_eq!(before, Some(live), "M3: {at} deletes a key that exists");
         let record = Record::new(&View::tombstone(previous.key()), &mut self.scratch);
-        self.push(at, record.clone(), Some(previous.as_ref().len()));
-        Written { at, record, previous: Some(previous) }
+        self.push(at, Stored::Held(record.clone()), Some(replaced));
+        let is_whole = previous.as_ref().len() == replaced;
+        (Written { at, record, previous: Some(previous) }, is_whole)
+    }
+
+    /// Returns as much of a key's latest record as is available, and its full length.
+    fn replaced(&self, at: Revision, values: &Values) -> (Record, usize) {
+        let stored = self.records.get(at);
+        (values.get(at, stored).unwrap_or_else(|| stored.latest()).clone(), stored.len())
     }
 
     /// Looks up a history's key in its latest record.
     fn key_of(&self, history: &History) -> &[u8] {
-        self.records.newest(history.last().at()).key()
+        self.records.get(history.last().at()).key()
     }
 
-    fn push(&mut self, at: Revision, record: Record, replaced: Option<usize>) {
+    fn push(&mut self, at: Revision, stored: Stored, replaced: Option<usize>) {
         if let Some(archiving) = &mut self.archiving {
-            archiving.note(at, &record, replaced);
+            archiving.note(at, stored.len(), replaced);
         }
-        self.records.push(at, record);
+        self.records.push(at, stored);
     }
 }
 
@@ -312,6 +349,11 @@ fn next_version<'a>(at: Revision, put: Put<'a>, previous: Option<View<'a>>) -> V
 }
 
 impl Revision {
+    /// Returns the smallest revision after this one.
+    fn successor(self) -> Self {
+        Self { sub: self.sub + 1, ..self }
+    }
+
     /// Whether `next` can immediately follow this change, in the same transaction or the next.
     pub fn precedes(self, next: Self) -> bool {
         let same = next.main == self.main && self.sub.checked_add(1) == Some(next.sub);

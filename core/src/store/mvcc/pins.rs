@@ -24,7 +24,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 
 /// A guard that protects the history that was readable at its creation.
-#[derive(Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pin {
     _ticket: Arc<()>,
 }

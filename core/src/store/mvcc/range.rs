@@ -22,13 +22,14 @@
 
 use alloc::vec::Vec;
 use core::mem;
+use core::task::{Poll, ready};
 
-use super::history::History;
+use super::key_index::Walk;
 use super::pins::Pin;
 use super::range_result::{Found, Pairs};
 use super::record::Record;
 use super::sorter::{Order, Sorter};
-use super::{KeySpace, Window};
+use super::{BYTES_PER_CHANGE, KeySpace, Revision, Values, Window};
 use crate::api::etcdserverpb::range_request::SortOrder;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::api::{KeyRange, Refusal};
@@ -62,6 +63,9 @@ pub struct Cursor {
     sorter: Sorter,
     /// Matches in their final order.
     pairs: Pairs,
+    /// The total and the maximum size of the matches that were loaded or copied.
+    copied: usize,
+    largest_copy: usize,
 }
 
 #[derive(Debug)]
@@ -86,7 +90,7 @@ struct Plan<'a> {
 }
 
 impl<T> Step<T> {
-    fn map<U>(self, finish: impl FnOnce(T) -> U) -> Step<U> {
+    pub(crate) fn map<U>(self, finish: impl FnOnce(T) -> U) -> Step<U> {
         match self {
             Self::Done(found) => Step::Done(finish(found)),
             Self::More(cursor) => Step::More(cursor),
@@ -101,19 +105,10 @@ impl KeySpace {
         request: &RangeRequest,
         cursor: Option<Cursor>,
         budget: usize,
+        values: &mut Values,
     ) -> Result<Step<Found>, Refusal> {
         assert!(budget > 0, "a step needs a budget");
-        self.find_in(request, self.window(), cursor, &mut { budget })
-    }
-
-    /// Like [`Self::find`], but builds the response message.
-    pub fn range(
-        &self,
-        request: &RangeRequest,
-        cursor: Option<Cursor>,
-        budget: usize,
-    ) -> Result<Step, Refusal> {
-        Ok(self.find(request, cursor, budget)?.map(|found| found.response()))
+        self.find_in(request, self.window(), cursor, &mut { budget }, values)
     }
 
     /// Like [`Self::find`], but reads within `window` and charges the visited keys to `budget`.
@@ -123,6 +118,7 @@ impl KeySpace {
         window: Window,
         cursor: Option<Cursor>,
         budget: &mut usize,
+        values: &mut Values,
     ) -> Result<Step<Found>, Refusal> {
         check_range(request)?;
         let plan = Plan::new(request);
@@ -134,11 +130,14 @@ impl KeySpace {
             return Err(Refusal::Compacted); // The store was replaced between two steps.
         }
         cursor.next = match mem::replace(&mut cursor.next, NextKey::Done) {
-            NextKey::First => self.walk(&plan, plan.keys, &mut cursor, budget),
-            NextKey::At(key) => self.walk(&plan, plan.keys.going_on_at(&key), &mut cursor, budget),
+            NextKey::First => self.walk(&plan, plan.keys, &mut cursor, budget, values),
+            NextKey::At(key) => {
+                self.walk(&plan, plan.keys.going_on_at(&key), &mut cursor, budget, values)
+            }
             NextKey::Done => NextKey::Done,
         };
         if matches!(cursor.next, NextKey::Done) && cursor.collect_sorted(&plan, budget) {
+            cursor.pairs.protect(|| cursor.pin.take().unwrap_or_else(|| self.pin()));
             return Ok(Step::Done(cursor.finish(&plan)));
         }
         cursor.pin.get_or_insert_with(|| self.pin());
@@ -151,7 +150,7 @@ impl KeySpace {
         // The index can count the live keys of a range directly. For a single key, that gains
         // nothing.
         let is_range = !matches!(plan.keys, KeyRange::One(_));
-        let counted = at == self.revision() && is_range;
+        let counted = at == self.head() && is_range;
         let now = if is_range { self.index.count(plan.keys) } else { 0 };
         // Preallocate when the size is predictable, because growing copies everything in one step.
         let capacity =
@@ -166,6 +165,8 @@ impl KeySpace {
             matched: 0,
             sorter: Sorter::with_capacity(plan.sort.map_or(0, |_| capacity)),
             pairs: Pairs::with_capacity(capacity),
+            copied: 0,
+            largest_copy: 0,
         })
     }
 
@@ -176,14 +177,22 @@ impl KeySpace {
         keys: KeyRange<'_>,
         cursor: &mut Cursor,
         budget: &mut usize,
+        values: &mut Values,
     ) -> NextKey {
         let mut walk = self.index.walk(keys, cursor.at);
         while *budget > 0
             && !cursor.has_enough(plan)
             && let Some(history) = walk.next()
         {
-            self.visit(plan, cursor, history);
-            *budget = budget.saturating_sub(self.cost_of(history, cursor.at));
+            let Some(at) = history.at(cursor.at) else {
+                *budget -= 1;
+                continue;
+            };
+            let Poll::Ready(cost) = self.visit(plan, cursor, (at, &walk), *budget, values) else {
+                return NextKey::At(self.key_of(history).to_vec());
+            };
+            cursor.count += usize::from(!cursor.counted);
+            *budget = budget.saturating_sub(cost);
         }
         let left = walk.next().filter(|_| !cursor.is_complete(plan));
         let Some(next) = left.map(|history| self.key_of(history)) else { return NextKey::Done };
@@ -195,27 +204,73 @@ impl KeySpace {
         rest.next.map_or(NextKey::Done, NextKey::At)
     }
 
-    fn visit(&self, plan: &Plan<'_>, cursor: &mut Cursor, history: &History) {
-        let Some(at) = history.at(cursor.at) else { return };
-        if !cursor.counted {
-            cursor.count += 1;
-        }
-        let record = self.record(at);
-        if plan.filters && !plan.accepts(&record) {
-            return;
-        }
-        cursor.matched += 1;
+    /// Adds the record at `at` to the result if it matches. Returns the cost of that.
+    fn visit(
+        &self,
+        plan: &Plan<'_>,
+        cursor: &mut Cursor,
+        (at, rest): (Revision, &Walk<'_>),
+        budget: usize,
+        values: &mut Values,
+    ) -> Poll<usize> {
+        let stored = self.records.get(at);
         let whole = !plan.request.keys_only || plan.sorts_by_value();
-        let record = if whole { record.into_owned() } else { record.without_value() };
-        match plan.sort {
-            Some(order) => cursor.sorter.add(record, order, plan.limit),
-            None if cursor.matched <= plan.limit => cursor.pairs.push_back(record),
-            None => {}
+        // The number of later records that are needed, and the bytes that may still be loaded.
+        let (mut needed, mut eager) = (usize::MAX, usize::MAX);
+        if plan.sort.is_none() && !plan.filters {
+            if cursor.matched == plan.limit {
+                cursor.matched += 1; // It only shows that there are more.
+                return Poll::Ready(1);
+            }
+            needed = plan.limit - cursor.matched - 1;
+            if let Some(bytes) = values.eager_bytes.filter(|_| whole) {
+                eager = (bytes as usize).saturating_sub(cursor.copied);
+            }
         }
+        if cursor.pairs.has_deferred() || (stored.is_archived() && stored.len() > eager) {
+            cursor.matched += 1;
+            cursor.pairs.defer(at, stored.len());
+            return Poll::Ready(1);
+        }
+        let suffices = |metadata: &&Record| !whole || !plan.accepts(metadata);
+        let (record, cost, is_loaded) = match stored.metadata().filter(suffices) {
+            Some(metadata) => (metadata, 1, false),
+            None => {
+                let (ahead, budget) =
+                    (|| rest.ahead().take(needed), budget.min(eager / BYTES_PER_CHANGE));
+                let record = ready!(self.read((at, stored), ahead, budget, values));
+                (record, stored.load_cost(), stored.is_archived())
+            }
+        };
+        if plan.accepts(record) {
+            let record = if whole { record.clone() } else { record.without_value() };
+            cursor.add(plan, record, is_loaded || !(whole || stored.is_archived()));
+        }
+        Poll::Ready(cost)
     }
 }
 
 impl Cursor {
+    /// Estimates the bytes that the read holds and does not share with the store.
+    pub(crate) fn memory(&self) -> usize {
+        self.pairs.memory() + self.sorter.memory()
+    }
+
+    fn add(&mut self, plan: &Plan<'_>, record: Record, is_copy: bool) {
+        self.matched += 1;
+        if is_copy {
+            self.copied += record.as_ref().len();
+            self.largest_copy = self.largest_copy.max(record.as_ref().len());
+            // The sorter drops the matches beyond the limit.
+            self.pairs.copied = self.copied.min(self.largest_copy.saturating_mul(plan.limit));
+        }
+        match plan.sort {
+            Some(order) => self.sorter.add(record, order, plan.limit),
+            None if self.matched <= plan.limit => self.pairs.push_back(record),
+            None => {}
+        }
+    }
+
     /// Whether enough matches are collected. Setting `more` takes one match beyond the limit.
     fn has_enough(&self, plan: &Plan<'_>) -> bool {
         plan.request.count_only || (plan.takes_first && self.matched > plan.limit)
@@ -265,6 +320,9 @@ impl<'a> Plan<'a> {
 
     /// Applies the revision filters (KV-13). A bound of zero means unbounded.
     fn accepts(&self, record: &Record) -> bool {
+        if !self.filters {
+            return true;
+        }
         let inside = |min: i64, revision: i64, max: i64| {
             (min == 0 || min <= revision) && (max == 0 || revision <= max)
         };

@@ -15,9 +15,10 @@
 //!   together the pages equal the unary response (`range.rs`).
 
 use alloc::vec::Vec;
+use core::task::Poll;
 
-use super::KeySpace;
 use super::range_result::{Found, Pairs};
+use super::{KeySpace, Values};
 use crate::api::etcdserverpb::RangeRequest;
 use crate::api::{KeyRange, Refusal};
 
@@ -57,6 +58,7 @@ impl KeySpace {
         request: &RangeRequest,
         cursor: Option<StreamCursor>,
         budget: usize,
+        values: &mut Values,
     ) -> Result<StreamStep, Refusal> {
         assert!(budget > 0, "a step needs a budget");
         let window = self.window();
@@ -65,7 +67,7 @@ impl KeySpace {
             None => StreamCursor::new(window.pick(request.revision)?, window.newest),
         };
         window.pick(cursor.at)?; // It may have been compacted since.
-        let pairs = self.next_page(request, &mut cursor, budget);
+        let pairs = self.next_page(request, &mut cursor, budget, values);
         let is_last = cursor.next.is_none();
         if !is_last && pairs.last().is_none() {
             return Ok(StreamStep::More(cursor));
@@ -84,7 +86,13 @@ impl KeySpace {
 
     /// Reads until the page is full or the limit is reached, and counts the keys beyond the limit.
     /// Leaves `cursor.next` empty when the range is exhausted.
-    fn next_page(&self, request: &RangeRequest, cursor: &mut StreamCursor, budget: usize) -> Pairs {
+    fn next_page(
+        &self,
+        request: &RangeRequest,
+        cursor: &mut StreamCursor,
+        budget: usize,
+        values: &mut Values,
+    ) -> Pairs {
         let start = cursor.next.take();
         let all = KeyRange::new(&request.key, &request.range_end);
         let keys = start.as_deref().map_or(all, |next| all.going_on_at(next));
@@ -92,12 +100,26 @@ impl KeySpace {
         let (mut pairs, mut left) = (Pairs::default(), budget);
         while left > 0 && pairs.bytes() < PAGE && cursor.sent < limit_of(request) {
             let Some(history) = walk.next() else { break };
-            left = left.saturating_sub(self.cost_of(history, cursor.at));
-            let Some(at) = history.at(cursor.at) else { continue };
-            let record = self.record(at);
-            let record =
-                if request.keys_only { record.without_value() } else { record.into_owned() };
-            pairs.push_back(record);
+            let Some(at) = history.at(cursor.at) else {
+                left -= 1;
+                continue;
+            };
+            let stored = self.records.get(at);
+            let ahead = || walk.ahead().take(limit_of(request) - cursor.sent - 1);
+            let (record, cost) = match stored.metadata().filter(|_| request.keys_only) {
+                Some(metadata) => (Poll::Ready(metadata), 1),
+                None => (self.read((at, stored), ahead, left, values), stored.load_cost()),
+            };
+            let Poll::Ready(record) = record else {
+                cursor.next = Some(stored.key().to_vec());
+                return pairs;
+            };
+            left = left.saturating_sub(cost);
+            pairs.push_back(if request.keys_only {
+                record.without_value()
+            } else {
+                record.clone()
+            });
             cursor.sent += 1;
         }
         cursor.next = match walk.next().map(|history| self.key_of(history)) {

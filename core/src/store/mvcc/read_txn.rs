@@ -13,9 +13,9 @@ use alloc::vec::Vec;
 use super::compare::CompareCursor;
 use super::pins::Pin;
 use super::range::{Cursor, Step};
-use super::range_result::Found;
+use super::range_result::{Found, InParts};
 use super::txn_result::FoundTxn;
-use super::{KeySpace, Window};
+use super::{KeySpace, Values, Window};
 use crate::api::Refusal;
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
@@ -33,7 +33,7 @@ pub enum TxnStep {
 #[derive(Debug)]
 pub struct TxnCursor {
     window: Window,
-    _pin: Pin,
+    pin: Pin,
     stage: Stage,
 }
 
@@ -45,6 +45,18 @@ enum Stage {
     Reading(bool, Vec<Found>, Option<Cursor>),
 }
 
+impl TxnCursor {
+    /// Estimates the bytes that the read holds and does not share with the store.
+    pub(crate) fn memory(&self) -> usize {
+        match &self.stage {
+            Stage::Comparing(..) => 0,
+            Stage::Reading(_, results, range) => {
+                results.iter().map(Found::memory).chain(range.iter().map(Cursor::memory)).sum()
+            }
+        }
+    }
+}
+
 impl KeySpace {
     /// Starts or resumes a read-only transaction, visiting at most `budget` keys.
     pub fn read_txn(
@@ -52,34 +64,47 @@ impl KeySpace {
         txn: &TxnRequest,
         cursor: Option<TxnCursor>,
         budget: usize,
+        values: &mut Values,
     ) -> Result<TxnStep, Refusal> {
         assert!(budget > 0, "a step needs a budget");
         // Start over if the store was replaced between steps.
         let cursor = cursor.filter(|cursor| self.removal.keeps(cursor.window.newest));
         let mut cursor = cursor.unwrap_or_else(|| TxnCursor {
             window: self.window(),
-            _pin: self.pin(),
+            pin: self.pin(),
             stage: Stage::Comparing(0, CompareCursor::default()),
         });
         let mut budget = budget;
         loop {
             let stage = match cursor.stage {
-                Stage::Comparing(held, compared) => {
-                    self.continue_compares(txn, cursor.window, (held, compared), &mut budget)?
-                }
-                Stage::Reading(succeeded, results, range) => {
+                Stage::Comparing(held, compared) => self.continue_compares(
+                    txn,
+                    cursor.window,
+                    (held, compared),
+                    &mut budget,
+                    values,
+                )?,
+                Stage::Reading(succeeded, mut results, range) => {
                     let list = list(txn, succeeded);
                     if results.len() == list.len() {
+                        for found in &mut results {
+                            found.pairs.protect(|| cursor.pin.clone());
+                        }
                         let found = FoundTxn::new(cursor.window.newest, succeeded, results);
                         return Ok(TxnStep::Done(found));
                     }
-                    let (results, range) =
-                        self.continue_ranges(list, cursor.window, results, range, &mut budget)?;
+                    let (results, range) = self.continue_ranges(
+                        list,
+                        cursor.window,
+                        (results, range),
+                        &mut budget,
+                        values,
+                    )?;
                     Stage::Reading(succeeded, results, range)
                 }
             };
             cursor.stage = stage;
-            if budget == 0 {
+            if budget == 0 || values.is_waiting() {
                 return Ok(TxnStep::More(cursor));
             }
         }
@@ -91,9 +116,10 @@ impl KeySpace {
         window: Window,
         (held, mut compared): (usize, CompareCursor),
         budget: &mut usize,
+        values: &mut Values,
     ) -> Result<Stage, Refusal> {
         let outcome = match txn.compare.get(held) {
-            Some(compare) => self.compare(compare, window.newest, &mut compared, budget),
+            Some(compare) => self.compare(compare, window.newest, &mut compared, budget, values),
             None => Some(true),
         };
         Ok(match outcome {
@@ -114,12 +140,12 @@ impl KeySpace {
         &self,
         list: &[RequestOp],
         window: Window,
-        mut results: Vec<Found>,
-        cursor: Option<Cursor>,
+        (mut results, cursor): (Vec<Found>, Option<Cursor>),
         budget: &mut usize,
+        values: &mut Values,
     ) -> Result<(Vec<Found>, Option<Cursor>), Refusal> {
         let range = range_of(&list[results.len()]);
-        match self.find_in(range, window, cursor, budget)? {
+        match self.find_in(range, window, cursor, budget, values)? {
             Step::More(cursor) => Ok((results, Some(cursor))),
             Step::Done(found) => {
                 results.push(found);

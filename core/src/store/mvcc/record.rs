@@ -140,7 +140,12 @@ impl Record {
 
     /// Returns a copy with an empty value, for `keys_only` (KV-15).
     pub fn without_value(&self) -> Self {
-        Self::new(&View { value: &[], ..self.view() }, &mut Vec::new())
+        let view = self.view();
+        if view.value.is_empty() {
+            return self.clone();
+        }
+        let mut scratch = Vec::with_capacity(self.0.len() - view.value.len());
+        Self::new(&View { value: &[], ..view }, &mut scratch)
     }
 
     /// The encoded bytes, shared.

@@ -13,14 +13,14 @@
 //! - R1. Revisions strictly increase. No page is empty, and `first` is at most the revision of its
 //!   first record.
 
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use super::Revision;
-use super::archive::Archived;
-use super::record::{Kind, Record};
+use super::record::{Record, View};
+use super::stored::Stored;
+use crate::api::field_len;
+use crate::store::archive::hash_of_pair;
 
 const PAGE: usize = 256;
 
@@ -28,6 +28,12 @@ const PAGE: usize = 256;
 #[derive(Clone, Debug, Default)]
 pub struct Records {
     pages: Vec<Page>,
+    /// The shortest value that the cache manages, if there is a cache.
+    min_value: Option<usize>,
+    /// The total size of the records in memory that have such a value.
+    cached_bytes: u64,
+    /// Whether the cache has ever been too small.
+    has_evicted: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -45,22 +51,14 @@ struct Slot {
     stored: Stored,
 }
 
-/// A record or its archived stub.
-#[derive(Clone, Debug)]
-pub enum Stored {
-    /// The record is in memory.
-    Held(Record),
-    /// The record is only in the backend. Tombstones are never archived.
-    Archived(Box<Archived>),
-}
-
 #[cfg(target_pointer_width = "64")]
 const _: () = assert!(size_of::<Slot>() == 24, "every record pays for it");
 
 impl Records {
     /// Appends the newest record.
-    pub fn push(&mut self, at: Revision, record: Record) {
-        let stored = Stored::Held(record);
+    pub fn push(&mut self, at: Revision, stored: Stored) {
+        self.has_evicted |= stored.is_archived();
+        self.cached_bytes += self.cached_len(&stored);
         if let Some(page) = self.pages.last_mut() {
             let newest = page.slots.last().expect("R1: no page is empty").at(page.first);
             assert!(at > newest, "R1: {at} after {newest}");
@@ -76,45 +74,93 @@ impl Records {
 
     /// Looks up a revision, which must come from a key's history.
     pub fn get(&self, at: Revision) -> &Stored {
-        let stored = self.pages[self.page(at)].get(at);
-        stored.unwrap_or_else(|| panic!("R1: there is no record {at}"))
+        self.find(at).unwrap_or_else(|| panic!("R1: there is no record {at}"))
     }
 
-    /// Looks up a key's latest record, which is always in memory.
-    pub fn newest(&self, at: Revision) -> &Record {
-        match self.get(at) {
-            Stored::Held(record) => record,
-            Stored::Archived(_) => panic!("X1: {at} was not replaced, and is archived"),
+    /// Looks up a revision that compaction may have removed.
+    pub fn find(&self, at: Revision) -> Option<&Stored> {
+        self.pages[self.page(at)?].get(at)
+    }
+
+    pub fn has_evicted(&self) -> bool {
+        self.has_evicted
+    }
+
+    pub fn cached_bytes(&self) -> u64 {
+        self.cached_bytes
+    }
+
+    /// Starts counting the records whose values have at least `min_value` bytes.
+    pub fn count_values_from(&mut self, min_value: usize) {
+        if self.min_value.replace(min_value) != Some(min_value) {
+            self.cached_bytes = self.iter().map(|(_, stored)| self.cached_len(stored)).sum();
         }
     }
 
-    /// Replaces a record with a stub. `before` is the previous version, whose key the stub can
-    /// share.
-    pub fn archive(
-        &mut self,
-        at: Revision,
-        before: Option<Revision>,
-        hash: impl Fn(Revision, &Record) -> u64,
-    ) {
-        let shared = before.and_then(|before| match self.get(before) {
-            Stored::Held(_) => None,
-            Stored::Archived(archived) => Some(Arc::clone(&archived.key)),
-        });
-        let page = self.page(at);
+    /// Whether the cache manages a record of `len` bytes. The few bytes of metadata count as part
+    /// of the value, which saves decoding them. A tombstone has none.
+    pub fn is_evictable(&self, key: &[u8], len: usize) -> bool {
+        self.min_value.is_some_and(|min| len > field_len(key.len()) + min)
+    }
+
+    /// Replaces a superseded record with a stub. `before` is the previous version, whose key the
+    /// stub can share.
+    pub fn archive(&mut self, at: Revision, before: Option<Revision>) {
+        let stored = self.get(at);
+        let head = match before.map(|before| self.get(before)) {
+            Some(Stored::Archived(archived)) => archived.head.clone(),
+            Some(Stored::Held(_)) | None if stored.is_archived() => return,
+            Some(Stored::Held(_)) | None => {
+                let key = stored.key();
+                Record::new(&View::tombstone(key), &mut Vec::with_capacity(field_len(key.len())))
+            }
+        };
+        let hash = match stored {
+            Stored::Held(record) => hash_of_pair(at, record.as_ref()),
+            Stored::Archived(archived) => archived.hash,
+        };
+        self.replace(at, Stored::stub(head, false, stored.len(), hash));
+    }
+
+    /// Drops the value of a record, if the cache holds it. Returns the size that the record had.
+    pub fn evict(&mut self, at: Revision) -> usize {
+        let cached = self.find(at).filter(|stored| self.cached_len(stored) > 0);
+        let Some(Stored::Held(record)) = cached else { return 0 };
+        let (len, hash) = (record.as_ref().len(), hash_of_pair(at, record.as_ref()));
+        self.replace(at, Stored::stub(record.without_value(), true, len, hash));
+        self.has_evicted = true;
+        len
+    }
+
+    /// Reverses [`Self::evict`]. Returns whether there was such a stub.
+    pub fn admit(&mut self, at: Revision, record: &Record) -> bool {
+        let was_evicted =
+            matches!(self.find(at), Some(Stored::Archived(stub)) if stub.has_metadata);
+        if was_evicted {
+            self.replace(at, Stored::Held(record.clone()));
+        }
+        was_evicted
+    }
+
+    fn replace(&mut self, at: Revision, stored: Stored) {
+        self.cached_bytes += self.cached_len(&stored);
+        let page = self.page(at).expect("R1: every record has a page");
         let page = &mut self.pages[page];
         let position = page.position(at).unwrap_or_else(|| panic!("R1: there is no record {at}"));
-        let stored = &mut page.slots[position].stored;
-        if let Stored::Held(record) = stored {
-            let key = shared.unwrap_or_else(|| record.key().into());
-            let len = record.as_ref().len();
-            *stored = Stored::Archived(Box::new(Archived { key, len, hash: hash(at, record) }));
-        }
+        let before = core::mem::replace(&mut page.slots[position].stored, stored);
+        self.cached_bytes -= self.cached_len(&before);
+    }
+
+    fn cached_len(&self, stored: &Stored) -> u64 {
+        let is_cached = !stored.is_archived() && self.is_evictable(stored.key(), stored.len());
+        if is_cached { stored.len() as u64 } else { 0 }
     }
 
     /// Removes a record. Merges at most two pages, so the work is bounded.
     pub fn remove(&mut self, at: Revision) -> Stored {
-        let page = self.page(at);
+        let page = self.page(at).expect("R1: every record has a page");
         let stored = self.pages[page].remove(at).unwrap_or_else(|| panic!("R1: no record {at}"));
+        self.cached_bytes -= self.cached_len(&stored);
         if self.pages[page].slots.is_empty() {
             self.pages.remove(page);
         } else if self.pages[page].slots.len() <= PAGE / 4 {
@@ -124,9 +170,8 @@ impl Records {
     }
 
     /// Returns the position of the page that contains `at`.
-    fn page(&self, at: Revision) -> usize {
-        let after = self.pages.partition_point(|page| page.first <= at);
-        after.checked_sub(1).expect("R1: every record has a page")
+    fn page(&self, at: Revision) -> Option<usize> {
+        self.pages.partition_point(|page| page.first <= at).checked_sub(1)
     }
 
     /// Merges a small page with a neighbor if the result is at most half full.
@@ -149,7 +194,9 @@ impl Records {
         let page = page.last();
         let first =
             page.map_or(0, |page| page.slots.partition_point(|slot| slot.at(page.first) < from));
-        let rest = page.into_iter().flat_map(move |page| page.iter().skip(first));
+        let rest = page.into_iter().flat_map(move |page| {
+            page.slots[first..].iter().map(|slot| (slot.at(page.first), &slot.stored))
+        });
         rest.chain(after.iter().flat_map(Page::iter))
     }
 
@@ -192,30 +239,6 @@ impl Page {
         match self.slots.get(main as usize) {
             Some(guess) if position(guess) == wanted => Some(main as usize),
             _ => self.slots.binary_search_by_key(&wanted, position).ok(),
-        }
-    }
-}
-
-impl Stored {
-    pub fn key(&self) -> &[u8] {
-        match self {
-            Self::Held(record) => record.key(),
-            Self::Archived(archived) => &archived.key,
-        }
-    }
-
-    pub fn kind(&self) -> Kind {
-        match self {
-            Self::Held(record) => record.kind(),
-            Self::Archived(_) => Kind::Put,
-        }
-    }
-
-    /// Returns the encoded length of the record.
-    pub fn len(&self) -> usize {
-        match self {
-            Self::Held(record) => record.as_ref().len(),
-            Self::Archived(archived) => archived.len,
         }
     }
 }

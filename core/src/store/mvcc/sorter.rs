@@ -92,6 +92,11 @@ impl Sorter {
         self.heap.pop().map(|pair| pair.record)
     }
 
+    /// Returns the bytes allocated, without those of the records.
+    pub fn memory(&self) -> usize {
+        self.heap.capacity() * size_of::<Ranked>()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.heap.is_empty()
     }

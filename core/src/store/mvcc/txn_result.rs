@@ -18,9 +18,11 @@ use prost::Message;
 use prost::encoding::encode_varint;
 
 use super::range_result::{Found, InParts};
+use super::{Pin, Values};
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{ResponseHeader, ResponseOp, TxnResponse};
-use crate::api::{field_len, short_header};
+use crate::api::{Refusal, field_len, short_header};
+use crate::store::Store;
 
 /// The protobuf tag of `TxnResponse.responses` (field 3).
 const OPERATION: u8 = 0x1a;
@@ -112,5 +114,24 @@ impl InParts for FoundTxn {
             }
         }
         self.ranges.is_empty()
+    }
+
+    fn memory(&self) -> usize {
+        self.ranges.iter().map(Found::memory).sum()
+    }
+
+    fn needs_values(&self) -> bool {
+        self.ranges.front().is_some_and(Found::needs_values)
+    }
+
+    fn fill(&mut self, store: &Store, max: usize, values: &mut Values) -> Result<bool, Refusal> {
+        let mut unfilled = self.ranges.iter_mut().filter(|range| range.pairs.has_deferred());
+        let Some(first) = unfilled.next() else { return Ok(false) };
+        Ok(first.fill(store, max, values)? || unfilled.next().is_some())
+    }
+
+    fn take_pin(&mut self) -> Option<Pin> {
+        // All ranges share the transaction's pin.
+        self.ranges.iter_mut().fold(None, |pin, range| range.take_pin().or(pin))
     }
 }

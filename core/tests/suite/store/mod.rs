@@ -1,6 +1,7 @@
 //! The key space: its rules one by one, whole histories of it beside models, and its rows on a disk.
 
 mod alarms;
+mod cache;
 mod features;
 mod history;
 mod leases;

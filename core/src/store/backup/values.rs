@@ -1,0 +1,56 @@
+//! Reads values from a backup on demand, so that a restore holds only the key index.
+
+use alloc::vec::Vec;
+use core::fmt;
+
+use bytes::Bytes;
+
+use super::{Database, KEY, KEYS, ReadAt, record_key, restore};
+use crate::store::{Archive, Damage, Revision, pair_at};
+
+/// A read returns no further record after this many bytes.
+const MAX_BYTES: usize = 1 << 20;
+
+/// A validated backup, as the archive of the store that was built from it.
+pub struct BackupValues<F> {
+    pub database: Database<F>,
+    pub revision: i64,
+}
+
+impl<F: ReadAt> BackupValues<F> {
+    fn records(&self, from: Revision, max: usize) -> Result<Vec<(Revision, Bytes)>, Damage> {
+        let mut pairs = restore::required(&self.database, KEYS)?;
+        pairs.seek(&record_key(from.main, from.sub)[..KEY])?;
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        while found.len() < max
+            && bytes < MAX_BYTES
+            && let Some(pair) = pairs.next_pair()?
+        {
+            if let Some(at) = pair_at(&restore::record_key(&pair.key)).filter(|at| *at >= from) {
+                bytes += pair.value.len();
+                found.push((at, pair.value));
+            }
+        }
+        Ok(found)
+    }
+}
+
+impl<F: ReadAt + Send + Sync> Archive for BackupValues<F> {
+    fn written(&self) -> i64 {
+        self.revision
+    }
+
+    fn read(&self, from: Revision, max: usize) -> Vec<(Revision, Bytes)> {
+        self.records(from, max).unwrap_or_else(|why| panic!("the backup became unreadable: {why}"))
+    }
+
+    fn lost(&self, at: Revision) -> ! {
+        panic!("the backup has changed, or its index is corrupted: cannot find revision {at}")
+    }
+}
+
+impl<F> fmt::Debug for BackupValues<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "BackupValues(up to {})", self.revision)
+    }
+}

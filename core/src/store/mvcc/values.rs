@@ -1,0 +1,244 @@
+//! Loads values from the backend without holding the store.
+//!
+//! ```text
+//!   lock, step, unlock --is_waiting--> load, on any thread --> lock, repeat the step, unlock
+//! ```
+//!
+//! A step that reaches an evicted value requests it, along with those that it will need next, and
+//! returns without advancing. Records never change, so a loaded one cannot be stale.
+//!
+//! Invariants:
+//! - D1. A loaded record has the hash that it had when it was evicted.
+//! - D2. A load may miss a record, because compaction or a snapshot can remove it meanwhile. If the
+//!   repeated step still needs it, the backend has lost data and the member stops.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::task::{Poll, ready};
+use core::{iter, mem};
+
+use super::{Archive, KeySpace, Record, Revision, Stored};
+use crate::store::archive::hash_of_pair;
+
+/// Limits a read-ahead when the step's own budget is larger.
+pub const MAX_LOAD_COST: usize = 1024;
+/// The maximum number of records in one backend read.
+const MAX_RUN: usize = 256;
+/// Limits the length of a backend read, per record used from the previous one.
+const RUN_PER_HIT: usize = 8;
+/// Reading past this many unwanted bytes costs about as much as a seek.
+const SEEK_BYTES: u64 = 4096;
+
+/// The evicted values that one operation has requested or loaded.
+///
+/// By default, a step loads them itself, which suits offline tools.
+#[derive(Debug, Default)]
+pub struct Values {
+    is_deferred: bool,
+    /// The bytes that a range loads before it leaves the rest to `InParts::fill`.
+    pub(super) eager_bytes: Option<u32>,
+    load: Option<Box<Load>>,
+}
+
+#[derive(Debug)]
+struct Load {
+    archive: Arc<dyn Archive>,
+    /// In revision order.
+    wanted: Vec<Wanted>,
+    loaded: BTreeMap<Revision, Record>,
+    missing: Option<Revision>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Wanted {
+    at: Revision,
+    len: u32,
+    hash: u64,
+}
+
+impl Values {
+    /// Makes steps return instead of reading the backend. The driver then calls [`Self::load`].
+    #[must_use]
+    pub fn deferred() -> Self {
+        Self { is_deferred: true, ..Self::default() }
+    }
+
+    /// Lets a range finish after loading `bytes`. Its other values are loaded while the response
+    /// is sent, with [`InParts::fill`](super::InParts::fill).
+    #[must_use]
+    pub fn streaming_after(self, bytes: u32) -> Self {
+        Self { eager_bytes: Some(bytes), ..self }
+    }
+
+    /// Whether the last step needs [`Self::load`] before it is repeated.
+    #[must_use]
+    pub fn is_waiting(&self) -> bool {
+        self.load.as_ref().is_some_and(|load| !load.wanted.is_empty())
+    }
+
+    /// Reads the requested values. This blocks on the disk, so do not hold the store.
+    pub fn load(&mut self) {
+        if let Some(load) = &mut self.load {
+            load.run();
+        }
+    }
+
+    /// Releases the loaded values.
+    pub(crate) fn clear(&mut self) {
+        self.load = None;
+    }
+
+    /// Returns the values that were loaded from `archive`.
+    pub(super) fn loaded_from(
+        &self,
+        archive: &Arc<dyn Archive>,
+    ) -> Option<&BTreeMap<Revision, Record>> {
+        let load = self.load.as_ref().filter(|load| Arc::ptr_eq(&load.archive, archive))?;
+        Some(&load.loaded)
+    }
+
+    /// Returns the full record, if it is in memory or was loaded.
+    pub(super) fn get<'a>(&'a self, at: Revision, stored: &'a Stored) -> Option<&'a Record> {
+        match stored {
+            Stored::Held(record) => Some(record),
+            Stored::Archived(_) => self.load.as_ref()?.loaded.get(&at),
+        }
+    }
+
+    /// Returns a record that the last completed fetch included.
+    pub(crate) fn record<'a>(&'a self, at: Revision, stored: &'a Stored) -> &'a Record {
+        self.get(at, stored).unwrap_or_else(|| panic!("{at} was not fetched"))
+    }
+
+    /// Makes `records` available, and releases all others.
+    pub(super) fn fetch<'a>(
+        &mut self,
+        archive: Option<&Arc<dyn Archive>>,
+        records: impl Iterator<Item = (Revision, &'a Stored)>,
+    ) -> Poll<()> {
+        let Some(archive) = archive else { return Poll::Ready(()) };
+        let previous = self.load.take().filter(|load| Arc::ptr_eq(&load.archive, archive));
+        let (mut wanted, mut loaded) = (Vec::new(), BTreeMap::new());
+        for (at, stored) in records {
+            if let Some(record) = previous.as_ref().and_then(|load| load.loaded.get(&at)) {
+                loaded.insert(at, record.clone());
+            } else if let Stored::Archived(stub) = stored {
+                if previous.as_ref().is_some_and(|load| load.missing == Some(at)) {
+                    archive.lost(at); // D2
+                }
+                wanted.push(Wanted { at, len: stub.len, hash: stub.hash });
+            }
+        }
+        if wanted.is_empty() && loaded.is_empty() {
+            return Poll::Ready(());
+        }
+        wanted.sort_unstable_by_key(|wanted| wanted.at);
+        wanted.dedup_by_key(|wanted| wanted.at);
+        let mut load = Load { archive: Arc::clone(archive), wanted, loaded, missing: None };
+        if !self.is_deferred {
+            load.run();
+        }
+        if let Some(at) = load.missing {
+            archive.lost(at);
+        }
+        self.load = Some(Box::new(load));
+        if self.is_waiting() { Poll::Pending } else { Poll::Ready(()) }
+    }
+}
+
+impl Load {
+    fn run(&mut self) {
+        let wanted = mem::take(&mut self.wanted);
+        let (mut rest, mut hits) = (wanted.as_slice(), 1);
+        while let Some(first) = rest.first() {
+            let max = run_length(rest, MAX_RUN.min(RUN_PER_HIT * hits));
+            hits = 0;
+            for (at, bytes) in self.archive.read(first.at, max) {
+                let Some(next) = rest.get(hits).filter(|next| next.at == at) else { continue };
+                let is_intact = hash_of_pair(at, &bytes) == next.hash; // D1
+                let Some(record) = Record::parse(&bytes).filter(|_| is_intact) else { break };
+                self.loaded.insert(at, record);
+                hits += 1;
+            }
+            if hits == 0 {
+                self.missing = Some(first.at);
+                return;
+            }
+            rest = &rest[hits..];
+        }
+    }
+}
+
+/// Estimates how many consecutive records cover the leading `wanted` that are close to each other.
+fn run_length(wanted: &[Wanted], max: usize) -> usize {
+    let mut records = 1;
+    for (Wanted { at, len, .. }, Wanted { at: next, .. }) in wanted.iter().zip(&wanted[1..]) {
+        let distance = match next.main.abs_diff(at.main) {
+            0 => u64::from(next.sub - at.sub),
+            revisions => revisions + u64::from(next.sub),
+        };
+        if records + distance > max as u64 || (distance - 1) * u64::from(*len) > SEEK_BYTES {
+            break;
+        }
+        records += distance;
+    }
+    records as usize
+}
+
+impl KeySpace {
+    /// Makes the records at `revisions` available in `values`.
+    pub fn fetch(&self, revisions: &[Revision], values: &mut Values) -> Poll<()> {
+        values.fetch(self.backend(), revisions.iter().map(|at| (*at, self.records.get(*at))))
+    }
+
+    /// Makes the records from `from` on available, until their `cost` reaches `budget`.
+    pub fn fetch_from(
+        &self,
+        from: Revision,
+        budget: usize,
+        cost: impl Fn(&Stored) -> usize,
+        values: &mut Values,
+    ) -> Poll<()> {
+        values.fetch(self.backend(), within(budget, cost, self.records.since(from)))
+    }
+
+    /// Returns one record. If that takes a load, it includes the records `ahead`, up to `budget`.
+    pub(super) fn read<'a, I: Iterator<Item = Revision>>(
+        &self,
+        (at, stored): (Revision, &'a Stored),
+        ahead: impl FnOnce() -> I,
+        budget: usize,
+        values: &'a mut Values,
+    ) -> Poll<&'a Record> {
+        if values.get(at, stored).is_none() {
+            let records = iter::once(at).chain(ahead()).map(|at| (at, self.records.get(at)));
+            let records = within(budget.min(MAX_LOAD_COST), Stored::load_cost, records);
+            ready!(values.fetch(self.backend(), records));
+        }
+        Poll::Ready(values.record(at, stored))
+    }
+}
+
+/// Takes records until their `cost` reaches `budget`, and at least one.
+fn within<'a>(
+    budget: usize,
+    cost: impl Fn(&Stored) -> usize,
+    records: impl Iterator<Item = (Revision, &'a Stored)>,
+) -> impl Iterator<Item = (Revision, &'a Stored)> {
+    let mut left = budget.max(1);
+    records.take_while(move |(_, stored)| {
+        let fits = left > 0;
+        left = left.saturating_sub(cost(stored));
+        fits
+    })
+}
+
+/// Runs a step that loads its values itself.
+pub fn blocking<T>(step: impl FnOnce(&mut Values) -> Poll<T>) -> T {
+    match step(&mut Values::default()) {
+        Poll::Ready(result) => result,
+        Poll::Pending => unreachable!("only a deferred load makes a step wait"),
+    }
+}

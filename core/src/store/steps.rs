@@ -1,0 +1,145 @@
+//! Applies entries in bounded steps, between which the driver releases the store.
+//!
+//! ```text
+//!   step  [ put put put ] [ put delete.. ] [ ..delete.. ] [ ..delete ] [ put put ]
+//!   readers see         3   4                                      5           7
+//! ```
+//!
+//! An unfinished entry writes its records above the current revision, and keeps its other effects
+//! here. Its last step makes all of them visible at once.
+//!
+//! Invariants:
+//! - U1. Between steps, reads, snapshots and backend batches see the state after a whole entry.
+//! - U2. The resulting state depends neither on the limits nor on which values are cached.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::mem;
+use core::task::Poll;
+
+use super::apply::{Effects, Started};
+use super::lease::Detached;
+use super::write::Context;
+use super::{Operation, Store, Values};
+use crate::entry::Entry;
+use crate::types::RequestId;
+
+/// Applies entries to one store, in steps.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Applier {
+    /// The approximate number of keys, or KiB of values, in a step.
+    pub budget: usize,
+    /// The maximum size of a response. A request that exceeds it takes effect, but returns an error.
+    pub response_bytes: usize,
+    /// The bytes of evicted values that an entry loads for its events, or 0 without watchers.
+    pub event_bytes: usize,
+    values: Values,
+    suspended: Option<Box<(Started, Effects)>>,
+}
+
+/// The result of a step. Drop it after releasing the store, because it may be large.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct AppliedStep {
+    /// The number of entries that finished.
+    pub entries: usize,
+    /// Their effects.
+    pub effects: Effects,
+    /// Whether some event lacks its previous value. Watchers must then read these events from the
+    /// store instead, so [close](crate::actors::Backlog::close) their backlog.
+    pub lacks_previous: bool,
+    detached: Vec<Detached>,
+}
+
+impl Applier {
+    /// Creates an applier that reads through `values`, and is limited only by gRPC's message size.
+    #[must_use]
+    pub fn new(values: Values) -> Self {
+        let (budget, response_bytes, event_bytes) = (usize::MAX, i32::MAX as usize, usize::MAX);
+        Self { budget, response_bytes, event_bytes, values, suspended: None }
+    }
+
+    /// The values to [load](Values::load) before the next step.
+    pub fn values(&mut self) -> &mut Values {
+        &mut self.values
+    }
+
+    /// Whether an entry is unfinished.
+    #[must_use]
+    pub fn is_suspended(&self) -> bool {
+        self.suspended.is_some()
+    }
+
+    /// Runs one step. `entries` start with the first unfinished one. The callbacks are those of
+    /// [`Store::apply_each`].
+    pub fn step(
+        &mut self,
+        store: &mut Store,
+        entries: &[Entry],
+        is_awaited: impl Fn(RequestId) -> bool,
+        mut applied: impl FnMut(&Entry, Option<(Operation, bool)>),
+    ) -> AppliedStep {
+        assert!(self.budget > 0, "a step needs a budget");
+        let mut step = AppliedStep::default();
+        if let Some(suspended) = self.suspended.take() {
+            // Later entries get their own step, since growing large lists would copy them.
+            let (started, effects) = *suspended;
+            assert_eq!(started.entry, entries[0].id(), "A1: another entry is unfinished");
+            step.effects = effects;
+            self.advance(store, started, (0, 0), &mut step, |done| applied(&entries[0], done));
+            return step;
+        }
+        // Most entries change one key and have one response.
+        step.effects.answers.reserve_exact(entries.len());
+        step.effects.rows.reserve_exact(entries.len());
+        step.effects.events.reserve_exact(entries.len());
+        let mut spent = 0;
+        for entry in entries {
+            let start = (step.effects.rows.len(), step.effects.events.len());
+            let started = store.start(entry, &is_awaited, self, &mut step.effects);
+            spent += self.advance(store, started, start, &mut step, |done| applied(entry, done));
+            if spent >= self.budget || self.is_suspended() {
+                break;
+            }
+        }
+        step
+    }
+
+    /// Continues an entry whose rows and events in `step` begin at the given positions. Each entry
+    /// gets a whole budget, so that only large ones are suspended. Returns the part that it used.
+    fn advance(
+        &mut self,
+        store: &mut Store,
+        mut started: Started,
+        (rows, events): (usize, usize),
+        step: &mut AppliedStep,
+        applied: impl FnOnce(Option<(Operation, bool)>),
+    ) -> usize {
+        let (values, effects) = (&mut self.values, &mut step.effects);
+        let (budget, allowance) = (self.budget, &mut started.allowance);
+        let mut cx = Context { budget, values, effects, allowance };
+        let outcome = store.resume(&mut started.task, &mut cx);
+        let spent = budget - cx.budget;
+        if let Poll::Ready(outcome) = outcome {
+            step.entries += 1;
+            step.lacks_previous |= !started.allowance.has_previous;
+            step.detached.extend(store.leases.commit());
+            applied(store.finish(&started, outcome, (rows, events), effects));
+            values.clear();
+        } else {
+            started.hash_rows(&effects.rows[rows..]);
+            let rows = split_off(&mut effects.rows, rows);
+            let events = split_off(&mut effects.events, events);
+            let unfinished = Effects { rows, events, ..Effects::default() };
+            self.suspended = Some(Box::new((started, unfinished)));
+        }
+        spent
+    }
+}
+
+/// Like [`Vec::split_off`], but the returned tail keeps the reserved capacity.
+fn split_off<T>(all: &mut Vec<T>, at: usize) -> Vec<T> {
+    let head = all.drain(..at).collect();
+    mem::replace(all, head)
+}

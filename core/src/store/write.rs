@@ -1,0 +1,227 @@
+//! Puts and deletes, in bounded steps.
+//!
+//! A function that returns `Poll::Pending` has used up the step's budget or requested values. It is
+//! called again with the same arguments in the next step (`steps.rs`).
+//!
+//! A write reads the value that it replaces only if it keeps that value, or for the response or the
+//! watchers of this member. Those two have limits, which never affect the replicated state.
+
+use alloc::vec::Vec;
+use core::mem;
+use core::task::{Poll, ready};
+
+use super::Store;
+use super::apply::Effects;
+use super::mvcc::{BYTES_PER_CHANGE, Kind, MAX_LOAD_COST, Put, Record, Revision, Stored, Values};
+use crate::api::etcdserverpb::{
+    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, ResponseHeader,
+};
+use crate::api::mvccpb::KeyValue;
+use crate::api::{KeyRange, Refusal, short_header};
+use crate::types::LeaseId;
+
+/// The memory that a key-value takes in a response, besides its bytes.
+pub const PAIR_BYTES: usize = 100;
+
+/// The resources of one step of one entry.
+pub struct Context<'a> {
+    /// The keys, or KiB of values, that the step may still process.
+    pub budget: usize,
+    pub values: &'a mut Values,
+    pub effects: &'a mut Effects,
+    pub allowance: &'a mut Allowance,
+}
+
+/// What one entry may still read for its client and for the watchers.
+#[derive(Clone, Copy, Debug)]
+pub struct Allowance {
+    /// Whether the response includes the results of ranges, and previous key-values.
+    pub reads_ranges: bool,
+    pub reads_previous: bool,
+    /// The bytes that the response may still take, or `None` once it is too large.
+    pub response: Option<usize>,
+    /// The bytes of evicted values that may still be loaded for events.
+    pub events: usize,
+    /// Whether every event so far has its previous value.
+    pub has_previous: bool,
+}
+
+/// A range delete in progress.
+#[derive(Debug)]
+pub struct Delete {
+    request: DeleteRangeRequest,
+    next: Option<Vec<u8>>,
+    deleted: usize,
+    previous: Vec<KeyValue>,
+}
+
+/// The next keys to delete.
+pub struct Victims {
+    live: Vec<Revision>,
+    /// The size of the evicted values among them, if those are needed.
+    load_bytes: usize,
+    cost: usize,
+    /// The first key that did not fit into the budget.
+    next: Option<Vec<u8>>,
+}
+
+impl Context<'_> {
+    pub fn has_budget(&self) -> Poll<()> {
+        if self.budget > 0 { Poll::Ready(()) } else { Poll::Pending }
+    }
+}
+
+impl Allowance {
+    /// Adds `bytes` to the response. Returns whether they fit.
+    pub fn charge(&mut self, bytes: usize) -> bool {
+        self.response = self.response.and_then(|left| left.checked_sub(bytes));
+        if self.response.is_none() {
+            (self.reads_ranges, self.reads_previous) = (false, false);
+        }
+        self.response.is_some()
+    }
+
+    fn needs_previous(&self, prev_kv: bool) -> bool {
+        (prev_kv && self.reads_previous) || (self.events > 0 && self.has_previous)
+    }
+
+    /// Returns a previous key-value for the response, if it is wanted and fits.
+    fn previous(&mut self, record: Option<&Record>) -> Option<KeyValue> {
+        let record = record.filter(|_| self.reads_previous)?;
+        self.charge(record.as_ref().len() + PAIR_BYTES).then(|| record.key_value())
+    }
+}
+
+impl Delete {
+    pub fn new(request: DeleteRangeRequest) -> Self {
+        assert!(!request.key.is_empty(), "a command with an empty key is not proposed");
+        Self { request, next: None, deleted: 0, previous: Vec::new() }
+    }
+}
+
+impl Victims {
+    /// Takes the `latest` records of keys, up to the budget. A key that does not exist gets no
+    /// tombstone (KV-5).
+    pub fn of<'a>(
+        latest: impl Iterator<Item = (Revision, &'a Stored)>,
+        prev_kv: bool,
+        cx: &Context<'_>,
+    ) -> Self {
+        let mut victims = Self { live: Vec::new(), load_bytes: 0, cost: 0, next: None };
+        for (at, stored) in latest {
+            if victims.cost >= cx.budget.min(MAX_LOAD_COST) {
+                victims.next = Some(stored.key().to_vec());
+                break;
+            }
+            let is_loaded = stored.is_archived() && cx.allowance.needs_previous(prev_kv);
+            victims.cost += if is_loaded { stored.load_cost() } else { 1 };
+            victims.load_bytes += if is_loaded { stored.len() } else { 0 };
+            victims.live.extend((stored.kind() == Kind::Put).then_some(at));
+        }
+        victims
+    }
+}
+
+impl Store {
+    /// The lease that a put names must exist (KV-18).
+    pub(super) fn check_lease(&self, put: &PutRequest) -> Result<(), Refusal> {
+        let exists = put.lease == 0 || self.leases.exists(LeaseId(put.lease));
+        if exists { Ok(()) } else { Err(Refusal::LeaseNotFound) }
+    }
+
+    /// A put that keeps the value or the lease needs an existing key (KV-17).
+    pub(super) fn check_kept(&self, put: &PutRequest) -> Result<(), Refusal> {
+        let keeps = put.ignore_value || put.ignore_lease;
+        if keeps && self.space.get(&put.key).is_none() { Err(Refusal::KeyNotFound) } else { Ok(()) }
+    }
+
+    /// Applies a put that has been validated.
+    pub(super) fn write_put(
+        &mut self,
+        put: &PutRequest,
+        cx: &mut Context<'_>,
+    ) -> Poll<PutResponse> {
+        if self.space.may_have_evicted()
+            && (put.ignore_value || cx.allowance.needs_previous(put.prev_kv))
+            && let Some((at, stored @ Stored::Archived(_))) = self.space.get(&put.key)
+        {
+            ready!(self.fetch_replaced(&[at], stored.len(), cx));
+        }
+        let value = (!put.ignore_value).then_some(&*put.value);
+        let lease = (!put.ignore_lease).then_some(put.lease);
+        let (written, is_whole) = self.space.put(Put { key: &put.key, value, lease }, cx.values);
+        cx.allowance.has_previous &= is_whole;
+        let prev_kv = cx.allowance.previous(written.previous.as_ref().filter(|_| put.prev_kv));
+        self.leases.follow(&written);
+        let bytes = put.key.len() + value.unwrap_or_else(|| written.record.view().value).len();
+        cx.budget = cx.budget.saturating_sub(1 + bytes / BYTES_PER_CHANGE);
+        cx.effects.put_bytes += bytes;
+        cx.effects.write(written);
+        Poll::Ready(PutResponse { header: self.write_header(), prev_kv })
+    }
+
+    /// Deletes every key of a range, in key order (KV-19).
+    pub(super) fn write_delete(
+        &mut self,
+        delete: &mut Delete,
+        cx: &mut Context<'_>,
+    ) -> Poll<DeleteRangeResponse> {
+        let Delete { request, next, deleted, previous } = delete;
+        let range = KeyRange::new(&request.key, &request.range_end);
+        loop {
+            ready!(cx.has_budget());
+            let rest = next.as_deref().map_or(range, |next| range.going_on_at(next));
+            let victims = Victims::of(self.space.latest_in(rest), request.prev_kv, cx);
+            if next.is_none() && victims.next.is_some() {
+                cx.effects.reserve(self.space.count(range));
+            }
+            ready!(self.delete_all(&victims, request.prev_kv.then_some(previous), cx));
+            (*deleted, *next) = (*deleted + victims.live.len(), victims.next);
+            if next.is_none() {
+                let deleted = i64::try_from(*deleted).expect("keys fit in memory");
+                let (header, prev_kvs) = (self.write_header(), mem::take(previous));
+                return Poll::Ready(DeleteRangeResponse { header, deleted, prev_kvs });
+            }
+        }
+    }
+
+    /// Deletes all `victims`, or none if their values must be loaded first.
+    pub(super) fn delete_all(
+        &mut self,
+        victims: &Victims,
+        mut previous: Option<&mut Vec<KeyValue>>,
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
+        if victims.load_bytes > 0 {
+            ready!(self.fetch_replaced(&victims.live, victims.load_bytes, cx));
+        }
+        for live in &victims.live {
+            let (mut written, is_whole) = self.space.delete(*live, cx.values);
+            cx.allowance.has_previous &= is_whole;
+            if let Some(previous) = &mut previous {
+                previous.extend(cx.allowance.previous(written.previous.as_ref()));
+            }
+            self.leases.follow(&written);
+            if live.main == written.at.main {
+                // This transaction also put the key. Watchers get the value from before it (WA-9).
+                let first = self.space.first_change(written.record.key()).expect("it was put");
+                let first = cx.effects.events.len() - (written.at.sub - first) as usize;
+                written.previous.clone_from(&cx.effects.events[first].previous);
+            }
+            cx.effects.write(written);
+        }
+        cx.budget = cx.budget.saturating_sub(victims.cost);
+        Poll::Ready(())
+    }
+
+    fn fetch_replaced(&self, records: &[Revision], bytes: usize, cx: &mut Context<'_>) -> Poll<()> {
+        ready!(self.space.fetch(records, cx.values));
+        cx.allowance.events = cx.allowance.events.saturating_sub(bytes);
+        Poll::Ready(())
+    }
+
+    /// Returns the response header as the entry in progress sees it (TX-12).
+    pub(super) fn write_header(&self) -> Option<ResponseHeader> {
+        short_header(self.space.head())
+    }
+}

@@ -1,0 +1,69 @@
+//! Reads a chunk of history for the watchers that are catching up.
+
+use alloc::vec::Vec;
+use core::ops::Deref;
+use core::task::Poll;
+
+use super::synced::check_batch;
+use super::{Audience, Fetch, Past, WatchInput};
+use crate::store::{Events, Revision, Selection, Store, Values};
+
+/// The result of one attempt at a fetch.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Fetched {
+    /// The input for the hub.
+    Ready(WatchInput),
+    /// Values must be loaded first.
+    Waiting,
+    /// The previous values to load exceed the limit at this revision and key.
+    Oversized(i64, Vec<u8>),
+}
+
+impl Fetch {
+    /// Executes the fetch, reading only the changes that `audience` needs.
+    #[must_use]
+    pub fn read(self, store: &Store, audience: &Audience<'_>) -> WatchInput {
+        match self.read_with(|| store, audience, usize::MAX, &mut Values::default()) {
+            Fetched::Ready(input) => input,
+            Fetched::Waiting | Fetched::Oversized(..) => unreachable!("it blocks and has no limit"),
+        }
+    }
+
+    /// Like [`Self::read`], but reads through `values`, and loads at most `max_previous` bytes of
+    /// previous values. It calls `lock` repeatedly for a large revision.
+    pub fn read_with<S: Deref<Target = Store>>(
+        self,
+        lock: impl Fn() -> S,
+        audience: &Audience<'_>,
+        max_previous: usize,
+        values: &mut Values,
+    ) -> Fetched {
+        let Self { from, to, budget } = self;
+        let (mut selection, mut visited) = (Selection::new(from, to, budget), Vec::new());
+        let compacted = loop {
+            let needs = |at: Revision, key: &[u8]| {
+                visited.push(at);
+                audience.needs(key)
+            };
+            let store = lock();
+            match store.keyspace().select(&mut selection, budget.max(1), needs) {
+                Ok(true) => break store.compact_revision(),
+                Ok(false) => {}
+                Err(_) => return Fetched::Ready(WatchInput::Compacted(store.compact_revision())),
+            }
+        };
+        if let Some((at, key)) = selection.exceeds(max_previous) {
+            return Fetched::Oversized(at.main, key.to_vec());
+        }
+        let Poll::Ready(Events { changes, next }) = selection.read(values) else {
+            return Fetched::Waiting;
+        };
+        let to = next.map_or(to, |next| next.main - 1);
+        // A restored store may lack changes at its compact revision, because the revision was
+        // bumped or etcd removed the tombstones.
+        let whole = visited.iter().copied().filter(|at| at.main > compacted);
+        check_batch(whole, from.max(compacted + 1), to);
+        Fetched::Ready(WatchInput::History(Past { from, changes, to }))
+    }
+}

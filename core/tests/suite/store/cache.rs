@@ -1,0 +1,214 @@
+//! A store with a tiny cache that applies entries in steps, compared with one that has neither.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+
+use bytes::Bytes;
+use quorate_core::api::Unavailable;
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::*;
+use quorate_core::api::wire::command::Action;
+use quorate_core::feature::FeatureLevel;
+use quorate_core::random::Random;
+use quorate_core::request::{Answer, MAX_TXN_OPS, check_txn_at};
+use quorate_core::store::{AppliedStep, Applier, BackupStep, Database, Restoration, Store, Values};
+use quorate_core::types::{ClusterId, LeaseId};
+use quorate_testkit::backup::at_once;
+use quorate_testkit::store::backend::DiskCopy;
+use quorate_testkit::store::generator::Draw;
+use quorate_testkit::store::harness::{Node, all, delete, entry, load, put, read_in_steps, whole};
+
+const GRANT: Action = Action::LeaseGrant(LeaseGrantRequest { id: 1, ttl: 60 });
+const REVOKE: Action = Action::LeaseRevoke(LeaseRevokeRequest { id: 1 });
+
+struct Cached {
+    node: Node,
+    backend: Arc<DiskCopy>,
+    applier: Applier,
+}
+
+impl Cached {
+    fn new(mut node: Node, cache: u64, budget: usize) -> Self {
+        let backend = DiskCopy::of(&mut node.store, 4);
+        node.store.limit_cache(cache);
+        let mut applier = Applier::new(Values::deferred());
+        applier.budget = budget;
+        let mut cached = Self { node, backend, applier };
+        cached.evict();
+        cached
+    }
+
+    /// Returns a store with 1,000 evicted values of 100 bytes, all attached to one lease.
+    fn filled() -> Self {
+        Self::new(filled(1000, 100), 0, 10)
+    }
+
+    fn evict(&mut self) {
+        self.node.flush();
+        self.backend.follow(&self.node.disk, self.node.store.revision());
+        while self.node.store.archive(3) == 3 {}
+    }
+
+    fn reads(&self) -> usize {
+        self.backend.reads.load(Ordering::Relaxed)
+    }
+
+    fn apply(&mut self, action: Action, mut between_steps: impl FnMut(&mut Self)) -> AppliedStep {
+        let entries = [entry(self.node.store.applied().index.0 + 1, Some(action))];
+        loop {
+            let reads = self.reads();
+            let step = self.applier.step(&mut self.node.store, &entries, |_| true, |_, _| {});
+            assert_eq!(self.reads(), reads, "the backend was read under the lock");
+            self.node.image.push(step.effects.rows.clone());
+            if step.entries == 1 {
+                return step;
+            }
+            between_steps(self);
+            self.applier.values().load();
+        }
+    }
+}
+
+fn filled(keys: usize, len: usize) -> Node {
+    let mut node = Node::new();
+    node.run(GRANT);
+    for n in 0..keys {
+        node.try_put(PutRequest { lease: 1, ..put(&format!("k{n:04}"), &format!("{n:len$}")) })
+            .unwrap();
+    }
+    node
+}
+
+fn txn(operations: impl IntoIterator<Item = Op>) -> Action {
+    let success = operations.into_iter().map(|it| RequestOp { request: Some(it) }).collect();
+    Action::Txn(TxnRequest { success, ..Default::default() })
+}
+
+fn draw_action(draw: &mut Draw, revision: i64) -> Action {
+    match draw.random.below(16) {
+        0 | 1 => GRANT,
+        2 => REVOKE,
+        3 => Action::Compact(CompactionRequest { revision: revision - 3, physical: false }),
+        4 => Action::DeleteRange(draw.delete()),
+        5..10 => {
+            let mut txn = draw.txn(revision, 2);
+            if draw.one_in(4) {
+                draw.add_open_deletes(&mut txn);
+            }
+            let checked = check_txn_at(&txn, MAX_TXN_OPS, FeatureLevel::LATEST);
+            checked.map_or(GRANT, |()| Action::Txn(txn))
+        }
+        _ => Action::Put(PutRequest { lease: i64::from(draw.one_in(2)), ..draw.put() }),
+    }
+}
+
+fn assert_same(actual: &Store, expected: &Store, draw: &mut Draw) {
+    let range = draw.range(expected.revision());
+    assert_eq!(read_in_steps(actual, &range, 2), read_in_steps(expected, &range, 99), "{range:?}");
+    let snapshot = |store: &Store| store.capture(ClusterId(1)).next(store, usize::MAX).bytes;
+    assert_eq!(snapshot(actual), snapshot(expected));
+    let events = |store: &Store| store.events(store.compact_revision(), i64::MAX, 999, whole);
+    assert_eq!(events(actual), events(expected));
+    assert_eq!(actual.full_hash(), expected.full_hash());
+    assert!(actual.keys_of(LeaseId(1)).eq(expected.keys_of(LeaseId(1))));
+}
+
+#[test]
+fn results_do_not_depend_on_the_cache_and_no_step_exposes_half_an_entry() {
+    let mut suspensions = 0;
+    for seed in 0..60 {
+        let keys = ["a", "b", "ba", "c", "d", "e", "f", "g"].map(Bytes::from).to_vec();
+        let mut draw = Draw { random: Random::new(seed), keys };
+        let (cache, budget) = (seed % 3 * 40, 1 + seed as usize % 4);
+        let (mut plain, mut cached) = (Node::new(), Cached::new(Node::new(), cache, budget));
+        for _ in 0..150 {
+            let action = draw_action(&mut draw, plain.store.revision());
+            let step = cached.apply(action.clone(), |cached| {
+                suspensions += 1;
+                assert_eq!(cached.node.sweep(2), plain.sweep(2));
+                cached.evict();
+                assert_same(&cached.node.store, &plain.store, &mut draw);
+                assert_same(&load(&cached.node.disk).unwrap(), &plain.store, &mut draw);
+            });
+            let expected = plain.run(action);
+            assert_eq!(step.effects.answers, expected.answers, "seed {seed}");
+            assert_eq!(step.effects.events, expected.events, "seed {seed}");
+            cached.evict();
+            assert!(cached.node.store.cached_bytes() <= cache);
+            assert_same(&cached.node.store, &plain.store, &mut draw);
+        }
+    }
+    assert!(suspensions > 1000, "{suspensions}");
+}
+
+#[test]
+fn large_requests_take_many_steps_and_read_no_values_that_they_do_not_need() {
+    let result = compare::CompareResult::Greater.into();
+    let exist = Compare { key: "k".into(), range_end: "l".into(), result, ..Default::default() };
+    for action in [
+        Action::DeleteRange(DeleteRangeRequest { prev_kv: false, ..delete("k", "l") }),
+        REVOKE,
+        txn([Op::RequestRange(RangeRequest { keys_only: true, ..all() })]),
+        Action::Txn(TxnRequest { compare: vec![exist], ..Default::default() }),
+    ] {
+        let (mut cached, mut steps) = (Cached::filled(), 1);
+        cached.applier.event_bytes = 0;
+        let step = cached.apply(action.clone(), |_| steps += 1);
+        assert!(steps >= 100, "{steps} steps for {action:?}");
+        assert_eq!(cached.reads(), 0, "{action:?}");
+        assert_eq!(step.lacks_previous, !step.effects.events.is_empty());
+    }
+}
+
+#[test]
+fn an_oversized_response_stops_loading_and_does_not_change_the_effect() {
+    let read_and_put = txn([Op::RequestRange(all()), Op::RequestPut(put("a", "b"))]);
+    for action in [Action::DeleteRange(delete("k", "l")), read_and_put] {
+        let (mut plain, mut cached) = (filled(1000, 100), Cached::filled());
+        (cached.applier.response_bytes, cached.applier.event_bytes) = (5000, 5000);
+        plain.run(action.clone());
+        let step = cached.apply(action, |_| {});
+        assert_eq!(step.effects.answers[0].1, Answer::Failed(Unavailable::AnswerTooLarge));
+        assert!(cached.backend.records.load(Ordering::Relaxed) < 100);
+        assert_eq!(cached.node.store.position_row(), plain.store.position_row());
+    }
+}
+
+#[test]
+#[should_panic = "the archive lacks 2.0"]
+fn a_corrupted_value_stops_apply() {
+    let mut cached = Cached::filled();
+    cached.node.disk.values_mut().nth(1).unwrap()[50] ^= 1;
+    cached.evict();
+    cached.apply(Action::Put(PutRequest { ignore_value: true, ..put("k0000", "") }), |_| {});
+}
+
+#[test]
+fn loaded_values_return_to_the_cache_up_to_its_capacity() {
+    let mut cached = Cached::filled();
+    let store = &mut cached.node.store;
+    store.limit_cache(10_000);
+    let (mut backup, mut values) = (store.back_up(), Values::deferred());
+    while backup.step_with(store, 1000, &mut values) != Poll::Ready(BackupStep::Done) {
+        values.load();
+        store.cache(&values);
+        assert!(store.cached_bytes() <= 10_000);
+    }
+    let reads = cached.reads();
+    assert!(cached.node.get("k0999").unwrap().value.ends_with(b" 999"));
+    assert_eq!(cached.reads(), reads);
+    assert!(cached.node.get("k0500").unwrap().value.ends_with(b" 500"));
+    assert_eq!(cached.reads(), reads + 1);
+}
+
+#[test]
+fn a_backup_is_restored_without_holding_its_values() {
+    let file = Bytes::from(at_once(&filled(2000, 3000).store));
+    let open = || Database::open(file.clone()).unwrap();
+    let whole = Store::restore(&open(), Restoration::default()).unwrap();
+    let streamed = Store::open_backup(open(), Restoration::default()).unwrap();
+    assert!((1..=1 << 20).contains(&streamed.cached_bytes()));
+    assert_eq!(streamed.full_hash(), whole.full_hash());
+    assert!(at_once(&streamed) == at_once(&whole));
+}
