@@ -12,6 +12,7 @@ use quorate_core::wal::ReadDisk;
 
 use crate::disk::Disk;
 use crate::durable_store::DurableStore;
+use crate::history::History;
 
 /// All that a data directory holds.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +33,7 @@ pub struct Reading<'a> {
     /// The planted bug, and the member for those bugs that depend on it.
     pub planted: (Option<Bug>, NodeId),
     pub recent: Option<Recent>,
+    pub cache: Option<(Recent, u64)>,
 }
 
 impl DataDirectory {
@@ -96,7 +98,7 @@ impl DataDirectory {
         position.and_then(|value| position_of(value).ok()).unwrap_or_default()
     }
 
-    fn snapshot_file(&self, snapshot: LogId) -> Bytes {
+    pub fn snapshot_file(&self, snapshot: LogId) -> Bytes {
         let Ok(file) = self.snapshots.read(&file_name(snapshot));
         file
     }
@@ -104,7 +106,11 @@ impl DataDirectory {
 
 impl Reading<'_> {
     fn loader(&self) -> Loader {
-        Loader::with_planted(self.planted.0, self.planted.1)
+        let loader = Loader::with_planted(self.planted.0, self.planted.1);
+        match self.cache {
+            Some((recent, bytes)) => loader.caching(recent, bytes),
+            None => loader,
+        }
     }
 }
 
@@ -149,7 +155,12 @@ impl Directory for Reading<'_> {
         for (key, value) in self.data.store.rows() {
             loader.row(key, value).map_err(corrupt)?;
         }
-        loader.finish().map_err(corrupt)
+        let mut store = loader.finish().map_err(corrupt)?;
+        if let Some((recent, _)) = self.cache {
+            // Forcing a new cluster applies entries before the backend is open.
+            History::of(&mut store, recent.changes).fill(&self.data.store, store.revision());
+        }
+        Ok(store)
     }
 
     fn load_snapshot(&self, cluster: ClusterId, snapshot: LogId) -> Result<Store, BackendError> {
@@ -158,7 +169,12 @@ impl Directory for Reading<'_> {
         while let Some(len) = reader.blocks().part_len(&file).filter(|len| *len <= file.len()) {
             reader.part(&file.split_to(len)).map_err(corrupt)?;
         }
-        reader.finish(snapshot).map_err(corrupt)
+        let mut store = reader.finish(snapshot).map_err(corrupt)?;
+        if let Some((recent, _)) = self.cache {
+            let file = self.data.snapshot_file(snapshot);
+            History::of(&mut store, recent.changes).read_snapshot(file, store.revision());
+        }
+        Ok(store)
     }
 }
 

@@ -12,7 +12,9 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use quorate_core::store::{Archive, Batch, Recent, Revision, Store, pair_at, pair_key};
+use quorate_core::store::{
+    Archive, Batch, Recent, Revision, SnapshotFile, Store, pair_at, pair_key,
+};
 
 use crate::durable_store::DurableStore;
 
@@ -22,6 +24,8 @@ pub struct History {
     /// Whether its store reads it at all.
     is_read: bool,
     rows: Mutex<DurableStore>,
+    /// The installed snapshot, which is read until the backend has been replaced.
+    snapshot: Mutex<Option<SnapshotFile<Bytes>>>,
     written: AtomicI64,
     reads: AtomicU64,
 }
@@ -46,9 +50,25 @@ impl History {
         if self.is_read {
             let mut rows = self.rows();
             rows.clone_from(copy);
+            *self.snapshot() = None;
             rows.sync();
             self.written.store(revision, Ordering::Relaxed);
         }
+    }
+
+    /// Serves the rows up to `revision` from a snapshot file, until [`Self::fill`].
+    pub(crate) fn read_snapshot(&self, file: Bytes, revision: i64) {
+        *self.snapshot() = Some(SnapshotFile::open(file).expect("the snapshot was validated"));
+        self.written.store(revision, Ordering::Relaxed);
+    }
+
+    /// Drops the rows of a store that was replaced, so that loads in progress miss them.
+    pub(crate) fn clear(&self) {
+        *self.rows() = DurableStore::default();
+    }
+
+    fn snapshot(&self) -> MutexGuard<'_, Option<SnapshotFile<Bytes>>> {
+        self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A batch was written.
@@ -79,6 +99,9 @@ impl Archive for History {
 
     fn read(&self, from: Revision, most: usize) -> Vec<(Revision, Bytes)> {
         self.reads.fetch_add(1, Ordering::Relaxed);
+        if let Some(file) = &*self.snapshot() {
+            return file.read(from, most).expect("the snapshot was validated");
+        }
         let rows = self.rows();
         let pairs = rows.synced_from(pair_key(from));
         let pairs = pairs.filter_map(|(key, row)| Some((pair_at(key)?, row)));

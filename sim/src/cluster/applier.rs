@@ -10,47 +10,65 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::member::Input;
 use quorate_core::raft::Entry;
 use quorate_core::request::{Answer, requester_of};
-use quorate_core::store::Effects;
+use quorate_core::store::{Effects, Store};
 use quorate_core::types::{LeaseId, LogId};
 use quorate_core::watch::WatchInput;
 
 use super::checker::{AppliedEntry, Check};
 use super::hooks::Hooks;
-use super::{Cluster, Name, membership, releases, router, snapshotter, sweeper, watch_hub};
+use super::{Cluster, Name, membership, releases, router, snapshotter, sweeper, values, watch_hub};
 use crate::counters::Counter;
 use crate::oracle::State;
 use crate::plan::{Actor, Moment};
-use crate::verdict::Violation;
+use crate::verdict::{Invariant, Violation};
 
 /// Applies the entries up to the snapshot, installs the snapshot, and applies the rest.
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let Some(boot) = cluster.hosts[member].boot() else { return Ok(()) };
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
-    let entries = std::mem::take(&mut running.entries);
+    if running.applier.values().is_waiting() && values::read_fails(cluster, hooks, member) {
+        return Ok(());
+    }
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    running.applier.values().load();
+    let mut entries = std::mem::take(&mut running.entries);
     let before = running
         .snapshots
         .install
         .map_or(0, |snapshot| entries.partition_point(|entry| entry.index <= snapshot.index));
-    let (before, behind) = entries.split_at(before);
-    apply_all(cluster, hooks, member, before)?;
-    if cluster.is_alive(member, boot) {
+    let mut applied = apply_all(cluster, hooks, member, &entries[..before])?;
+    if applied == before && cluster.is_alive(member, boot) {
         snapshotter::install(cluster, hooks, member)?;
     }
-    if cluster.is_alive(member, boot) {
-        apply_all(cluster, hooks, member, behind)?;
+    if applied == before && cluster.is_alive(member, boot) {
+        applied += apply_all(cluster, hooks, member, &entries[before..])?;
+    }
+    if applied < entries.len()
+        && cluster.is_alive(member, boot)
+        && let Some(running) = cluster.hosts[member].running()
+    {
+        running.entries.splice(..0, entries.drain(applied..));
+        running.consensus.apply_progressed();
+        cluster.wake_after(member, Actor::Applier, values::step_pause(cluster, member));
     }
     Ok(())
 }
 
-fn apply_all(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, entries: &[Entry]) -> Check {
-    let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(()) };
+/// Applies entries until one needs another step. Returns the number that finished.
+fn apply_all(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    entries: &[Entry],
+) -> Result<usize, Violation> {
+    let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(0) };
     let line = format_args!("{} apply {first}..{last}", Name(member));
     let numbers = [member as u64, first.index.0, last.index.0, last.term.0];
     cluster.out.trace.numbers(cluster.now, &numbers, line);
-    let mut effects = Effects::default();
+    let (mut effects, mut applied) = (Effects::default(), 0);
     for entry in entries {
-        cluster.oracle.on_apply(member, entry)?;
-        let more = apply_one(cluster, hooks, member, entry)?;
+        let Some(more) = apply_one(cluster, hooks, member, entry)? else { break };
+        applied += 1;
         effects.answers.extend(more.answers);
         effects.rows.extend(more.rows);
         effects.events.extend(more.events);
@@ -62,38 +80,70 @@ fn apply_all(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, entries: &
         effects.members |= more.members;
         effects.version |= more.version;
     }
-    pass_effects(cluster, hooks, member, last.id(), effects)?;
+    if let Some(last) = entries[..applied].last() {
+        pass_effects(cluster, hooks, member, last.id(), effects)?;
+    }
     hooks.moment(cluster, member, Moment::Applies);
-    Ok(())
+    Ok(applied)
 }
 
-/// Applies one entry at a time, so that the state after each of them is checked.
+/// Applies one entry at a time, so that the state after each of them is checked. Returns `None` if
+/// the entry needs another step.
 fn apply_one(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
     member: usize,
     entry: &Entry,
-) -> Result<Effects, Violation> {
+) -> Result<Option<Effects>, Violation> {
+    let takes_steps = cluster.plan.settings.has_value_caches();
+    if !takes_steps {
+        cluster.oracle.on_apply(member, entry)?;
+    }
     hooks.checker.before_apply(cluster, member, entry)?;
     let is_first = cluster.ledger.applied.is_first(entry.index.0);
     let command = is_first.then(|| Command::decode(entry.command.clone()).unwrap_or_default());
     if let Some(command) = &command {
         hooks.checker.before_first_apply(cluster, member, command)?;
     }
-    let Some(running) = cluster.hosts[member].running() else { return Ok(Effects::default()) };
+    let event_bytes = values::event_bytes(cluster, member);
+    let Some(running) = cluster.hosts[member].running() else { return Ok(None) };
     let ended = running.store.v2_next_end();
-    // Checkers read the response of the member that applies an entry first.
+    // Checkers read the response and events of the member that applies an entry first.
     let is_awaited = |id| is_first || running.waiters.is_own(id);
-    let effects = running.store.apply_each(std::slice::from_ref(entry), is_awaited, |_, _| {});
+    let is_watched = running.hub.backlog.is_open();
+    running.applier.event_bytes = if is_first {
+        usize::MAX
+    } else if is_watched {
+        event_bytes
+    } else {
+        0
+    };
+    let before = takes_steps.then(|| visible(&running.store));
+    let entries = std::slice::from_ref(entry);
+    let step = running.applier.step(&mut running.store, entries, is_awaited, |_, _| {});
+    if step.entries == 0 {
+        if before != Some(visible(&running.store)) {
+            let what = format!("{} exposes a part of {entry}", Name(member));
+            return Err(Violation { invariant: Invariant::ReplicaEquality, what });
+        }
+        return Ok(None);
+    }
     if running.store.v2_next_end() != ended {
         running.v2_ends.look_again();
     }
     let state = State::from(&running.store);
+    let effects = step.effects;
+    if step.lacks_previous && is_watched {
+        watch_hub::reopen_hub(cluster, member);
+    }
+    if takes_steps {
+        cluster.oracle.on_apply(member, entry)?;
+    }
     cluster.oracle.on_state(member, entry.index, state)?;
     hooks.checker.on_store_change(cluster, member)?;
     let ends = command.as_ref().and_then(|command| lease_end(cluster, entry, command));
     let first = cluster.ledger.applied.applied(cluster.now, entry.index.0, ends, &effects);
-    let (Some(news), Some(command)) = (first, &command) else { return Ok(effects) };
+    let (Some(news), Some(command)) = (first, &command) else { return Ok(Some(effects)) };
     cluster.ledger.tokens.extend(effects.log_ins.iter().cloned());
     if let [(_, Answer::Applied(Ok(quorate_core::api::Response::V2(v2))))] = &effects.answers[..] {
         cluster.ledger.v2_index = v2.index;
@@ -112,7 +162,13 @@ fn apply_one(
         let tombstone = cluster.ledger.applied.removes(state.compact_revision);
         cluster.out.add(Counter::TombstonesAtMark, u64::from(tombstone));
     }
-    Ok(effects)
+    Ok(Some(effects))
+}
+
+/// The state that readers see without naming a revision, which an unfinished entry must not change.
+fn visible(store: &Store) -> impl PartialEq + use<> {
+    let attached = |(id, _)| (id, store.keys_of(id).map(<[u8]>::to_vec).collect::<Vec<_>>());
+    (store.position_row(), store.keys(), store.leases().map(attached).collect::<Vec<_>>())
 }
 
 fn pass_effects(

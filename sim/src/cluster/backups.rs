@@ -1,11 +1,14 @@
 //! Takes backups of a running member, one step per tick. A crash discards an unfinished backup.
 
-use quorate_core::store::{Backup, BackupStep, HashStep, KvHash, Store};
+use std::task::Poll;
+
+use quorate_core::store::{Backup, BackupStep, HashStep, KvHash, Store, Values};
 use quorate_core::types::{LeaseId, Seconds};
 
 use super::Cluster;
 use super::hooks::Hooks;
 use super::timeline::Phase;
+use super::values;
 use crate::clock::{MILLI, Micros};
 
 /// Backups begin in such a span of time, and none begins in the next one.
@@ -17,6 +20,7 @@ const STEP: usize = 300;
 #[derive(Debug)]
 pub struct BackupUnderWay {
     backup: Backup,
+    values: Values,
     file: Vec<u8>,
     content: Content,
 }
@@ -46,6 +50,7 @@ pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     // While there is a backup, no history is removed. At the end all of it must be.
     let may_begin =
         cluster.timeline.phase == Phase::Safety && (cluster.now / PAUSE).is_multiple_of(2);
+    let values = values::new(cluster);
     let Some(running) = cluster.hosts[member].running() else { return };
     let Some(under_way) = &mut running.backup else {
         if !may_begin {
@@ -54,13 +59,17 @@ pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
         let content = Content::of(&running.store);
         running.backup = content.map(|content| BackupUnderWay {
             backup: running.store.back_up(),
+            values,
             file: Vec::new(),
             content,
         });
         return;
     };
     let step = if cluster.timeline.phase == Phase::Safety { STEP } else { usize::MAX };
-    match under_way.backup.step(&running.store, step) {
+    under_way.values.load();
+    let step = under_way.backup.step_with(&running.store, step, &mut under_way.values);
+    let Poll::Ready(step) = step else { return };
+    match step {
         BackupStep::Counting => {}
         BackupStep::Replaced => running.backup = None,
         BackupStep::Part(part, _) => under_way.file.extend(part),

@@ -31,7 +31,8 @@ use super::snapshotter::Snapshots;
 use super::v2_expiry::{self, V2Ends};
 use super::watch_hub::{self, HubActor};
 use super::{
-    CLUSTER, Cluster, Name, consensus, lost_backend, membership, planner, releases, router, sweeper,
+    CLUSTER, Cluster, Name, consensus, lost_backend, membership, planner, releases, router,
+    sweeper, values,
 };
 use crate::clock::{TICK, Ticker};
 use crate::counters::Counter;
@@ -93,7 +94,7 @@ pub fn open_store(
         lost_backend::store_is_replaced(cluster, member);
     }
     store.keep_v2_events(v2_expiry::v2_limits(cluster));
-    let history = History::of(&mut store, cluster.plan.settings.recent);
+    let history = values::attach(cluster, member, &mut store);
     history.fill(&cluster.hosts[member].data.store, store.revision());
     let applied = store.applied();
     let line = format_args!(
@@ -205,6 +206,8 @@ fn assemble(
         preallocator: Preallocator::default(),
         store,
         entries: Vec::new(),
+        applier: values::applier(cluster, member),
+        loads: values::SlowLoads::default(),
         image: Image::new(cluster.planted),
         history,
         held,
@@ -214,6 +217,7 @@ fn assemble(
         stored: Index(0),
         synced_at: cluster.now,
         snapshots: Snapshots::new(
+            values::cache(cluster, member),
             member,
             cluster.plan.settings.part as usize,
             SnapshotFiles::default().with_planted(cluster.planted),

@@ -37,7 +37,7 @@ pub fn new(cluster: &Cluster) -> Option<AutoCompaction> {
 
 /// Whether members count the revisions that they keep, and not their time.
 pub fn keeps_revisions(cluster: &Cluster) -> bool {
-    cluster.plan.settings.oddities > 0 && cluster.fate("retention").below(3) == 0
+    cluster.plan.settings.oddity_level() > 0 && cluster.fate("retention").below(3) == 0
 }
 
 /// Passes an input to a member's compactor, and does what it asks for.

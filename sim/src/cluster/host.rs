@@ -7,7 +7,7 @@ use quorate_core::actors::{AutoCompaction, Comparison, Connections, Consensus, I
 use quorate_core::raft::{Entry, RoleKind, View};
 use quorate_core::router::{Limits, Route, Waiters};
 use quorate_core::startup::{Admission, Started};
-use quorate_core::store::{Batch, Held, Image, Store};
+use quorate_core::store::{Applier, Batch, Held, Image, Store};
 use quorate_core::tokens::Tokens;
 use quorate_core::types::{Index, LeaseId, RequestId};
 use quorate_core::wal::{FileOp, Unsynced, Wal, Write};
@@ -23,6 +23,7 @@ use super::preallocator::Preallocator;
 use super::router::{CallOrigin, PendingCall};
 use super::snapshotter::Snapshots;
 use super::v2_expiry::V2Ends;
+use super::values::SlowLoads;
 use super::watch_hub::HubActor;
 use crate::clock::{Micros, SkewClock, Ticker};
 use crate::data_directory::DataDirectory;
@@ -150,6 +151,8 @@ pub struct Running {
 
     pub store: Store,
     pub entries: Vec<Entry>,
+    pub applier: Applier,
+    pub loads: SlowLoads,
     pub image: Image,
     /// What the store reads again from its durable copy.
     pub history: Arc<History>,

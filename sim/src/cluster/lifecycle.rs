@@ -19,7 +19,7 @@ use super::hooks::{CallResult, Hooks};
 use super::router::CallOrigin;
 use super::{
     Cluster, Name, backups, compactor, corruption_check, membership, process, releases, v2_expiry,
-    watch_hub,
+    values, watch_hub,
 };
 use crate::clock::{MILLI, Micros};
 use crate::counters::Counter;
@@ -53,6 +53,7 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64)
     let Some(view) = cluster.hosts[member].view() else { return Ok(()) };
     compactor::step(cluster, hooks, member, CompactionInput::Tick(Ticks(ticks)));
     corruption_check::tick(cluster, member, ticks);
+    values::tick(cluster, member);
     backups::back_up(cluster, hooks, member);
     releases::tick(cluster, hooks, member);
     v2_expiry::tick(cluster, member, ticks);

@@ -46,6 +46,7 @@ mod snapshotter;
 mod sweeper;
 pub mod timeline;
 pub mod v2_expiry;
+mod values;
 pub mod wal_writer;
 pub mod watch_hub;
 

@@ -17,7 +17,8 @@ use super::checker::Check;
 use super::hooks::Hooks;
 use super::host::Stage;
 use super::{
-    CLUSTER, Cluster, Name, admission, initial_members, membership, process, releases, wal_writer,
+    CLUSTER, Cluster, Name, admission, initial_members, membership, process, releases, values,
+    wal_writer,
 };
 use crate::counters::Counter;
 use crate::data_directory::Reading;
@@ -46,7 +47,8 @@ pub fn new_startup(cluster: &Cluster, member: usize) -> Startup {
 /// Runs a startup until it has to wait for the disk or for a peer.
 pub fn continue_startup(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let identity = Identity { cluster: CLUSTER, member: id(member) };
-    let recent = History::recent(cluster.plan.settings.recent);
+    let recent = History::recent(values::recent(cluster));
+    let cache = values::cache(cluster, member);
     loop {
         let host = &mut cluster.hosts[member];
         let Some(process) = &mut host.process else { return Ok(()) };
@@ -61,7 +63,7 @@ pub fn continue_startup(cluster: &mut Cluster, hooks: &mut Hooks, member: usize)
             Some(operation) => host.data.execute(operation, cluster.planted),
             None => {
                 let planted = (cluster.planted, id(member));
-                let mut dir = Reading { data: &host.data, planted, recent };
+                let mut dir = Reading { data: &host.data, planted, recent, cache };
                 match startup.planner.step(&mut dir, |it: &Member| it.id == id(member).0) {
                     Ok(Step::Execute(operations)) => startup.pending = operations.into(),
                     Ok(Step::Bootstrap) => {

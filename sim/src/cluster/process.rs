@@ -95,6 +95,7 @@ pub fn crash(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, power: boo
         Stage::Starting(_) | Stage::Waiting(_) => cluster.out.count(Counter::StartCrashes),
         Stage::Running(mut running) => {
             lost.extend(running.waiters.stop().chain(running.calls).map(|call| call.origin()));
+            lost.extend(running.loads.calls.iter().map(|(origin, _)| *origin));
         }
     }
     hooks.callers.on_crash(cluster, member, &lost);

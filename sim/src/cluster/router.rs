@@ -14,7 +14,7 @@ use quorate_core::types::RequestId;
 use super::boot::setting_or;
 use super::hooks::Hooks;
 use super::timeline::Phase;
-use super::{Cluster, Name, disk_space, lifecycle, passwords, releases, responses};
+use super::{Cluster, Name, disk_space, lifecycle, passwords, releases, responses, values};
 use crate::clock::Micros;
 use crate::counters::Counter;
 use crate::plan::{Actor, Stream};
@@ -84,6 +84,10 @@ impl CallOrigin {
 
 /// A call at a member.
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "every call is admitted, so a box would save nothing"
+)]
 pub enum PendingCall {
     /// It has arrived, or has waited until the member was ready.
     New(CallOrigin, Call),
@@ -112,7 +116,10 @@ pub fn wait_limits(cluster: &Cluster, member: usize) -> WaitLimits {
 
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let Some(running) = cluster.hosts[member].running() else { return };
-    for item in std::mem::take(&mut running.calls) {
+    // The others stay queued, so that their clients notice if a call stops the process.
+    for _ in 0..running.calls.len() {
+        let next = cluster.hosts[member].running().and_then(|running| running.calls.pop_front());
+        let Some(item) = next else { return };
         match item {
             PendingCall::New(origin, call) => admit(cluster, hooks, member, origin, call),
             PendingCall::Admitted(origin, route) => advance(cluster, hooks, member, origin, route),
@@ -125,6 +132,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
     // A server looks at this apart from the store, and the cluster may grow in between.
     let seems_alone = cluster.fate("seems alone").of(cluster.now).below(8) == 0;
     let levels = releases::reported_levels(cluster);
+    let values = values::of_call(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return };
     let view = running.view;
     let (ready, led) = (running.waiters.is_ready(), view.leader.is_some());
@@ -142,6 +150,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
                 if let Some(levels) = levels.filter(|_| route.may_need_features()) {
                     route.enable_features(&running.store, &levels)?;
                 }
+                *route.values() = values;
                 Ok(route.at_lone_member(view.alone || seems_alone))
             })
         }
@@ -173,16 +182,38 @@ pub fn advance(
     origin: CallOrigin,
     mut route: Route,
 ) {
-    if cluster.hosts[member].running().is_none() {
-        return;
-    }
+    let Some(running) = cluster.hosts[member].running() else { return };
     match route.next() {
         Next::Ask => ask_consensus(cluster, hooks, member, origin, route),
+        Next::Look if route.values().is_waiting() => load(cluster, hooks, member, origin, route),
         Next::Look => look_at_store(cluster, hooks, member, origin, route, false),
         Next::Verify => passwords::await_password(cluster, hooks, member, origin, route),
         Next::Send => hooks.callers.on_page(cluster, hooks.checker, member, origin, route),
-        Next::Done => responses::respond(cluster, hooks, member, origin, Ok(route.finish())),
+        Next::Done => {
+            let mut response = route.finish();
+            values::fill(&running.store, &mut response);
+            responses::respond(cluster, hooks, member, origin, Ok(response));
+        }
     }
+}
+
+/// Loads the values that a call waits for, now or at a later tick.
+fn load(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    origin: CallOrigin,
+    mut route: Route,
+) {
+    let is_slow = values::is_slow(cluster, member);
+    let Some(running) = cluster.hosts[member].running() else { return };
+    if is_slow {
+        running.loads.calls.push((origin, route));
+    } else {
+        values::load_for_call(&mut running.store, &mut route);
+        requeue(cluster, member, PendingCall::Admitted(origin, route));
+    }
+    values::read_fails(cluster, hooks, member);
 }
 
 /// Reads one page. A call that `lacks_index` is a linearizable read that has just come.

@@ -10,7 +10,7 @@ use quorate_core::member::Input;
 use quorate_core::planted::Bug;
 use quorate_core::snap::{IncomingId, Kept, Order, OutgoingId, Piece, SnapshotFiles, SnapshotRoom};
 use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter, Unkept};
-use quorate_core::store::RefillStep;
+use quorate_core::store::{Recent, RefillStep, Values};
 use quorate_core::types::LogId;
 use quorate_core::wal::{FileOp, Identity};
 
@@ -18,10 +18,10 @@ use super::checker::Check;
 use super::hooks::Hooks;
 use super::timeline::Phase;
 use super::{
-    CLUSTER, Cluster, Name, lost_backend, membership, releases, sweeper, wal_writer, watch_hub,
+    CLUSTER, Cluster, Name, lost_backend, membership, releases, sweeper, values, wal_writer,
+    watch_hub,
 };
 use crate::counters::Counter;
-use crate::history::History;
 use crate::ids::id;
 use crate::oracle::State;
 use crate::plan::{Actor, Moment};
@@ -31,6 +31,8 @@ use crate::verdict::{Invariant, Violation};
 #[derive(Debug)]
 pub struct Snapshots {
     snapshotter: Snapshotter,
+    /// The values for the next chunk to send.
+    values: Values,
     orders: VecDeque<Order>,
     /// Operations on the snapshot files, the first of them in progress.
     pub ops: VecDeque<FileOp>,
@@ -65,14 +67,20 @@ impl Snapshots {
     }
 
     pub fn new(
+        cache: Option<(Recent, u64)>,
         member: usize,
         part: usize,
         snapshot_files: SnapshotFiles,
         planted: Option<Bug>,
     ) -> Self {
         let identity = Identity { cluster: CLUSTER, member: id(member) };
+        let mut snapshotter = Snapshotter::new(identity, part, snapshot_files, planted);
+        if let Some((recent, bytes)) = cache {
+            snapshotter = snapshotter.caching(recent, bytes);
+        }
         Self {
-            snapshotter: Snapshotter::new(identity, part, snapshot_files, planted),
+            snapshotter,
+            values: cache.map_or_else(Values::default, |_| Values::deferred()),
             orders: VecDeque::new(),
             ops: VecDeque::new(),
             unkept: None,
@@ -175,8 +183,19 @@ fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check 
     if snapshots.ops.is_empty() {
         match snapshots.orders.pop_front() {
             None => return Ok(()),
-            Some(Order::Capture { outgoing, offset, .. }) => {
-                let captured = snapshots.snapshotter.capture(&running.store, outgoing, offset);
+            Some(order @ Order::Capture { outgoing, offset, .. }) => {
+                let Snapshots { snapshotter, values, orders, .. } = snapshots;
+                values.load();
+                let captured = snapshotter.capture_with(&running.store, outgoing, offset, values);
+                if values.is_waiting() {
+                    orders.push_front(order);
+                    cluster.wake_after(
+                        member,
+                        Actor::Snapshotter,
+                        values::step_pause(cluster, member),
+                    );
+                    return Ok(());
+                }
                 let spoils = spoils(cluster, member, outgoing, offset);
                 let running = cluster.hosts[member].running().expect("it has captured");
                 let captured = captured.map(|it| if spoils { spoiled(it) } else { it });
@@ -262,9 +281,15 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     let host = &mut cluster.hosts[member];
     let Some(running) = host.running() else { return Ok(()) };
     let Some(snapshot) = running.snapshots.install.take() else { return Ok(()) };
-    let ready = running.snapshots.snapshotter.take_ready(snapshot);
+    let mut ready = running.snapshots.snapshotter.take_ready(snapshot);
+    let history = values::attach(cluster, member, &mut ready);
+    let host = &mut cluster.hosts[member];
+    if cluster.plan.settings.has_value_caches() {
+        history.read_snapshot(host.data.snapshot_file(snapshot), ready.revision());
+    }
+    let Some(running) = host.running() else { return Ok(()) };
     let (_, told) = quorate_core::actors::install(&mut running.store, ready);
-    running.history = History::of(&mut running.store, cluster.plan.settings.recent);
+    std::mem::replace(&mut running.history, history).clear();
     let state = State::from(&running.store);
     running.image.clear();
     running.batches.clear();

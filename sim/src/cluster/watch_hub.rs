@@ -7,14 +7,14 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 
 use quorate_core::actors::{BACKLOG_BYTES, Backlog, Dispatch, Load, StoreAccess, Watching};
-use quorate_core::store::{Store, Written};
+use quorate_core::store::{Store, Values, Written};
 use quorate_core::types::{Term, Ticks};
-use quorate_core::watch::{Audience, Fetch, Hub, Settings, WatchInput};
+use quorate_core::watch::{Audience, Fetch, Fetched, Hub, Settings, WatchInput};
 
 use super::boot::setting_or;
 use super::checker::Check;
 use super::hooks::Hooks;
-use super::{CLUSTER, Cluster, Name};
+use super::{CLUSTER, Cluster, Name, values};
 use crate::clock::{Micros, TICK};
 use crate::counters::Counter;
 use crate::ids::id;
@@ -44,6 +44,7 @@ pub struct HubActor {
 /// A store that notes when it reads too much history in one step.
 struct Weighed<'a> {
     store: &'a Store,
+    defers_loads: bool,
     /// The bytes before the last revision of such a piece, and how many there may be.
     excess: Cell<Option<(usize, usize)>>,
 }
@@ -54,8 +55,15 @@ impl StoreAccess for Weighed<'_> {
     }
 
     fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
-        let read = fetch.read(self.store, audience);
-        if let WatchInput::History(past) = &read {
+        fetch.read(self.store, audience)
+    }
+
+    fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
+        let read = match self.defers_loads {
+            true => fetch.read_with(|| self.store, audience, usize::MAX, values),
+            false => Fetched::Ready(self.read(fetch, audience)),
+        };
+        if let Fetched::Ready(WatchInput::History(past)) = &read {
             let last = past.changes.last().map_or(0, |change| change.at.main);
             let bytes = past
                 .changes
@@ -100,6 +108,12 @@ impl HubActor {
             self.inputs.extend(self.backlog.open(store));
         }
         opens
+    }
+
+    /// Loads the values that the next chunk of history needs.
+    pub fn load(&mut self, mut values: Values) {
+        values.load();
+        self.watching.loaded(values);
     }
 
     /// The inputs that it has not handled yet.
@@ -223,7 +237,8 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     hooks.checker.on_hub_inputs(cluster, member, &inputs)?;
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let hub = &mut running.hub;
-    let store = Weighed { store: &running.store, excess: Cell::default() };
+    let defers_loads = cluster.plan.settings.has_value_caches();
+    let store = Weighed { store: &running.store, defers_loads, excess: Cell::default() };
     let dispatch = hub.watching.drain(&mut inputs, &store);
     let taken = offered - inputs.len();
     let left_work =
@@ -239,6 +254,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
         let what = format!("the watch hub of {} goes idle with work pending", Name(member));
         return Violation::of(Invariant::WorkIsDone, what);
     }
+    let is_slow = defers_loads && values::is_slow(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let hub = &mut running.hub;
     let behind = hub.watching.hub().counts().slow > 0;
@@ -246,7 +262,15 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
         hub.behind_at = Some(cluster.now);
     }
     let opened = hub.update_backlog(dispatch.taken, &running.store);
-    let goes_on = dispatch.more || opened || !hub.inbox.is_empty();
+    let mut goes_on = dispatch.more || opened || !hub.inbox.is_empty();
+    match hub.watching.take_load() {
+        Some(values) if is_slow => running.loads.hub = Some(values),
+        Some(values) => {
+            hub.load(values);
+            goes_on = true;
+        }
+        None => {}
+    }
     if dispatch.more {
         cluster.out.count(Counter::CatchUps);
     }

@@ -205,7 +205,8 @@ fn read_store(
     wal: &Recovered,
 ) -> Result<ReadStore, Violation> {
     let (rows, snapshots) = (data.store.clone(), data.snapshots.clone());
-    let mut dir = Reading { data, planted: (cluster.planted, id(member)), recent: None };
+    let mut dir =
+        Reading { data, planted: (cluster.planted, id(member)), recent: None, cache: None };
     let Keyspace { store, .. } = Keyspace::read(&mut dir, wal)
         .or_else(|error| Violation::of(Invariant::MemberMustStart, error.cause))?;
     cluster.oracle.check_load(member, store.applied().index, State::from(&store))?;

@@ -29,7 +29,7 @@ impl Plan {
     pub fn for_hunting(mut self, planted: Option<Bug>) -> Self {
         if planted.is_some() {
             // No planted bug needs more, and their recorded seeds were found at this level.
-            self.settings.oddities = self.settings.oddities.min(1);
+            self.settings.oddities = self.settings.oddity_level().min(1);
         }
         match planted {
             None => self,

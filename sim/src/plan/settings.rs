@@ -194,7 +194,8 @@ settings! {
     /// Whether some ask for what cannot be, and others count the history that is kept: 1 or 0. With 2, the
     /// seed may also give values a long common prefix, nearly fill disks in a plan with a quota, and choose any range
     /// of a read-only transaction as its only linearizable one. With 3, transactions also put and delete the same key,
-    /// and members remember the hashes of compactions.
+    /// and members remember the hashes of compactions. Adding 4 to any of these gives members tiny value caches,
+    /// slow or failing backend reads, and tiny apply steps.
     oddities "oddities" Number,
     /// Whether answers of the leader to a process also reach the next process of that member: 1 or 0.
     late_answers "late-answers" Number,
@@ -213,6 +214,9 @@ settings! {
     unapplied "unapplied" Number,
 }
 
+/// The flag in `oddities` that enables value caches. The released struct cannot gain a field.
+pub(super) const VALUE_CACHES: u64 = 4;
+
 impl Settings {
     /// How many machines there are: those of the members that found the cluster come first.
     #[must_use]
@@ -225,14 +229,24 @@ impl Settings {
         self.connections >= 2
     }
 
+    /// The level of `oddities`, without the flag for value caches.
+    pub(crate) const fn oddity_level(&self) -> u64 {
+        self.oddities % VALUE_CACHES
+    }
+
+    /// Whether members evict current values and apply entries in steps.
+    pub(crate) const fn has_value_caches(&self) -> bool {
+        self.oddities >= VALUE_CACHES
+    }
+
     /// Whether the run has the variations that `oddities 2` adds.
     pub(crate) const fn has_extended_oddities(&self) -> bool {
-        self.oddities >= 2
+        self.oddity_level() >= 2
     }
 
     /// Whether the run has the repeated keys and compaction hashes that `oddities 3` adds.
     pub(crate) const fn has_latest_features(&self) -> bool {
-        self.oddities >= 3
+        self.oddity_level() >= 3
     }
 }
 

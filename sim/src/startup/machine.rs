@@ -144,7 +144,8 @@ impl Machine {
         let index = self.index;
         let is_advertised = |member: &Listed| machine_of(member) == index;
         while let Process::Starting(planner) = &mut self.process {
-            let mut dir = Reading { data: &self.data, planted: (None, id(index)), recent: None };
+            let mut dir =
+                Reading { data: &self.data, planted: (None, id(index)), recent: None, cache: None };
             match planner.step(&mut dir, is_advertised) {
                 Ok(Step::Execute(operations)) => self.execute(operations, log),
                 Ok(Step::Bootstrap) => {

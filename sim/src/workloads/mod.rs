@@ -74,7 +74,7 @@ impl Workloads {
                 range_probes::read_fields_sometimes(cluster, checker, member, number);
                 v2::use_v2_sometimes(cluster, member, number);
             }
-            if cluster.plan.settings.oddities > 0 {
+            if cluster.plan.settings.oddity_level() > 0 {
                 invalid::send_sometimes(cluster, member, number);
                 auth_queries::look_at_roles_sometimes(cluster, member, number);
                 alarms::raise_alarm_sometimes(cluster, member, number);

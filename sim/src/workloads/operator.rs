@@ -100,7 +100,8 @@ pub fn ask_for_downgrade(cluster: &mut Cluster, member: usize, turn: u64) {
         5 => (DowngradeAction::Enable, "3.1".to_owned()),
         _ => (DowngradeAction::Cancel, String::new()),
     };
-    if cluster.plan.settings.oddities > 0 && cluster.fate("downgrade twice").of(turn).below(4) == 0
+    if cluster.plan.settings.oddity_level() > 0
+        && cluster.fate("downgrade twice").of(turn).below(4) == 0
     {
         call_about_downgrade(cluster, member, action, version.clone());
     }

@@ -43,7 +43,7 @@ fn plans_come_to_what_they_are_drawn_for() {
 
 #[test]
 fn plans_with_the_latest_features_change_a_key_twice_in_a_revision() {
-    let plans = (1..).map(Plan::draw).filter(|plan| plan.settings.oddities >= 3).take(20);
+    let plans = (1..).map(Plan::draw).filter(|plan| plan.settings.oddities % 4 == 3).take(20);
     let repeats = |plan: &Plan| {
         let history = run(plan.clone(), Engine::Raw, None, None).history.unwrap();
         history.revealed().iter().any(|revision| {

@@ -6,6 +6,7 @@
 use super::{Draw, Profile};
 use crate::clock::MILLI;
 use crate::fate::Fate;
+use crate::plan::settings::VALUE_CACHES;
 
 /// How many plans in a million have a quota.
 const QUOTAS: u32 = 80_000;
@@ -64,6 +65,9 @@ impl Draw {
             self.settings.window = [100, 300, 1000][bytes as usize];
         }
         self.settings.oddities = 2 + u64::from(fate.named("features").happens(LATEST_FEATURES));
+        if fate.named("value caches").below(3) == 0 {
+            self.settings.oddities += VALUE_CACHES;
+        }
         self.settings.backups =
             fate.named("backups").happens(self.density.of_harmless(BACKUPS)).into();
         // The first release stops at an entry about versions, or about keys of API version 2.

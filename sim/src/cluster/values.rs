@@ -1,0 +1,147 @@
+//! Tiny value caches, and the slow or failing backend reads that they cause.
+//!
+//! Each process draws its own limits, so replicas apply the same entries in different steps and
+//! with different values in memory. Other actors run before and after each load.
+
+use std::sync::Arc;
+
+use quorate_core::router::{Response, Route};
+use quorate_core::store::{Applier, InParts, Recent, Store, Values};
+
+use super::hooks::Hooks;
+use super::router::{CallOrigin, PendingCall};
+use super::timeline::Phase;
+use super::{Cluster, Name, process};
+use crate::clock::Micros;
+use crate::history::History;
+use crate::plan::Actor;
+
+/// The number of recent changes that stay in memory, in a plan that has caches but no `recent`.
+const DEFAULT_RECENT: u64 = 100;
+
+/// The slow loads of one process. They finish at later ticks, in any order.
+#[derive(Debug, Default)]
+pub struct SlowLoads {
+    pub calls: Vec<(CallOrigin, Route)>,
+    pub hub: Option<Values>,
+}
+
+/// Draws a limit for the current process of `member`, if the plan has caches.
+fn draw<T: Copy>(cluster: &Cluster, member: usize, name: &'static str, all: &[T]) -> Option<T> {
+    cluster.plan.settings.has_value_caches().then(|| {
+        let fate = cluster.fate(name).of(member as u64).of(cluster.hosts[member].boots);
+        all[fate.below(all.len() as u64) as usize]
+    })
+}
+
+/// Returns the number of recent changes whose replaced values stay in memory, or 0 for all.
+pub fn recent(cluster: &Cluster) -> u64 {
+    match cluster.plan.settings.recent {
+        0 if cluster.plan.settings.has_value_caches() => DEFAULT_RECENT,
+        changes => changes,
+    }
+}
+
+/// Returns the limits on recent history and on all values.
+pub fn cache(cluster: &Cluster, member: usize) -> Option<(Recent, u64)> {
+    History::recent(recent(cluster)).zip(draw(cluster, member, "cache", &[0, 0, 60, 300, 4000]))
+}
+
+/// Gives a new store its backend and its cache.
+pub fn attach(cluster: &Cluster, member: usize, store: &mut Store) -> Arc<History> {
+    if let Some((_, bytes)) = cache(cluster, member) {
+        store.limit_cache(bytes);
+    }
+    History::of(store, recent(cluster))
+}
+
+/// Returns the values of a new operation.
+pub fn new(cluster: &Cluster) -> Values {
+    if cluster.plan.settings.has_value_caches() { Values::deferred() } else { Values::default() }
+}
+
+/// Returns the values of a new call.
+pub fn of_call(cluster: &Cluster, member: usize) -> Values {
+    match draw(cluster, member, "eager bytes", &[0, 100, u32::MAX, u32::MAX]) {
+        Some(bytes) => Values::deferred().streaming_after(bytes),
+        None => Values::default(),
+    }
+}
+
+pub fn applier(cluster: &Cluster, member: usize) -> Applier {
+    let mut applier = Applier::new(new(cluster));
+    applier.budget = draw(cluster, member, "apply step", &[1, 2, 5, 1000]).unwrap_or(usize::MAX);
+    applier
+}
+
+/// Returns the bytes that an entry loads for watchers.
+pub fn event_bytes(cluster: &Cluster, member: usize) -> usize {
+    draw(cluster, member, "event bytes", &[1, usize::MAX]).unwrap_or(usize::MAX)
+}
+
+/// Whether a step or load that starts now is slow. Slowness is a fault, and ends with the others.
+pub fn is_slow(cluster: &Cluster, member: usize) -> bool {
+    cluster.timeline.phase == Phase::Safety
+        && cluster.plan.settings.calm == 0
+        && cluster.fate("slow load").of(member as u64).of(cluster.now).below(8) == 0
+}
+
+/// Returns the time until the next step of an unfinished entry.
+pub fn step_pause(cluster: &Cluster, member: usize) -> Micros {
+    let span = || 100 << cluster.fate("step pause").of(cluster.now).below(9);
+    if is_slow(cluster, member) { span() } else { 1 }
+}
+
+/// Stops the process if its disk is failing. Returns whether it did.
+pub fn read_fails(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> bool {
+    let fails = !cluster.hosts[member].failing.is_empty();
+    if fails {
+        cluster.log(format_args!("{} exits: input/output error in a backend read", Name(member)));
+        process::crash(cluster, hooks, member, false);
+    }
+    fails
+}
+
+/// Finishes some of the slow loads.
+pub fn tick(cluster: &mut Cluster, member: usize) {
+    let is_idle = |loads: &SlowLoads| loads.calls.is_empty() && loads.hub.is_none();
+    if cluster.hosts[member].as_running().is_none_or(|running| is_idle(&running.loads)) {
+        return;
+    }
+    let mut fate = cluster.fate("load ends").of(member as u64).of(cluster.now);
+    let has_faults = cluster.timeline.phase == Phase::Safety;
+    let mut finishes = || {
+        fate = fate.named("next");
+        !has_faults || fate.below(4) == 0
+    };
+    let Some(running) = cluster.hosts[member].running() else { return };
+    for (origin, mut route) in running.loads.calls.extract_if(.., |_| finishes()) {
+        load_for_call(&mut running.store, &mut route);
+        running.calls.push_back(PendingCall::Admitted(origin, route));
+    }
+    if let Some(values) = running.loads.hub.take_if(|_| finishes()) {
+        running.hub.load(values);
+        cluster.wake(member, Actor::Hub);
+    }
+    cluster.wake(member, Actor::Router);
+}
+
+pub fn load_for_call(store: &mut Store, route: &mut Route) {
+    route.values().load();
+    store.cache(route.values());
+}
+
+/// Loads the values that a range has left in the store, as the server does while it sends them.
+pub fn fill(store: &Store, response: &mut Response) {
+    fn all(store: &Store, found: &mut impl InParts) {
+        let mut values = Values::deferred();
+        while found.fill(store, 100, &mut values).expect("the read is pinned") {
+            values.load();
+        }
+    }
+    if let Response::Range(found) = response {
+        all(store, found);
+    } else if let Response::Txn(found) = response {
+        all(store, found);
+    }
+}
