@@ -56,17 +56,23 @@ type Run = fn(&[OsString]) -> ExitCode;
 fn tool<'a>(program: &OsStr, line: &'a [OsString]) -> Option<(Run, &'a [OsString])> {
     match Path::new(program).file_name().and_then(OsStr::to_str) {
         Some("etcdctl") => return Some((ctl::run, line)),
-        Some("etcdutl") => return Some((utl::run, line)),
+        Some("etcdutl") => return Some((run_utl, line)),
         Some(_) | None => {}
     }
     let (word, rest) = line.split_first()?;
     let run = match word.to_str()? {
         "ctl" => ctl::run,
-        "utl" => utl::run,
+        "utl" => run_utl,
         "bench" => bench::run,
         "gateway" => quorate_proxy::gateway,
         "grpc-proxy" => quorate_proxy::grpc_proxy,
         _ => return None,
     };
     Some((run, rest))
+}
+
+/// The offline tools stream their data, so huge pages would be much of their memory.
+fn run_utl(line: &[OsString]) -> ExitCode {
+    allocator::allow_huge_pages(false);
+    utl::run(line)
 }

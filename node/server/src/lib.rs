@@ -52,6 +52,7 @@ mod metrics;
 mod migration;
 mod peer;
 mod server;
+mod shared_file;
 mod startup;
 mod supervisor;
 mod transport;

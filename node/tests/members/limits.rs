@@ -95,7 +95,7 @@ fn ranges(times: usize, keys_only: bool) -> TxnRequest {
 /// A range of keys alone copies them, so these take 400 MiB wherever they are read.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_ranges_of_a_transaction_take_memory_only_where_it_is_answered() {
-    let members = started(&[]);
+    let members = started(&["--response-memory-bytes=2147483647"]);
     let client = members[0].client().await;
     client.put(&"k".repeat(1 << 20), "").await.unwrap();
     let refused = client.kv.clone().txn(ranges(46, false)).await.unwrap_err();

@@ -77,6 +77,7 @@ mod greedy;
 mod handover;
 mod hashkv_against_etcd;
 mod health;
+mod large_store;
 mod lease;
 mod limits;
 mod locks;

@@ -67,7 +67,11 @@ async fn progress(client: Client) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_behind_the_log_is_refilled_under_load_and_under_kills() {
-    let mut members = started(&["--snapshot-count=20", "--snapshot-catchup-entries=10"]);
+    let mut members = started(&[
+        "--snapshot-count=20",
+        "--snapshot-catchup-entries=10",
+        "--value-cache-bytes=1000000",
+    ]);
     // A follower goes: the load would wait for an election otherwise.
     let last = (leader(&members).await + 1) % 3;
     members.swap(last, 2);

@@ -78,7 +78,7 @@ fn perform(line: Line) -> Result<(), Failure> {
         }
         Command::Hashkv { file, rev } => {
             let database = Database::open(BackupFile::open(&file)?).map_err(failed)?;
-            let store = Store::restore(&database, Restoration::default()).map_err(failed)?;
+            let store = Store::open_backup(database, Restoration::default()).map_err(failed)?;
             let mut cursor = None;
             loop {
                 let step = store.hash_kv(rev, cursor.take(), STEP);

@@ -120,7 +120,7 @@ fn begin_anew(store: &Store, members: Vec<Member>, data: &Path) -> Result<Store,
     write(store, &mut draft)?;
     let file = draft.reopen()?;
     let database = Database::open(BackupFile::new(file).map_err(failed)?).map_err(failed)?;
-    Store::restore(&database, Restoration { members, bump: None }).map_err(failed)
+    Store::open_backup(database, Restoration { members, bump: None }).map_err(failed)
 }
 
 /// Writes a backup, and its checksum.

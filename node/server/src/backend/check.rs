@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use quorate_common::fs::{remove_all_if_there, remove_if_there, sync_directory};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
@@ -37,6 +38,8 @@ pub const CATALOG: u64 = 0;
 const FORMAT: [u8; 4] = *b"FJL\x03";
 /// The only kind of checksum that there is.
 const XXH3: u8 = 0;
+/// The number of tables that are verified at once.
+const THREADS: usize = 4;
 
 /// A table as the manifest lists it.
 pub struct ListedTable {
@@ -168,13 +171,21 @@ fn check_keyspace(keyspaces: &Path, id: u64) -> Result<Checked, StorageError> {
     }
     let list_file = current_list(&directory)?;
     let runs = listed(&list_file)?;
-    for table in runs.iter().flatten() {
+    let verify = |table: &&ListedTable| {
         let file = table.path(&directory);
-        if checksum(&file).map_err(|error| failed(&file, &error))? != table.checksum {
-            let what = format!("the file does not match its checksum in {}", list_file.display());
-            return Err(damaged(&file, &what));
+        if checksum(&file).map_err(|error| failed(&file, &error))? == table.checksum {
+            return Ok(());
         }
-    }
+        let what = format!("the file does not match its checksum in {}", list_file.display());
+        Err(damaged(&file, &what))
+    };
+    let tables: Vec<_> = runs.iter().flatten().collect();
+    thread::scope(|scope| {
+        let shares = tables.chunks(tables.len().div_ceil(THREADS).max(1));
+        let threads: Vec<_> =
+            shares.map(|share| scope.spawn(|| share.iter().try_for_each(verify))).collect();
+        threads.into_iter().try_for_each(|thread| thread.join().expect("a checksum does not panic"))
+    })?;
     Ok(Checked::Keyspace { id, directory, runs })
 }
 
@@ -223,7 +234,7 @@ fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
 }
 
 fn checksum(path: &Path) -> io::Result<u128> {
-    let (mut file, mut sum, mut block) = (File::open(path)?, Xxh3::new(), vec![0; 1 << 20]);
+    let (mut file, mut sum, mut block) = (File::open(path)?, Xxh3::new(), vec![0; 128 << 10]);
     loop {
         match file.read(&mut block)? {
             0 => return Ok(sum.digest128()),

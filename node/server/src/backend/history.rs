@@ -1,50 +1,81 @@
-//! What the store reads again from its durable copy: pairs that were replaced some time ago.
+//! Reads the values that the store has evicted from memory.
 //!
-//! Reading happens while the store is locked, and mostly comes from the page cache. A pair that cannot
-//! be read stops the member, like a write that fails: the member must not answer with anything else.
+//! ```text
+//!   during startup, and in offline tools     the backend's files, unopened (`recover.rs`)
+//!   after a snapshot is installed            its file, until the backend has been replaced
+//!   otherwise                                the open backend
+//! ```
 //!
-//! Not here: which pairs leave the memory (core's `mvcc/archive.rs`).
+//! A failed read stops the member, as a failed write does.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
 use fjall::Keyspace;
+use parking_lot::Mutex;
 use quorate_core::store::{Archive, Recent, Revision, Store, pair_at, pair_key};
 
+use super::StorageError;
 use crate::error::ErrorKind;
 use crate::supervisor::fail;
 
-/// What stays in memory: enough for watchers that are a little behind.
-pub(super) const RECENT: Recent = Recent { changes: 10_000, bytes: 4 << 20 };
+/// The superseded values that stay in memory: enough for watchers that lag a little.
+pub const RECENT: Recent = Recent { changes: 10_000, bytes: 4 << 20 };
+/// The cache of an offline tool, and of a snapshot until it is installed.
+pub const SMALL_CACHE: u64 = 8 << 20;
 
-/// Bytes after which nothing more is read ahead.
+/// A read returns no further record after this many bytes.
 const AHEAD_BYTES: usize = 256 << 10;
+/// Sorts after every record.
+pub const END: Revision = Revision { main: i64::MAX, sub: u32::MAX };
 
-/// The history of one store in the durable copy. A store that replaces it has another one.
+/// The result of [`Archive::read`].
+pub type Records = Vec<(Revision, Bytes)>;
+
+/// A place that holds records.
+pub trait Source: Send + Sync {
+    /// Reads as [`Archive::read`] does.
+    fn read(&self, from: Revision, max: usize) -> Result<Records, StorageError>;
+}
+
+/// The evicted values of one store. A store that replaces it gets its own.
 pub struct History {
-    path: PathBuf,
-    rows: Keyspace,
+    source: Mutex<Arc<(PathBuf, Box<dyn Source>)>>,
     written: AtomicI64,
 }
 
 impl History {
-    pub(super) fn new(path: PathBuf, rows: Keyspace) -> Self {
-        Self { path, rows, written: AtomicI64::new(0) }
+    /// Makes `store` read from `source`, which has all its records. `path` is for errors.
+    pub fn attach(store: &mut Store, path: &Path, source: impl Source + 'static) -> Arc<Self> {
+        let source = Mutex::new(Arc::new((path.to_owned(), Box::new(source) as _)));
+        let history = Arc::new(Self { source, written: AtomicI64::new(store.revision()) });
+        store.archive_in(Arc::clone(&history) as Arc<dyn Archive>, RECENT);
+        history
     }
 
-    /// That of a store which is about to replace the present one. The durable copy does not have it yet.
-    pub fn of_next(&self, store: &mut Store) -> Arc<Self> {
-        let next = Arc::new(Self::new(self.path.clone(), self.rows.clone()));
-        store.archive_in(Arc::clone(&next) as Arc<dyn Archive>, RECENT);
-        next
+    /// Switches to another source with the same records.
+    pub fn move_to(&self, path: &Path, source: impl Source + 'static) {
+        *self.source.lock() = Arc::new((path.to_owned(), Box::new(source)));
     }
 
-    /// The durable copy has every record up to this revision.
+    /// Records that the source has every record up to `revision`.
     pub fn note(&self, revision: i64) {
         self.written.store(revision, Ordering::Release);
+    }
+
+    fn give_up(&self, at: Revision, why: &dyn fmt::Display) -> ! {
+        let path = self.source.lock().0.clone();
+        fail(
+            ErrorKind::Storage,
+            format_args!(
+                "cannot read revision {at} from the backend in {}: {why}; exiting to avoid \
+                 returning incorrect data",
+                path.display()
+            ),
+        )
     }
 }
 
@@ -53,51 +84,45 @@ impl Archive for History {
         self.written.load(Ordering::Acquire)
     }
 
-    fn read(&self, from: Revision, most: usize) -> Vec<(Revision, Bytes)> {
-        let found = if most == 1 { self.one(from) } else { self.some(from, most) };
-        match found {
-            Ok(found) if found.first().is_some_and(|(at, _)| *at == from) => found,
-            Ok(_) => self.give_up(from, &"revision not found"),
-            Err(error) => self.give_up(from, &error),
-        }
+    fn read(&self, from: Revision, max: usize) -> Records {
+        let source = Arc::clone(&self.source.lock());
+        source.1.read(from, max).unwrap_or_else(|error| self.give_up(from, &error))
+    }
+
+    fn lost(&self, at: Revision) -> ! {
+        self.give_up(at, &"the record is missing or corrupted")
     }
 }
 
-impl History {
-    fn one(&self, at: Revision) -> Result<Vec<(Revision, Bytes)>, fjall::Error> {
-        Ok(self.rows.get(pair_key(at))?.map(|record| (at, record.into())).into_iter().collect())
-    }
-
-    fn some(&self, from: Revision, most: usize) -> Result<Vec<(Revision, Bytes)>, fjall::Error> {
-        let (mut found, mut bytes) = (Vec::with_capacity(most), 0);
-        let last = Revision { main: i64::MAX, sub: u32::MAX };
-        for row in self.rows.range(pair_key(from)..=pair_key(last)) {
-            let (key, record) = row.into_inner()?;
-            // Tombstones stay in memory.
-            let Some(at) = pair_at(&key) else { continue };
-            bytes += record.len();
-            found.push((at, record.into()));
-            if found.len() == most || bytes >= AHEAD_BYTES {
-                break;
-            }
+impl Source for Keyspace {
+    fn read(&self, from: Revision, max: usize) -> Result<Records, StorageError> {
+        if max == 1 {
+            return Ok(self.get(pair_key(from))?.map(|it| (from, it.into())).into_iter().collect());
         }
-        Ok(found)
+        let rows = self.range(pair_key(from)..=pair_key(END)).map(|row| Ok(row.into_inner()?));
+        first_records(rows, max)
     }
+}
 
-    fn give_up(&self, at: Revision, why: &dyn fmt::Display) -> ! {
-        fail(
-            ErrorKind::Storage,
-            format_args!(
-                "cannot read revision {at} from the backend in {}: {why}; exiting to avoid \
-                 returning incorrect data",
-                self.path.display()
-            ),
-        )
+/// Collects the key-values among the first `max` of `rows`. Tombstones are always in memory.
+pub fn first_records<T: AsRef<[u8]> + Into<Bytes>>(
+    rows: impl Iterator<Item = Result<(T, T), StorageError>>,
+    max: usize,
+) -> Result<Records, StorageError> {
+    let (mut found, mut bytes) = (Vec::with_capacity(max), 0);
+    for row in rows.take(max) {
+        let (key, record) = row?;
+        bytes += record.as_ref().len();
+        found.extend(pair_at(key.as_ref()).map(|at| (at, record.into())));
+        if bytes >= AHEAD_BYTES {
+            break;
+        }
     }
+    Ok(found)
 }
 
 impl fmt::Debug for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "History({}, up to {})", self.path.display(), self.written())
+        write!(f, "History(up to {})", self.written())
     }
 }

@@ -46,6 +46,8 @@ mod stray;
 mod tables;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use fjall::config::PartitioningPolicy;
 use fjall::{
@@ -58,18 +60,21 @@ use quorate_core::types::ClusterId;
 
 pub use self::check::{clear as clear_store, has_backend, remove_tables, remove_unlisted};
 pub use self::error::StorageError;
-pub use self::history::History;
+pub use self::history::{History, RECENT, SMALL_CACHE};
 pub use self::recover::Recovery;
-pub use self::snapshot::read as read_snapshot;
+pub use self::snapshot::{attach as attach_snapshot, read as read_snapshot};
 pub use self::tables::Tables;
 
 /// The name of fjall's keyspace. It is part of the format.
 const KEYSPACE: &str = "state";
-/// Small, because few rows are read after the start.
-const CACHE: u64 = 1 << 20;
+/// fjall's block cache, mainly for indexes and filters. The store caches values itself.
+const CACHE: u64 = 8 << 20;
 /// Half the size of one of fjall's journals, so that flushed ones can be removed. Small in tests:
 /// they need tables soon.
 const MEMTABLE: u64 = if cfg!(test) { 128 << 10 } else { 32 << 20 };
+
+/// The size of a memtable while a snapshot or backup is written.
+const REFILL_MEMTABLE: u64 = 8 << 20;
 
 /// Full memtables that are left to fjall's worker.
 const MOST_MEMTABLES: usize = 3;
@@ -82,6 +87,8 @@ pub struct Storage {
     pub path: PathBuf,
     pub database: Database,
     pub rows: Keyspace,
+    /// Set whenever a row is written, to show that a large batch is making progress.
+    pub progress: Arc<AtomicBool>,
     /// The newest journal that removes all rows (T1).
     cleared: Option<PathBuf>,
 }
@@ -91,7 +98,7 @@ impl Storage {
     fn open(path: &Path) -> Result<Self, StorageError> {
         let database = builder(path).open()?;
         let rows = database.keyspace(KEYSPACE, options)?;
-        Ok(Self { path: path.to_owned(), database, rows, cleared: None })
+        Ok(Self { path: path.to_owned(), database, rows, progress: Arc::default(), cleared: None })
     }
 
     /// Makes a durable copy of a store in an empty directory.
@@ -122,11 +129,6 @@ impl Storage {
         self.tables().merge_all().map(drop)
     }
 
-    /// Its history, for the store that it is a copy of.
-    pub fn history(&self) -> History {
-        History::new(self.path.clone(), self.rows.clone())
-    }
-
     /// Replaces all rows by those of a received snapshot.
     pub fn refill(&mut self, cluster: ClusterId, file: &Path) -> Result<(), StorageError> {
         let (mut refill, steps) = Refill::begin(cluster);
@@ -140,7 +142,10 @@ impl Storage {
 
     fn step(&mut self, step: RefillStep) -> Result<(), StorageError> {
         match step {
-            RefillStep::Write(rows) => self.write(rows),
+            RefillStep::Write(rows) => {
+                self.write(rows)?;
+                self.limit_refill_memory()
+            }
             RefillStep::Clear => {
                 // `clear` alone leaves the files of the tables until the next start.
                 self.rows.tree.drop_range::<&[u8], _>(..).map_err(fjall::Error::from)?;
@@ -151,6 +156,17 @@ impl Storage {
             }
             RefillStep::Sync => self.sync(),
         }
+    }
+
+    /// Keeps at most two small memtables, because a refill writes faster than fjall flushes.
+    fn limit_refill_memory(&self) -> Result<(), StorageError> {
+        if self.rows.tree.active_memtable().size() > REFILL_MEMTABLE {
+            if self.rows.tree.sealed_memtable_count() > 0 {
+                self.flush_sealed()?;
+            }
+            self.flush()?;
+        }
+        Ok(())
     }
 
     /// Writes a batch of applied rows, all or none, to where it costs and waits least.
@@ -164,6 +180,7 @@ impl Storage {
         self.wait_to_write_journal()?;
         let mut rows = self.database.batch().durability(Some(PersistMode::Buffer));
         for row in batch {
+            self.progress.store(true, Ordering::Relaxed);
             match row.value {
                 // Shared with the store, as long as fjall has them in memory.
                 Some(value) => rows.insert(&self.rows, row.key, value),
@@ -193,6 +210,7 @@ impl Storage {
         batch.dedup_by(|later, first| later.key == first.key);
         let mut table = self.rows.start_ingestion()?;
         for row in batch {
+            self.progress.store(true, Ordering::Relaxed);
             match row.value {
                 Some(value) => table.write(row.key, value)?,
                 None => table.write_tombstone(row.key)?,

@@ -25,7 +25,7 @@ use super::{MOST_MEMTABLES, Storage, StorageError};
 use crate::supervisor;
 
 /// New tables before they are merged with the older ones: four times fjall's default. Each merge takes part in
-/// what a value costs, and tables are seldom read after the start.
+/// what a value costs, and filters let a read skip most tables.
 const NEW_TABLES: u8 = 16;
 /// Unmerged tables from which on fjall halts writes to the journal.
 const HALT: usize = 30;

@@ -12,9 +12,11 @@ use lsm_tree::mvcc_stream::MvccStream;
 use lsm_tree::{Cache, Checksum, DescriptorTable, Slice, Table};
 use quorate_common::descriptors;
 
-use super::CACHE;
 use super::check::{ListedTable, Run};
 use super::error::StorageError;
+
+/// Small, because a scan reads each block once.
+const CACHE: u64 = 256 << 10;
 
 /// The tables of a keyspace, open for reading.
 pub struct TableReader {
@@ -58,10 +60,11 @@ impl TableReader {
         &self,
         from: &[u8],
         to: &[u8],
-    ) -> impl Iterator<Item = Result<(Slice, Slice), StorageError>> {
+    ) -> impl Iterator<Item = Result<(Slice, Slice), StorageError>> + use<'_> {
         let runs = self.runs.iter().map(|run| {
             let bounds = Slice::from(from)..=Slice::from(to);
-            run.iter().flat_map(move |table| table.range(bounds.clone()))
+            let first = run.partition_point(|table| **table.metadata.key_range.max() < *from);
+            run[first..].iter().flat_map(move |table| table.range(bounds.clone()))
         });
         MvccStream::new(Merger::new(runs.collect())).filter_map(|row| match row {
             Ok(row) if row.is_tombstone() => None,

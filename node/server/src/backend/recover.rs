@@ -21,15 +21,18 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::sync_channel;
+use std::{io, iter, thread};
 
 use bytes::Bytes;
-use quorate_core::store::{Loader, Store, position_key, position_of};
+use quorate_core::store::{Loader, Revision, Store, pair_key, position_key, position_of};
 use quorate_core::types::LogId;
 
 use super::check::{Checked, check, clear, remove_leftovers};
 use super::error::StorageError;
+use super::history::{END, History, RECENT, Records, Source, first_records};
 use super::journal::{self, Batch, Journal};
 use super::reader::TableReader;
 use super::{Storage, stray};
@@ -37,14 +40,17 @@ use super::{Storage, stray};
 /// fjall's names.
 const LOCK: &str = "lock";
 const FIRST_JOURNAL: &str = "0.jnl";
+/// The bytes of rows that pass between the threads of a load at once.
+const BATCH_BYTES: usize = 512 << 10;
+
+type RowResult = Result<(Bytes, Bytes), StorageError>;
 
 /// The files of a key space before they are opened for writing.
 pub struct Recovery {
     path: PathBuf,
     /// None if the key space is empty.
-    tables: Option<Tables>,
+    rows: Option<Arc<Rows>>,
     journals: Vec<Journal>,
-    journal_rows: JournalRows,
     /// Behind the numbers of all batches in the journals.
     next_batch: u64,
     /// A file that belongs to every set of tables and is missing. That is in order only if the log
@@ -52,10 +58,11 @@ pub struct Recovery {
     missing: Option<PathBuf>,
 }
 
-/// The tables of our keyspace.
-struct Tables {
+/// The rows of our keyspace.
+struct Rows {
     keyspace: u64,
-    rows: TableReader,
+    tables: TableReader,
+    journal: JournalRows,
 }
 
 /// The rows of the journals that are not in the tables yet.
@@ -73,63 +80,62 @@ impl Recovery {
     pub fn read(path: &Path) -> Result<Self, StorageError> {
         let mut recovery = Self {
             path: path.to_owned(),
-            tables: None,
+            rows: None,
             journals: Vec::new(),
-            journal_rows: JournalRows::default(),
             next_batch: 0,
             missing: None,
         };
-        let tables = match check(path)? {
+        let (keyspace, tables) = match check(path)? {
             Checked::Missing(file) => return Ok(Self { missing: Some(file), ..recovery }),
             Checked::Empty => return Ok(recovery),
             Checked::Keyspace { id, directory, runs } => {
-                Tables { keyspace: id, rows: TableReader::open(&directory, &runs)? }
+                (id, TableReader::open(&directory, &runs)?)
             }
         };
-        let journal_rows = &mut recovery.journal_rows;
-        journal_rows.stored = tables.rows.last_batch();
+        let mut journal_rows =
+            JournalRows { stored: tables.last_batch(), ..JournalRows::default() };
         let mut last = None;
         for path in journal::list(path)? {
             let journal = Journal::read(path, &mut last, |batch| {
                 recovery.next_batch = recovery.next_batch.max(batch.number.saturating_add(1));
-                journal_rows.add(tables.keyspace, batch);
+                journal_rows.add(keyspace, batch);
             })?;
             recovery.journals.push(journal);
         }
-        recovery.tables = Some(tables);
+        recovery.rows = Some(Arc::new(Rows { keyspace, tables, journal: journal_rows }));
         Ok(recovery)
     }
 
     /// The last entry that the store holds; none if it is empty, or was being replaced by a
     /// snapshot.
     pub fn position(&self) -> Result<Option<LogId>, StorageError> {
-        let mut position = None;
         let key = position_key();
-        self.rows(&key, &key, |_, value| {
-            position = Some(position_of(value)?);
-            Ok(())
-        })?;
-        Ok(position)
+        let row = self.rows.as_ref().and_then(|rows| rows.range(&key, &key).next()).transpose()?;
+        Ok(row.map(|(_, value)| position_of(&value)).transpose()?)
     }
 
     /// The size of its tables in bytes.
     pub fn table_bytes(&self) -> u64 {
-        self.tables.as_ref().map_or(0, |tables| tables.rows.bytes())
+        self.rows.as_ref().map_or(0, |rows| rows.tables.bytes())
     }
 
-    /// The whole store.
-    pub fn load(&self) -> Result<Store, StorageError> {
-        self.load_with(Loader::new())
-    }
-
-    /// The store without its older replaced pairs, which it reads from the [`History`](crate::backend::History) later.
-    pub fn load_recent(&self) -> Result<Store, StorageError> {
-        self.load_with(Loader::new().keeping(Some(crate::backend::history::RECENT)))
-    }
-
-    fn load_with(&self, mut loader: Loader) -> Result<Store, StorageError> {
-        self.rows(&[], &[u8::MAX], |key, value| Ok(loader.row(key, value)?))?;
-        Ok(loader.finish()?)
+    /// Loads the store with at most `cache` bytes of values. It reads the others from these files,
+    /// so it needs another source after [`Self::open`].
+    pub fn load(&self, cache: u64) -> Result<Store, StorageError> {
+        let Some(rows) = &self.rows else { return Ok(Store::new()) };
+        let mut loader = Loader::new().caching(RECENT, cache);
+        // Reading the rows takes about as long as validating and indexing them.
+        thread::scope(|scope| {
+            let (sender, batches) = sync_channel(2);
+            scope.spawn(move || rows.batches().try_for_each(|batch| sender.send(batch)));
+            batches
+                .into_iter()
+                .flatten()
+                .try_for_each(|row| row.and_then(|(key, value)| Ok(loader.row(&key, &value)?)))
+        })?;
+        let mut store = loader.finish()?;
+        History::attach(&mut store, &self.path, Arc::clone(rows));
+        Ok(store)
     }
 
     /// Names a file that is damaged or missing, if there is one, though the rest can be read. It
@@ -144,8 +150,8 @@ impl Recovery {
 
     /// Opens the database, to go on writing to it.
     pub fn open(self) -> Result<Storage, StorageError> {
-        let Self { path, tables, journals, next_batch, .. } = self;
-        if let Some(keyspace) = tables.map(|tables| tables.keyspace) {
+        let Self { path, rows, journals, next_batch, .. } = self;
+        if let Some(keyspace) = rows.map(|rows| rows.keyspace) {
             remove_leftovers(&path);
             stray::move_aside(&path, Some(keyspace))?;
             create_empty_files(&path, journals.is_empty())?;
@@ -158,28 +164,52 @@ impl Recovery {
         storage.database.supervisor.seqno.fetch_max(next_batch); // T3
         Ok(storage)
     }
+}
 
-    /// Calls `show` with the rows from one key to another, both included, in order.
-    fn rows(
-        &self,
-        from: &[u8],
-        to: &[u8],
-        mut show: impl FnMut(&[u8], &[u8]) -> Result<(), StorageError>,
-    ) -> Result<(), StorageError> {
-        let bounds = (Bytes::copy_from_slice(from), Bytes::copy_from_slice(to));
-        let mut newer = self.journal_rows.rows.range(bounds.0..=bounds.1).peekable();
-        let tables = self.tables.iter().filter(|_| !self.journal_rows.cleared);
-        for row in tables.flat_map(|tables| tables.rows.range(from, to)) {
-            let (key, value) = row?;
-            while let Some((before, row)) = newer.next_if(|(newer, _)| newer[..] < key[..]) {
-                row.as_ref().map_or(Ok(()), |value| show(before, value))?;
+impl Rows {
+    /// Returns all rows in batches. An error is the last item of its batch.
+    fn batches(&self) -> impl Iterator<Item = Vec<RowResult>> {
+        let mut rows = self.range(&[], &[u8::MAX]).fuse();
+        iter::from_fn(move || {
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            while bytes < BATCH_BYTES
+                && let Some(row) = rows.next()
+            {
+                bytes += row.as_ref().map_or(BATCH_BYTES, |(key, value)| key.len() + value.len());
+                batch.push(row);
             }
-            match newer.next_if(|(newer, _)| newer[..] == key[..]) {
-                Some((_, row)) => row.as_ref().map_or(Ok(()), |value| show(&key, value))?,
-                None => show(&key, &value)?,
+            (!batch.is_empty()).then_some(batch)
+        })
+    }
+
+    /// Returns the rows in `from..=to`, in key order (R2).
+    fn range(&self, from: &[u8], to: &[u8]) -> impl Iterator<Item = RowResult> + use<'_> {
+        let bounds = Bytes::copy_from_slice(from)..=Bytes::copy_from_slice(to);
+        let mut newer = self.journal.rows.range(bounds).peekable();
+        let older = (!self.journal.cleared).then(|| self.tables.range(from, to));
+        let mut older = older.into_iter().flatten().peekable();
+        iter::from_fn(move || {
+            loop {
+                let is_next = |(key, _): &(&Bytes, _)| {
+                    older
+                        .peek()
+                        .is_none_or(|row| row.as_ref().is_ok_and(|row| key[..] <= row.0[..]))
+                };
+                let Some((key, value)) = newer.next_if(is_next) else {
+                    return Some(older.next()?.map(|(key, value)| (key.into(), value.into())));
+                };
+                older.next_if(|row| row.as_ref().is_ok_and(|row| key[..] == row.0[..]));
+                if let Some(value) = value {
+                    return Some(Ok((key.clone(), value.clone())));
+                }
             }
-        }
-        newer.try_for_each(|(key, row)| row.as_ref().map_or(Ok(()), |value| show(key, value)))
+        })
+    }
+}
+
+impl Source for Arc<Rows> {
+    fn read(&self, from: Revision, max: usize) -> Result<Records, StorageError> {
+        first_records(self.range(&pair_key(from), &pair_key(END)), max)
     }
 }
 

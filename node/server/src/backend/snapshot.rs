@@ -1,15 +1,18 @@
-//! Reads the file of a received snapshot, part by part.
+//! Reads the file of a received snapshot: part by part, or single records.
 //!
 //! Not here: what a part is (core's `Blocks`).
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
+use std::sync::{Arc, OnceLock};
 
-use quorate_core::store::{Blocks, Loader, Reader, Store};
+use quorate_core::store::{Blocks, Loader, Reader, Revision, SnapshotFile, Store};
 use quorate_core::types::{ClusterId, LogId};
 
 use super::error::StorageError;
+use super::history::{History, RECENT, Records, SMALL_CACHE, Source};
+use crate::shared_file::SharedFile;
 
 /// The parts of a file.
 pub struct Parts {
@@ -41,7 +44,7 @@ impl Parts {
 
 /// Reads the store in a snapshot. It is an error if that is not the one that was announced.
 pub fn read(cluster: ClusterId, file: &Path, announced: LogId) -> Result<Store, StorageError> {
-    let mut reader = Reader::new(cluster, Loader::new());
+    let mut reader = Reader::new(cluster, Loader::new().caching(RECENT, SMALL_CACHE));
     let mut parts = Parts::open(file)?;
     let unread = |error: io::Error| match error.kind() {
         io::ErrorKind::UnexpectedEof => StorageError::damage("the file is truncated".to_owned()),
@@ -50,5 +53,27 @@ pub fn read(cluster: ClusterId, file: &Path, announced: LogId) -> Result<Store, 
     while let Some(part) = parts.next(reader.blocks()).map_err(unread)? {
         reader.part(part)?;
     }
-    Ok(reader.finish(announced)?)
+    let mut store = reader.finish(announced)?;
+    attach(&mut store, file)?;
+    Ok(store)
+}
+
+/// Makes the store that was loaded from `file` read its evicted values there.
+pub fn attach(store: &mut Store, file: &Path) -> Result<Arc<History>, StorageError> {
+    let source = SnapshotValues { file: SharedFile::open(file)?, index: OnceLock::new() };
+    Ok(History::attach(store, file, source))
+}
+
+struct SnapshotValues {
+    file: SharedFile,
+    /// Built by the first read, so that the installation does not wait for it.
+    index: OnceLock<Result<SnapshotFile<SharedFile>, String>>,
+}
+
+impl Source for SnapshotValues {
+    fn read(&self, from: Revision, max: usize) -> Result<Records, StorageError> {
+        let index = self.index.get_or_init(|| SnapshotFile::open(self.file.clone()));
+        let found = index.as_ref().map_err(String::clone).and_then(|file| file.read(from, max));
+        found.map_err(StorageError::Failed)
+    }
 }

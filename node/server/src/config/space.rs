@@ -20,12 +20,18 @@ const HOUR: u64 = 3600;
 
 /// The flags about room and history.
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Storage quota and compaction")]
+#[command(next_help_heading = "Storage quota, memory and compaction")]
 pub struct SpaceFlags {
     /// Backend size in bytes at which the NOSPACE alarm blocks writes; 0 means 2 GiB, and a
     /// negative value disables the quota
     #[arg(long, value_name = "BYTES", allow_negative_numbers = true)]
     quota_backend_bytes: Option<i64>,
+    /// Memory in bytes for cached values; other values are read from the backend
+    #[arg(long, default_value_t = 128 << 20, value_name = "BYTES")]
+    value_cache_bytes: u64,
+    /// Memory in bytes that large responses share until clients have read them
+    #[arg(long, default_value_t = 256 << 20, value_name = "BYTES")]
+    response_memory_bytes: usize,
     /// Whether --auto-compaction-retention is a duration (periodic) or a revision count (revision)
     #[arg(long, default_value = "periodic", value_name = "MODE",
         value_parser = PossibleValuesParser::new(["periodic", "revision"]))]
@@ -45,6 +51,10 @@ pub struct SpaceFlags {
 pub struct Space {
     /// The quota as it was given.
     pub quota: Option<i64>,
+    /// The capacity of the value cache.
+    pub cache_bytes: u64,
+    /// The memory that large responses share.
+    pub response_bytes: usize,
     /// The history that the leader keeps; none: all of it.
     pub retention: Option<Retention>,
     /// Whether clients are told to go elsewhere while it is defragmented.
@@ -58,7 +68,7 @@ impl SpaceFlags {
         if let Some(quota) = quota.filter(|quota| *quota > RECOMMENDED_QUOTA) {
             let text = format!(
                 "--quota-backend-bytes={quota} is more than the recommended {RECOMMENDED_QUOTA}: \
-                 each member holds the keyspace in memory"
+                 restarts and snapshots read the whole backend"
             );
             remarks.push(Remark { is_warning: true, text });
         }
@@ -78,7 +88,8 @@ impl SpaceFlags {
             Feature::StopGrpcServiceOnDefrag,
             self.experimental_stop_grpc_service_on_defrag,
         )?;
-        Ok(Space { quota, retention, stops_for_defragmentation })
+        let (cache_bytes, response_bytes) = (self.value_cache_bytes, self.response_memory_bytes);
+        Ok(Space { quota, cache_bytes, response_bytes, retention, stops_for_defragmentation })
     }
 }
 
@@ -103,6 +114,8 @@ mod tests {
     fn read(mode: &str, retention: &str) -> Result<Option<Retention>, String> {
         let flags = SpaceFlags {
             quota_backend_bytes: None,
+            value_cache_bytes: 0,
+            response_memory_bytes: 0,
             auto_compaction_mode: mode.to_owned(),
             auto_compaction_retention: retention.to_owned(),
             experimental_stop_grpc_service_on_defrag: None,

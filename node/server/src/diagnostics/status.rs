@@ -41,7 +41,8 @@ impl MemberStatus {
         let before = std::mem::replace(&mut *self.lock(), view);
         if view.is_stalled && !before.is_stalled {
             let View { commit, durable, applied, .. } = view;
-            tracing::warn!(%commit, %durable, %applied, "slow disk: transferring leadership");
+            let cause = if durable < commit { "slow disk" } else { "apply is making no progress" };
+            tracing::warn!(%commit, %durable, %applied, "{cause}: transferring leadership");
         }
         self.leader.send_if_modified(|known| {
             let changed = *known != leader;

@@ -6,17 +6,17 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use bytes::Bytes;
 use quorate_core::store::{Damage, Database, ReadAt};
 
+use crate::shared_file::SharedFile;
+
 /// An open database file.
 pub struct DatabaseFile {
-    file: File,
+    file: SharedFile,
     /// The copied pages, by offset and length.
     pinned: RefCell<BTreeMap<(u64, usize), Bytes>>,
     is_pinning: Cell<bool>,
@@ -25,7 +25,7 @@ pub struct DatabaseFile {
 impl DatabaseFile {
     pub fn open(path: &Path) -> io::Result<Self> {
         Ok(Self {
-            file: File::open(path)?,
+            file: SharedFile::open(path)?,
             pinned: RefCell::default(),
             is_pinning: Cell::new(true),
         })
@@ -49,16 +49,14 @@ impl DatabaseFile {
 
 impl ReadAt for &DatabaseFile {
     fn size(&self) -> u64 {
-        self.file.metadata().map_or(0, |metadata| metadata.len())
+        self.file.size()
     }
 
     fn read_at(&self, offset: u64, length: usize) -> Result<Bytes, String> {
         if let Some(bytes) = self.pinned.borrow().get(&(offset, length)) {
             return Ok(bytes.clone());
         }
-        let mut bytes = vec![0; length];
-        self.file.read_exact_at(&mut bytes, offset).map_err(|error| error.to_string())?;
-        let bytes = Bytes::from(bytes);
+        let bytes = self.file.read_at(offset, length)?;
         if self.is_pinning.get() {
             self.pinned.borrow_mut().insert((offset, length), bytes.clone());
         }

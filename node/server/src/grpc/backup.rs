@@ -4,18 +4,18 @@
 //!
 //! Not here: what is in the file (core's `Backup`).
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
+use quorate_common::grpc::protocol::status;
 use quorate_common::net::executor;
 use quorate_core::api::etcdserverpb::SnapshotResponse;
-use quorate_core::store::{Backup, BackupStep};
-use tokio::time::{Sleep, sleep};
-use tokio_stream::Stream;
+use quorate_core::store::{Backup, BackupStep, Values};
+use tokio::time::sleep;
 use tonic::Status;
 
 use crate::member::Member;
@@ -38,7 +38,6 @@ pub struct BackupStream {
     rest: Bytes,
     /// Bytes of the file that are still to come.
     remaining: Option<u64>,
-    pause: Option<Pin<Box<Sleep>>>,
     /// The version of the cluster, which its client shows.
     version: String,
     begin: Instant,
@@ -46,18 +45,41 @@ pub struct BackupStream {
 
 impl BackupStream {
     /// Begins one of the present state.
-    pub fn new(member: Arc<Member>) -> Self {
+    pub fn start(member: Arc<Member>) -> impl Stream<Item = Result<SnapshotResponse, Status>> {
         let version = member.store().version().release.whole();
         let backup = Some((member.store().back_up(), digest::Context::new(&SHA256)));
-        Self {
-            member,
-            backup,
-            rest: Bytes::new(),
-            remaining: None,
-            pause: None,
-            version,
-            begin: Instant::now(),
+        let (rest, begin) = (Bytes::new(), Instant::now());
+        let state = Self { member, backup, rest, remaining: None, version, begin };
+        let next = |mut state: Self| async { Ok(state.next().await?.map(|piece| (piece, state))) };
+        stream::try_unfold(state, next).fuse()
+    }
+
+    async fn next(&mut self) -> Result<Option<SnapshotResponse>, Status> {
+        executor::leave_at_next_wait(); // Its steps would hold up the other calls of its connection.
+        let mut values = Values::deferred();
+        while self.rest.is_empty() {
+            let Some((backup, sum)) = &mut self.backup else { return Ok(None) };
+            let budget = if backup.is_counting() { COUNTED } else { STEP };
+            let step = backup.step_with(&self.member.store(), budget, &mut values);
+            match step {
+                Poll::Pending => self.member.loads.load(&mut values).await.map_err(status)?,
+                Poll::Ready(BackupStep::Counting) => sleep(PAUSE).await,
+                Poll::Ready(BackupStep::Part(bytes, size)) => {
+                    sum.update(&bytes);
+                    self.rest = bytes.into();
+                    self.remaining.get_or_insert(size);
+                }
+                Poll::Ready(BackupStep::Replaced) => {
+                    let why = "this lagging member has just installed a snapshot: retry the backup";
+                    return Err(Status::unavailable(why));
+                }
+                Poll::Ready(BackupStep::Done) => {
+                    self.rest = Bytes::copy_from_slice(sum.clone().finish().as_ref());
+                    self.backup = None;
+                }
+            }
         }
+        Ok(Some(self.piece()))
     }
 
     fn piece(&mut self) -> SnapshotResponse {
@@ -72,48 +94,5 @@ impl BackupStream {
 impl Drop for BackupStream {
     fn drop(&mut self) {
         self.member.metrics.disk.backups.observe(self.begin.elapsed());
-    }
-}
-
-impl Stream for BackupStream {
-    type Item = Result<SnapshotResponse, Status>;
-
-    fn poll_next(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<SnapshotResponse, Status>>> {
-        executor::leave_at_next_wait(); // Its steps would hold up the other calls of its connection.
-        loop {
-            if let Some(pause) = &mut self.pause {
-                ready!(pause.as_mut().poll(context));
-                self.pause = None;
-            }
-            if !self.rest.is_empty() {
-                return Poll::Ready(Some(Ok(self.piece())));
-            }
-            let this = &mut *self;
-            let Some((backup, sum)) = &mut this.backup else { return Poll::Ready(None) };
-            let budget = if backup.is_counting() { COUNTED } else { STEP };
-            let step = backup.step(&this.member.store(), budget);
-            match step {
-                BackupStep::Counting => this.pause = Some(Box::pin(sleep(PAUSE))),
-                BackupStep::Part(bytes, size) => {
-                    sum.update(&bytes);
-                    this.rest = bytes.into();
-                    this.remaining.get_or_insert(size);
-                }
-                BackupStep::Replaced => {
-                    this.backup = None;
-                    let why = "this lagging member has just installed a snapshot: retry the backup";
-                    return Poll::Ready(Some(Err(Status::unavailable(why))));
-                }
-                BackupStep::Done => {
-                    let sum = this.backup.take().map(|(_, sum)| sum.finish());
-                    let sum = sum.map_or_else(Bytes::new, |it| Bytes::copy_from_slice(it.as_ref()));
-                    this.rest = sum;
-                    return Poll::Ready(Some(Ok(this.piece())));
-                }
-            }
-        }
     }
 }

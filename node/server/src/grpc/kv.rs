@@ -14,7 +14,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::BoxFuture;
 
-use super::unary::{answer, respond};
+use super::unary::{answer, respond, respond_within_budget};
 use super::{range, range_stream, unexpected};
 use crate::member::Member;
 
@@ -44,29 +44,31 @@ pub fn serve(
     }
 }
 
-fn put(_: &Member, response: RouterResponse) -> Result<Response<Body>, Status> {
+fn put(member: &Arc<Member>, response: RouterResponse) -> Result<Response<Body>, Status> {
     match response {
-        RouterResponse::Applied(Applied::Put(put)) => respond(&put),
+        RouterResponse::Applied(Applied::Put(put)) => respond_within_budget(member, &put),
         other => unexpected("put", &other),
     }
 }
 
-fn txn(_: &Member, response: RouterResponse) -> Result<Response<Body>, Status> {
+fn txn(member: &Arc<Member>, response: RouterResponse) -> Result<Response<Body>, Status> {
     match response {
-        RouterResponse::Applied(Applied::Txn(txn)) => respond(&txn),
-        RouterResponse::Txn(found) => range::respond_with(found.header, found),
+        RouterResponse::Applied(Applied::Txn(txn)) => respond_within_budget(member, &txn),
+        RouterResponse::Txn(found) => range::respond_with(member, found.header, found),
         other => unexpected("transaction", &other),
     }
 }
 
-fn deletion(_: &Member, response: RouterResponse) -> Result<Response<Body>, Status> {
+fn deletion(member: &Arc<Member>, response: RouterResponse) -> Result<Response<Body>, Status> {
     match response {
-        RouterResponse::Applied(Applied::DeleteRange(deleted)) => respond(&deleted),
+        RouterResponse::Applied(Applied::DeleteRange(deleted)) => {
+            respond_within_budget(member, &deleted)
+        }
         other => unexpected("delete", &other),
     }
 }
 
-fn compaction(_: &Member, response: RouterResponse) -> Result<Response<Body>, Status> {
+fn compaction(_: &Arc<Member>, response: RouterResponse) -> Result<Response<Body>, Status> {
     match response {
         RouterResponse::Applied(Applied::Compact(compacted)) => respond(&compacted),
         other => unexpected("compaction", &other),

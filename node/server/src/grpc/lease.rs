@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use prost::Message;
 use quorate_common::grpc::stubs::etcdserverpb::lease_server;
 use quorate_core::api::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
@@ -12,10 +13,11 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::{Credentials, Response as Applied};
 use quorate_core::router::{Caller, Request as RouterRequest, Response as RouterResponse};
+use tonic::body::Body;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
-use super::{LeaderWatch, admit_stream, caller, keep_alive, serve, unexpected};
+use super::{LeaderWatch, admit_stream, caller, keep_alive, serve, unary, unexpected};
 use crate::member::Member;
 
 /// The service of leases.
@@ -63,7 +65,7 @@ impl lease_server::Lease for Lease {
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         match serve(&self.0, request, RouterRequest::TimeToLive).await? {
-            RouterResponse::TimeToLive(left) => Ok(Response::new(left)),
+            RouterResponse::TimeToLive(left) => reserved(&self.0, left),
             other => unexpected("lease TTL request", &other),
         }
     }
@@ -73,8 +75,22 @@ impl lease_server::Lease for Lease {
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         match serve(&self.0, request, |_| RouterRequest::Leases).await? {
-            RouterResponse::Leases(leases) => Ok(Response::new(leases)),
+            RouterResponse::Leases(leases) => reserved(&self.0, leases),
             other => unexpected("list of leases", &other),
         }
     }
+}
+
+/// Reserves memory for a list, which [`hold_reservation`] keeps until the client has read it.
+fn reserved<T: Message>(member: &Member, list: T) -> Result<Response<T>, Status> {
+    let reservation = unary::reserve(member, list.encoded_len())?;
+    let mut response = Response::new(list);
+    response.extensions_mut().insert(reservation);
+    Ok(response)
+}
+
+/// Moves a reservation from the head of a response to its body.
+pub fn hold_reservation(mut response: http::Response<Body>) -> http::Response<Body> {
+    let reservation = response.extensions_mut().remove();
+    unary::hold(response, reservation.flatten())
 }

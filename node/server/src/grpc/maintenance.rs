@@ -119,7 +119,7 @@ impl maintenance_server::Maintenance for Maintenance {
             other => unexpected("backup", &other),
         }
         tracing::info!(from, "sending a backup to a client");
-        Ok(Response::new(Box::pin(BackupStream::new(Arc::clone(&self.0)))))
+        Ok(Response::new(Box::pin(BackupStream::start(Arc::clone(&self.0)))))
     }
 
     async fn defragment(

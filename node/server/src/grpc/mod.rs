@@ -48,7 +48,7 @@ pub async fn serve<T>(
 
 /// Carries out a client's call. It is no `async fn`, which would keep another copy of the call.
 fn carry_out(member: &Member, call: Call) -> impl Future<Output = Result<RouterResponse, Status>> {
-    member.call(call).map(|response| {
+    member.call_streamed(call).map(|response| {
         let response = response.map_err(status)?;
         member.metrics.keys.count_read(&response);
         Ok(response)

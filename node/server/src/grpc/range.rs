@@ -4,26 +4,37 @@
 //!   records, shared with the store --piece--> HTTP/2 --piece--> client
 //! ```
 //! An answer may be as large as the key space. Encoded as a whole it would take that memory once more,
-//! for as long as its client does not read.
+//! for as long as its client does not read. Evicted values are loaded one piece at a time, too.
 //!
 //! Not here: what is found, and its encoded form (core's `InParts`); ranges that are read page by page
 //! (`range_stream.rs`).
 
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::{StreamExt, stream};
 use http::Response;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use prost::encoding::encode_varint;
 use quorate_common::grpc::framing::PREFIX;
+use quorate_common::grpc::protocol::status;
 use quorate_core::api::etcdserverpb::ResponseHeader;
-use quorate_core::api::field_len;
+use quorate_core::api::{Failure, field_len};
 use quorate_core::router::Response as RouterResponse;
-use quorate_core::store::{Found, InParts};
+use quorate_core::store::{Found, InParts, Pin, Values};
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
 
 use super::unary::{self, pieces};
 use super::unexpected;
 use crate::member::Member;
+use crate::member::queues::stream::trailers;
 
 /// The tag of an answer in a message of a stream: field 1, a message.
 const ANSWER: u8 = 0x0a;
@@ -33,6 +44,8 @@ const PIECE: usize = 256 << 10;
 const FRAME: usize = 64;
 /// To give up more pairs than these takes a millisecond.
 const MANY: usize = 10_000;
+/// How long a slow client can delay the removal of compacted values that it has not received.
+const PIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What such a message is made of.
 pub trait Answer: InParts + Default + Send + Unpin + 'static {}
@@ -60,10 +73,10 @@ enum Piece {
 }
 
 /// The response to a range.
-pub fn respond(member: &Member, response: RouterResponse) -> Result<Response<Body>, Status> {
+pub fn respond(member: &Arc<Member>, response: RouterResponse) -> Result<Response<Body>, Status> {
     match response {
         RouterResponse::Range(found) => {
-            respond_with(Some(member.header().at(found.revision())), found)
+            respond_with(member, Some(member.header().at(found.revision())), found)
         }
         other => unexpected("range", &other),
     }
@@ -71,12 +84,38 @@ pub fn respond(member: &Member, response: RouterResponse) -> Result<Response<Bod
 
 /// The response with what was found.
 pub fn respond_with(
+    member: &Arc<Member>,
     header: Option<ResponseHeader>,
-    found: impl Answer,
+    mut found: impl Answer,
 ) -> Result<Response<Body>, Status> {
+    let (reservation, pin) = (unary::reserve(member, found.memory())?, found.take_pin());
     let length = found.encoded_len(header);
     let mut message = PairsMessage::of_length(found, header, length, length)?;
-    Ok(pieces(move || message.piece()))
+    let response = match pin {
+        None => pieces(move || message.piece()),
+        Some(pin) => unary::success(loading_body(Arc::clone(member), message, pin)),
+    };
+    Ok(unary::hold(response, reservation))
+}
+
+/// Sends a message whose later values are still in the backend.
+fn loading_body(member: Arc<Member>, message: PairsMessage<impl Answer>, pin: Pin) -> Body {
+    // A separate task, because the body is not polled while the client does not read.
+    let (sending, finished) = oneshot::channel::<()>();
+    tokio::spawn(async move {
+        let _ = timeout(PIN_TIMEOUT, finished).await;
+        drop(pin);
+    });
+    let frames = stream::unfold(Some((member, message, sending)), |state| async {
+        let (member, mut message, sending) = state?;
+        let (frame, state) = match message.load_piece(&member).await {
+            Ok(Some(piece)) => (Frame::data(piece), Some((member, message, sending))),
+            Ok(None) => (Frame::trailers(trailers(&Status::ok(""))), None),
+            Err(failure) => (Frame::trailers(trailers(&status(failure))), None),
+        };
+        Some((Ok::<_, Infallible>(frame), state))
+    });
+    Body::new(StreamBody::new(frames.fuse()))
 }
 
 impl<F: Answer> PairsMessage<F> {
@@ -93,6 +132,17 @@ impl<F: Answer> PairsMessage<F> {
         length: usize,
     ) -> Result<Self, Status> {
         Ok(Self { found, header, answer, length: unary::length(length)?, next: Piece::First })
+    }
+
+    async fn load_piece(&mut self, member: &Member) -> Result<Option<Bytes>, Failure> {
+        let mut values = Values::deferred();
+        while self.found.needs_values() {
+            if values.is_waiting() {
+                member.load_and_cache(&mut values).await?;
+            }
+            self.found.fill(&member.store(), PIECE, &mut values)?;
+        }
+        Ok(self.piece())
     }
 
     /// Encodes the next piece; none after the last one.

@@ -21,9 +21,11 @@ use hyper::body::{Body as HttpBody, Frame};
 use prost::Message;
 use quorate_common::grpc::codec::{Codec, decode};
 use quorate_common::grpc::framing::PREFIX;
-use quorate_common::grpc::protocol::GRPC_STATUS;
+use quorate_common::grpc::protocol::{GRPC_STATUS, status};
 use quorate_common::grpc::request_body::Received;
-use quorate_core::router::{Call, Request as RouterRequest, Response as RouterResponse};
+use quorate_core::router::{
+    Call, Request as RouterRequest, Reservation, Response as RouterResponse,
+};
 use tonic::body::Body;
 use tonic::codec::Codec as _;
 use tonic::codegen::BoxFuture;
@@ -40,7 +42,7 @@ pub fn answer<Q: Message + Default + 'static>(
     request: Request<Received>,
     limit: usize,
     translate: fn(Q) -> RouterRequest,
-    encode: fn(&Member, RouterResponse) -> Result<Response<Body>, Status>,
+    encode: fn(&Arc<Member>, RouterResponse) -> Result<Response<Body>, Status>,
 ) -> BoxFuture<Response<Body>, Infallible> {
     // The head stays out of the future, which is moved as a whole.
     let (head, body) = request.into_parts();
@@ -87,6 +89,40 @@ pub fn respond(message: &impl Message) -> Result<Response<Body>, Status> {
     message.encode_raw(&mut out);
     let mut encoded = Some(out.freeze());
     Ok(pieces(move || encoded.take()))
+}
+
+/// Like [`respond`], for a message that may be large.
+pub fn respond_within_budget(
+    member: &Member,
+    message: &impl Message,
+) -> Result<Response<Body>, Status> {
+    let reservation = reserve(member, message.encoded_len())?;
+    Ok(hold(respond(message)?, reservation))
+}
+
+/// Reserves memory for a response. A small one needs no reservation.
+pub fn reserve(member: &Member, bytes: usize) -> Result<Option<Arc<Reservation>>, Status> {
+    let reservation = member.responses.reserve(bytes).map_err(status)?;
+    Ok((reservation.bytes() > 0).then(|| Arc::new(reservation)))
+}
+
+/// Holds a reservation until the connection has sent or dropped all of the response.
+pub fn hold(response: Response<Body>, reservation: Option<Arc<Reservation>>) -> Response<Body> {
+    struct Reserved {
+        data: Bytes,
+        _reservation: Arc<Reservation>,
+    }
+
+    impl AsRef<[u8]> for Reserved {
+        fn as_ref(&self) -> &[u8] {
+            &self.data
+        }
+    }
+
+    let Some(reservation) = reservation else { return response };
+    let attach =
+        move |data| Bytes::from_owner(Reserved { data, _reservation: Arc::clone(&reservation) });
+    response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&attach))))
 }
 
 /// The length of a message, as gRPC puts it before the message.

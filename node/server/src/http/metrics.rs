@@ -122,7 +122,7 @@ fn show_store(member: &Member, page: &mut Page) {
     let (size, in_use, keys) = (member.space.size(&store), store.size_in_use(), store.keys());
     let (revision, compacted) = (store.revision(), store.compact_revision());
     let (auth_revision, readers) = (store.auth().revision(), store.readers());
-    let alarms = store.alarms(0);
+    let (alarms, cached) = (store.alarms(0), store.cached_bytes());
     drop(store);
     page.gauge("etcd_mvcc_db_total_size_in_bytes", "Backend size in bytes.", size);
     let help = "Deprecated alias of etcd_mvcc_db_total_size_in_bytes.";
@@ -131,6 +131,7 @@ fn show_store(member: &Member, page: &mut Page) {
     page.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", help, in_use);
     let help = "Multi-step reads and backups in progress.";
     page.gauge("etcd_mvcc_db_open_read_transactions", help, readers);
+    page.gauge("quorate_value_cache_bytes", "Values in memory, including unwritten ones.", cached);
     let running = *member.space.defragmenting.borrow();
     page.gauge("etcd_disk_defrag_inflight", "Defragmentations in progress.", running);
     let help = "Backend quota in bytes; negative if disabled.";

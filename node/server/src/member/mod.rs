@@ -9,6 +9,7 @@
 //! Not here: any decision. Core's router says what a call needs next.
 
 pub mod etcd_log;
+mod loads;
 pub mod queues;
 mod releases;
 mod store_mut;
@@ -28,13 +29,14 @@ use quorate_core::member::{Config, Input};
 use quorate_core::raft::Envelope;
 use quorate_core::request::{Answer, Request as ConsensusRequest};
 use quorate_core::router::{
-    Admission, Call, Caller, Limits, MemberState, Next, Request, Response, Route,
+    Admission, Call, Caller, Limits, MemberState, Next, Request, Response, ResponseBudget, Route,
 };
-use quorate_core::store::{Held, Store};
+use quorate_core::store::{Held, Store, Values};
 use quorate_core::types::{NodeId, Ticks};
 use quorate_core::wal::Identity;
 use tokio::sync::{Notify, watch};
 
+use self::loads::Loads;
 use self::queues::inbox::{Inbox, Sleeper};
 use self::queues::waiters::{By, PendingRequest, Waiters};
 use self::releases::KnownReleases;
@@ -64,6 +66,8 @@ const FAREWELL: Duration = Duration::from_millis(500);
 const BRIEF: Duration = Duration::from_millis(1);
 /// Keys that are read while the store is locked once.
 const KEYS_PER_STEP: usize = 1000;
+/// The bytes of values that a range loads before its response begins.
+const EAGER_BYTES: u32 = 128 << 10;
 
 /// One member, shared by all its threads and services.
 pub struct Member {
@@ -111,6 +115,13 @@ pub struct Member {
     pub metrics: Arc<Metrics>,
     /// How long a stream outlives the leader, if its client asks for one (NL-2).
     pub leader_timeout: Duration,
+    /// Reads evicted values for clients.
+    pub loads: Loads,
+    /// The memory that large responses may still take, and its total.
+    pub responses: ResponseBudget,
+    response_bytes: usize,
+    /// Set by each step of a large entry, and cleared by consensus.
+    apply_progress: Arc<AtomicBool>,
     limits: Limits,
     /// Bounds the messages of other members that wait in the inbox.
     received: Mutex<actors::Inbox>,
@@ -159,6 +170,10 @@ impl Member {
             v2_counts: Counts::new(),
             metrics,
             leader_timeout: TICK * 3 * u32::try_from(config.election.0).unwrap_or(u32::MAX / 3),
+            loads: Loads::default(),
+            responses: ResponseBudget::new(flags.space.response_bytes),
+            response_bytes: flags.space.response_bytes,
+            apply_progress: Arc::default(),
             limits: Limits {
                 lease_floor: config.lease_floor(),
                 requests: flags.requests,
@@ -275,24 +290,30 @@ impl Member {
 
     /// Carries out a call, step by step.
     pub fn call(&self, call: Call) -> impl Future<Output = Result<Response, Failure>> {
-        self.carry_out(call, None)
+        self.carry_out(call, None, Values::deferred())
+    }
+
+    /// Like [`Member::call`], but a large range leaves its values to be loaded while it is sent.
+    pub fn call_streamed(&self, call: Call) -> impl Future<Output = Result<Response, Failure>> {
+        self.carry_out(call, None, Values::deferred().streaming_after(EAGER_BYTES))
     }
 
     /// Carries out a log-in with this password.
     pub async fn log_in(&self, call: Call, password: PasswordCheck) -> Result<Response, Failure> {
-        self.carry_out(call, Some(password)).await
+        self.carry_out(call, Some(password), Values::deferred()).await
     }
 
     async fn carry_out(
         &self,
         call: Call,
         password: Option<PasswordCheck>,
+        values: Values,
     ) -> Result<Response, Failure> {
         let is_own = matches!(call.caller, Caller::System | Caller::Health);
         let is_range = matches!(call.request, Request::Range(_));
         let summary = Summary::of_call(&call.request);
         self.admit(&call).await?;
-        let mut route = self.route(call)?;
+        let mut route = self.route(call, values)?;
         let mut watch = Stopwatch::new();
         let done = self.advance(&mut route, password.as_ref(), &mut watch).await;
         let outcome = done.map(|()| self.finish(&mut route));
@@ -309,11 +330,12 @@ impl Member {
     /// Admits a call. [`Member::advance`] carries it out.
     pub async fn begin(&self, call: Call) -> Result<Route, Failure> {
         self.admit(&call).await?;
-        self.route(call)
+        self.route(call, Values::deferred())
     }
 
-    fn route(&self, call: Call) -> Result<Route, Failure> {
+    fn route(&self, call: Call, values: Values) -> Result<Route, Failure> {
         let mut route = Route::new(call, self.auth.is_enabled(), &self.limits)?;
+        *route.values() = values;
         if route.may_need_features() {
             route.enable_features(&self.store(), &self.releases.levels())?;
         }
@@ -337,12 +359,19 @@ impl Member {
                     unanswered.answered(&answer, watch.lap(Part::Consensus));
                     route.answered(answer)?;
                 }
+                Next::Look if route.values().is_waiting() => {
+                    // Boxed, to keep the future of every other call small.
+                    Box::pin(self.load_and_cache(route.values())).await?;
+                }
                 Next::Look => {
                     let looked = self.look(route);
                     watch.lap(Part::Store);
                     looked?;
                     if route.next() == Next::Look {
-                        executor::leave_connection().await;
+                        route.reserve(&self.responses)?;
+                        if !route.values().is_waiting() {
+                            executor::leave_connection().await;
+                        }
                     }
                 }
                 Next::Verify => {
@@ -356,6 +385,13 @@ impl Member {
                 Next::Send | Next::Done => return Ok(()),
             }
         }
+    }
+
+    /// Loads the values that a client's read has requested, and offers them to the cache.
+    pub async fn load_and_cache(&self, values: &mut Values) -> Result<(), Unavailable> {
+        self.loads.load(values).await?;
+        self.loads.offer(values, || self.try_store_mut());
+        Ok(())
     }
 
     /// The response to a call that is done.

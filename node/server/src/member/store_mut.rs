@@ -19,6 +19,11 @@ impl<'a> StoreMut<'a> {
         supervisor::check();
         Self { _guard: PanicGuard, store }
     }
+
+    /// Hands the lock to waiting readers. Merely unlocking would let the next step overtake them.
+    pub fn yield_to_readers(self) {
+        RwLockWriteGuard::unlock_fair(self.store);
+    }
 }
 
 impl Deref for StoreMut<'_> {

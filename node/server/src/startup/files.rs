@@ -9,13 +9,11 @@ use crate::backend::{Recovery, Storage, StorageError, clear_store, has_backend, 
 use crate::datadir::DataDir;
 use crate::disk::Disk;
 
-/// Loads the keyspace with all of its history, or only the recent part.
-pub type Load = fn(&Recovery) -> Result<Store, StorageError>;
-
 /// The files of a data directory during startup.
 pub struct Files<'a> {
     data: &'a DataDir,
-    load: Load,
+    /// The bytes of values that a loaded keyspace keeps in memory.
+    cache: u64,
     /// `member/`.
     pub member: Disk,
     /// The WAL directory.
@@ -30,9 +28,9 @@ pub struct Files<'a> {
 
 impl<'a> Files<'a> {
     /// Opens nothing yet.
-    pub fn new(data: &'a DataDir, load: Load) -> Self {
+    pub fn new(data: &'a DataDir, cache: u64) -> Self {
         let [member, wal, snapshots] = [data.member(), &data.wal(), &data.snap()].map(Disk::new);
-        Self { data, load, member, wal, snapshots, recovery: None, storage: None }
+        Self { data, cache, member, wal, snapshots, recovery: None, storage: None }
     }
 
     /// Executes one step of the planner.
@@ -122,7 +120,8 @@ impl Directory for Files<'_> {
     }
 
     fn load_backend(&mut self) -> Result<Store, BackendError> {
-        Ok((self.load)(self.recovery()?)?)
+        let cache = self.cache;
+        Ok(self.recovery()?.load(cache)?)
     }
 
     fn load_snapshot(&self, cluster: ClusterId, snapshot: LogId) -> Result<Store, BackendError> {

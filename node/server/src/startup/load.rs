@@ -12,7 +12,6 @@ use super::existing::{is_advertised, others};
 use super::files::Files;
 use super::ignored_flags::name_ignored_flags;
 use super::peers::Others;
-use crate::backend::Recovery;
 use crate::config::Config;
 use crate::datadir::DataDir;
 use crate::datadir::identity::DirectoryIdentity;
@@ -45,7 +44,7 @@ pub fn check_release(store: &Store) -> Result<(), String> {
 
 fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<DurableState, String> {
     let mut planner = Planner::new(options(config), Incarnation(fresh()), fresh());
-    let mut files = Files::new(data, Recovery::load_recent);
+    let mut files = Files::new(data, config.space.cache_bytes);
     let started = loop {
         let step = planner.step(&mut files, |member| is_advertised(config, member));
         match step.map_err(|error| explain(config, &files.wal, &error))? {

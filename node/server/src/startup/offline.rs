@@ -10,13 +10,13 @@ use quorate_core::wal::{self, Found};
 use super::files::{Files, write_error};
 use super::load::LAYOUT;
 use crate::backend::space::{check_room_for_merge, measure};
-use crate::backend::{Recovery, StorageError};
+use crate::backend::{Recovery, SMALL_CACHE, StorageError};
 use crate::datadir::DataDir;
 
 /// Reads the keyspace with the effects of all entries in the WAL, committed or not. If a repair has
 /// lost acknowledged entries, also returns the last of them.
 pub fn read_stopped(data: &DataDir) -> Result<(Store, Option<LogId>), String> {
-    let mut files = Files::new(data, Recovery::load);
+    let mut files = Files::new(data, SMALL_CACHE);
     let path = files.path(Area::Wal);
     let wal = match wal::recover(&files.wal, LAYOUT) {
         Ok(Found::Log(wal)) => wal,
@@ -33,7 +33,7 @@ pub fn read_stopped(data: &DataDir) -> Result<(Store, Option<LogId>), String> {
 /// Reads the key space of a stopped member alone, whatever has become of its log.
 pub fn read_without_log(data: &DataDir) -> Result<Store, String> {
     let found = Recovery::read(&data.store()).map_err(|error| read_error(data, error))?;
-    let store = found.load().map_err(|error| read_error(data, error))?;
+    let store = found.load(SMALL_CACHE).map_err(|error| read_error(data, error))?;
     if store.applied().index == Index(0) {
         return Err(format!("the backend in {} is empty", data.store().display()));
     }
@@ -52,7 +52,7 @@ pub fn defragment_stopped(data: &DataDir) -> Result<(), String> {
     }
     let (free, tables) = (|| measure(&data.store()).free, found.table_bytes());
     // The records are only counted where that matters.
-    let store = (free() < tables).then(|| found.load_recent()).transpose();
+    let store = (free() < tables).then(|| found.load(SMALL_CACHE)).transpose();
     let in_use = store.map_err(|error| read_error(data, error))?.map(|store| store.size_in_use());
     let storage = found.open().map_err(|error| write_error(data, &error))?;
     // To open it has removed what earlier merges had left.

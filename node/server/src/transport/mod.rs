@@ -27,6 +27,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{self, Context, Poll};
 
+use futures_util::TryFutureExt;
 use http::header::ORIGIN;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -55,7 +56,7 @@ use crate::grpc::auth::Auth;
 use crate::grpc::cluster::Cluster;
 use crate::grpc::election::Election;
 use crate::grpc::health::Health;
-use crate::grpc::lease::Lease;
+use crate::grpc::lease::{Lease, hold_reservation};
 use crate::grpc::lock::Lock;
 use crate::grpc::maintenance::Maintenance;
 use crate::grpc::{kv, tracking, watch};
@@ -232,7 +233,9 @@ impl ClientPort {
             Some("etcdserverpb.KV") => {
                 kv::serve(Arc::clone(&services.pages.member), request, limit)
             }
-            Some("etcdserverpb.Lease") => services.lease.clone().call(request),
+            Some("etcdserverpb.Lease") => {
+                Box::pin(services.lease.clone().call(request).map_ok(hold_reservation))
+            }
             Some("etcdserverpb.Cluster") => services.cluster.clone().call(request),
             Some("etcdserverpb.Maintenance") => services.maintenance.clone().call(request),
             Some(AUTH) => services.auth.clone().call(request),

@@ -105,7 +105,8 @@ impl Stream {
         tokio::time::timeout(SOON, self.read()).await.expect("an answer")
     }
 
-    async fn read<M: Message + Default>(&mut self) -> Result<M, End> {
+    /// Waits for the response headers, without reading a message.
+    pub async fn accepted(&mut self) -> Result<(), End> {
         if let Some(answer) = self.answer.take() {
             let answer = answer.await.map_err(End::Broken)?;
             if answer.headers().contains_key("grpc-status") {
@@ -113,6 +114,11 @@ impl Stream {
             }
             self.incoming = Some(answer.into_body());
         }
+        Ok(())
+    }
+
+    async fn read<M: Message + Default>(&mut self) -> Result<M, End> {
+        self.accepted().await?;
         let incoming = self.incoming.as_mut().expect("the stream goes on");
         loop {
             if let Some(length) = self.waiting.get(1..PREFIX) {

@@ -20,7 +20,7 @@ fn row(bytes: usize) -> Vec<Row> {
 fn without_worker(path: &Path, options: KeyspaceCreateOptions) -> Storage {
     let database = builder(path).worker_threads_unchecked(0).open().unwrap();
     let rows = database.keyspace(KEYSPACE, || options).unwrap();
-    Storage { path: path.into(), database, rows, cleared: None }
+    Storage { path: path.into(), database, rows, progress: Default::default(), cleared: None }
 }
 
 /// T2.

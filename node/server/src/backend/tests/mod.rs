@@ -103,7 +103,7 @@ fn check(writer: &Writer, progress: Progress, power: bool) {
             let Index(at) = position.index;
             let span = progress.oldest(power)..=progress.newest;
             assert!(span.contains(&at), "came back at {at}: {}", what());
-            let store = found.load().unwrap_or_else(|error| panic!("{error}: {}", what()));
+            let store = found.load(u64::MAX).unwrap_or_else(|error| panic!("{error}: {}", what()));
             assert_eq!(store.full_hash(), store_at(writer.seed, at).full_hash(), "{}", what());
         }
     }
@@ -159,7 +159,7 @@ fn ends_in_journal(store: &Path) -> bool {
 fn a_store_that_is_refused_is_left_as_it_is() {
     let writer = at_rest();
     let store = writer.store();
-    let whole = Recovery::read(&store).unwrap().load().unwrap();
+    let whole = Recovery::read(&store).unwrap().load(u64::MAX).unwrap();
     let (mut refused, mut shorter) = (0, 0);
     for (path, bytes) in files(&store) {
         let used = written(&bytes);
@@ -169,7 +169,7 @@ fn a_store_that_is_refused_is_left_as_it_is() {
             let file = File::options().write(true).open(&path).unwrap();
             file.write_all_at(&[bytes[at] ^ 0x10], at as u64).unwrap();
             let damaged = files(&store);
-            match Recovery::read(&store).and_then(|found| found.load()) {
+            match Recovery::read(&store).and_then(|found| found.load(u64::MAX)) {
                 Err(_) => refused += 1,
                 // The log has what a journal lost.
                 Ok(found) if found.applied() != whole.applied() => shorter += 1,
@@ -180,7 +180,7 @@ fn a_store_that_is_refused_is_left_as_it_is() {
         }
     }
     assert!(refused > 5 && shorter > 0, "{refused} refused, {shorter} shorter");
-    let again = Recovery::read(&store).unwrap().load().unwrap();
+    let again = Recovery::read(&store).unwrap().load(u64::MAX).unwrap();
     assert_eq!((again.applied(), again.full_hash()), (whole.applied(), whole.full_hash()));
 }
 

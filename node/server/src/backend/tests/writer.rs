@@ -162,7 +162,7 @@ impl Life {
         let mut notes =
             OpenOptions::new().create(true).append(true).open(root.join("notes")).unwrap();
         let found = Recovery::read(&root.join("store")).unwrap();
-        let store = found.position().unwrap().map(|_| found.load().unwrap());
+        let store = found.position().unwrap().map(|_| found.load(u64::MAX).unwrap());
         let mut storage = found.open().unwrap();
         let store = store.unwrap_or_else(|| resume(root, &mut storage));
         assert_eq!(

@@ -138,8 +138,8 @@ impl SlowLog {
     }
 
     /// Logs the slow entries of a group, when others can use the store again.
-    pub fn note_applied(&self, clock: ApplyClock) {
-        for (entry, took) in clock.slow {
+    pub fn note_applied(&self, clock: &mut ApplyClock) {
+        for (entry, took) in clock.slow.drain(..) {
             self.applies.add(1);
             let Some(missing) = self.apply_lines.next(Instant::now()) else { continue };
             let command = Command::decode(entry.command).unwrap_or_default();

@@ -1,12 +1,12 @@
 //! The apply thread: it changes the store.
 //!
 //! ```text
-//!   committed entries, in chunks --> lock; apply; unlock --> changes  --> hub
+//!   committed entries, in steps ---> lock; apply; unlock --> changes  --> hub
 //!                                                        --> answers  --> clients
 //!                                                        --> index    --> consensus
 //!                                                        --> rows, gathered --> storage thread
 //! ```
-//! Readers get the lock between chunks, so that many entries at once do not keep them waiting.
+//! Readers get the lock between steps, even within a large entry. Evicted values are loaded there too.
 //!
 //! To wake the thread takes longer than to apply a put. So while it sleeps, whoever drives consensus applies
 //! brief entries in its place (core's `are_brief`).
@@ -14,13 +14,16 @@
 //! Rows are gathered for some seconds, or until there are many, and handed over as one atomic batch. A
 //! crash may lose them: the log still has their entries.
 //!
-//! What a compaction gave up is removed between chunks: in bounded steps, with pauses in which
+//! What a compaction gave up is removed between them: in bounded steps, with pauses in which
 //! others can use the store (KV-29). Pairs that were replaced leave the memory in the same way. A
-//! received snapshot replaces the whole store, also between two chunks; the storage thread then
+//! received snapshot replaces the whole store, also between two entries; the storage thread then
 //! replaces the durable copy.
 //!
 //! Not here: what an entry does to the store, what is removed, and how a batch becomes durable.
 
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -30,15 +33,18 @@ use quorate_core::api::etcdserverpb;
 use quorate_core::member::Input;
 use quorate_core::raft::{Entry, RoleKind};
 use quorate_core::request::Answer;
-use quorate_core::store::{Image, Left, Store};
+use quorate_core::snap::file_name;
+use quorate_core::store::{self, AppliedStep, Image, Left, Store, Values};
 use quorate_core::types::{LogId, RequestId};
 use quorate_core::watch::WatchInput;
 
 use super::hub::HubTask;
 use super::snapshots::Snapshots;
 use super::storage::Task;
-use crate::backend::History;
+use crate::backend::attach_snapshot;
+use crate::backend::error::give_up;
 use crate::backend::space::log_alarms;
+use crate::diagnostics::slow::ApplyClock;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::member::queues::waiters::By;
 use crate::member::{Member, StoreMut, etcd_log};
@@ -47,6 +53,10 @@ use crate::supervisor::PanicGuard;
 
 /// Entries that are applied while the store is locked once.
 const CHUNK: usize = 64;
+/// Keys, or KiB of values, that are processed meanwhile.
+const STEP: usize = 1000;
+/// The bytes of evicted values that one entry loads for watchers, before they are left to catch up.
+const EVENT_BYTES: usize = 16 << 20;
 /// How long rows are gathered into a batch, if they do not fill it before.
 const BATCH_AGE: Duration = Duration::from_secs(3);
 
@@ -61,6 +71,8 @@ const PINNED_PAUSE: Duration = Duration::from_millis(100);
 
 /// Changes that one step of archiving looks at.
 const ARCHIVE: usize = 1000;
+/// Between two such steps, while no entries are applied.
+const ARCHIVE_PAUSE: Duration = Duration::from_millis(1);
 
 /// What the thread works with. One thread at a time does.
 pub struct ApplyThread {
@@ -80,8 +92,16 @@ pub struct ApplyThread {
     pub sweeping: Option<Instant>,
     /// The member list whose changes have been logged.
     pub members: Vec<etcdserverpb::Member>,
-    /// What the store reads again from its durable copy.
-    pub history: Arc<History>,
+    /// The work that was taken from the inbox and is unfinished.
+    pub queue: VecDeque<Work>,
+    /// Holds an unfinished entry.
+    pub applier: store::Applier,
+    /// Times that entry.
+    pub clock: Option<ApplyClock>,
+    /// The directory of received snapshots.
+    pub snap: PathBuf,
+    /// The capacity of the value cache.
+    pub cache_bytes: u64,
     /// When the next replaced pairs are archived.
     pub archiving: Option<Instant>,
     /// To the storage thread. When it cannot keep up, applying waits.
@@ -145,7 +165,7 @@ pub fn run(thread: &Mutex<ApplyThread>) {
         let until = lock().until();
         work.wait(until, WakeOn::ANY);
         let mut thread = lock();
-        if thread.work_off(None, By::Thread) == InboxState::Closed {
+        if thread.work_off() == InboxState::Closed {
             return thread.flush();
         }
         thread.do_what_is_due();
@@ -155,36 +175,68 @@ pub fn run(thread: &Mutex<ApplyThread>) {
 impl ApplyThread {
     /// When there is something to do, even without more work.
     fn until(&self) -> Option<Instant> {
-        [self.rows_due, self.sweep_due, self.archiving].into_iter().flatten().min()
+        let unfinished = (!self.queue.is_empty()).then(Instant::now);
+        [unfinished, self.rows_due, self.sweep_due, self.archiving].into_iter().flatten().min()
     }
 
     /// Applies brief entries while the thread sleeps, unless somebody reads the store. Returns until when the
     /// thread may sleep on; none if it is to wake. What may take long, or wait, is left to it.
     fn stand_in(&mut self, by: By) -> Option<Instant> {
         let member = Arc::clone(&self.member);
-        self.work_off(Some(member.try_store_mut()?), by);
-        self.until().filter(|_| self.rows_due.is_some() && !self.image.is_full())
+        let store = member.try_store_mut()?;
+        let _guard = PanicGuard;
+        self.take_work();
+        match self.queue.pop_front()? {
+            Work::Apply(mut entries) => {
+                let applied = self.apply(&entries, Some(store), by);
+                entries.drain(..applied);
+                if !entries.is_empty() {
+                    self.queue.push_front(Work::Apply(entries));
+                }
+            }
+            other @ (Work::Install(_) | Work::Archive) => self.queue.push_front(other),
+        }
+        let is_idle = self.queue.is_empty() && !self.image.is_full();
+        self.until().filter(|_| self.rows_due.is_some() && is_idle)
     }
 
-    /// Does the work that waits. The store may be `locked` for the first chunk already.
-    fn work_off(&mut self, mut locked: Option<StoreMut<'_>>, by: By) -> InboxState {
-        let _guard = PanicGuard;
+    fn take_work(&mut self) -> InboxState {
         let mut work = Vec::new();
         let state = self.work.take_present(&mut work, true);
-        for item in work {
-            match item {
-                Work::Apply(entries) => {
-                    entries.chunks(CHUNK).for_each(|chunk| self.apply(chunk, locked.take(), by));
-                }
+        self.queue.extend(work);
+        state
+    }
+
+    /// Does the work that waits.
+    fn work_off(&mut self) -> InboxState {
+        let _guard = PanicGuard;
+        let state = self.take_work();
+        while let Some(work) = self.queue.pop_front() {
+            match work {
+                Work::Apply(entries) => self.apply_all(&entries),
                 Work::Archive => self.archiving = Some(Instant::now()),
                 Work::Install(snapshot) => {
-                    drop(locked.take());
                     self.install(snapshot);
                     self.sweep_due = Some(Instant::now());
                 }
             }
         }
         state
+    }
+
+    fn apply_all(&mut self, mut entries: &[Entry]) {
+        while !entries.is_empty() {
+            self.applier.values().load();
+            entries = &entries[self.apply(entries, None, By::Thread)..];
+            // Small entries can write large values, so the backend and eviction must keep pace.
+            if self.image.is_full() {
+                self.send();
+                self.rows_due = None;
+            }
+            if self.member.store().has_to_evict() {
+                self.archive();
+            }
+        }
     }
 
     fn do_what_is_due(&mut self) {
@@ -201,10 +253,13 @@ impl ApplyThread {
     /// closed, so its watchers catch up from the new store, or learn that it is compacted (WA-21).
     fn install(&mut self, snapshot: LogId) {
         self.member.metrics.server.installing.set(1);
-        let ready = self.snapshots.take_ready(snapshot);
+        let mut ready = self.snapshots.take_ready(snapshot);
+        let file = self.snap.join(file_name(snapshot));
+        let history =
+            attach_snapshot(&mut ready, &file).unwrap_or_else(|error| give_up(&file, &error));
+        ready.limit_cache(self.cache_bytes);
         let mut store = self.member.store_mut();
         let (former, told) = actors::install(&mut store, ready);
-        self.history = self.history.of_next(&mut store);
         let (revision, keys) = (store.revision(), store.keys());
         self.member.watchers.backlog().close();
         self.member.auth.note(&store);
@@ -220,37 +275,53 @@ impl ApplyThread {
         self.image.clear();
         self.member.inbox.push(told);
         // An error: the storage thread has failed, and the member is stopping.
-        let history = Arc::clone(&self.history);
-        let _ = self.tasks.send(Task::Refill { snapshot, revision, history });
+        let _ = self.tasks.send(Task::Refill { snapshot, history });
         // Last of all, and without the lock: it may take long.
         drop(former);
     }
 
-    fn apply(&mut self, chunk: &[Entry], locked: Option<StoreMut<'_>>, by: By) {
-        let mut clock = self.member.slow.apply_clock();
-        let mut store = locked.unwrap_or_else(|| self.member.store_mut());
+    /// Runs one step, and returns the number of entries that it finished.
+    fn apply(&mut self, entries: &[Entry], locked: Option<StoreMut<'_>>, by: By) -> usize {
+        let member = Arc::clone(&self.member);
+        let mut clock = member.slow.apply_clock();
+        let mut store = locked.unwrap_or_else(|| member.store_mut());
         clock.locked();
-        let is_awaited = |id| self.member.waiters.is_own(id);
-        let effects = store.apply_each(chunk, is_awaited, |entry, done| {
+        let mut clock = self.clock.take().unwrap_or(clock);
+        self.applier.budget = STEP;
+        self.applier.response_bytes = member.responses.available();
+        self.applier.event_bytes =
+            if member.watchers.backlog().is_open() { EVENT_BYTES } else { 0 };
+        let is_awaited = |id| member.waiters.is_own(id);
+        let chunk = &entries[..entries.len().min(CHUNK)];
+        let step = self.applier.step(&mut store, chunk, is_awaited, |entry, done| {
             let took = clock.applied(entry);
             if let Some((operation, done)) = done {
-                self.member
-                    .metrics
-                    .server
-                    .applies
-                    .of(Op(operation))
-                    .of(Outcome(done))
-                    .observe(took);
+                member.metrics.server.applies.of(Op(operation)).of(Outcome(done)).observe(took);
             }
         });
+        let finished = step.entries;
+        if finished > 0 {
+            self.image.note(&chunk[..finished]);
+            self.publish(step, store, by);
+        } else {
+            store.yield_to_readers();
+            member.apply_progress.store(true, Ordering::Relaxed);
+        }
+        member.slow.note_applied(&mut clock);
+        self.clock = self.applier.is_suspended().then_some(clock);
+        finished
+    }
+
+    /// Releases the store, and passes on the effects of finished entries.
+    fn publish(&mut self, step: AppliedStep, mut store: StoreMut<'_>, by: By) {
+        let mut effects = step.effects;
         let (applied, removed) = (store.applied(), store.removed());
         if self.sweep_due.is_none() && store.has_to_sweep() {
             self.sweep_due = Some(Instant::now());
             self.sweeping = self.sweep_due;
             // A small keyspace is hashed before the client gets its response.
-            store.hash_compaction(SWEEP);
+            store.hash_compaction_with(SWEEP, &mut Values::deferred());
         }
-        let changes = self.member.watchers.backlog().hand_over(effects.events, &store);
         let auth = effects.auth.then(|| WatchInput::auth(&store));
         if auth.is_some() {
             self.member.auth.note(&store);
@@ -267,8 +338,15 @@ impl ApplyThread {
             self.member.releases.follow(&store);
         }
         let alarms = effects.alarms.then(|| store.alarms(0));
-        drop(store);
-        self.member.slow.note_applied(clock);
+        let mut backlog = self.member.watchers.backlog();
+        if step.lacks_previous && backlog.is_open() {
+            backlog.close();
+            self.member.watchers.inbox.push(HubTask::Wake);
+        }
+        // Unwatched events are dropped later, without the lock.
+        let events = backlog.is_open().then(|| std::mem::take(&mut effects.events));
+        let changes = events.and_then(|events| backlog.hand_over(events, &store));
+        drop((backlog, store));
         if let Some(alarms) = &alarms {
             log_alarms(alarms);
             self.member.metrics.alarms.note(alarms);
@@ -283,7 +361,6 @@ impl ApplyThread {
         }
         self.count(&effects.answers);
         self.member.waiters.answer_by(by, effects.answers);
-        self.image.note(chunk);
         self.image.push(effects.rows);
         if !effects.v2.is_empty() {
             effects.v2.iter().for_each(|done| self.member.v2_counts.note_change(*done));
@@ -305,10 +382,14 @@ impl ApplyThread {
 
     /// Takes one step of removal; returns when the next one is due.
     fn sweep(&mut self) -> Option<Instant> {
-        let mut store = self.member.store_mut();
-        if store.hash_compaction(SWEEP) {
-            return Some(Instant::now() + HASH_PAUSE);
+        let mut values = Values::deferred();
+        while self.member.store_mut().hash_compaction_with(SWEEP, &mut values) {
+            if !values.is_waiting() {
+                return Some(Instant::now() + HASH_PAUSE);
+            }
+            values.load();
         }
+        let mut store = self.member.store_mut();
         let begin = Instant::now();
         let swept = store.sweep(SWEEP);
         let removed = store.removed();
@@ -336,8 +417,10 @@ impl ApplyThread {
 
     /// Takes one step of archiving, and notes when the next one is due.
     fn archive(&mut self) {
-        let visited = self.member.store_mut().archive(ARCHIVE);
-        self.archiving = (visited == ARCHIVE).then(|| Instant::now() + SWEEP_PAUSE);
+        let mut store = self.member.store_mut();
+        let visited = store.archive(ARCHIVE);
+        store.yield_to_readers();
+        self.archiving = (visited == ARCHIVE).then(|| Instant::now() + ARCHIVE_PAUSE);
     }
 
     /// Sends the rows now if an answer waits until the removal up to `removed` is durable.

@@ -15,6 +15,7 @@
 //!
 //! Not here: any decision.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -186,6 +187,9 @@ impl Driver {
         self.count_time(member, elapsed);
         // Without ticks, a sole voter does not campaign.
         inputs.extend(elapsed.filter(|_| member.directory.is_admitted()).map(Input::Tick));
+        if elapsed.is_some() && member.apply_progress.swap(false, Ordering::Relaxed) {
+            self.consensus.apply_progressed();
+        }
         log_inputs(&inputs);
         self.gathering.note_inputs(&inputs);
         let received = Load::received(&inputs);

@@ -14,6 +14,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -21,14 +22,19 @@ use quorate_common::clock::{TICK, passed};
 use quorate_common::metrics::values::Gauge;
 use quorate_core::actors::{BACKLOG_BYTES, Backlog, Dispatch, Load, StoreAccess, Watching};
 use quorate_core::api::Subject;
+use quorate_core::store::Values;
 use quorate_core::types::{Term, Ticks};
 use quorate_core::wal::Identity;
-use quorate_core::watch::{Audience, Ending, Fetch, Hub, Message, Settings, StreamId, WatchInput};
+use quorate_core::watch::{
+    Audience, Ending, Fetch, Fetched, Hub, Message, Settings, StreamId, WatchInput,
+};
 use tonic::Status;
 
+use crate::error::ErrorKind;
 use crate::member::Member;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::member::queues::stream::StreamQueue;
+use crate::supervisor::{fail, spawn};
 
 /// Requests of clients that may wait for the hub.
 const INBOX: usize = 65_536;
@@ -138,6 +144,8 @@ pub struct HubThread {
     leader: (Term, bool),
     /// When the last whole tick ended.
     clock: Instant,
+    /// The thread that loads old values, once a watcher has needed one.
+    loader: Option<(Sender<Values>, Receiver<Values>)>,
 }
 
 impl HubThread {
@@ -153,6 +161,7 @@ impl HubThread {
             inputs: VecDeque::new(),
             leader: (Term::default(), false),
             clock: Instant::now(),
+            loader: None,
         }
     }
 
@@ -170,9 +179,18 @@ impl HubThread {
             // First, for whether a stream that needs a leader may open depends on the present one.
             self.note_time_and_leader();
             tasks.drain(..).for_each(|task| self.accept(task));
+            if let Some(values) =
+                self.loader.as_ref().and_then(|(_, loaded)| loaded.try_recv().ok())
+            {
+                self.watching.loaded(values);
+            }
             let Dispatch { messages, endings, taken, more: left } =
                 self.watching.drain(&mut self.inputs, &*member);
             (more, has_rest) = (left, !self.inputs.is_empty());
+            if let Some(values) = self.watching.take_load() {
+                // This fails only if the member is stopping.
+                let _ = self.loader.get_or_insert_with(|| start_loader(&member)).0.send(values);
+            }
             self.send(messages);
             endings.into_iter().for_each(|(stream, why)| self.end(stream, why));
             self.publish_counts();
@@ -270,6 +288,21 @@ impl HubThread {
     }
 }
 
+/// Starts a thread that loads values and wakes the hub, until its sender is dropped.
+fn start_loader(member: &Arc<Member>) -> (Sender<Values>, Receiver<Values>) {
+    let ((request, requested), (reply, loaded)) = (channel::<Values>(), channel());
+    let watchers = Arc::clone(&member.watchers);
+    let started = spawn("hub-loader", move || {
+        for mut values in requested {
+            values.load();
+            let _ = reply.send(values);
+            watchers.inbox.push(HubTask::Wake);
+        }
+    });
+    started.unwrap_or_else(|error| fail(ErrorKind::System, error));
+    (request, loaded)
+}
+
 impl StoreAccess for Member {
     fn now(&self) -> [WatchInput; 2] {
         (*self.store()).now()
@@ -277,5 +310,9 @@ impl StoreAccess for Member {
 
     fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput {
         fetch.read(&self.store(), audience)
+    }
+
+    fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
+        fetch.read_with(|| self.store(), audience, self.response_bytes, values)
     }
 }

@@ -20,7 +20,7 @@ pub mod snapshots;
 mod storage;
 pub mod wal;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::PathBuf;
 use std::sync::mpsc::sync_channel;
@@ -34,7 +34,7 @@ use quorate_core::raft::{RETENTION_BYTES, WINDOW_BYTES};
 use quorate_core::snap::SnapshotFiles;
 use quorate_core::snapshotter::Snapshotter;
 use quorate_core::startup::Started;
-use quorate_core::store::Image;
+use quorate_core::store::{self, Image, Values};
 use quorate_core::types::{Index, Ticks};
 use quorate_core::wal::{Identity, Wal};
 
@@ -50,8 +50,8 @@ use super::queues::inbox::Inbox;
 use super::queues::responses::AnswerQueue;
 use super::queues::waiters::Waiters;
 use crate::auth::Authenticator;
-use crate::backend::Storage;
 use crate::backend::space::{Directories, Space};
+use crate::backend::{History, RECENT, SMALL_CACHE, Storage};
 use crate::config::Config;
 use crate::datadir::identity::DirectoryIdentity;
 use crate::diagnostics::slow::SlowLog;
@@ -102,7 +102,8 @@ impl Threads {
         let givers = started.keyspace_sources();
         let Started { wal: mut recovered, store, lacks_store, quota, .. } = started;
         let identity = recovered.identity;
-        let snapshotter = Snapshotter::new(identity, PART_BYTES, SnapshotFiles::default(), None);
+        let snapshotter = Snapshotter::new(identity, PART_BYTES, SnapshotFiles::default(), None)
+            .caching(RECENT, SMALL_CACHE.min(config.space.cache_bytes));
         let loaded = store.applied().index;
         let consensus = actors::start(settings, &mut recovered, &store, givers)?;
         let consensus = Consensus::new(consensus);
@@ -128,6 +129,7 @@ impl Threads {
             consensus,
             heartbeat: config.heartbeat,
             snapshot_count: config.snapshot_count,
+            cache_bytes: config.space.cache_bytes,
             wal,
             disk,
             storage,
@@ -147,6 +149,7 @@ struct Parts {
     consensus: Consensus,
     heartbeat: Ticks,
     snapshot_count: u64,
+    cache_bytes: u64,
     wal: Wal,
     disk: Disk,
     storage: Storage,
@@ -163,9 +166,10 @@ impl Parts {
             consensus,
             heartbeat,
             snapshot_count,
+            cache_bytes,
             wal,
             disk,
-            storage,
+            mut storage,
             loaded,
             hub,
             snap,
@@ -179,17 +183,18 @@ impl Parts {
         let orders = Arc::new(Inbox::new(0));
         let (tasks, taken) = sync_channel(BATCHES);
         let snapshots = Snapshots::new(snapshotter);
-        let history = storage.history().of_next(&mut member.store_mut());
-        history.note(member.store().revision());
+        let history = History::attach(&mut member.store_mut(), &storage.path, storage.rows.clone());
+        member.store_mut().limit_cache(cache_bytes);
+        storage.progress = Arc::clone(&member.apply_progress);
         let storage = StorageThread {
             storage,
-            history: Arc::clone(&history),
+            history,
             unflushed: 0,
             work: Arc::clone(&work),
             loaded,
             checkpoints: Checkpoints { interval: snapshot_count, reported: loaded },
             tasks: taken,
-            snap,
+            snap: snap.clone(),
             member: share(),
         };
         let snapshotter = SnapshotThread {
@@ -209,7 +214,11 @@ impl Parts {
             sweep_due: Some(Instant::now()),
             sweeping: None,
             members: member.store().members().to_vec(),
-            history,
+            applier: store::Applier::new(Values::deferred()),
+            queue: VecDeque::new(),
+            clock: None,
+            snap,
+            cache_bytes,
             archiving: None,
             snapshots,
             tasks,

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use quorate_core::snap::{Order, OutgoingId, Piece};
 use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter};
-use quorate_core::store::Store;
+use quorate_core::store::{Store, Values};
 use quorate_core::types::{LogId, NodeId};
 use quorate_core::wal::FileOp;
 
@@ -100,10 +100,7 @@ impl SnapshotThread {
                     self.outgoing.insert(*outgoing, Instant::now());
                     self.count_sent(*to, |sent| sent.open_snapshots.add(1));
                 }
-                let store = self.member.store();
-                let captured = self.snapshots.lock().capture(&store, *outgoing, *offset);
-                drop(store);
-                captured.into_iter().for_each(|captured| self.member.inbox.push(captured));
+                self.capture(*outgoing, *offset);
             }
             Order::Release { outgoing, to, arrived } => {
                 let end = if *arrived { "was delivered" } else { "transfer was aborted" };
@@ -122,6 +119,19 @@ impl SnapshotThread {
                 self.snapshots.lock().forget(*snapshot, &mut ops);
                 self.execute(&ops);
             }
+        }
+    }
+
+    fn capture(&self, outgoing: OutgoingId, offset: u64) {
+        let mut values = Values::deferred();
+        loop {
+            let store = self.member.store();
+            let chunk = self.snapshots.lock().capture_with(&store, outgoing, offset, &mut values);
+            drop(store);
+            if !values.is_waiting() {
+                return chunk.into_iter().for_each(|chunk| self.member.inbox.push(chunk));
+            }
+            values.load();
         }
     }
 

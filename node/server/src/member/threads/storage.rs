@@ -62,8 +62,8 @@ pub struct StorageThread {
 pub enum Task {
     /// Write these rows.
     Write(Batch),
-    /// Replace it by this received snapshot, which has come to this revision.
-    Refill { snapshot: LogId, revision: i64, history: Arc<History> },
+    /// Replace it by this received snapshot, from whose file `history` reads until then.
+    Refill { snapshot: LogId, history: Arc<History> },
 }
 
 impl StorageThread {
@@ -86,11 +86,7 @@ impl StorageThread {
                     self.write(batch);
                     reclaimer.note(removed);
                 }
-                Task::Refill { snapshot, revision, history } => {
-                    self.refill(snapshot);
-                    self.history = history;
-                    self.note(revision);
-                }
+                Task::Refill { snapshot, history } => self.refill(snapshot, history),
             }
         }
     }
@@ -137,11 +133,14 @@ impl StorageThread {
         }
     }
 
-    fn refill(&mut self, snapshot: LogId) {
+    fn refill(&mut self, snapshot: LogId, history: Arc<History>) {
         let begin = Instant::now();
         let file = self.snap.join(file_name(snapshot));
         let refilled = self.storage.refill(self.member.identity.cluster, &file);
         refilled.unwrap_or_else(|error| give_up(&self.storage.path, &error));
+        history.move_to(&self.storage.path, self.storage.rows.clone());
+        self.history = history;
+        self.let_go();
         self.member.metrics.server.installing.set(0);
         tracing::info!(%snapshot, seconds = begin.elapsed().as_secs_f32(), "stored a snapshot");
         self.member.inbox.push(Input::Installed(snapshot));
