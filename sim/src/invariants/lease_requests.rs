@@ -28,6 +28,8 @@ struct Leadership {
     elected: Micros,
     /// When the leader last had unapplied entries. A response may wait for a lease's revocation.
     last_busy: Micros,
+    /// When it last handled a tick. A paused process sees a request only after it resumes.
+    last_tick: Micros,
 }
 
 impl Checker for LeaseRequests {
@@ -58,8 +60,9 @@ impl Checker for LeaseRequests {
     fn on_outputs(&mut self, cluster: &Cluster, member: usize, turn: &Turn, _: &Round) -> Check {
         let process = (member, cluster.hosts[member].boots);
         if turn.was_elected() {
+            let now = cluster.now;
             self.leaders
-                .insert(process, Leadership { elected: cluster.now, last_busy: cluster.now });
+                .insert(process, Leadership { elected: now, last_busy: now, last_tick: now });
         } else if turn.changed_role() {
             self.leaders.remove(&process);
         }
@@ -81,7 +84,9 @@ impl Checker for LeaseRequests {
         if turn.after.applied < turn.after.last.index {
             leader.last_busy = cluster.now;
         }
+        let previous_tick = std::mem::replace(&mut leader.last_tick, cluster.now);
         if let Some((id, &(arrived, _))) = cluster.ledger.oldest_lease_request(id(member), boots)
+            && arrived < previous_tick
             && cluster.now - arrived.max(leader.last_busy) > LIMIT
         {
             let what = format!("leader {} has not answered {id} since {arrived} us", Name(member));
