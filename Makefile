@@ -23,7 +23,7 @@ UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",$(B
 PLANTED = $(BUGS) $(BY_CARGO)
 SIMULATE = $(if $(BUG),$(PLANTED),$(UNPLANTED))
 
-.PHONY: help run play exercise quick test check fix traces sim mutants startup exhaust shrink sweep explore bugs fuzz coverage bench counts torment upgrade kubernetes dist
+.PHONY: help run play exercise quick test check api fix traces sim mutants startup exhaust shrink sweep explore bugs fuzz coverage bench counts torment upgrade kubernetes dist
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "make %-10s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -55,6 +55,9 @@ check: ## Check formatting, lints, documentation links and planted bugs (FEATURE
 	@! grep -rnE --include='*.rs' --exclude=tests.rs '(^|[^[:alnum:]_:])(std::|extern crate std)' core/src core/raft/src \
 	  || { echo 'core/ must do without std: use core or alloc' >&2; false; }
 	@grep -q '^#!\[no_std\]' core/src/lib.rs && grep -q '^#!\[no_std\]' core/raft/src/lib.rs
+
+api: ## Check that the public Rust items of the last release still work
+	@.ci/api.sh
 
 fix: ## Apply clippy's fixes and format the source
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Type-checks the last release's integration tests, benchmarks and examples against today's libraries.
-# It fails if a public item that they use was removed or changed. Arguments go to `cargo build`.
+# Type-checks the integration tests, benchmarks and examples of release 0.2.0 against today's libraries.
+# Unlike `make api`, it notices changed types, but only in the items that they use.
+# Arguments go to `cargo build`.
 #
 # It calls rustc as `cargo check` does, with the libraries that `make test` has built. A separate cargo
 # workspace would resolve other features and compile every dependency again.

@@ -9,7 +9,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-RELEASES=(04b6cfd 6e98bee4)
+RELEASES=(04b6cfd 6e98bee4 a81a244a)
 TARGET=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 BASE_PORT=${BASE_PORT:-24790}
 MEMBERS=3
@@ -22,19 +22,12 @@ if [[ -z ${QUORATE:-} ]]; then
 fi
 
 # Builds commit $1, unoptimized, as the binary $2. It reuses the dependencies compiled in $TARGET.
-# Cargo identifies a workspace's crates by relative path, so the release's crates go into a subdirectory:
-# otherwise their artifacts would replace those of the current source.
 build_release() {
   local root=$DIR/source-$1
   echo "building release $1"
-  mkdir -p "$root/$1" "$(dirname "$2")"
-  git archive "$1" | tar -x -C "$root/$1" ||
-    { echo "commit $1 is not in this clone: fetch all of its history, or give OLD=<program>" >&2; exit 2; }
-  mv "$root/$1"/Cargo.{toml,lock} "$root"
-  sed -i -E -e "/^members/s|\"([^\"]+)\"|\"$1/\1\"|g" -e "s|path = \"|&$1/|" \
-    -e '/^\[profile/,$d' "$root/Cargo.toml"
-  # Dependencies are reused only with the profiles of the current Cargo.toml.
-  sed -n -e '/^quorate-/d' -e '/^\[profile/,$p' Cargo.toml >>"$root/Cargo.toml"
+  mkdir -p "$(dirname "$2")"
+  source .ci/release-source.sh
+  unpack_release "$1" "$root"
   CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$TARGET CARGO_TARGET_DIR=$root/target \
     cargo build --quiet --locked --manifest-path "$root/Cargo.toml" -p quorate-node
   mv "$root/target/debug/quorate" "$2.$$" # This may copy across file systems.
