@@ -73,7 +73,8 @@ impl Agreement {
         self.peers.contains_key(&peer.0)
     }
 
-    /// Takes note of a peer's status. Statuses may be lost, duplicated and reordered.
+    /// Takes note of the status of a peer that this member dialed (MG5). Statuses may be lost,
+    /// duplicated and reordered.
     pub fn receive(&mut self, status: Status) {
         let peer = status.log.owner;
         let fits = self.peers.len() < MAX_PEERS || self.peers.contains_key(&peer);
@@ -133,13 +134,22 @@ impl Agreement {
     }
 
     /// A log is chosen once a quorum has accepted it in the same ballot.
-    fn chosen(&self) -> Option<&Log> {
+    pub(super) fn chosen(&self) -> Option<&Log> {
         self.all().find_map(Status::decision).or_else(|| {
             self.all().find_map(|status| {
                 let acceptors = self.group(|other| other.accepted == status.accepted);
                 status.choice.as_ref().filter(|log| log.is_quorum(&acceptors))
             })
         })
+    }
+
+    /// Whether the fenced peers can choose a log without this member.
+    pub(super) fn are_peers_a_quorum(&self) -> bool {
+        self.best_log_of_quorum(|status| status.log.owner != self.own.log.owner).is_some()
+    }
+
+    pub(super) fn fenced_peers(&self) -> impl Iterator<Item = &Status> {
+        self.peers.values().map(|(status, _)| status)
     }
 
     /// The log to accept in the promised ballot. A proposer proposes by accepting, so even after a
@@ -186,7 +196,7 @@ impl Agreement {
     }
 
     fn all(&self) -> impl Iterator<Item = &Status> {
-        self.peers.values().map(|(status, _)| status).chain([&self.own])
+        self.fenced_peers().chain([&self.own])
     }
 }
 

@@ -6,6 +6,7 @@ use prost::{Enumeration, Message};
 
 use crate::api::etcdserverpb::Member;
 use crate::quorum::majority;
+use crate::store::Store;
 use crate::types::{ClusterId, Index, LogId, NodeId, Term};
 use crate::wal::Identity;
 
@@ -96,6 +97,22 @@ impl Log {
     #[must_use]
     pub fn base(&self) -> LogId {
         LogId { index: Index(self.index.saturating_add(1)), term: Term(self.term) }
+    }
+
+    /// Whether neither the index nor the term of `entry` exceeds that of the last entry.
+    #[must_use]
+    pub fn reaches(&self, entry: LogId) -> bool {
+        entry.index.0 <= self.index && entry.term.0 <= self.term
+    }
+
+    /// Whether member `own`, which runs on `store`, can tell that no member of this log still runs
+    /// etcd. Converted data has no client URLs, so a member that has published any runs Quorate.
+    #[must_use]
+    pub fn has_migrated(&self, own: NodeId, store: &Store) -> bool {
+        let ids = || store.members().iter().map(|member| NodeId(member.id));
+        let ran_etcd = |id: &NodeId| self.members.iter().any(|member| member.id == id.0);
+        ids().any(|id| id == own)
+            && ids().filter(ran_etcd).all(|id| id == own || store.has_published(id))
     }
 
     /// Orders logs by how up-to-date they are (§5.4.1).

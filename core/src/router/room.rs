@@ -42,10 +42,16 @@ pub struct DiskRoom {
 }
 
 impl DiskRoom {
+    /// The bytes that clients cannot fill.
+    #[must_use]
+    pub fn reserve(self) -> u64 {
+        (self.size / 8).clamp(RESERVE.0, RESERVE.1)
+    }
+
     /// What is free beyond the reserve.
     #[must_use]
     pub fn usable(self) -> u64 {
-        self.free.saturating_sub((self.size / 8).clamp(RESERVE.0, RESERVE.1))
+        self.free.saturating_sub(self.reserve())
     }
 
     /// What clients may add to a store of so many bytes: a merge must still be able to write it anew.

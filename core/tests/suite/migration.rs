@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::migration::{Agreement, Ballot, Log, Stage, Status, Step, Voters};
 use quorate_core::types::{ClusterId, Ticks};
-use quorate_testkit::migration::world;
+use quorate_testkit::migration::{Mistake, world, world_with};
 
 const LONG: Ticks = Ticks::from_millis(60_000);
 
@@ -24,6 +24,23 @@ fn offers(own: &Status, peers: &[&Status]) -> bool {
 fn no_committed_entry_is_lost_under_crashes_and_partitions() {
     let contested = (0..2000).map(world).filter(|round| *round > 1).count();
     assert!(contested > 200, "only {contested} runs needed a second ballot");
+}
+
+#[test]
+fn the_world_finds_mistakes_with_copies_and_outdated_logs() {
+    for (mistake, verdict) in [
+        (Mistake::CountsRequests, "a committed entry is lost"),
+        (Mistake::AssumesDialed, "a copy joins the cluster"),
+        (Mistake::IgnoresCommitted, "a committed entry is lost"),
+        (Mistake::IgnoresCommitted, "a member discards its committed entries"),
+    ] {
+        let finds = |seed: &u64| {
+            let failure = std::panic::catch_unwind(|| world_with(*seed, Some(mistake))).err();
+            failure.is_some_and(|failure| failure.downcast_ref::<&str>() == Some(&verdict))
+        };
+        let seed = (0..2000).find(finds).unwrap_or_else(|| panic!("{mistake:?}: no {verdict:?}"));
+        println!("{mistake:?}: seed {seed}: {verdict}");
+    }
 }
 
 #[test]

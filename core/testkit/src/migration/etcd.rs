@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::migration::{Log, Voters};
 use quorate_core::random::Random;
+use quorate_core::types::{Index, LogId, Term};
 
 /// An entry. Each carries the voters as of its index.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,9 +33,30 @@ pub struct Etcd {
     pub nodes: Vec<Node>,
     /// Every entry that a leader has ever committed.
     pub committed: Vec<Entry>,
+    changes_voters: bool,
 }
 
 impl Node {
+    /// What `node` reports about this log, in a cluster of so many members.
+    pub fn describe(&self, node: usize, members: usize) -> Log {
+        let voters = |entry: &Entry| Voters { ids: entry.voters.iter().map(|n| id(*n)).collect() };
+        let mut configurations: Vec<Voters> =
+            self.log[self.commit - 1..].iter().map(voters).collect();
+        configurations.dedup();
+        let members = (0..members).map(|n| Member { id: id(n), ..Member::default() });
+        let (term, index) = self.last();
+        let (owner, index, members) = (id(node), index as u64, members.collect());
+        Log { owner, term, index, configurations, members, ..Log::default() }
+    }
+
+    pub fn committed_entries(&self) -> &[Entry] {
+        &self.log[..self.commit]
+    }
+
+    pub fn committed(&self) -> LogId {
+        LogId { index: Index(self.commit as u64), term: Term(self.log[self.commit - 1].term) }
+    }
+
     fn voters(&self) -> &BTreeSet<usize> {
         &self.log[self.commit - 1].voters
     }
@@ -45,10 +67,10 @@ impl Node {
 }
 
 impl Etcd {
-    pub fn new(voters: usize, learners: usize) -> Self {
+    pub fn new(voters: usize, learners: usize, changes_voters: bool) -> Self {
         let log = vec![Entry { term: 1, voters: (0..voters).collect() }];
         let node = Node { term: 1, log: log.clone(), commit: 1, matched: None };
-        Self { nodes: vec![node; voters + learners], committed: log }
+        Self { nodes: vec![node; voters + learners], committed: log, changes_voters }
     }
 
     /// Lets `node` act, with the peers that run etcd and that it reaches.
@@ -72,19 +94,6 @@ impl Etcd {
     /// Stops the process of `node`.
     pub fn stop(&mut self, node: usize) {
         self.nodes[node].matched = None;
-    }
-
-    /// What a member reports after it has converted the log of `node`.
-    pub fn describe(&self, node: usize) -> Log {
-        let own = &self.nodes[node];
-        let voters = |entry: &Entry| Voters { ids: entry.voters.iter().map(|n| id(*n)).collect() };
-        let mut configurations: Vec<Voters> =
-            own.log[own.commit - 1..].iter().map(voters).collect();
-        configurations.dedup();
-        let members = (0..self.nodes.len()).map(|n| Member { id: id(n), ..Member::default() });
-        let (term, index) = own.last();
-        let (owner, index, members) = (id(node), index as u64, members.collect());
-        Log { owner, term, index, configurations, members, ..Log::default() }
     }
 
     fn campaign(&mut self, node: usize, peers: &[usize]) {
@@ -111,7 +120,7 @@ impl Etcd {
 
     /// Appends an entry. If `toggled` is a node, it becomes or ceases to be a voter.
     fn propose(&mut self, node: usize, toggled: usize) {
-        let is_change = toggled < self.nodes.len();
+        let is_change = self.changes_voters && toggled < self.nodes.len();
         let leader = &mut self.nodes[node];
         let mut voters = leader.log[leader.log.len() - 1].voters.clone();
         let is_settled = leader.log[leader.commit - 1].term == leader.term

@@ -1,59 +1,91 @@
-//! A rolling migration from a running etcd, with crashes, partitions, lost and delayed messages,
-//! membership changes, and an operator who sometimes lifts a fence.
+//! A rolling migration from a running etcd, with crashes, partitions, lost and delayed messages and
+//! membership changes. Conversions fail, and the operator returns members to etcd, leaves copies
+//! running at other addresses, and starts members on outdated files.
 //!
-//! All members must choose the same log. It must contain every entry that etcd ever commits, and a
-//! majority of its voters must hold its data. Once the faults stop, every member must decide.
+//! `checks.rs` has the invariants. Once the faults stop, every member must decide.
 
+mod checks;
 mod etcd;
+mod machine;
 
 use std::collections::BTreeSet;
 
-use quorate_core::migration::{Agreement, EXCHANGE_INTERVAL, Log, Stage, Status, Step};
+use quorate_core::migration::{Action, EXCHANGE_INTERVAL, Participant, Stage, Status};
 use quorate_core::random::Random;
-use quorate_core::types::ClusterId;
+use quorate_core::types::{LogId, NodeId};
 
-use self::etcd::{Etcd, id};
+use self::checks::Checker;
+use self::etcd::{Etcd, Node, id};
+use self::machine::{Files, Machine};
 
-/// The machine of one member. Without a fence, it runs etcd.
-#[derive(Default)]
-struct Machine {
-    /// The durable status.
-    fence: Option<Status>,
-    /// The owners of the logs whose converted data is on its disk.
-    files: BTreeSet<u64>,
-    process: Option<Agreement>,
+const MAX_COPIES: usize = 2;
+
+/// A mistake of the driver, which shows that the checks can fail.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Mistake {
+    /// It ignores which side dialed, so the status in a request counts.
+    CountsRequests,
+    /// It takes part before any peer has dialed it.
+    AssumesDialed,
+    /// It does not read the commit and consistent indexes.
+    IgnoresCommitted,
+}
+
+#[derive(Clone)]
+enum Message {
+    Request(Option<Status>),
+    Response(Option<Status>),
+    Handshake,
 }
 
 struct World {
     random: Random,
+    mistake: Option<Mistake>,
     etcd: Etcd,
+    /// An earlier state of each member's files.
+    outdated: Vec<Node>,
+    /// Whether members may start on outdated files that look intact. That can lose writes.
+    rolls_back: bool,
+    /// The members, at the addresses in the membership, and then the copies.
     machines: Vec<Machine>,
     /// The links that are down, each in one direction.
     partitions: BTreeSet<(usize, usize)>,
-    /// Statuses in flight, with their recipients.
-    network: Vec<(usize, Status)>,
+    /// Messages in flight, with their senders and recipients.
+    network: Vec<(usize, usize, Message)>,
     is_faulty: bool,
-    chosen: Option<Log>,
+    checker: Checker,
 }
 
 /// Runs one migration. Returns the highest round of a ballot.
 pub fn world(seed: u64) -> u64 {
+    world_with(seed, None)
+}
+
+/// The same with a mistake in the driver.
+pub fn world_with(seed: u64, mistake: Option<Mistake>) -> u64 {
     let mut random = Random::new(seed);
     let (voters, learners) = ([1, 3, 3, 3, 5][random.below(5) as usize], random.below(3) as usize);
     narrate!("etcd has {voters} voters and {learners} learners");
+    let rolls_back = random.below(8) == 0;
+    // Members that are rolled back to different configurations can form disjoint quorums.
+    let etcd = Etcd::new(voters, learners, !rolls_back);
     let mut world = World {
         random,
-        etcd: Etcd::new(voters, learners),
-        machines: (0..voters + learners).map(|_| Machine::default()).collect(),
+        mistake,
+        outdated: etcd.nodes.clone(),
+        rolls_back,
+        etcd,
+        machines: (0..voters + learners).map(Machine::new).collect(),
         partitions: BTreeSet::new(),
         network: Vec::new(),
         is_faulty: true,
-        chosen: None,
+        checker: Checker::default(),
     };
-    let (before, during) = (world.random.below(80), world.random.below(1200));
+    let (before, during) = (world.random.below(80), world.random.below(2000));
     for step in 0..before + during {
         world.disturb(step >= before);
-        world.check();
+        world.checker.check(&world.etcd, &world.machines);
     }
     world.finish();
     world.machines.iter().flat_map(|it| &it.fence).map(|it| it.promised.round).max().unwrap()
@@ -64,37 +96,43 @@ impl World {
         self.random.below(count as u64) as usize
     }
 
+    fn members(&self) -> usize {
+        self.etcd.nodes.len()
+    }
+
     fn disturb(&mut self, is_migrating: bool) {
-        let (node, other) = (self.pick(self.machines.len()), self.pick(self.machines.len()));
-        let runs_etcd = self.machines[node].fence.is_none();
+        let (node, other) = (self.pick(self.machines.len()), self.pick(self.members()));
+        let is_member = node < self.members();
+        let runs_etcd = is_member && self.machines[node].runs_etcd();
         match self.pick(40) {
             0..3 if self.partitions.remove(&(node, other)) => {}
-            0..2 => {
+            0 => {
                 narrate!("the link from {} to {} fails", id(node), id(other));
                 self.partitions.insert((node, other));
             }
+            1 if is_member && other == 0 => self.copy(node),
             3..9 if is_migrating && !runs_etcd && self.machines[node].process.is_none() => {
                 self.start(node);
             }
             3 if is_migrating && runs_etcd => self.start(node),
             3 if !runs_etcd => self.crash(node),
-            4 if !runs_etcd && other == 0 => self.lift_fence(node),
+            4 if is_member && !runs_etcd && other == 0 => self.lift_fence(node),
             _ if runs_etcd => {
                 let is_peer = |peer: &usize| {
                     let is_linked = self.reaches(node, *peer) && self.reaches(*peer, node);
-                    *peer != node && self.machines[*peer].fence.is_none() && is_linked
+                    *peer != node && self.machines[*peer].runs_etcd() && is_linked
                 };
-                let mut peers: Vec<usize> = (0..self.machines.len()).filter(is_peer).collect();
+                let mut peers: Vec<usize> = (0..self.members()).filter(is_peer).collect();
                 peers.retain(|_| self.random.below(4) > 0);
                 self.etcd.step(node, &peers, &mut self.random);
             }
-            5..12 => (0..self.pick(12)).for_each(|_| self.tick(node)),
-            12..30 if !self.network.is_empty() => {
-                // Most deliveries are recent ones, and a status may arrive twice.
+            5..10 => (0..self.pick(12)).for_each(|_| self.tick(node)),
+            10..32 if !self.network.is_empty() => {
+                // Most deliveries are recent ones, and a message may arrive twice.
                 let window = [4, self.network.len()][usize::from(self.pick(4) == 0)];
                 let at = self.network.len() - 1 - self.pick(window.min(self.network.len()));
-                let (to, status) = self.network[at].clone();
-                self.deliver(to, status);
+                let (from, to, message) = self.network[at].clone();
+                self.deliver(from, to, message);
                 self.step(to);
             }
             _ => {
@@ -104,15 +142,14 @@ impl World {
         }
     }
 
-    /// Replaces all members and heals the network.
+    /// Replaces all members and heals the network. The copies keep running.
     fn finish(&mut self) {
         narrate!("the faults stop");
         self.is_faulty = false;
         self.partitions.clear();
-        let nodes = 0..self.machines.len();
+        self.network.clear();
         for _ in 0..200 {
-            self.network.clear();
-            for node in nodes.clone() {
+            for node in 0..self.machines.len() {
                 if self.machines[node].process.is_none() {
                     self.start(node);
                 }
@@ -120,33 +157,80 @@ impl World {
                 self.step(node);
                 self.send(node);
             }
-            std::mem::take(&mut self.network).into_iter().for_each(|(to, it)| self.deliver(to, it));
-            self.check();
-            if self.machines.iter().flat_map(|it| &it.fence).all(|it| it.decision().is_some()) {
+            while let Some((from, to, message)) = self.network.pop() {
+                self.deliver(from, to, message);
+            }
+            self.checker.check(&self.etcd, &self.machines);
+            let mut members = self.machines[..self.members()].iter();
+            if members.clone().any(|it| it.has_diverged)
+                || members.all(|it| it.decision().is_some())
+            {
                 return;
             }
         }
         panic!("the migration does not finish");
     }
 
+    /// The operator copies a member's directory, and either keeps it or runs it elsewhere.
+    fn copy(&mut self, node: usize) {
+        let files = self.etcd.nodes[node].clone();
+        let may_run = self.machines.len() < self.members() + MAX_COPIES;
+        if may_run && self.machines[node].decision().is_none() && self.pick(3) == 0 {
+            narrate!("{} is a copy of {}", id(self.machines.len()), id(node));
+            let mut copy = Machine { process: None, ..self.machines[node].clone() };
+            copy.files.get_or_insert(Files { wal: files.clone(), database: files });
+            self.machines.push(copy);
+        } else {
+            self.outdated[node] = files;
+        }
+    }
+
     fn start(&mut self, node: usize) {
         narrate!("{} starts as Quorate", id(node));
-        self.etcd.stop(node);
-        let machine = &mut self.machines[node];
-        let fenced = || Status::fenced(ClusterId(7), self.etcd.describe(node));
-        machine.process = Some(Agreement::new(machine.fence.get_or_insert_with(fenced).clone()));
-        machine.files.insert(id(node));
+        if node < self.members() && !self.machines[node].has_offered() {
+            self.etcd.stop(node);
+            self.machines[node].files = Some(self.draw_files(node));
+        }
+        let (members, machine) = (self.members(), &mut self.machines[node]);
+        let committed = match self.mistake {
+            Some(Mistake::IgnoresCommitted) => LogId::default(),
+            _ => machine.files().database.committed(),
+        };
+        let mut process = match machine.fence.clone().filter(|_| machine.has_offered()) {
+            Some(status) => Participant::resume(status, committed),
+            None => Participant::new(machine.describe(members), committed),
+        };
+        if matches!(self.mistake, Some(Mistake::AssumesDialed | Mistake::CountsRequests)) {
+            process.on_handshake();
+        }
+        machine.process = Some(process);
+    }
+
+    fn draw_files(&mut self, node: usize) -> Files {
+        let (current, old) = (self.etcd.nodes[node].clone(), self.outdated[node].clone());
+        if !self.is_faulty || self.pick(4) > 0 {
+            Files { wal: current.clone(), database: current }
+        } else if !old.log.starts_with(current.committed_entries()) && self.pick(3) > 0 {
+            narrate!("its WAL is older than its database");
+            Files { wal: old, database: current }
+        } else if self.rolls_back {
+            narrate!("its whole directory is outdated");
+            self.checker.was_rolled_back = true;
+            Files { wal: old.clone(), database: old }
+        } else {
+            Files { wal: current.clone(), database: current }
+        }
     }
 
     fn crash(&mut self, node: usize) {
-        narrate!("{} crashes", id(node));
+        narrate!("{} stops", id(node));
         self.machines[node].process = None;
     }
 
     fn lift_fence(&mut self, node: usize) {
-        if self.machines[node].fence.as_ref().is_some_and(|it| it.stage() == Stage::Fenced) {
+        if !self.machines[node].has_offered() {
             narrate!("{} returns to etcd", id(node));
-            self.machines[node] = Machine::default();
+            self.machines[node] = Machine::new(node);
         }
     }
 
@@ -160,62 +244,86 @@ impl World {
 
     fn send(&mut self, node: usize) {
         let Some(process) = &self.machines[node].process else { return };
-        for peer in process.peers().into_keys().map(|peer| peer.0 as usize - 1) {
+        let is_running = matches!(process.step(), Action::Install(_));
+        let request = Message::Request(process.status().cloned());
+        let message = if is_running { Message::Handshake } else { request };
+        for peer in process.agreement().peers().into_keys().map(|peer| peer.0 as usize - 1) {
             if self.reaches(node, peer) {
-                self.network.push((peer, process.status().clone()));
+                self.network.push((node, peer, message.clone()));
             }
         }
     }
 
-    fn deliver(&mut self, to: usize, status: Status) {
-        if let Some(process) = &mut self.machines[to].process {
-            process.receive(status);
+    fn deliver(&mut self, from: usize, to: usize, message: Message) {
+        match (&mut self.machines[to].process, message) {
+            (Some(process), Message::Request(theirs)) => {
+                let theirs = theirs.unwrap_or_default();
+                let dials = process.on_request(&theirs);
+                if self.mistake == Some(Mistake::CountsRequests) {
+                    process.on_response(theirs.identity().member, Some(theirs));
+                }
+                let response = Message::Response(process.status().cloned());
+                if dials {
+                    self.send(to);
+                }
+                self.network.push((to, from, response));
+            }
+            (None, Message::Request(_)) => self.network.push((to, from, Message::Response(None))),
+            (Some(process), Message::Response(theirs)) => {
+                process.on_response(NodeId(id(from)), theirs);
+            }
+            (Some(process), Message::Handshake) => process.on_handshake(),
+            (None, Message::Response(_) | Message::Handshake) => {}
         }
     }
 
     fn step(&mut self, node: usize) {
-        let Some(step) = self.machines[node].process.as_ref().map(Agreement::step) else { return };
-        match step {
-            Step::Persist(status) => {
-                let Status { promised, accepted, choice, .. } = &*status;
-                let (stage, choice) = (status.stage(), choice.as_ref().map(|log| log.owner));
-                narrate!("{}: {stage:?}, {promised:?}, accepted {choice:?} {accepted:?}", id(node));
-                let machine = &mut self.machines[node];
-                machine.fence = Some(*status.clone());
-                machine.process.as_mut().unwrap().persisted(*status);
-                // A decision that no peer hears is what later ballots must rediscover.
-                if stage == Stage::Decided && self.is_faulty && self.pick(4) > 0 {
-                    self.crash(node);
-                    self.partitions.extend((0..self.machines.len()).map(|peer| (node, peer)));
-                }
-                self.send(node);
+        let Some(process) = &self.machines[node].process else { return };
+        match process.step() {
+            // Once a log is chosen, no member may depend on its conversion.
+            Action::Convert
+                if self.checker.has_chosen() || (self.is_faulty && self.pick(6) == 0) =>
+            {
+                narrate!("{} cannot convert its data", id(node));
+                self.machines[node].process().blocked();
             }
-            Step::Fetch(log, holders) => {
+            Action::Convert => {
+                narrate!("{} converts its data", id(node));
+                let members = self.members();
+                self.machines[node].convert(members);
+            }
+            Action::Persist(status) => self.persist(node, *status),
+            Action::Fetch(log, holders) => {
                 assert!(!holders.is_empty(), "no member to download from");
                 let holder = holders[self.pick(holders.len())].0 as usize - 1;
-                assert!(self.machines[holder].files.contains(&log.owner), "the data is gone");
-                if self.machines[holder].process.is_some() && self.reaches(node, holder) {
+                let holds = self.machines[holder].converted.contains(&log.owner);
+                assert!(holds || self.mistake.is_some(), "the data is gone");
+                if holds && self.machines[holder].process.is_some() && self.reaches(node, holder) {
                     narrate!("{} downloads the data of {}", id(node), log.owner);
-                    self.machines[node].files.insert(log.owner);
-                    self.machines[node].process.as_mut().unwrap().fetched(&log);
+                    self.machines[node].converted.insert(log.owner);
+                    self.machines[node].process().fetched(&log);
                 }
             }
-            Step::Wait | Step::Decided(_) => {}
+            Action::GiveUp => self.crash(node),
+            Action::Diverged(_) => {
+                self.machines[node].has_diverged = true;
+                self.crash(node);
+            }
+            Action::Wait | Action::Install(_) => {}
         }
     }
 
-    fn check(&mut self) {
-        for log in self.machines.iter().flat_map(|it| &it.fence).filter_map(Status::decision) {
-            assert_eq!(self.chosen.get_or_insert_with(|| log.clone()), log, "two logs are chosen");
+    fn persist(&mut self, node: usize, status: Status) {
+        let Status { promised, accepted, choice, .. } = &status;
+        let (stage, choice) = (status.stage(), choice.as_ref().map(|log| log.owner));
+        narrate!("{}: {stage:?}, {promised:?}, accepted {choice:?} {accepted:?}", id(node));
+        self.machines[node].fence = Some(status.clone());
+        self.machines[node].process().persisted(status);
+        // A decision that no peer hears is what later ballots must rediscover.
+        if stage == Stage::Decided && self.is_faulty && self.pick(4) > 0 {
+            self.crash(node);
+            self.partitions.extend((0..self.members()).map(|peer| (peer, node)));
         }
-        let Some(chosen) = &self.chosen else { return };
-        let owner = chosen.owner as usize - 1;
-        assert_eq!(self.etcd.describe(owner), *chosen, "etcd ran on the chosen log again");
-        let log = &self.etcd.nodes[owner].log;
-        assert!(log.starts_with(&self.etcd.committed), "a committed entry is lost");
-        let voters = &chosen.configurations.last().unwrap().ids;
-        let holds =
-            |voter: &&u64| self.machines[**voter as usize - 1].files.contains(&chosen.owner);
-        assert!(2 * voters.iter().filter(holds).count() > voters.len(), "no quorum holds the data");
+        self.send(node);
     }
 }

@@ -1,0 +1,227 @@
+//! One process in a migration: whether it converts its data, which statuses count, and whether it
+//! may give up its own log for the chosen one.
+//!
+//! A copy of a data directory has the original's IDs and dials the original's peers, but no peer
+//! dials it. So the direction of a connection tells the two apart (MG5).
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use super::agreement::{Agreement, Step};
+use super::status::{Log, Status};
+use crate::types::{LogId, NodeId, Ticks};
+
+/// How long a silent peer can delay the conversion.
+const CONVERT_TIMEOUT: Ticks = Ticks::from_millis(500);
+/// How long a silent peer can delay the exit of a member whose conversion is blocked.
+const GIVE_UP_TIMEOUT: Ticks = Ticks::from_millis(10_000);
+/// How long the peers get to request the decision. A member does not respond while it installs.
+const ANNOUNCE_TIMEOUT: Ticks = Ticks::from_millis(500);
+
+/// What the driver does next.
+///
+/// The enum is exhaustive on purpose: a driver must not skip an action that it does not know.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Action {
+    /// Convert the data, show that a member can start from it, and fence the directory. Then call
+    /// [`Participant::converted`], or [`Participant::blocked`] if that failed.
+    Convert,
+    /// Fence the directory and make this status durable, then call [`Participant::persisted`].
+    Persist(Box<Status>),
+    /// As [`Step::Fetch`]; then call [`Participant::fetched`].
+    Fetch(Log, Vec<NodeId>),
+    /// Wait for a request, a response or a tick.
+    Wait,
+    /// Install the decision in this status.
+    Install(Box<Status>),
+    /// Exit: the conversion is blocked, and the peers are not taking over without this member.
+    GiveUp,
+    /// Exit, and keep etcd's files: they have committed entries that this chosen log lacks (MG6).
+    Diverged(Log),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Phase {
+    /// It finds out whether its data is still needed.
+    Starting,
+    /// Its data cannot be converted.
+    Blocked,
+    /// The same, but a quorum of its peers is fenced. It waits for their decision.
+    Following,
+    /// It has a durable status.
+    Reporting,
+}
+
+/// The migration, as one process sees it.
+#[derive(Clone, Debug)]
+pub struct Participant {
+    agreement: Agreement,
+    phase: Phase,
+    committed: LogId,
+    is_dialed: bool,
+    /// The time since the phase or the status changed.
+    elapsed: Ticks,
+    /// The peers to which a request has completed or failed since then.
+    contacted: BTreeSet<NodeId>,
+    /// The latest request of each peer since then.
+    requests: BTreeMap<NodeId, Status>,
+}
+
+impl Participant {
+    /// Starts on etcd's files. `own` describes their log, without converted data. `committed` is the
+    /// entry at the higher of the WAL's commit index and the database's consistent index.
+    #[must_use]
+    pub fn new(own: Status, committed: LogId) -> Self {
+        // A WAL that ends before its database has lost entries that this member acknowledged.
+        let phase = if own.log.reaches(committed) { Phase::Starting } else { Phase::Blocked };
+        Self { phase, ..Self::resume(own, committed) }
+    }
+
+    /// Starts from a durable status.
+    #[must_use]
+    pub fn resume(own: Status, committed: LogId) -> Self {
+        Self {
+            agreement: Agreement::new(own),
+            phase: Phase::Reporting,
+            committed,
+            is_dialed: false,
+            elapsed: Ticks(0),
+            contacted: BTreeSet::new(),
+            requests: BTreeMap::new(),
+        }
+    }
+
+    /// The status to send to peers; `None` until the data is converted or no longer needed.
+    #[must_use]
+    pub fn status(&self) -> Option<&Status> {
+        (self.phase == Phase::Reporting).then(|| self.agreement.status())
+    }
+
+    /// The peers, and what is known of them.
+    #[must_use]
+    pub fn agreement(&self) -> &Agreement {
+        &self.agreement
+    }
+
+    /// Whether it may still give up because its data cannot be converted.
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        matches!(self.phase, Phase::Starting | Phase::Blocked) && self.agreement.chosen().is_none()
+    }
+
+    /// Whether a peer has connected to this process.
+    #[must_use]
+    pub fn is_dialed(&self) -> bool {
+        self.is_dialed
+    }
+
+    /// A running member has sent a handshake that is addressed to this member.
+    pub fn on_handshake(&mut self) {
+        self.is_dialed = true;
+    }
+
+    /// A process has sent its status in a request. It may be a copy, so the status does not count.
+    /// Returns whether to dial the peers now, because the status is new.
+    pub fn on_request(&mut self, theirs: &Status) -> bool {
+        if theirs.cluster != self.agreement.status().cluster {
+            return false;
+        }
+        self.is_dialed = true;
+        let peer = theirs.identity().member;
+        self.agreement.peers().contains_key(&peer)
+            && self.requests.insert(peer, theirs.clone()).as_ref() != Some(theirs)
+    }
+
+    /// This member has dialed the peer URLs of `peer`, and received this status or none.
+    pub fn on_response(&mut self, peer: NodeId, theirs: Option<Status>) {
+        self.contacted.insert(peer);
+        if let Some(theirs) = theirs.filter(|theirs| theirs.identity().member == peer) {
+            self.agreement.receive(theirs);
+        }
+        if self.phase == Phase::Blocked && self.agreement.are_peers_a_quorum() {
+            self.enter(Phase::Following);
+        }
+    }
+
+    /// Advances time.
+    pub fn tick(&mut self, ticks: Ticks) {
+        self.elapsed.0 = self.elapsed.0.saturating_add(ticks.0);
+        self.agreement.tick(ticks);
+    }
+
+    /// Responds to [`Action::Convert`] with the status of the converted data.
+    pub fn converted(&mut self, own: Status) {
+        // A conversion takes long enough for a fenced peer to return to etcd.
+        self.agreement = Agreement::new(own);
+        self.enter(Phase::Reporting);
+    }
+
+    /// Responds to an [`Action::Convert`] that failed.
+    pub fn blocked(&mut self) {
+        self.enter(Phase::Blocked);
+    }
+
+    /// Responds to [`Action::Persist`].
+    pub fn persisted(&mut self, own: Status) {
+        self.agreement.persisted(own);
+        self.enter(Phase::Reporting);
+    }
+
+    /// Responds to [`Action::Fetch`].
+    pub fn fetched(&mut self, log: &Log) {
+        self.agreement.fetched(log);
+    }
+
+    /// Decides what to do next.
+    #[must_use]
+    pub fn step(&self) -> Action {
+        if self.agreement.status().decision().is_some() {
+            return self.agree();
+        }
+        match (self.agreement.chosen(), self.phase) {
+            (Some(log), _) if !log.reaches(self.committed) => Action::Diverged(log.clone()),
+            (Some(_), _) | (None, Phase::Reporting) if self.may_agree() => self.agree(),
+            (None, Phase::Starting) if self.has_contacted_all(CONVERT_TIMEOUT) => Action::Convert,
+            (None, Phase::Blocked) if self.has_contacted_all(GIVE_UP_TIMEOUT) => Action::GiveUp,
+            (_, Phase::Starting | Phase::Blocked | Phase::Following | Phase::Reporting) => {
+                Action::Wait
+            }
+        }
+    }
+
+    fn agree(&self) -> Action {
+        match self.agreement.step() {
+            Step::Persist(status) => Action::Persist(status),
+            Step::Fetch(log, holders) => Action::Fetch(log, holders),
+            Step::Decided(_) if self.has_announced() => {
+                Action::Install(Box::new(self.agreement.status().clone()))
+            }
+            Step::Decided(_) | Step::Wait => Action::Wait,
+        }
+    }
+
+    /// A copy that joined would take the original's place. A sole voter may have no peer to dial
+    /// it, so it proceeds as long as it relies on none.
+    fn may_agree(&self) -> bool {
+        self.is_dialed || self.agreement.fenced_peers().next().is_none()
+    }
+
+    fn has_contacted_all(&self, timeout: Ticks) -> bool {
+        self.elapsed >= timeout
+            || self.agreement.peers().keys().all(|peer| self.contacted.contains(peer))
+    }
+
+    fn has_announced(&self) -> bool {
+        let knows = |peer: &Status| {
+            peer.decision().is_some() || self.requests.contains_key(&peer.identity().member)
+        };
+        self.elapsed >= ANNOUNCE_TIMEOUT || self.agreement.fenced_peers().all(knows)
+    }
+
+    fn enter(&mut self, phase: Phase) {
+        (self.phase, self.elapsed) = (phase, Ticks(0));
+        self.contacted.clear();
+        self.requests.clear();
+    }
+}

@@ -1,0 +1,60 @@
+//! The invariants of a migration.
+//!
+//! All members choose the same log. It contains every entry that etcd ever commits, and a majority
+//! of its voters holds its data. A copy never joins them.
+//!
+//! A member that starts on a wholly outdated directory has lost entries that it acknowledged, and
+//! nothing reveals that. Even then, no member discards an entry that it knows to be committed.
+
+use quorate_core::migration::Log;
+
+use super::etcd::{Etcd, id};
+use super::machine::Machine;
+
+#[derive(Default)]
+pub struct Checker {
+    chosen: Option<Log>,
+    /// Whether a member has started on a wholly outdated directory.
+    pub was_rolled_back: bool,
+}
+
+impl Checker {
+    pub fn has_chosen(&self) -> bool {
+        self.chosen.is_some()
+    }
+
+    pub fn check(&mut self, etcd: &Etcd, machines: &[Machine]) {
+        let (members, copies) = machines.split_at(etcd.nodes.len());
+        for log in members.iter().filter_map(Machine::decision) {
+            assert_eq!(self.chosen.get_or_insert_with(|| log.clone()), log, "two logs are chosen");
+        }
+        if let Some(chosen) = &self.chosen {
+            self.check_chosen(chosen, etcd, members);
+        }
+        let has_diverged = members.iter().any(|member| member.has_diverged);
+        assert!(self.was_rolled_back || !has_diverged, "a member rejects the chosen log");
+        for copy in copies {
+            let mut configurations = copy.decision().into_iter().flat_map(|it| &it.configurations);
+            let is_alone = configurations.all(|voters| voters.ids == [id(copy.member)]);
+            assert!(is_alone, "a copy joins the cluster");
+        }
+    }
+
+    fn check_chosen(&self, chosen: &Log, etcd: &Etcd, members: &[Machine]) {
+        let owner = chosen.owner as usize - 1;
+        assert!(members[owner].has_offered(), "the chosen log is a copy's");
+        let log = &members[owner].files().wal.log;
+        if !self.was_rolled_back {
+            assert!(log.starts_with(&etcd.committed), "a committed entry is lost");
+            let current = etcd.nodes[owner].describe(owner, members.len());
+            assert_eq!(current, *chosen, "etcd ran on the chosen log again");
+        }
+        for member in members.iter().filter(|member| member.decision().is_some()) {
+            let committed = member.files().database.committed_entries();
+            assert!(log.starts_with(committed), "a member discards its committed entries");
+        }
+        let voters = &chosen.configurations.last().unwrap().ids;
+        let holds = |voter: &&u64| members[**voter as usize - 1].converted.contains(&chosen.owner);
+        assert!(2 * voters.iter().filter(holds).count() > voters.len(), "no quorum holds the data");
+    }
+}
