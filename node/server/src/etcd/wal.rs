@@ -116,6 +116,14 @@ impl Log {
 
     /// The entries that a database lacks if it has applied index `applied`.
     pub fn after(&self, applied: u64) -> Result<impl Iterator<Item = &Entry>, String> {
+        let last = self.last().index.0;
+        if last < applied {
+            return Err(format!(
+                "the WAL is older than the database: it ends at entry {last}, but the database has \
+                 applied entry {applied}; set --wal-dir to the directory that etcd used, or restore \
+                 member/snap/db alone with --skip-hash-check"
+            ));
+        }
         let later = self.entries.range((Bound::Excluded(applied), Bound::Unbounded));
         let indexes = later.clone().map(|(index, _)| *index);
         let mut steps = std::iter::once(applied).chain(indexes.clone()).zip(indexes.clone());
@@ -136,6 +144,12 @@ impl Log {
         let last = self.entries.values().next_back();
         let last = last.map(|last| LogId { index: Index(last.index), term: Term(last.term) });
         last.filter(|last| last.index > self.snapshot.index).unwrap_or(self.snapshot)
+    }
+
+    /// The term of the entry at `index`, or of the last earlier one that this WAL has.
+    pub fn term_up_to(&self, index: Index) -> Term {
+        let entry = self.entries.range(..=index.0).next_back().map(|(_, entry)| Term(entry.term));
+        entry.max((self.snapshot.index <= index).then_some(self.snapshot.term)).unwrap_or_default()
     }
 
     /// Whether a restore wrote this WAL, and no leader has appended to it. A restore writes one entry
@@ -229,7 +243,7 @@ fn read(file: &Bytes, sum: &mut u32, log: &mut Log) -> Option<End> {
         let (length, padding) = split_head(head);
         let (begin, length, padding) = (at + 8, usize::try_from(length).ok()?, padding as usize);
         let end = begin.checked_add(length)?;
-        let torn = || is_torn(file, begin, end).then_some(End::Torn);
+        let torn = || is_torn(file, begin, end, padding).then_some(End::Torn);
         let record = file.get(begin..end).map(|_| Record::decode(file.slice(begin..end)));
         let Some(Ok(record)) = record else { return torn() };
         if record.kind == CHECKSUM {
@@ -246,17 +260,30 @@ fn read(file: &Bytes, sum: &mut u32, log: &mut Log) -> Option<End> {
     Some(End::Whole)
 }
 
-/// Whether a crash explains a frame that is not right: then one of its sectors was never written, and
-/// nothing was behind it.
-fn is_torn(file: &[u8], begin: usize, end: usize) -> bool {
+/// Whether a crash explains an invalid frame. As in etcd, the file must end inside the frame, or one
+/// of its sectors must be unwritten. Later frames of the same batch may have reached the disk.
+fn is_torn(file: &Bytes, begin: usize, end: usize, padding: usize) -> bool {
     const SECTOR: usize = 512;
-    let is_blank = |from: usize, to: usize| file[from..to].iter().all(|byte| *byte == 0);
-    let end = end.min(file.len());
-    let later = (begin + 1..end).filter(|at| at % SECTOR == 0);
-    let mut parts = std::iter::once(begin).chain(later);
-    let has_blank = parts.any(|from| is_blank(from, end.min((from / SECTOR + 1) * SECTOR)));
-    // The padding of the last frame may be there.
-    has_blank && is_blank((end + 8).min(file.len()), file.len())
+    if end > file.len() {
+        return true;
+    }
+    let is_blank = |from: usize| {
+        file[from..end.min((from / SECTOR + 1) * SECTOR)].iter().all(|byte| *byte == 0)
+    };
+    let later = ((begin + 1).next_multiple_of(SECTOR)..end).step_by(SECTOR);
+    std::iter::once(begin).chain(later).any(is_blank) && !has_fsync(file, end + padding)
+}
+
+/// Whether the frames from offset `at` on prove an fsync. A batch has entries and then a hard state,
+/// and etcd syncs it before it writes the next one.
+fn has_fsync(file: &Bytes, mut at: usize) -> bool {
+    let mut kinds = std::iter::from_fn(|| {
+        let (length, padding) = split_head(u64::from_le_bytes(*file.get(at..)?.first_chunk()?));
+        let record = file[at + 8..].get(..usize::try_from(length).ok().filter(|it| *it > 0)?)?;
+        at += 8 + record.len() + padding as usize;
+        Record::decode(file.slice_ref(record)).ok().map(|record| record.kind)
+    });
+    [ENTRY, HARD_STATE, ENTRY].iter().all(|expected| kinds.any(|kind| kind == *expected))
 }
 
 #[cfg(test)]
@@ -306,6 +333,37 @@ mod tests {
             damaged[place] ^= 1;
             assert_eq!(read_back(damaged).0, None, "byte {place}");
         }
+    }
+
+    #[test]
+    fn a_file_may_end_anywhere_in_its_last_frame() {
+        let (fourth, fifth) = (log(4).len() - 4096, log(5).len() - 4096);
+        for length in (fourth..fifth - 8).step_by(7) {
+            let (end, entries) = read_back(log(5)[..length].to_vec());
+            assert!(end.is_some() && entries == 4, "{length} bytes");
+        }
+    }
+
+    #[test]
+    fn a_missing_sector_is_a_torn_write_only_in_the_last_batch() {
+        let with_hole = |kinds: &[i64]| {
+            let mut file = log(2)[..log(2).len() - 4096].to_vec();
+            file[1024..1536].fill(0);
+            file.extend(
+                kinds.iter().flat_map(|&kind| frame(&Record { kind, ..Record::default() })),
+            );
+            read_back(file)
+        };
+        assert_eq!(with_hole(&[ENTRY, ENTRY, HARD_STATE]), (Some(End::Torn), 1));
+        assert_eq!(with_hole(&[HARD_STATE, ENTRY, HARD_STATE]), (Some(End::Torn), 1));
+        assert_eq!(with_hole(&[ENTRY, HARD_STATE, ENTRY]).0, None);
+    }
+
+    #[test]
+    fn a_wal_must_reach_its_database() {
+        let log = with_snapshot(&[4, 5, 6], 4, 2);
+        assert!(log.after(6).is_ok());
+        assert!(log.after(7).err().unwrap().contains("older than the database"));
     }
 
     /// A log with entries of term 2 at these indexes, and then the marker of a snapshot.
