@@ -267,6 +267,37 @@ fn a_grown_cluster_of_6e98bee4_opens_with_all_its_data() {
 }
 
 #[test]
+fn a_migrated_cluster_of_format_2_opens_and_moves_its_fences() {
+    let ports = PEER_PORTS.lock();
+    let list = ports.map(|(name, port)| format!("{name}=http://127.0.0.1:{port}")).join(",");
+    let mut members = ports.map(|(name, port)| {
+        Member::released(name, port, &list, &format!("format-2-a81a244a/migrated-{name}.tar.gz"))
+    });
+    let expected = fs::read_to_string(released("format-2-a81a244a/migrated.txt")).unwrap();
+    let lease = expected.split_once("lease ").unwrap().1.split_once(' ').unwrap().0;
+    for _ in 0..2 {
+        members.iter_mut().for_each(Member::start);
+        members.iter().for_each(Member::wait_ready);
+        for member in &members {
+            for revision in ["--rev=0", "--rev=40"] {
+                let sum = sum(&member.try_ctl(&["get", "", "--prefix", revision]).unwrap());
+                assert!(expected.contains(&format!("{revision}: {sum}\n")), "{revision}");
+            }
+            let hash = member.ctl(&["endpoint", "hashkv"]);
+            let hash = hash.split(", ").nth(1).unwrap().trim();
+            assert!(expected.contains(&format!("hashkv {hash}\n")), "{hash}");
+            assert!(member.ctl(&["lease", "timetolive", lease, "--keys"]).contains("[app/leased]"));
+            let begin = Instant::now();
+            while member.directory.path().join("data/proxy").exists() {
+                assert!(begin.elapsed() < SOON, "{}", member.log());
+                sleep(Duration::from_millis(5));
+            }
+        }
+        members.iter_mut().for_each(Member::kill);
+    }
+}
+
+#[test]
 fn a_backup_of_6e98bee4_is_restored() {
     let mut backup = tempfile::NamedTempFile::new().unwrap();
     let compressed = File::open(released("format-1-6e98bee4/backup.db.gz")).unwrap();

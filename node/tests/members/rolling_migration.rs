@@ -1,5 +1,8 @@
 //! `--migrate-from-etcd`: members of a genuine etcd are replaced in turn, on their own directories.
 
+mod untidy;
+mod way_back;
+
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -22,9 +25,11 @@ fn etcd_cluster(release: &Release, size: usize) -> Vec<Server> {
     members
 }
 
-/// Kills a member, and starts Quorate in its place.
+/// Kills a member if it is running, and starts Quorate in its place.
 fn replace(member: &mut Server) {
-    member.kill();
+    if member.is_running() {
+        member.kill();
+    }
     member.become_quorate(&[FLAG]);
     member.start();
 }
@@ -41,12 +46,25 @@ fn unfence(member: &Server) -> (Option<i32>, String) {
     utl(["unfence", "--data-dir", text(&member.data)])
 }
 
+fn copy(from: &Path, to: &Path) {
+    assert!(
+        std::process::Command::new("cp").arg("-R").args([from, to]).status().unwrap().success()
+    );
+}
+
 fn assert_etcd_is_fenced(release: &Release, member: &Server) {
     let before = files(&member.data);
     let mut etcd = std::process::Command::new(&release.server);
-    etcd.args(member.founding_flags());
+    etcd.args(member.founding_flags()).args(["--listen-peer-urls", &member.peer_url]);
+    for flag in ["--listen-client-urls", "--advertise-client-urls"] {
+        etcd.args([flag, &member.client_url]);
+    }
     let (code, output) = ended(etcd);
-    assert!(code == Some(1) && output.contains("member and proxy directories"), "{output}");
+    let (expected, cause) = match member.data.join("proxy").exists() {
+        true => (1, "member and proxy directories"),
+        false => (2, "is a directory"),
+    };
+    assert!(code == Some(expected) && output.contains(cause), "{output}");
     assert_eq!(files(&member.data), before);
 }
 
@@ -152,9 +170,10 @@ async fn history_leases_users_and_alarms_carry_over_once() {
         assert_eq!(ctl(&member, "get k"), "k\n5\n");
         member.kill();
         let snap = member.data.join("member/snap");
-        assert!(!snap.join("db").exists() && wal.join("etcd").exists());
+        assert!(!snap.join("db").is_file() && wal.join("etcd").exists());
 
         // Putting etcd's files back must not undo the later writes.
+        fs::remove_dir_all(snap.join("db")).unwrap();
         fs::rename(snap.join("etcd/db"), snap.join("db")).unwrap();
         fs::remove_dir_all(member.data.join("member/store")).unwrap();
         fs::remove_file(member.data.join("member/identity")).unwrap();

@@ -60,6 +60,13 @@ pub enum Command {
         /// Data directory of the stopped member
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
+        /// WAL directory of the member, if outside --data-dir
+        #[arg(long, value_name = "DIR")]
+        wal_dir: Option<PathBuf>,
+        /// Return to etcd's files even after the takeover. All Quorate members must be stopped, and
+        /// later writes are lost
+        #[arg(long)]
+        force: bool,
     },
     /// Prints the version
     Version,

@@ -17,6 +17,7 @@ mod offline;
 mod ownership;
 mod print;
 mod restore;
+mod unfence;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -92,10 +93,8 @@ fn perform(line: Line) -> Result<(), Failure> {
         Command::Migrate { data_dir, wal_dir, new_data_dir, initial_cluster_token } => {
             offline::migrate(&data_dir, wal_dir.as_deref(), new_data_dir, &initial_cluster_token)
         }
-        Command::Unfence { data_dir } => {
-            quorate_server::internal::unfence(&data_dir).map_err(failed)?;
-            println!("etcd can start on {} again", data_dir.display());
-            Ok(())
+        Command::Unfence { data_dir, wal_dir, force } => {
+            unfence::run(&data_dir, wal_dir.as_deref(), force)
         }
         Command::Version => {
             let api = version::ETCD.rsplit_once('.').map_or(version::ETCD, |(api, _)| api);

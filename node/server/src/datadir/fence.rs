@@ -4,6 +4,8 @@
 //!   <data-dir>/proxy/   etcd 3.4 to 3.7 exit, changing nothing, if this exists beside member/
 //!     README
 //!     status            the core's `migration::Status` and its CRC-32C; absent until the log is offered
+//!     returning         empty: `utl unfence --force` is moving files
+//!   <data-dir>/member/snap/db/   replaces proxy/ once all members have migrated: etcd cannot open it
 //!   <data-dir>/member/snap/converted-<member>   that member's etcd data, as a Quorate snapshot
 //! ```
 
@@ -13,12 +15,13 @@ use std::path::{Path, PathBuf};
 
 use prost::Message;
 use quorate_common::fs::{make_directory, remove_all_if_there, sync_directory};
-use quorate_core::migration::{Stage, Status};
+use quorate_core::migration::Status;
 use quorate_core::types::NodeId;
 
 /// The name of the fence. etcd used it for the data of its v2 proxy.
 pub const FENCE: &str = "proxy";
 const STATUS: &str = "status";
+const RETURNING: &str = "returning";
 const CONVERTED: &str = "converted-";
 const README: &str = "\
 This directory keeps etcd from starting here, because Quorate is migrating or has migrated its data.
@@ -43,6 +46,11 @@ impl Fence {
 
     pub fn exists(&self) -> bool {
         self.path().exists()
+    }
+
+    /// Whether the fence exists, and is not the data of a v2 proxy.
+    pub fn is_own(&self) -> bool {
+        self.path().is_dir() && !self.path().join("cluster").exists()
     }
 
     /// The directory of etcd's database and of the converted data.
@@ -84,8 +92,11 @@ impl Fence {
         })
     }
 
-    /// Replaces the status atomically and durably.
+    /// Replaces the status atomically and durably, and creates the fence if it is missing.
     pub fn write(&self, status: &Status) -> Result<(), String> {
+        if !self.exists() {
+            self.raise()?;
+        }
         let path = self.path().join(STATUS);
         let (draft, mut bytes) = (path.with_extension("draft"), status.encode_to_vec());
         bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
@@ -98,6 +109,9 @@ impl Fence {
 
     /// Deletes all converted data, including incomplete files.
     pub fn remove_converted(&self) -> io::Result<()> {
+        if !self.snap().try_exists()? {
+            return Ok(());
+        }
         for file in fs::read_dir(self.snap())? {
             let file = file?;
             if file.file_name().to_string_lossy().starts_with(CONVERTED) {
@@ -107,6 +121,33 @@ impl Fence {
         Ok(())
     }
 
+    /// Keeps both servers from starting until the fence is removed.
+    pub fn begin_return(&self) -> Result<(), String> {
+        self.raise()?;
+        let path = self.path().join(RETURNING);
+        let created = fs::write(&path, "").and_then(|()| sync_directory(&self.path()));
+        created.map_err(|error| format!("cannot create {}: {error}", path.display()))
+    }
+
+    pub fn is_returning(&self) -> bool {
+        self.path().join(RETURNING).exists()
+    }
+
+    /// Replaces the fence with a directory in place of etcd's database.
+    pub fn seal(&self) -> Result<(), String> {
+        let path = self.snap().join("db");
+        // If a stray file has that name, etcd still fails on Quorate's WAL.
+        if !path.is_file() {
+            let made = make_directory(&path).and_then(|()| fs::write(path.join("README"), README));
+            made.map_err(|error| format!("cannot create {}: {error}", path.display()))?;
+        }
+        self.remove()
+    }
+
+    pub fn is_sealed(&self) -> bool {
+        self.snap().join("db").is_dir()
+    }
+
     /// Deletes the fence and the converted data, whatever the status is.
     pub fn remove(&self) -> Result<(), String> {
         let removed = self
@@ -114,24 +155,6 @@ impl Fence {
             .and_then(|()| remove_all_if_there(&self.path()))
             .and_then(|()| sync_directory(&self.root));
         removed.map_err(|error| format!("cannot remove {}: {error}", self.path().display()))
-    }
-}
-
-/// Lets etcd start on a data directory again, unless its member has offered its log.
-pub fn unfence(root: &Path) -> Result<(), String> {
-    let (fence, shown) = (Fence::of(root), root.display());
-    let _lock = super::lock_directory(root, "--data-dir").map_err(|error| error.to_string())?;
-    match fence.read()?.map(|status| status.stage()) {
-        None | Some(Stage::Fenced) if fence.exists() => fence.remove(),
-        None | Some(Stage::Fenced) => Err(format!("{shown} is not fenced")),
-        Some(Stage::Offered) => Err(format!(
-            "{shown} cannot return to etcd: a quorum was fenced, and the other members may rely on \
-             this member's log; start it with Quorate to finish the migration"
-        )),
-        Some(Stage::Decided | Stage::Complete) => Err(format!(
-            "{shown} has migrated, and etcd's files are stale; to return to etcd, stop all members, \
-             run `quorate utl snapshot save`, and restore that backup with etcdutl"
-        )),
     }
 }
 

@@ -56,7 +56,7 @@ pub fn refuse_foreign(root: &Path) -> Result<(), String> {
 }
 
 /// Whether a member has used this directory. Anything else in it is then a stray file.
-fn is_ours(member: &Path) -> bool {
+pub fn is_ours(member: &Path) -> bool {
     member.join("store").is_dir() || member.join(quorate_core::startup::FILE).is_file()
 }
 
@@ -71,7 +71,7 @@ pub fn is_of_etcd(member: &Path) -> bool {
         numbers.is_some_and(|(sequence, index)| sequence.len() == 16 && index.len() == 16)
     };
     let logs = fs::read_dir(member.join("wal")).into_iter().flatten().flatten();
-    member.join("snap/db").exists()
+    member.join("snap/db").is_file()
         || logs.into_iter().any(|file| is_log(&file.file_name().to_string_lossy()))
 }
 

@@ -10,7 +10,7 @@
 //!     wal/                    the log: what the member promised; elsewhere with --wal-dir
 //!     store/                  fjall: the durable copy of the key space, behind the log
 //!     snap/                   received snapshots
-//!   <data-dir>/proxy/         only after a migration from etcd: see `fence.rs`
+//!   <data-dir>/proxy/         only during a migration from etcd: see `fence.rs`
 //! ```
 //!
 //! Not here: what is in the files.
@@ -98,7 +98,7 @@ impl DataDir {
     pub fn open_read_only(root: &Path, wal: Option<&Path>) -> Result<Self, Error> {
         refuse_foreign(root).or_kind(ErrorKind::Startup)?;
         let member = root.join("member");
-        let mut locks = Vec::from_iter(lock_shared(&member.join(LOCK), root, "--data-dir")?);
+        let mut locks = Vec::from_iter(lock_member(root)?);
         if let Some(wal) = wal {
             locks.extend(lock_shared(wal, wal, "--wal-dir")?);
         }
@@ -244,6 +244,11 @@ pub fn lock_directory(path: &Path, flag: &str) -> Result<File, Error> {
         ErrorKind::Storage.with(format!("cannot open {}: {error}", path.display()))
     })?;
     file.try_lock().map(|()| file).map_err(|error| lock_error(error, path, flag))
+}
+
+/// Keeps a member from starting in `root`, and fails if one is running.
+pub fn lock_member(root: &Path) -> Result<Option<File>, Error> {
+    lock_shared(&root.join("member").join(LOCK), root, "--data-dir")
 }
 
 /// Returns `None` if the file does not exist, in which case no member holds it.

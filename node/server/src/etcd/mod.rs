@@ -8,6 +8,7 @@
 
 mod database;
 mod members;
+mod position;
 mod requests;
 mod v2;
 mod wal;
@@ -27,6 +28,7 @@ use self::wal::Log;
 use crate::datadir::foreign::is_of_etcd;
 
 pub use self::members::{Member, Members, Membership};
+pub use self::position::Position;
 pub use self::wal::numbered_files;
 
 /// What is in the directory.
@@ -58,11 +60,6 @@ pub fn is_here(data: &Path) -> Result<bool, String> {
     let database = database_of(data);
     let exists = database.try_exists().map_err(|error| format!("{}: {error}", database.display()));
     Ok(exists? && is_of_etcd(&data.join("member")))
-}
-
-/// Whether etcd's tools have restored a backup here, and no etcd cluster has run on it.
-pub fn is_restored(data: &Path, wal: Option<&Path>) -> bool {
-    Log::read(&wal_of(data, wal)).is_ok_and(|log| log.is_restored())
 }
 
 /// Reads the directory of a stopped etcd. `wal` is the WAL directory, if that is elsewhere.

@@ -1,23 +1,34 @@
 //! Converts etcd's files, and checks everything that could otherwise fail after the way back is closed.
 
 use std::collections::BTreeMap;
+use std::fs;
 
 use quorate_common::url::Url;
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::migration::{Log, Status, Voters};
 use quorate_core::snap::room_for_tables;
 use quorate_core::store::Store;
-use quorate_core::types::{NodeId, Term};
+use quorate_core::types::{LogId, NodeId, Term};
+use quorate_core::wal::Identity;
 
 use super::data_file::DataFile;
+use super::rehearsal::Rehearsal;
 use crate::backend::space::measure;
 use crate::config::Config;
 use crate::datadir::fence::Fence;
-use crate::etcd::{self, Etcd, Members, Membership};
+use crate::etcd::{self, Etcd, Members, Membership, Position};
 use crate::startup::existing::is_advertised;
 
 /// The bytes of rows in one part of the converted data.
 const PART_BYTES: usize = 1 << 20;
+
+/// What a member knows of etcd's files without converting them.
+pub struct Source {
+    /// Its log has no size and no checksum.
+    pub status: Status,
+    /// The last entry that is known to be committed.
+    pub committed: LogId,
+}
 
 /// A member's etcd data, converted in memory.
 pub struct Conversion {
@@ -26,33 +37,70 @@ pub struct Conversion {
     pub status: Status,
 }
 
+/// Converts the data, shows that a member can start from it, and fences the directory.
+pub fn prepare(config: &Config, fence: &Fence) -> Result<Status, String> {
+    let shown = config.data_dir.display();
+    tracing::info!("converting the data of etcd in {shown}");
+    let prepared = || {
+        fence.remove_converted().map_err(|error| format!("cannot write to {shown}: {error}"))?;
+        let rehearsal = Rehearsal::new(config)?;
+        let status = Conversion::read(config)?.write(fence)?;
+        let owner = status.identity().member;
+        let (real, scratch) = (fence.converted(owner), rehearsal.fence().converted(owner));
+        let linked =
+            fs::hard_link(&real, &scratch).or_else(|_| fs::copy(&real, &scratch).map(drop));
+        linked.map_err(|error| format!("cannot copy {}: {error}", real.display()))?;
+        rehearsal.run(&status)?;
+        fence.raise().map(|()| status)
+    };
+    // The first error is the one to report.
+    let status = prepared().inspect_err(|_| _ = fence.remove_converted())?;
+    let Log { term, index, .. } = status.log;
+    tracing::info!("fenced {shown}, whose etcd log ends at term {term}, index {index}");
+    Ok(status)
+}
+
+impl Source {
+    /// Reads the data directory, and changes nothing.
+    pub fn read(config: &Config) -> Result<Self, String> {
+        let Position { owner, last, committed, members, .. } =
+            Position::read(&config.data_dir, config.wal_dir.as_deref())?;
+        let status = describe(owner, last, &members);
+        check_members(config, &status.log)?;
+        Ok(Self { status, committed })
+    }
+
+    /// Rejects a WAL that has lost entries which the database has applied.
+    pub fn check_wal(&self, config: &Config) -> Result<(), String> {
+        let (Log { term, index, .. }, applied) = (&self.status.log, self.committed);
+        if self.status.log.reaches(applied) {
+            return Ok(());
+        }
+        Err(format!(
+            "the WAL in {} is older than the database: it ends at entry {index}@{term}, but the \
+             database has applied entry {applied}; set --wal-dir to the directory that etcd used, \
+             or restart etcd and stop it when it has caught up",
+            etcd::wal_of(&config.data_dir, config.wal_dir.as_deref()).display()
+        ))
+    }
+}
+
 impl Conversion {
     /// Reads the data directory, and changes nothing.
     pub fn read(config: &Config) -> Result<Self, String> {
         let Etcd { mut store, last, owner, members, has_v2_keys } =
             etcd::read_unlocked(&config.data_dir, config.wal_dir.as_deref())?;
-        let Membership { current, previous } = members?;
+        let members = members?;
         let owner = owner.filter(|_| last.term > Term(0)).ok_or("etcd's WAL has no entries")?;
-        let all = || previous.iter().chain([&current]);
-        let mut configurations: Vec<Voters> = all().map(voters).collect();
-        configurations.dedup();
-        let members = all().flat_map(listed).map(|member| (member.id, member));
-        let log = Log {
-            owner: owner.member.0,
-            term: last.term.0,
-            index: last.index.0,
-            configurations,
-            members: members.collect::<BTreeMap<_, _>>().into_values().collect(),
-            ..Log::default()
-        };
-        check_members(config, &log)?;
+        let status = describe(owner, last, &members);
         check_v2(config, has_v2_keys)?;
-        check_space(config, &store)?;
-        if log.base().index <= store.applied().index {
+        // A restored directory ends in term 1. It has no serving cluster that an alarm could stop.
+        check_space(config, &store, last.term > Term(1))?;
+        if status.log.base().index <= store.applied().index {
             return Err("etcd's WAL does not belong to its database: check --wal-dir".to_owned());
         }
-        store.continue_at(log.base(), listed(&current).collect());
-        Ok(Self { store, status: Status::fenced(owner.cluster, log) })
+        store.continue_at(status.log.base(), listed(&members.current).collect());
+        Ok(Self { store, status })
     }
 
     /// Writes the converted data durably.
@@ -71,6 +119,22 @@ impl Conversion {
         file.finish()?;
         Ok(self.status)
     }
+}
+
+fn describe(owner: Identity, last: LogId, members: &Membership) -> Status {
+    let all = || members.previous.iter().chain([&members.current]);
+    let mut configurations: Vec<Voters> = all().map(voters).collect();
+    configurations.dedup();
+    let members = all().flat_map(listed).map(|member| (member.id, member));
+    let log = Log {
+        owner: owner.member.0,
+        term: last.term.0,
+        index: last.index.0,
+        configurations,
+        members: members.collect::<BTreeMap<_, _>>().into_values().collect(),
+        ..Log::default()
+    };
+    Status::fenced(owner.cluster, log)
 }
 
 fn voters(members: &Members) -> Voters {
@@ -125,17 +189,24 @@ fn check_v2(config: &Config, has_keys: bool) -> Result<(), String> {
     Ok(())
 }
 
-/// A member stores its own converted data, that of the chosen log, and then its backend.
-fn check_space(config: &Config, store: &Store) -> Result<(), String> {
-    let (size, free) = (store.size_in_use(), measure(&config.data_dir.join("member/snap")).free);
-    let needed = 2 * size + room_for_tables(size) + (32 << 20);
-    if free < needed {
-        return Err(format!(
-            "it needs {} MiB of free disk space in {}, which has {} MiB",
-            needed >> 20,
-            config.data_dir.display(),
-            free >> 20
-        ));
+/// A member stores its own converted data, that of the chosen log, and then its backend. If that
+/// leaves a disk below its reserve, the first write raises the NOSPACE alarm.
+fn check_space(config: &Config, store: &Store, keeps_reserve: bool) -> Result<(), String> {
+    let size = store.size_in_use();
+    let wal = etcd::wal_of(&config.data_dir, config.wal_dir.as_deref());
+    let data = 2 * size + room_for_tables(size) + (32 << 20);
+    for (directory, needed) in [(config.data_dir.join("member/snap"), data), (wal, 16 << 20)] {
+        let disk = measure(&directory);
+        let reserve = disk.reserve();
+        let needed = needed + if keeps_reserve { reserve } else { 0 };
+        if disk.free < needed {
+            return Err(format!(
+                "it needs {} MiB of free disk space in {}, which has {} MiB",
+                needed >> 20,
+                directory.display(),
+                disk.free >> 20
+            ));
+        }
     }
     Ok(())
 }

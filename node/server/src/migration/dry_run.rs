@@ -1,16 +1,21 @@
-//! Reports what would block the migration of a member. It changes nothing, and etcd may be running.
+//! Reports what would block the migration of a member. It changes no existing file, and etcd may
+//! be running.
 
 use std::fmt::Write;
+use std::net::TcpListener;
 
+use quorate_common::descriptors;
 use quorate_common::net::tcp::Dialer;
-use quorate_common::url::Url;
+use quorate_common::url::{Place, Url};
 use quorate_core::api::etcdserverpb::Member;
 use quorate_core::quorum::majority;
-use rustix::fs::{Access, access};
 
-use super::agree::describe;
-use super::convert::Conversion;
+use super::convert::{Conversion, Source};
+use super::rehearsal::Rehearsal;
+use super::report::describe;
+use super::unfence::is_freshly_restored;
 use crate::config::Config;
+use crate::datadir::fence::Fence;
 use crate::etcd;
 use crate::startup::announce;
 use crate::startup::security::Security;
@@ -26,15 +31,19 @@ pub async fn check(config: &Config) -> Result<String, String> {
     if !etcd::is_here(root)? {
         return Err(format!("{} does not contain the data of an etcd member", root.display()));
     }
-    let wal = etcd::wal_of(root, config.wal_dir.as_deref());
-    for directory in [root, &root.join("member"), &root.join("member/snap"), &wal] {
-        let writable = access(directory, Access::WRITE_OK);
-        writable.map_err(|error| format!("cannot write to {}: {error}", directory.display()))?;
+    let fence = Fence::of(root);
+    if !fence.exists() || !is_freshly_restored(root, config.wal_dir.as_deref()) {
+        super::unfinished(config, &fence, true)?;
     }
-    let retry = |read: Result<_, _>, _| read.or_else(|_| Conversion::read(config));
-    let Conversion { store, status } = (1..ATTEMPTS).fold(Conversion::read(config), retry)?;
+    descriptors::raise().and_then(|_| descriptors::check())?;
+    check_addresses(config)?;
+    let read = || Source::read(config)?.check_wal(config).and_then(|()| Conversion::read(config));
+    let conversion = (1..ATTEMPTS).fold(read(), |result, _| result.or_else(|_| read()))?;
+    let (keys, revision) = (conversion.store.keys(), conversion.store.revision());
+    let rehearsal = Rehearsal::new(config)?;
+    let status = conversion.write(&rehearsal.fence())?;
+    rehearsal.run(&status)?;
     let (own, mut report) = (status.identity(), String::new());
-    let (keys, revision) = (store.keys(), store.revision());
     // Writing to a string cannot fail.
     let _ = writeln!(report, "cluster {}: {keys} keys at revision {revision}", own.cluster);
     let dialer = Dialer { tls: security.to_members, source: config.peer_source };
@@ -54,6 +63,21 @@ pub async fn check(config: &Config) -> Result<String, String> {
         );
     }
     Ok(report + "nothing blocks the migration of this member\n")
+}
+
+/// etcd holds the ports, so this binds a free port of each address.
+fn check_addresses(config: &Config) -> Result<(), String> {
+    for url in config.listen_client.iter().chain(&config.listen_peer).chain(&config.listen_metrics)
+    {
+        if let Place::Address(mut address) = url.listen_place()?
+            && !address.ip().is_unspecified()
+        {
+            address.set_port(0);
+            TcpListener::bind(address)
+                .map_err(|error| format!("cannot listen on {url}: {error}"))?;
+        }
+    }
+    Ok(())
 }
 
 /// Connects to a peer, which also shows whether its certificate is accepted.

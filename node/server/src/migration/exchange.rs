@@ -1,4 +1,4 @@
-//! Carries statuses and converted data between this member's agreement and its peers.
+//! Carries statuses and converted data between this member and its peers.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -17,9 +17,10 @@ use quorate_common::net::listener::Handler;
 use quorate_common::net::remote::Remote;
 use quorate_common::net::tcp::Dialer;
 use quorate_common::url::Url;
-use quorate_core::migration::{Agreement, Log, Status};
+use quorate_core::migration::{Log, Participant, Status};
 use quorate_core::types::NodeId;
-use tokio::sync::Notify;
+use quorate_core::wal::Identity;
+use tokio::sync::{Notify, watch};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 use tonic::body::Body;
@@ -27,18 +28,23 @@ use tonic::codegen::BoxFuture;
 
 use super::data_file::DataFile;
 use crate::datadir::fence::Fence;
+use crate::peer::handshake::Greeting;
 use crate::peer::migration_request::{self, PATH, TIMEOUT, downloaded_member, timed_out};
 
 const READ_BYTES: u64 = 1 << 20;
+const MIGRATING: &str = "this member cannot serve yet: it is migrating from etcd";
 
 /// The state that the driver shares with its tasks and the peer port.
 pub struct Exchange {
-    pub agreement: Mutex<Agreement>,
-    /// Notified when a status arrives.
+    pub participant: Mutex<Participant>,
+    /// Sent to contact all peers at once.
+    pub dial: watch::Sender<()>,
+    /// Notified after each request and response.
     pub received: Notify,
     /// Why the last exchange with each peer failed.
     pub errors: Mutex<BTreeMap<NodeId, String>>,
-    fence: Fence,
+    pub fence: Fence,
+    own: Identity,
     dialer: Dialer,
 }
 
@@ -47,26 +53,40 @@ pub struct Exchange {
 pub struct MigrationPort(pub Arc<Exchange>);
 
 impl Exchange {
-    pub fn new(status: Status, fence: Fence, dialer: Dialer) -> Arc<Self> {
-        let (agreement, errors) = (Mutex::new(Agreement::new(status)), Mutex::default());
-        Arc::new(Self { agreement, received: Notify::new(), errors, fence, dialer })
+    pub fn new(participant: Participant, fence: Fence, dialer: Dialer) -> Arc<Self> {
+        Arc::new(Self {
+            own: participant.agreement().status().identity(),
+            participant: Mutex::new(participant),
+            dial: watch::Sender::new(()),
+            received: Notify::new(),
+            errors: Mutex::default(),
+            fence,
+            dialer,
+        })
     }
 
-    pub fn status(&self) -> Status {
-        self.agreement.lock().status().clone()
+    /// The body of a request. It is empty while this member has no status.
+    fn status(&self) -> Status {
+        self.participant.lock().status().cloned().unwrap_or_default()
     }
 
-    /// Exchanges statuses with `peer`, at the first of its URLs that responds.
+    /// Requests the status of `peer`, at the first of its URLs that responds.
     pub async fn contact(&self, peer: NodeId) {
+        let expected = Identity { member: peer, ..self.own };
+        let mut response = Err("it has no valid peer URL".to_owned());
         for url in self.urls(peer) {
-            match migration_request::exchange((&url, &self.dialer), &self.status()).await {
-                Ok(status) => {
-                    self.errors.lock().remove(&peer);
-                    return self.receive(status);
-                }
-                Err(error) => self.errors.lock().insert(peer, error),
-            };
+            response =
+                migration_request::exchange((&url, &self.dialer), expected, &self.status()).await;
+            if response.is_ok() {
+                break;
+            }
         }
+        match &response {
+            Ok(_) => self.errors.lock().remove(&peer),
+            Err(error) => self.errors.lock().insert(peer, error.clone()),
+        };
+        self.participant.lock().on_response(peer, response.ok());
+        self.received.notify_one();
     }
 
     /// Downloads the converted data of `log` from the first holder that delivers it.
@@ -98,24 +118,34 @@ impl Exchange {
     }
 
     fn urls(&self, peer: NodeId) -> Vec<Url> {
-        let agreement = self.agreement.lock();
-        let urls = agreement.peers().remove(&peer).into_iter().flat_map(|it| &it.peer_ur_ls);
+        let participant = self.participant.lock();
+        let member = participant.agreement().peers().remove(&peer);
+        let urls = member.into_iter().flat_map(|it| &it.peer_ur_ls);
         urls.filter_map(|url| url.parse().ok()).collect()
     }
 
-    fn receive(&self, status: Status) {
-        self.agreement.lock().receive(status);
+    /// Returns the status to respond with.
+    fn on_request(&self, theirs: &Status) -> Option<Status> {
+        let mut participant = self.participant.lock();
+        if participant.on_request(theirs) {
+            self.dial.send_replace(());
+        }
         self.received.notify_one();
+        participant.status().cloned()
     }
 
     async fn respond(&self, request: Request<Incoming>) -> Result<Response<Body>, String> {
         let downloaded = downloaded_member(request.uri().path());
         if downloaded.is_none() && request.uri().path() != PATH {
-            return Err("this member cannot serve yet: it is migrating from etcd".to_owned());
+            if Greeting::parse(request.headers()).is_ok_and(|it| it.recipient() == self.own) {
+                self.participant.lock().on_handshake();
+                self.received.notify_one();
+            }
+            return Err(MIGRATING.to_owned());
         }
         let theirs = migration_request::read_status(request.into_body()).await?;
-        let (sender, own) = (theirs.identity(), self.status());
-        self.receive(theirs);
+        let (sender, own) = (theirs.identity(), self.on_request(&theirs));
+        let own = own.ok_or("it has not converted its data")?;
         let Some(owner) = downloaded else { return Ok(migration_request::respond(Some(&own))) };
         if sender.cluster.0 != own.cluster || self.urls(sender.member).is_empty() {
             return Err(format!("{} is not a peer in this cluster", sender.member));

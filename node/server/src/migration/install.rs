@@ -3,36 +3,40 @@
 //! A member that holds the chosen data starts as if it had received it as a snapshot. Any other
 //! starts with an empty log, and the leader sends it a snapshot. Each step can be repeated after a crash.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fs, io};
 
 use quorate_common::fs::{make_directory, sync_directory};
-use quorate_core::migration::{Stage, Status};
+use quorate_core::migration::{Log, Stage, Status};
 use quorate_core::snap;
 use quorate_core::startup::{Incarnation, Roster};
 use quorate_core::types::NodeId;
 use quorate_core::wal::{self, FileOp, Wal};
 
+use super::archive::Archive;
 use crate::config::Config;
 use crate::datadir::fence::Fence;
 use crate::disk::Disk;
-use crate::etcd::{database_of, numbered_files, wal_of};
+use crate::etcd::wal_of;
 use crate::member::threads::fresh;
 use crate::startup::load::LAYOUT;
 
-/// The subdirectory of `member/snap` and of the WAL directory that keeps etcd's files.
-const ARCHIVE: &str = "etcd";
-
 /// Installs the decision in `status`, and records that the migration is complete.
 pub fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), String> {
-    let (root, snap) = (&config.data_dir, fence.snap());
+    let (root, snap, store) =
+        (&config.data_dir, fence.snap(), config.data_dir.join("member/store"));
     let wal = wal_of(root, config.wal_dir.as_deref());
     let failed = |error: io::Error| format!("cannot migrate {}: {error}", root.display());
     let chosen = status.decision().expect("the agreement has decided");
-    archive(&database_of(root), &snap, &wal).map_err(failed)?;
+    let Log { term, index, owner, .. } = *chosen;
+    tracing::info!(term, index, "continuing from the etcd log of member {}", NodeId(owner));
+    let archive = Archive::of(root, Some(&wal));
+    archive.store().map_err(failed)?;
     let (converted, snapshot) =
-        (fence.converted(NodeId(chosen.owner)), snap.join(snap::file_name(chosen.base())));
-    if converted.try_exists().map_err(failed)? {
+        (fence.converted(NodeId(owner)), snap.join(snap::file_name(chosen.base())));
+    // A copy of this member may have offered another log under the same ID.
+    let is_other_log = owner == status.log.owner && *chosen != status.log;
+    if !is_other_log && converted.try_exists().map_err(failed)? {
         fs::rename(converted, &snapshot).map_err(failed)?;
     }
     fence.remove_converted().and_then(|()| sync_directory(&snap)).map_err(failed)?;
@@ -50,39 +54,15 @@ pub fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), Str
         execute(&wal, &new_wal)?;
     }
     execute(&root.join("member"), &new_roster)?;
+    // It marks the directory as Quorate's, even if member/wal has segments from before --wal-dir.
+    make_directory(&store)
+        .map_err(|error| format!("cannot create {}: {error}", store.display()))?;
     status.set_stage(Stage::Complete);
     fence.write(&status)?;
-    let [snap, wal] = [snap, wal].map(|directory| directory.join(ARCHIVE));
+    let [snap, wal] = archive.etcd();
     let (snap, wal) = (snap.display(), wal.display());
     tracing::info!("migrated from etcd; its files are stale, and you may delete {snap} and {wal}");
     Ok(())
-}
-
-/// Moves etcd's files aside, so that no script copies the stale database as a backup. The database
-/// moves last: Quorate's snapshots have names like etcd's, and appear only after it is gone.
-fn archive(database: &Path, snap: &Path, wal: &Path) -> io::Result<()> {
-    if !database.try_exists()? {
-        return Ok(());
-    }
-    for (directory, extension) in [(wal, "wal"), (snap, "snap")] {
-        let files = numbered_files(directory, extension)?.into_iter().map(|(path, _)| path);
-        move_aside(directory, files)?;
-    }
-    // etcd preallocates its next WAL segment under one of these names.
-    move_aside(
-        wal,
-        ["0.tmp", "1.tmp"].map(|name| wal.join(name)).into_iter().filter(|it| it.exists()),
-    )?;
-    move_aside(snap, [database.to_owned()].into_iter())
-}
-
-fn move_aside(directory: &Path, files: impl Iterator<Item = PathBuf>) -> io::Result<()> {
-    let archive = directory.join(ARCHIVE);
-    make_directory(&archive)?;
-    for file in files {
-        fs::rename(&file, archive.join(file.file_name().unwrap_or_default()))?;
-    }
-    sync_directory(&archive).and_then(|()| sync_directory(directory))
 }
 
 fn execute(directory: &Path, operations: &[FileOp]) -> Result<(), String> {

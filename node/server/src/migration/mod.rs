@@ -1,45 +1,58 @@
 //! Migrates the data directory of an etcd member in place (`--migrate-from-etcd`).
 //!
 //! ```text
-//!   convert.rs    reads etcd's files, and writes them as a snapshot     fails without a trace
-//!   fence         etcd can no longer start                              `utl unfence` undoes it
-//!   agree.rs      drives the core's agreement with the peers            exchange.rs talks to them
-//!   install.rs    moves etcd's files aside, and creates a WAL           then the normal startup
+//!   agree.rs      drives the core's participant                  exchange.rs talks to the peers
+//!    convert.rs   writes etcd's data as a snapshot               unless the peers have taken over
+//!    rehearsal.rs starts from it in a scratch directory          both fail without a trace
+//!    fence        etcd can no longer start                       unfence.rs undoes it
+//!   install.rs    creates a WAL for the normal startup           archive.rs moves etcd's files aside
+//!   cleanup.rs    moves the fence once all members have migrated
 //! ```
 //! A restart resumes from the status in the fence. `dry_run.rs` only reports what would fail.
 
 mod agree;
+mod archive;
+pub mod cleanup;
 mod convert;
 mod data_file;
 pub mod dry_run;
 mod exchange;
 mod install;
+mod rehearsal;
+mod report;
+pub mod unfence;
 
 use std::fs::File;
 
-use quorate_core::migration::{Stage, Status};
-use quorate_core::types::NodeId;
+use quorate_core::migration::{Participant, Stage, Status};
+use quorate_core::types::{LogId, NodeId};
+use quorate_core::wal;
 
-use self::convert::Conversion;
+use self::convert::Source;
+use self::unfence::is_freshly_restored;
 use crate::config::Config;
 use crate::datadir::fence::Fence;
 use crate::datadir::lock_directory;
+use crate::disk::Disk;
 use crate::error::{Classify, Error, ErrorKind};
-use crate::etcd;
+use crate::etcd::{self, Position};
 use crate::startup::waiting::Doors;
 use crate::supervisor::Supervisor;
 
 /// A migration that is not complete.
 pub struct Migration {
     fence: Fence,
-    status: Status,
+    start: Start,
     /// On the data directory, and on etcd's database: an etcd that passed the fence just before it
     /// was raised is waiting for that lock.
     _locks: (File, Option<File>),
 }
 
+/// The participant, and what blocks its conversion if that is already known.
+type Start = (Participant, Option<String>);
+
 impl Migration {
-    /// Converts and fences the directory, or resumes. Returns `None` if there is nothing to migrate.
+    /// Locks and inspects the directory. Returns `None` if there is nothing to migrate.
     pub fn begin(config: &Config) -> Result<Option<Self>, Error> {
         let (root, fence) = (&config.data_dir, Fence::of(&config.data_dir));
         // The normal startup reports a directory that cannot be inspected.
@@ -50,70 +63,99 @@ impl Migration {
         let directory = lock_directory(root, "--data-dir")?;
         let database = has_etcd.then(|| etcd::lock(root)).transpose();
         let _locks = (directory, database.or_kind(ErrorKind::DataDirLocked)?);
-        let status = match fence.read().or_kind(ErrorKind::Startup)? {
-            Some(status) if status.stage() < Stage::Complete => {
-                check_held(&fence, &status).or_kind(ErrorKind::Startup)?;
-                Some(status)
-            }
-            _ if !has_etcd => None,
-            earlier => start(config, &fence, earlier.is_some()).or_kind(ErrorKind::Startup)?,
-        };
-        Ok(status.map(|status| Self { fence, status, _locks }))
+        let start = inspect(config, &fence, has_etcd).or_kind(ErrorKind::Startup)?;
+        Ok(start.map(|start| Self { fence, start, _locks }))
     }
 
-    /// Agrees with the peers on the data, and installs it. Returns `false` after a shutdown.
-    pub fn finish(self, doors: &Doors<'_>, supervisor: &Supervisor) -> Result<bool, Error> {
-        let agreed = agree::run(doors, supervisor, &self.fence, self.status);
+    /// Agrees with the peers on the data, and installs it. Calls `on_wait` before it waits for
+    /// them indefinitely. Returns `false` after a shutdown.
+    pub fn finish(
+        self,
+        doors: &Doors<'_>,
+        supervisor: &Supervisor,
+        on_wait: &dyn Fn(),
+    ) -> Result<bool, Error> {
+        let (config, (participant, obstacle)) = (doors.config, self.start);
+        let agreed = agree::run(doors, supervisor, participant, obstacle, on_wait);
         let Some(decided) = agreed.or_kind(ErrorKind::Startup)? else { return Ok(false) };
-        install::run(doors.config, &self.fence, decided).or_kind(ErrorKind::Storage)?;
+        if let Err(error) = rehearsal::remove_scratch(&config.data_dir, config.wal_dir.as_deref()) {
+            tracing::warn!("{error}");
+        }
+        install::run(config, &self.fence, decided).or_kind(ErrorKind::Storage)?;
         Ok(true)
     }
 }
 
 /// Returns `None` if the flags do not ask for a migration. The normal startup then rejects etcd's data.
-fn start(config: &Config, fence: &Fence, has_migrated: bool) -> Result<Option<Status>, String> {
-    let (root, shown) = (&config.data_dir, config.data_dir.display());
-    let is_restored = || etcd::is_restored(root, config.wal_dir.as_deref());
-    if has_migrated {
-        if !is_restored() {
-            return Err(format!(
-                "{shown} has already migrated, so the etcd files in it are stale; nothing was \
-                 changed. Put this member's Quorate files back, or replace the member"
-            ));
-        }
+fn inspect(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Start>, String> {
+    let (root, wal) = (&config.data_dir, config.wal_dir.as_deref());
+    // The operator has replaced member/, and left the fence.
+    if fence.is_own() && is_freshly_restored(root, wal) {
         fence.remove()?;
-    } else if !config.migrate_from_etcd && !is_restored() {
+    }
+    if let Some(status) = unfinished(config, fence, has_etcd)? {
+        return resume(config, fence, status).map(|participant| Some((participant, None)));
+    }
+    if !has_etcd {
+        return Ok(None);
+    }
+    if !config.migrate_from_etcd && !Position::read(root, wal).is_ok_and(|it| it.is_restored) {
         if !fence.exists() {
             return Ok(None);
         }
         return Err(format!(
-            "{shown} is fenced for a migration from etcd: start with --migrate-from-etcd to continue, \
-             or run `quorate utl unfence --data-dir {shown}` to return to etcd"
+            "{0} is fenced for a migration from etcd: start with --migrate-from-etcd to continue, \
+             or run `quorate utl unfence --data-dir {0}` to return to etcd",
+            root.display()
         ));
     }
-    tracing::info!("converting the data of etcd in {shown}");
-    let converted = Conversion::read(config).and_then(|conversion| conversion.write(fence));
-    let status = converted.map_err(|why| {
-        let way_back = if fence.exists() { " after `quorate utl unfence`" } else { "" };
-        format!("cannot migrate from etcd: {why}; etcd can start on {shown} again{way_back}")
-    })?;
-    fence.raise()?;
-    tracing::info!(
-        "fenced {shown}, whose etcd log ends at term {}, index {}",
-        status.log.term,
-        status.log.index
-    );
-    Ok(Some(status))
+    let source = Source::read(config).map_err(|why| report::unreadable(config, &why))?;
+    let obstacle = source.check_wal(config).err();
+    Ok(Some((Participant::new(source.status, source.committed), obstacle)))
+}
+
+/// The status from which a startup resumes, if any. `has_etcd`: whether `member/` is etcd's.
+fn unfinished(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Status>, String> {
+    let shown = config.data_dir.display();
+    if fence.is_returning() {
+        return Err(format!(
+            "the return of {shown} to etcd was interrupted: repeat `quorate utl unfence --force`"
+        ));
+    }
+    let wal = Disk::new(&etcd::wal_of(&config.data_dir, config.wal_dir.as_deref()));
+    match fence.read()? {
+        Some(status) if status.stage() < Stage::Complete => Ok(Some(status)),
+        status if has_etcd && (status.is_some() || wal::owner(&wal).is_some()) => Err(format!(
+            "{shown} has already migrated, so the etcd files in it are stale; nothing was changed. \
+             Put this member's Quorate files back, or replace the member. To return the whole \
+             cluster to these files, move Quorate's WAL out of {}, and lift any fence with `quorate \
+             utl unfence --force`",
+            wal.directory().display()
+        )),
+        Some(_) | None => Ok(None),
+    }
+}
+
+fn resume(config: &Config, fence: &Fence, status: Status) -> Result<Participant, String> {
+    if status.stage() == Stage::Decided {
+        // etcd's files were compared with the decision, and may have moved since.
+        return Ok(Participant::resume(status, LogId::default()));
+    }
+    check_held(fence, &status)?;
+    let position = Position::read(&config.data_dir, config.wal_dir.as_deref())?;
+    Ok(Participant::resume(status, position.committed))
 }
 
 /// A member that has lost data which it offered or accepted must not count toward a quorum (MG3).
 fn check_held(fence: &Fence, status: &Status) -> Result<(), String> {
-    for log in status.choice.iter().chain([&status.log]).filter(|_| status.decision().is_none()) {
+    for log in status.choice.iter().chain([&status.log]) {
         let path = fence.converted(NodeId(log.owner));
         if path.metadata().map(|file| file.len()).ok() != Some(log.size) {
             return Err(format!(
                 "{} is missing or truncated, and the migration from etcd relies on it: put it back, \
-                 or let the other members finish and then replace this one",
+                 or let the other members finish and then replace this one, with an empty data \
+                 directory. If they are not a \
+                 quorum, stop them all, and return each to etcd with `quorate utl unfence --force`",
                 path.display()
             ));
         }

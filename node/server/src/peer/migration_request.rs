@@ -1,4 +1,5 @@
-//! How migrating members exchange statuses and converted data. Each request carries the sender's status.
+//! How migrating members exchange statuses and converted data. Each request carries the sender's
+//! status, or an empty one if it has none yet.
 //!
 //! ```text
 //!   POST /quorate/migration            -->  the recipient's status     404: etcd
@@ -17,6 +18,7 @@ use quorate_common::net::tcp::Dialer;
 use quorate_common::url::Url;
 use quorate_core::migration::Status;
 use quorate_core::types::NodeId;
+use quorate_core::wal::Identity;
 use tokio::time::timeout;
 use tonic::body::Body;
 
@@ -28,12 +30,19 @@ pub const PATH: &str = "/quorate/migration";
 /// How long a peer may take for a response, or for the next part of one.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_STATUS_BYTES: usize = 256 << 10;
+const NO_MIGRATION: &str = "it runs Quorate, and no migration is in progress there; restore it from \
+     the same backup, or replace the member that has etcd's files";
 
-/// Sends `own` status to a peer, and returns the peer's.
-pub async fn exchange(peer: (&Url, &Dialer), own: &Status) -> Result<Status, String> {
+/// Sends `own` status to the `expected` peer, and returns the peer's.
+pub async fn exchange(
+    peer: (&Url, &Dialer),
+    expected: Identity,
+    own: &Status,
+) -> Result<Status, String> {
     let status = read_status(post(peer, PATH, own).await?).await?;
-    if status.cluster != own.cluster {
-        return Err(format!("it belongs to cluster {}", status.identity().cluster));
+    let Identity { cluster, member } = status.identity();
+    if status.identity() != expected {
+        return Err(format!("it is member {member} of cluster {cluster}"));
     }
     Ok(status)
 }
@@ -59,10 +68,10 @@ pub async fn read_status(body: Incoming) -> Result<Status, String> {
     Status::decode(body.to_bytes()).map_err(|_| "invalid migration status".to_owned())
 }
 
-/// Responds to an exchange. A running member has a status if it came from etcd.
+/// Responds to an exchange. A running member has a status until all members have migrated.
 pub fn respond(own: Option<&Status>) -> Response<Body> {
     let Some(own) = own else {
-        return unavailable("it runs Quorate, and has no record of a migration".to_owned());
+        return unavailable(NO_MIGRATION.to_owned());
     };
     with_type(StatusCode::OK, HeaderValue::from_static("application/protobuf"), own.encode_to_vec())
 }

@@ -36,6 +36,7 @@ use crate::supervisor::{Phase, Supervisor, critical};
 
 use crate::config::Config;
 use crate::datadir::DataDir;
+use crate::datadir::fence::Fence;
 use crate::http::v2;
 use crate::link::Peers;
 use crate::member::Member;
@@ -43,6 +44,7 @@ use crate::member::queues::responses::{AnswerQueue, Wakeup};
 use crate::member::threads::Threads;
 use crate::member::threads::hub::HubTask;
 use crate::migration::Migration;
+use crate::migration::cleanup::Cleanup;
 use crate::peer::acceptor::OnceJoined;
 use crate::startup::join::{exit_when_rejected, join};
 use crate::startup::load::load_or_found;
@@ -83,9 +85,8 @@ pub fn run(
             supervisor.hooks.map(|_| StartTimeout::extend_while_loading(&runtimes.clients));
         let report_addresses = || _ = opened.send(ports.addresses(&config));
         if let Some(migration) = Migration::begin(&config)? {
-            report_addresses();
             let doors = Doors { ports: &ports, runtimes, config: &config, security: &security };
-            if !migration.finish(&doors, supervisor)? {
+            if !migration.finish(&doors, supervisor, &report_addresses)? {
                 return Ok(());
             }
         }
@@ -144,6 +145,7 @@ fn serve(
     supervisor.advance(Phase::Running);
     let (member, threads) =
         Threads::start(config, state, data.snap(), &peers, answers).or_kind(ErrorKind::Startup)?;
+    let cleanup = Cleanup::new(Arc::clone(&member), Fence::of(data.root()));
     let publish = publish(Arc::clone(&member), Arc::clone(supervisor), config.clone());
     runtimes.members.spawn(critical(exit_when_rejected(Arc::clone(&member))));
     let acceptor = OnceJoined::default();
@@ -158,6 +160,7 @@ fn serve(
     let served = runtimes.clients.block_on(async {
         tokio::spawn(critical(deliver_answers(Arc::clone(&member), wakeup)));
         tokio::spawn(critical(publish));
+        tokio::spawn(critical(Arc::clone(&cleanup).run()));
         if let Some(retention) = config.space.retention {
             tokio::spawn(critical(compact_history(Arc::clone(&member), retention)));
         }
@@ -185,6 +188,7 @@ fn serve(
         }
     });
     supervisor.result()?;
+    cleanup.check();
     member.space.close();
     drop(threads);
     supervisor.join();

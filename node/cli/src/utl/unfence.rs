@@ -1,0 +1,25 @@
+//! `unfence`: returns a migrating or migrated member to etcd.
+
+use std::path::Path;
+
+use quorate_client::failure::Failure;
+use quorate_common::to_stderr;
+use quorate_server::internal::{FORCE_WARNING, Unfenced, unfence_with};
+
+use super::failed;
+
+/// Lifts the fence, and reports what that costs.
+pub fn run(data: &Path, wal: Option<&Path>, force: bool) -> Result<(), Failure> {
+    match unfence_with(data, wal, force).map_err(failed)? {
+        Unfenced::Safely => {}
+        Unfenced::Forced => to_stderr!("Warning: {FORCE_WARNING}"),
+        Unfenced::RolledBack([data, wal]) => to_stderr!(
+            "Warning: {FORCE_WARNING}. To save those writes, run `quorate utl snapshot save \
+             --data-dir {} --wal-dir {} FILE`; afterward, you may delete both directories",
+            data.display(),
+            wal.display()
+        ),
+    }
+    println!("etcd can start on {} again", data.display());
+    Ok(())
+}

@@ -1,0 +1,60 @@
+//! Where an etcd member's log stands. Reading this converts no keys and replays no requests, so it
+//! also works on data that cannot be migrated.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use bytes::Bytes;
+use quorate_core::types::{Index, LogId, Term};
+use quorate_core::wal::Identity;
+
+use super::database::DatabaseFile;
+use super::wal::Log;
+use super::{Membership, database_of, members, read_backend, read_bucket, wal_of};
+
+/// The position of one member.
+pub struct Position {
+    /// The member that owns the directory.
+    pub owner: Identity,
+    /// The last entry of its WAL.
+    pub last: LogId,
+    /// The entry at the higher of the WAL's commit index and the database's consistent index.
+    pub committed: LogId,
+    /// Its peers. If the files do not determine them, these are the ones in the database.
+    pub members: Membership,
+    /// Whether etcd's tools have restored a backup here, and no etcd cluster has run on it.
+    pub is_restored: bool,
+}
+
+impl Position {
+    /// Reads a data directory. `wal` is the WAL directory, if that is elsewhere.
+    pub fn read(data: &Path, wal: Option<&Path>) -> Result<Self, String> {
+        let (path, wal) = (database_of(data), wal_of(data, wal));
+        let in_database = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
+        let file = DatabaseFile::open(&path).map_err(|why| in_database(&why))?;
+        let database = file.pin().map_err(|why| in_database(&why))?;
+        let backend = read_backend(&database).map_err(|why| in_database(&why))?;
+        let bucket = |name: &str| read_bucket(&database, name).map_err(|why| in_database(&why));
+        let applied_term = applied_term(&bucket("meta")?, &bucket("cluster")?);
+        let log = Log::read(&wal).map_err(|why| format!("{}: {why}", wal.display()))?;
+        let (last, index) = (log.last(), Index(log.commit.max(backend.applied)));
+        let is_restored = log.is_restored() && index <= last.index;
+        // The restore of etcd 3.4 leaves the term of the backup in the database.
+        let applied_term = applied_term.filter(|_| !is_restored).unwrap_or_default();
+        let members = members::read(&data.join("member/snap"), &backend, &log);
+        Ok(Self {
+            owner: log.owner.ok_or_else(|| format!("{}: the WAL is empty", wal.display()))?,
+            last,
+            committed: LogId { index, term: log.term_up_to(index).max(applied_term) },
+            members: members
+                .unwrap_or(Membership { current: backend.members, previous: Vec::new() }),
+            is_restored,
+        })
+    }
+}
+
+/// The term at the consistent index. etcd 3.4 does not maintain it, but may have inherited it.
+fn applied_term(meta: &BTreeMap<Bytes, Bytes>, cluster: &BTreeMap<Bytes, Bytes>) -> Option<Term> {
+    cluster.get(&b"clusterVersion"[..]).filter(|version| !version.starts_with(b"3.4."))?;
+    Some(Term(u64::from_be_bytes(*meta.get(&b"term"[..])?.first_chunk()?)))
+}

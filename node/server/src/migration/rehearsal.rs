@@ -1,0 +1,148 @@
+//! Shows that a member can start from converted data, by running the installation and the first
+//! startup in scratch directories.
+//!
+//! They are inside the real directories, so they have the same file systems and permissions. They
+//! also get an empty stand-in for each real file, so the startup meets the same leftovers.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quorate_common::fs::{make_directory, remove_all_if_there};
+use quorate_core::migration::{Stage, Status};
+use quorate_core::wal::Identity;
+use rustix::fs::{Access, access};
+use tracing::subscriber::{NoSubscriber, with_default};
+
+use super::archive::Archive;
+use super::install;
+use crate::auth::Authenticator;
+use crate::config::Config;
+use crate::datadir::DataDir;
+use crate::datadir::fence::Fence;
+use crate::etcd::wal_of;
+use crate::startup::existing::Joining;
+use crate::startup::load::load_or_found;
+use crate::startup::peers::Others;
+use crate::startup::security::Security;
+
+/// Scratch directories, which are deleted when this is dropped.
+pub struct Rehearsal<'a> {
+    real: &'a Config,
+    scratch: Config,
+    /// Dry runs may overlap with each other, and with the migration.
+    _lock: File,
+}
+
+impl<'a> Rehearsal<'a> {
+    pub fn new(real: &'a Config) -> Result<Self, String> {
+        let (root, wal) = (&real.data_dir, wal_of(&real.data_dir, real.wal_dir.as_deref()));
+        check_permissions(root, &wal)?;
+        let failed = |error: io::Error| format!("cannot write to {}: {error}", root.display());
+        let lock = File::open(root.join("member/snap")).map_err(failed)?;
+        lock.lock().map_err(failed)?;
+        remove_scratch(root, Some(&wal))?;
+        let [data_dir, scratch_wal] = scratch_of(root, Some(&wal));
+        let scratch = Config { data_dir, wal_dir: Some(scratch_wal.clone()), ..real.clone() };
+        let rehearsal = Self { real, scratch, _lock: lock };
+        let unused_wal =
+            Some("member/wal").filter(|it| root.join(it) != wal && root.join(it).is_dir());
+        for part in ["", "member", "member/snap"].into_iter().chain(unused_wal) {
+            mirror(&root.join(part), &rehearsal.scratch.data_dir.join(part)).map_err(failed)?;
+        }
+        mirror(&wal, &scratch_wal).and_then(|()| rehearsal.copy_certificates()).map_err(failed)?;
+        Ok(rehearsal)
+    }
+
+    /// The fence of the scratch directory, which must get the converted data before [`Self::run`].
+    pub fn fence(&self) -> Fence {
+        Fence::of(&self.scratch.data_dir)
+    }
+
+    /// Starts as if this member's log had been chosen.
+    pub fn run(self, status: &Status) -> Result<(), String> {
+        with_default(NoSubscriber::new(), || self.start(status)).map_err(|why| {
+            let paths = |config: &Config| {
+                [wal_of(&config.data_dir, config.wal_dir.as_deref()), config.data_dir.clone()]
+                    .map(|path| path.display().to_string())
+            };
+            let names = paths(&self.scratch).into_iter().zip(paths(self.real));
+            let why = names.fold(why, |why, (scratch, real)| why.replace(&scratch, &real));
+            format!("Quorate would not start from the converted data: {why}")
+        })
+    }
+
+    fn start(&self, status: &Status) -> Result<(), String> {
+        let (config, fence, choice) = (&self.scratch, self.fence(), Some(status.log.clone()));
+        let decided = Status { stage: Stage::Decided.into(), choice, ..status.clone() };
+        fence.raise()?;
+        install::run(config, &fence, decided)?;
+        let data = DataDir::open(&config.data_dir, config.wal_dir.as_deref());
+        let data = data.map_err(|error| error.to_string())?;
+        let state = load_or_found(config, &data, &NoPeers)?;
+        let urls = state.started.members.iter().flat_map(|member| &member.peer_ur_ls);
+        Security::read(config)?.complete(config, data.root(), urls)?;
+        Authenticator::new(&config.auth, status.identity().cluster).map(drop)
+    }
+
+    /// A member reuses the certificates that etcd generated for `--auto-tls` and `--peer-auto-tls`.
+    fn copy_certificates(&self) -> io::Result<()> {
+        for part in ["fixtures/client", "fixtures/peer"] {
+            let (from, to) = (self.real.data_dir.join(part), self.scratch.data_dir.join(part));
+            for name in ["cert.pem", "key.pem"].iter().filter(|name| from.join(name).exists()) {
+                make_directory(&to)?;
+                fs::copy(from.join(name), to.join(name))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Rehearsal<'_> {
+    fn drop(&mut self) {
+        if let Err(error) = remove_scratch(&self.real.data_dir, self.real.wal_dir.as_deref()) {
+            tracing::warn!("{error}");
+        }
+    }
+}
+
+struct NoPeers;
+
+impl Others for NoPeers {
+    fn find(&self, _: Option<Identity>, _: &'static str) -> Result<Joining, String> {
+        Err("it would need a snapshot from a peer".to_owned())
+    }
+}
+
+/// Deletes the scratch directories, which a killed process may have left.
+pub fn remove_scratch(root: &Path, wal: Option<&Path>) -> Result<(), String> {
+    scratch_of(root, wal).iter().try_for_each(|path| {
+        remove_all_if_there(path).map_err(|error| {
+            format!("cannot delete the temporary directory {}: {error}", path.display())
+        })
+    })
+}
+
+fn scratch_of(root: &Path, wal: Option<&Path>) -> [PathBuf; 2] {
+    [root.join("member/quorate-rehearsal"), wal_of(root, wal).join("quorate-rehearsal-wal")]
+}
+
+/// A stand-in does not have the permissions of its original.
+fn check_permissions(root: &Path, wal: &Path) -> Result<(), String> {
+    let own = ["member", "member/snap", "member/lock"].map(|part| root.join(part));
+    let paths = [root.to_owned(), wal.to_owned(), Fence::of(root).path()].into_iter().chain(own);
+    let mut paths = paths.chain(Archive::of(root, Some(wal)).etcd()).filter(|path| path.exists());
+    paths.try_for_each(|path| {
+        let writable = access(&path, Access::WRITE_OK);
+        writable.map_err(|error| format!("cannot write to {}: {error}", path.display()))
+    })
+}
+
+fn mirror(real: &Path, scratch: &Path) -> io::Result<()> {
+    make_directory(scratch)?;
+    fs::read_dir(real)?.try_for_each(|file| {
+        let file = file?;
+        let stand_in = scratch.join(file.file_name());
+        if file.path().is_dir() { fs::create_dir(stand_in) } else { fs::write(stand_in, "") }
+    })
+}

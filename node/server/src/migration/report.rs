@@ -1,0 +1,101 @@
+//! Tells the operator why a migrating member waits or exits, and what to do.
+
+use std::collections::BTreeMap;
+
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::migration::{Log, Participant, Stage, Status};
+use quorate_core::types::NodeId;
+
+use crate::config::Config;
+use crate::datadir::fence::Fence;
+
+const REPLACE: &str = "remove this member with `quorate ctl member remove`, add it again, and start \
+     it on empty directories with the flags that `member add` prints";
+
+/// A member's name and peer URLs.
+pub fn describe(member: &Member) -> String {
+    let name = if member.name.is_empty() { &NodeId(member.id).to_string() } else { &member.name };
+    format!("{name} at {}", member.peer_ur_ls.join(","))
+}
+
+/// What the member waits for. `errors` has the reason why the last request to each peer failed.
+pub fn waiting(participant: &Participant, errors: &BTreeMap<NodeId, String>) -> String {
+    let agreement = participant.agreement();
+    let (fenced, missing): (Vec<_>, Vec<_>) =
+        agreement.peers().into_iter().partition(|(id, _)| agreement.is_fenced(*id));
+    if !fenced.is_empty() && !participant.is_dialed() {
+        let own = &agreement.status().log;
+        let own = own.members.iter().find(|member| member.id == own.owner).map(describe);
+        return format!(
+            "waiting for a peer to connect to {}. Check --listen-peer-urls and the firewall; a \
+             removed member, or a copy at another address, cannot take part",
+            own.as_deref().unwrap_or("this member")
+        );
+    }
+    let missing = missing.into_iter().map(|(id, member)| {
+        format!("{} ({})", describe(member), errors.get(&id).map_or("no response", String::as_str))
+    });
+    let missing = missing.collect::<Vec<_>>().join(", ");
+    match participant.status().map(Status::stage) {
+        None => "waiting for the peers to take over without this member's data".to_owned(),
+        Some(Stage::Fenced) => format!(
+            "waiting until a quorum of voters has restarted with --migrate-from-etcd; missing: \
+             {missing}"
+        ),
+        Some(_) if missing.is_empty() => "agreeing on the data".to_owned(),
+        Some(_) => format!("agreeing on the data, which needs a quorum; missing: {missing}"),
+    }
+}
+
+/// The member does not even know its position, so it has not contacted its peers.
+pub fn unreadable(config: &Config, why: &str) -> String {
+    format!(
+        "cannot migrate from etcd: {why}; nothing was changed{}. If this cannot be fixed, migrate \
+         the other members, then {REPLACE}; if they are not a quorum, restore a backup",
+        unfence_hint(config, ", and etcd needs")
+    )
+}
+
+/// The conversion has failed, and the peers have not taken over.
+pub fn blocked(config: &Config, participant: &Participant, why: &str) -> String {
+    let (agreement, root) = (participant.agreement(), config.data_dir.display());
+    let way_back = unfence_hint(config, " after");
+    let mut text =
+        format!("cannot migrate from etcd: {why}; etcd can start on {root} again{way_back}");
+    let fenced = agreement.peers().into_iter().filter(|(id, _)| agreement.is_fenced(*id));
+    let fenced = fenced.map(|(_, member)| describe(member)).collect::<Vec<_>>().join(", ");
+    if !fenced.is_empty() {
+        text += &format!(
+            ". If etcd then lacks a quorum, also return {fenced} to etcd with `quorate utl unfence`"
+        );
+    }
+    if agreement.status().log.configurations.iter().all(|voters| voters.ids.len() > 2) {
+        text += ". Alternatively, start this member again once a quorum of the others has \
+                 migrated: it then joins without converting its data";
+    }
+    text
+}
+
+/// The member has committed entries that the chosen log lacks.
+pub fn diverged(config: &Config, chosen: &Log) -> String {
+    let root = config.data_dir.display();
+    let wal = config.wal_dir.as_ref().map(|wal| format!(" --wal-dir {}", wal.display()));
+    format!(
+        "{root} has writes that etcd committed, but that the migrated cluster lacks: it continued \
+         from the log of member {}, which ends at term {}, index {}. etcd's files are unchanged. \
+         Save those writes with `quorate utl snapshot save --data-dir {root}{} FILE`. Then either \
+         restore FILE on all members, which discards the writes since the migration, or restore it \
+         elsewhere, copy the missing keys, {REPLACE}",
+        NodeId(chosen.owner),
+        chosen.term,
+        chosen.index,
+        wal.unwrap_or_default()
+    )
+}
+
+fn unfence_hint(config: &Config, lead: &str) -> String {
+    match Fence::of(&config.data_dir).exists() {
+        true => format!("{lead} `quorate utl unfence`"),
+        false => String::new(),
+    }
+}
