@@ -174,7 +174,8 @@ failed() { wc -l <"$DIR/failed-writes.log"; }
 has_acknowledged() { (($(acknowledged) >= $1)); }
 await_writes() { retry has_acknowledged $(($(acknowledged) + 10)); }
 
-has_pods() { api GET "$NAMESPACE/pods" | jq -e ".items | length == $1"; }
+# Whether there are $1 Pods, in namespace $2 if given.
+has_pods() { api GET "${2:-$NAMESPACE}/pods" | jq -e ".items | length == $1"; }
 
 # Scales a Deployment up. The new Pod appears only if the controllers' watches and writes work.
 check_controllers() {
@@ -216,6 +217,30 @@ check() {
   check_objects
 }
 
+# Follows docs/migration.md, with the patch and the filter printed there. No Pod ever becomes ready,
+# so the StatefulSet has all three only if it no longer waits for readiness.
+check_statefulset_steps() {
+  local core=/api/v1/namespaces/kube-public sets=/apis/apps/v1/namespaces/kube-public/statefulsets
+  local patch filter pod
+  patch=$(sed -n "s/^kubectl patch service etcd -p '\(.*\)'$/\1/p" docs/migration.md)
+  filter=$(sed -n "s/^jq '\(.*\)' old.json.*/\1/p" docs/migration.md)
+  [[ -n $patch && -n $filter ]] || fail "docs/migration.md lacks the StatefulSet steps"
+  retry api POST "$core/services" '{"metadata": {"name": "etcd"}, "spec": {"clusterIP": "None"}}'
+  retry api POST "$sets" '{"metadata": {"name": "etcd"},
+    "spec": {"replicas": 3, "serviceName": "etcd", "selector": {"matchLabels": {"app": "etcd"}},
+      "template": {"metadata": {"labels": {"app": "etcd"}},
+        "spec": {"containers": [{"name": "etcd", "image": "never-pulled"}]}}}}'
+  retry has_pods 1 "$core"
+  pod=$(api GET "$core/pods/etcd-0" | jq .metadata.uid)
+  api PATCH "$core/services/etcd?fieldManager=test" "$(jq '. + {apiVersion: "v1", kind: "Service"}' <<<"$patch")" |
+    jq -e .spec.publishNotReadyAddresses >/dev/null || fail "the Service patch has no effect"
+  api GET "$sets/etcd" | jq "$filter" >"$DIR/new.json"
+  retry api DELETE "$sets/etcd?propagationPolicy=Orphan"
+  retry api POST "$sets" "$(<"$DIR/new.json")"
+  retry has_pods 3 "$core"
+  [[ $(api GET "$core/pods/etcd-0" | jq .metadata.uid) == "$pod" ]] || fail "the StatefulSet's Pod was replaced"
+}
+
 # --- Scenario
 
 step "start Kubernetes $VERSION on one member"
@@ -237,6 +262,9 @@ for member in 2 3; do
   retry is_ready "$member"
 done
 check
+
+step "prepare a StatefulSet for a migration"
+check_statefulset_steps
 
 if [[ -n ${FROM:-} ]]; then
   step "migrate from etcd, one member at a time"
