@@ -39,6 +39,7 @@ mod cluster;
 mod compact;
 mod held;
 mod image;
+mod import;
 mod inline_apply;
 mod lease;
 mod load;
@@ -231,6 +232,12 @@ impl Store {
     pub fn has_published(&self, member: NodeId) -> bool {
         let mut members = self.members().iter();
         members.any(|each| each.id == member.0 && !each.client_ur_ls.is_empty())
+    }
+
+    /// The lease with this ID, if it exists.
+    #[must_use]
+    pub fn lease(&self, id: LeaseId) -> Option<Span> {
+        self.leases.span(id)
     }
 
     /// All leases, by id.
