@@ -4,11 +4,14 @@
 //! promotions and URL updates, and retains the members from before a restore. So the membership is
 //! the first of these bases that the WAL continues, plus the changes in the WAL after it:
 //!
-//! 1. the v2 store in a snapshot file, newest first;
-//! 2. the `members` bucket, if etcd 3.6 or later wrote it;
+//! 1. the `members` bucket, if etcd 3.6 or later wrote it;
+//! 2. the v2 store in a snapshot file, newest first;
 //! 3. no members, at index 0.
 //!
 //! As for keys, entries after the recorded commit index are applied too: they may be committed.
+//!
+//! Most releases list a learner as a voter once its peer URLs are updated, and validate later changes
+//! accordingly. Their Raft configuration still has it as a learner, and so does the result here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -19,6 +22,10 @@ use prost::Message;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::backend::{Backend, Configuration};
+use super::blocked::{Blocked, Cause};
+use super::release::{Fix, Release, Verdict};
+use super::requests::Kind;
 use super::v2;
 use super::wal::{CONF_CHANGE, Entry, Log, REQUEST, numbered_files};
 
@@ -44,17 +51,6 @@ pub struct Member {
 /// Members by ID.
 pub type Members = BTreeMap<u64, Member>;
 
-/// What the backend records about the membership.
-#[derive(Default)]
-pub struct Backend {
-    /// The `members` bucket.
-    pub members: Members,
-    /// Whether etcd itself relies on that bucket.
-    pub is_authoritative: bool,
-    /// The index of the last applied entry.
-    pub applied: u64,
-}
-
 #[derive(Clone, PartialEq, Message)]
 struct ConfChange {
     #[prost(int32, tag = "2")]
@@ -63,27 +59,6 @@ struct ConfChange {
     member: u64,
     #[prost(bytes = "bytes", tag = "4")]
     context: Bytes,
-}
-
-/// The part of `InternalRaftRequest` with which etcd 3.6 and later publish a member's name.
-#[derive(Clone, PartialEq, Message)]
-struct Request {
-    #[prost(message, optional, tag = "1301")]
-    set_attributes: Option<SetAttributes>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct SetAttributes {
-    #[prost(uint64, tag = "1")]
-    member: u64,
-    #[prost(message, optional, tag = "2")]
-    attributes: Option<Attributes>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Attributes {
-    #[prost(string, tag = "1")]
-    name: String,
 }
 
 /// The membership in a log.
@@ -101,34 +76,37 @@ pub fn read(snap: &Path, backend: &Backend, log: &Log) -> Result<Membership, Str
         numbered_files(snap, "snap").map_err(|error| format!("{}: {error}", snap.display()));
     let snapshots = files?.into_iter().rev();
     let snapshots = snapshots.filter_map(|(path, index)| Some((index, read_snapshot(&path)?)));
-    let bucket = backend.is_authoritative.then(|| (backend.applied, backend.members.clone()));
-    let mut bases = snapshots.chain(bucket).chain([(0, Members::new())]);
+    let bucket = (backend.storage_minor >= Some(6) && !backend.members.is_empty()).then(|| {
+        let raft = backend.configuration.clone().unwrap_or_default();
+        (backend.applied, Cluster::new(backend.members.clone(), backend.removed.clone(), &raft))
+    });
+    let mut bases = bucket.into_iter().chain(snapshots).chain([(0, Cluster::default())]);
     let after = |base: u64| log.entries.range((Bound::Excluded(base), Bound::Unbounded));
     let is_continued = |base: u64| {
         let end = after(base).try_fold(base, |last, (&next, _)| (next - last == 1).then_some(next));
         end.is_some_and(|end| end >= backend.applied)
     };
-    let Some((base, members)) = bases.find(|(base, _)| is_continued(*base)) else {
+    let Some((base, mut cluster)) = bases.find(|(base, _)| is_continued(*base)) else {
         return Err(format!(
             "{} has no valid snapshot file that the WAL continues",
             snap.display()
         ));
     };
-    let mut cluster = Cluster { members, removed: BTreeSet::new(), backend };
+    let release = Release::detect(backend, log);
     let mut previous = Vec::new();
     for (index, entry) in after(base) {
         if entry.kind == CONF_CHANGE && *index > log.commit.max(backend.applied) {
             previous.push(cluster.members.clone());
         }
-        cluster
-            .apply(entry)
-            .ok_or_else(|| format!("entry {index} is not a valid membership change"))?;
+        let later = (*index <= backend.applied).then_some(backend);
+        let applied = cluster.apply(entry, &release, later);
+        applied.map_err(|cause| Blocked { index: *index, cause }.to_string())?;
     }
     Ok(Membership { current: cluster.members, previous })
 }
 
-fn read_snapshot(path: &Path) -> Option<Members> {
-    let store = v2::read_snapshot(path)?;
+fn read_snapshot(path: &Path) -> Option<Cluster> {
+    let (store, raft) = v2::read_snapshot(path)?;
     let nodes = store.pointer("/Root/Children/0/Children/members/Children")?.as_object()?;
     let members = nodes.iter().map(|(id, node)| {
         let part = |key: &str| {
@@ -137,81 +115,146 @@ fn read_snapshot(path: &Path) -> Option<Members> {
         let name = part("attributes").unwrap_or_default().name;
         Some((u64::from_str_radix(id, 16).ok()?, Member { name, ..part("raftAttributes")? }))
     });
-    members.collect()
+    let removed = store.pointer("/Root/Children/0/Children/removed_members/Children");
+    let removed = removed.and_then(Value::as_object).into_iter().flatten();
+    let removed = removed.flat_map(|(id, _)| u64::from_str_radix(id, 16)).collect();
+    Some(Cluster::new(members.collect::<Option<_>>()?, removed, &raft))
 }
 
 /// The membership while the WAL is replayed.
-struct Cluster<'a> {
+#[derive(Default)]
+struct Cluster {
     members: Members,
     removed: BTreeSet<u64>,
-    backend: &'a Backend,
+    /// The learners that were updated, and whether etcd still lists each as a learner.
+    updated: BTreeMap<u64, Verdict>,
 }
 
-impl Cluster<'_> {
-    /// Returns `None` if the entry is malformed.
-    fn apply(&mut self, entry: &Entry) -> Option<()> {
+impl Cluster {
+    fn new(mut members: Members, removed: BTreeSet<u64>, raft: &Configuration) -> Self {
+        let mut updated = BTreeMap::new();
+        for (id, member) in &mut members {
+            // An upgrade to 3.6 can leave a promoted member listed as a learner.
+            member.is_learner &= !raft.voters.contains(id);
+            if raft.learners.contains(id) && !member.is_learner {
+                member.is_learner = true;
+                updated.insert(*id, Verdict::No);
+            }
+        }
+        Self { members, removed, updated }
+    }
+
+    /// `later` is the database if it has applied the entry, and so shows the result.
+    fn apply(
+        &mut self,
+        entry: &Entry,
+        release: &Release,
+        later: Option<&Backend>,
+    ) -> Result<(), Cause> {
         match entry.kind {
-            CONF_CHANGE => self.change(&ConfChange::decode(entry.data.clone()).ok()?),
+            CONF_CHANGE => {
+                let change = ConfChange::decode(entry.data.clone());
+                self.change(&change.map_err(|_| Cause::Unsupported)?, release, later)
+            }
             REQUEST => {
-                if let Some((id, name)) = published_name(&entry.data) {
+                if let Some((id, name)) = Kind::of(entry).and_then(|it| it.published_name()) {
                     self.members.entry(id).and_modify(|member| member.name = name);
                 }
-                Some(())
+                Ok(())
             }
-            _ => None,
+            _ => Err(Cause::UnknownKind),
         }
     }
 
     /// etcd validates a change when it applies it, so the WAL also contains rejected changes.
-    fn change(&mut self, change: &ConfChange) -> Option<()> {
+    fn change(
+        &mut self,
+        change: &ConfChange,
+        release: &Release,
+        later: Option<&Backend>,
+    ) -> Result<(), Cause> {
         let id = change.member;
-        if change.kind == REMOVE {
-            self.removed.extend(self.members.remove(&id).map(|_| id));
-            return Some(());
-        }
-        let mut context: Value = serde_json::from_slice(&change.context).ok()?;
-        if context["isPromote"] == true {
-            self.members.entry(id).and_modify(|member| member.is_learner = false);
-            return Some(());
-        }
-        // Go encodes an empty list as null.
-        context.as_object_mut()?.retain(|_, value| !value.is_null());
-        let new: Member = serde_json::from_value(context).ok()?;
-        let mut urls = self.members.values().flat_map(|member| &member.peer_urls);
-        if urls.any(|url| new.peer_urls.contains(url)) || self.removed.contains(&id) {
-            return Some(());
-        }
         match change.kind {
-            ADD_LEARNER if self.exceeds_learner_limit(id) => {}
+            REMOVE => self.removed.extend(self.members.remove(&id).map(|_| id)),
+            UPDATE => self.update(id, change.context().ok_or(Cause::Unsupported)?.0, release),
             ADD_VOTER | ADD_LEARNER => {
-                self.members.entry(id).or_insert(new);
+                let (new, is_promotion) = change.context().ok_or(Cause::Unsupported)?;
+                if is_promotion {
+                    return self.promote(id, later);
+                }
+                let is_used = self.members.contains_key(&id) || self.removed.contains(&id);
+                if !is_used
+                    && !self.has_url_conflict(id, &new)
+                    && (!new.is_learner || self.admits_learner(id, release, later)?)
+                {
+                    self.members.insert(id, new);
+                }
             }
-            UPDATE => {
-                self.members.entry(id).and_modify(|member| member.peer_urls = new.peer_urls);
-            }
-            _ => return None,
+            _ => return Err(Cause::UnknownKind),
         }
-        Some(())
+        Ok(())
     }
 
-    /// The limit is a flag, 1 by default, and is not persisted. Only the backend shows whether etcd
-    /// accepted a further learner.
-    fn exceeds_learner_limit(&self, id: u64) -> bool {
-        self.members.values().any(|member| member.is_learner)
-            && !self.backend.members.contains_key(&id)
+    fn update(&mut self, id: u64, new: Member, release: &Release) {
+        if self.has_url_conflict(id, &new) {
+            return;
+        }
+        let Some(member) = self.members.get_mut(&id) else { return };
+        member.peer_urls = new.peer_urls;
+        if member.is_learner && !new.is_learner {
+            self.updated.entry(id).or_insert(release.has(Fix::UPDATE_KEEPS_LEARNER));
+        }
+    }
+
+    fn promote(&mut self, id: u64, later: Option<&Backend>) -> Result<(), Cause> {
+        let raft = later.and_then(|backend| backend.configuration.as_ref());
+        let is_accepted = match (self.updated.get(&id), raft) {
+            (Some(_), Some(raft)) => raft.voters.contains(&id),
+            (Some(Verdict::Unknown), None) => return Err(Cause::UpdatedLearner),
+            (Some(Verdict::No), None) => false,
+            (Some(Verdict::Yes), None) | (None, _) => true,
+        };
+        if is_accepted {
+            self.updated.remove(&id);
+            self.members.entry(id).and_modify(|member| member.is_learner = false);
+        }
+        Ok(())
+    }
+
+    /// Whether another member has one of the peer URLs.
+    fn has_url_conflict(&self, id: u64, new: &Member) -> bool {
+        let others = self.members.iter().filter(|(other, _)| **other != id);
+        others.flat_map(|(_, member)| &member.peer_urls).any(|url| new.peer_urls.contains(url))
+    }
+
+    /// etcd allows one learner. Since 3.6, the limit is a flag, which is not persisted.
+    fn admits_learner(
+        &self,
+        id: u64,
+        release: &Release,
+        later: Option<&Backend>,
+    ) -> Result<bool, Cause> {
+        let learners = self.members.iter().filter(|(_, member)| member.is_learner);
+        let listed = learners.map(|(id, _)| *self.updated.get(id).unwrap_or(&Verdict::Yes));
+        match (listed.max(), later) {
+            (None | Some(Verdict::No), _) => Ok(true),
+            (Some(Verdict::Yes), _) if release.minor < 6 => Ok(false),
+            (Some(_), Some(it)) => Ok(it.members.contains_key(&id) || it.removed.contains(&id)),
+            (Some(Verdict::Unknown), None) => Err(Cause::UpdatedLearner),
+            (Some(Verdict::Yes), None) => Err(Cause::LearnerLimit),
+        }
     }
 }
 
-/// The ID and name that a starting member publishes with this request, if it is such a request.
-fn published_name(request: &Bytes) -> Option<(u64, String)> {
-    if let Ok(Request { set_attributes: Some(set) }) = Request::decode(request.clone()) {
-        return Some((set.member, set.attributes?.name));
+impl ConfChange {
+    /// The member in an addition or update, and whether the change is a promotion.
+    fn context(&self) -> Option<(Member, bool)> {
+        let mut context: Value = serde_json::from_slice(&self.context).ok()?;
+        // Go encodes an empty list as null.
+        context.as_object_mut()?.retain(|_, value| !value.is_null());
+        let is_promotion = context["isPromote"] == true;
+        Some((serde_json::from_value(context).ok()?, is_promotion))
     }
-    let put = v2::Request::parse(request).filter(|old| old.method == "PUT")?;
-    let path = str::from_utf8(&put.path).ok()?;
-    let id = path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?;
-    let member: Member = serde_json::from_slice(&put.value).ok()?;
-    Some((u64::from_str_radix(id, 16).ok()?, member.name))
 }
 
 #[cfg(test)]
@@ -269,10 +312,40 @@ mod tests {
     }
 
     #[test]
-    fn a_second_learner_is_a_member_if_the_backend_has_it() {
-        let backend = Backend { members: [(2, Member::default())].into(), ..Backend::default() };
+    fn only_the_backend_shows_whether_a_second_learner_was_added() {
         let entries = [change(ADD_LEARNER, 1, "a"), change(ADD_LEARNER, 2, "b")];
-        assert_eq!(replay(&backend, 1, &entries).unwrap().len(), 2);
+        let count = |applied, id| {
+            let (members, cluster_minor) = ([(id, Member::default())].into(), Some(6));
+            let backend = Backend { members, applied, cluster_minor, ..Backend::default() };
+            replay(&backend, 1, &entries).map(|members| members.len())
+        };
+        assert_eq!([count(2, 2), count(2, 1)], [Ok(2), Ok(1)]);
+        assert!(count(1, 1).unwrap_err().contains("--max-learners"));
+    }
+
+    #[test]
+    fn the_promotion_of_an_updated_learner_depends_on_the_release() {
+        let context = r#"{"isPromote":true,"peerURLs":null}"#.into();
+        let data = ConfChange { kind: ADD_VOTER, member: 1, context }.encode_to_vec().into();
+        let promote = Entry { kind: CONF_CHANGE, data, ..Entry::default() };
+        let entries = [change(ADD_LEARNER, 1, "a"), change(UPDATE, 1, "b"), promote];
+        let is_learner = |minor, voters: Option<Vec<u64>>| {
+            let configuration = voters.map(|voters| Configuration { voters, learners: vec![] });
+            let cluster_minor = Some(minor);
+            let backend =
+                Backend { applied: 3, cluster_minor, configuration, ..Backend::default() };
+            replay(&backend, 1, &entries).ok().map(|members| members[&1].is_learner)
+        };
+        assert_eq!([4, 5, 7].map(|it| is_learner(it, None)), [Some(true), None, Some(false)]);
+        assert_eq!([1, 2].map(|id| is_learner(5, Some(vec![id]))), [Some(false), Some(true)]);
+    }
+
+    #[test]
+    fn unknown_changes_block() {
+        for entry in [change(4, 1, "a"), Entry { kind: 2, ..Entry::default() }] {
+            let error = replay(&Backend::default(), 1, &[entry]).unwrap_err();
+            assert!(error.contains("entry 1: its kind is unknown"), "{error}");
+        }
     }
 
     #[test]
@@ -280,13 +353,17 @@ mod tests {
         let publish = Bytes::from_static(b"\xaa\x51\x08\x08\x02\x12\x04\x0a\x02m2");
         let entries = [change(ADD_VOTER, 2, "b"), Entry { data: publish, ..Entry::default() }];
         let first = (1, member("m1", "a", false));
-        let backend =
-            Backend { members: [first.clone()].into(), is_authoritative: true, applied: 9 };
+        let backend = Backend {
+            members: [first.clone()].into(),
+            storage_minor: Some(6),
+            applied: 9,
+            ..Backend::default()
+        };
         assert_eq!(
             replay(&backend, 10, &entries),
             Ok([first, (2, member("m2", "b", false))].into())
         );
-        let error = replay(&Backend { is_authoritative: false, ..backend }, 10, &entries);
+        let error = replay(&Backend { storage_minor: None, ..backend }, 10, &entries);
         assert!(error.unwrap_err().contains("no valid snapshot file"));
     }
 }

@@ -2,32 +2,39 @@
 //!
 //! ```text
 //!   member/snap/db    the state up to some entry   --Store::restore--> Store
-//!   member/wal/       the entries after it         --requests.rs-----> Store
+//!   member/wal/       the entries after it         --replay/---------> Store
 //! ```
 //! All entries are applied, including those after the recorded commit index, which may be committed.
 
+mod backend;
+mod blocked;
 mod database;
 mod members;
+mod release;
+mod replay;
 mod requests;
 mod v2;
 mod wal;
 
-use std::collections::BTreeMap;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
-use quorate_core::store::{Database, Restoration, Store};
-use quorate_core::types::LogId;
+use quorate_core::store::{Restoration, Store};
+use quorate_core::types::{LogId, Seconds, Ticks};
 use quorate_core::wal::Identity;
 
+use self::backend::{Backend, read_backend};
+use self::blocked::Blocked;
 use self::database::DatabaseFile;
-use self::members::Backend;
+use self::replay::Replay;
 use self::wal::Log;
 use crate::datadir::foreign::is_of_etcd;
 
 pub use self::members::{Member, Members, Membership};
 pub use self::wal::numbered_files;
+
+/// etcd's default `--election-timeout`.
+const DEFAULT_ELECTION: Ticks = Ticks::from_millis(1000);
 
 /// What is in the directory.
 pub struct Etcd {
@@ -68,11 +75,35 @@ pub fn is_restored(data: &Path, wal: Option<&Path>) -> bool {
 /// Reads the directory of a stopped etcd. `wal` is the WAL directory, if that is elsewhere.
 pub fn read(data: &Path, wal: Option<&Path>) -> Result<Etcd, String> {
     let _lock = lock(data)?;
-    read_unlocked(data, wal)
+    convert(data, wal, DEFAULT_ELECTION)?.map_err(|blocked| {
+        format!(
+            "{blocked}; if etcd cannot reach a quorum, stop all members and do so on a copy of \
+             this member's files, adding --force-new-cluster, which discards the entries that \
+             this member does not know to be committed"
+        )
+    })
 }
 
 /// Reads a directory without locking it. If etcd is running, a compaction can make this fail.
 pub fn read_unlocked(data: &Path, wal: Option<&Path>) -> Result<Etcd, String> {
+    read_with_election_timeout(data, wal, DEFAULT_ELECTION)
+}
+
+/// Like [`read_unlocked`], given etcd's election timeout, which sets the minimum TTL of a lease.
+pub fn read_with_election_timeout(
+    data: &Path,
+    wal: Option<&Path>,
+    election: Ticks,
+) -> Result<Etcd, String> {
+    convert(data, wal, election)?.map_err(|blocked| blocked.to_string())
+}
+
+/// The outer error is about the files, and the inner one about an entry.
+fn convert(
+    data: &Path,
+    wal: Option<&Path>,
+    election: Ticks,
+) -> Result<Result<Etcd, Blocked>, String> {
     let path = database_of(data);
     let in_database = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
     let file = DatabaseFile::open(&path).map_err(|why| in_database(&why))?;
@@ -82,16 +113,17 @@ pub fn read_unlocked(data: &Path, wal: Option<&Path>) -> Result<Etcd, String> {
     let in_wal = |error| format!("{}: {error}", wal.display());
     let log = Log::read(&wal).map_err(in_wal)?;
     let entries = log.after(backend.applied).map_err(in_wal)?;
-    let mut store =
+    let store =
         Store::restore(&database, Restoration::default()).map_err(|why| in_database(&why))?;
-    requests::replay(&mut store, entries).map_err(in_wal)?;
-    Ok(Etcd {
+    let min_ttl = Seconds((3 * election.0).div_ceil(Ticks::from_millis(2000).0).cast_signed());
+    let replayed = Replay::new(store, &backend, &log, min_ttl).run(entries);
+    Ok(replayed.map(|store| Etcd {
         store,
         last: log.last(),
         owner: log.owner,
         members: current_members(data, &backend, &log),
         has_v2_keys: v2::has_keys(&data.join("member/snap"), &log),
-    })
+    }))
 }
 
 /// Keeps etcd from opening its database until the file is closed. Fails if etcd is running.
@@ -113,8 +145,9 @@ pub fn lock(data: &Path) -> Result<File, String> {
 fn current_members(data: &Path, backend: &Backend, log: &Log) -> Result<Membership, String> {
     let members = members::read(&data.join("member/snap"), backend, log).map_err(|error| {
         format!(
-            "cannot determine the members of this etcd: {error}; use `quorate utl snapshot save \
-             --data-dir` and restore the backup with your own --initial-cluster"
+            "cannot determine the members of this etcd: {error}; to migrate without them, use \
+             `quorate utl snapshot save --data-dir` and restore the backup with your own \
+             --initial-cluster"
         )
     })?;
     match log.owner.map(|owner| owner.member) {
@@ -125,33 +158,4 @@ fn current_members(data: &Path, backend: &Backend, log: &Log) -> Result<Membersh
         )),
         Some(_) | None => Ok(members),
     }
-}
-
-fn read_backend(database: &Database<&DatabaseFile>) -> Result<Backend, String> {
-    let meta = read_bucket(database, "meta")?;
-    let get = |key: &str| meta.get(key.as_bytes());
-    // The index is absent before the first write, and the storage version before etcd 3.6.
-    let applied = get("consistent_index").and_then(|index| index.first_chunk());
-    let applied = applied.map_or(0, |index| u64::from_be_bytes(*index));
-    let is_authoritative =
-        get("storageVersion").is_some_and(|version| !version.starts_with(b"3.5."));
-    let members = read_bucket(database, "members")?.into_iter().map(|(key, value)| {
-        let id = str::from_utf8(&key).ok().and_then(|id| u64::from_str_radix(id, 16).ok());
-        let member = id.zip(serde_json::from_slice(&value).ok());
-        member.ok_or_else(|| format!("cannot decode member {}", key.escape_ascii()))
-    });
-    Ok(Backend { members: members.collect::<Result<_, _>>()?, is_authoritative, applied })
-}
-
-fn read_bucket(
-    database: &Database<&DatabaseFile>,
-    name: &str,
-) -> Result<BTreeMap<Bytes, Bytes>, String> {
-    let mut all = BTreeMap::new();
-    if let Some(mut bucket) = database.bucket(name).map_err(|error| error.to_string())? {
-        while let Some(pair) = bucket.next_pair().map_err(|error| error.to_string())? {
-            all.insert(pair.key, pair.value);
-        }
-    }
-    Ok(all)
 }

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use prost::Message;
 use serde_json::Value;
 
-use super::wal::{Log, REQUEST, numbered_files};
+use super::backend::Configuration;
+use super::requests::Kind;
+use super::wal::{Log, numbered_files};
 
 /// A v2 request in the WAL.
 #[derive(Clone, PartialEq, Message)]
@@ -32,6 +34,14 @@ struct SnapshotFile {
 struct Snapshot {
     #[prost(bytes = "bytes", tag = "1")]
     v2_store: Bytes,
+    #[prost(message, required, tag = "2")]
+    metadata: Metadata,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Metadata {
+    #[prost(message, required, tag = "1")]
+    configuration: Configuration,
 }
 
 impl Request {
@@ -43,29 +53,33 @@ impl Request {
 }
 
 /// Returns `None` for a corrupt file, which etcd skips too, and for one without a v2 store.
-pub fn read_snapshot(path: &Path) -> Option<Value> {
+pub fn read_snapshot(path: &Path) -> Option<(Value, Configuration)> {
     let file = SnapshotFile::decode(Bytes::from(fs::read(path).ok()?)).ok()?;
     if crc32c::crc32c(&file.snapshot) != file.checksum {
         return None;
     }
-    serde_json::from_slice(&Snapshot::decode(file.snapshot).ok()?.v2_store).ok()
+    let Snapshot { v2_store, metadata } = Snapshot::decode(file.snapshot).ok()?;
+    Some((serde_json::from_slice(&v2_store).ok()?, metadata.configuration))
 }
 
 /// Whether the latest snapshot in `snap` has keys of clients, or a later entry writes one.
 pub fn has_keys(snap: &Path, log: &Log) -> bool {
     let files = numbered_files(snap, "snap").unwrap_or_default();
     let latest = files.iter().rev().find_map(|(path, index)| Some((*index, read_snapshot(path)?)));
-    let (index, store) = latest.unwrap_or_default();
+    let (index, (store, _)) = latest.unwrap_or_default();
     let keys = store.pointer("/Root/Children/1/Children").and_then(Value::as_object);
-    let later = log.entries.values().filter(|entry| entry.index > index && entry.kind == REQUEST);
-    let mut requests = later.filter_map(|entry| Request::parse(&entry.data));
+    let later = log.entries.values().filter(|entry| entry.index > index);
+    let mut requests = later.filter_map(|entry| {
+        let Kind::V2(request) = Kind::of(entry)? else { return None };
+        Some(request)
+    });
     keys.is_some_and(|keys| !keys.is_empty())
         || requests.any(|it| it.path.starts_with(b"/1/") && matches!(&*it.method, b"PUT" | b"POST"))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::requests::tests::examples;
+    use super::super::replay::tests::examples;
     use super::*;
 
     #[test]
