@@ -18,6 +18,7 @@
 //! | `secrets` | key files as people save them; errors that must not reveal a secret |
 //! | `backup`, `restore` | backups, and a genuine etcd that goes on from them; the same the other way |
 //! | `file_systems`, `migration` | stray files, limited file systems and partial data directories; moving from and to etcd |
+//! | `replay` | the conversion of etcd's WAL, compared with etcd's own recovery |
 //! | `rolling_migration` | `--migrate-from-etcd` |
 //! | `locks`, `locks_over_json` | the services Lock and Election, over gRPC and over HTTP |
 //! | `range_stream` | ranges that are read page by page |
@@ -38,7 +39,7 @@
 //! environment: then they fail.
 //!
 //! `GENUINE_ETCD_36` names a directory with an `etcd` of 3.6 or later, for the one test in `discovery` that
-//! needs it. That test runs with `--ignored`.
+//! needs it. That test runs with `--ignored`. The tests in `replay` also use it if it is set.
 //!
 //! `TURNOVER_SECONDS=300` makes `turnover` keep up its load for five minutes instead of 15 s, and
 //! `--nocapture` shows what came of it.
@@ -104,6 +105,7 @@ mod range_stream;
 mod refusals;
 mod repair;
 mod replacing;
+mod replay;
 mod restore;
 mod results;
 mod rolling_migration;
