@@ -77,7 +77,7 @@ pub fn read_backend(database: &Database<&DatabaseFile>) -> Result<Backend, Strin
     Ok(backend)
 }
 
-fn read_bucket(
+pub fn read_bucket(
     database: &Database<&DatabaseFile>,
     name: &str,
 ) -> Result<BTreeMap<Bytes, Bytes>, String> {
