@@ -358,11 +358,6 @@ fn the_last_writes_of_a_killed_etcd_with_users_come_along() {
     let txn = r#"{"success":[{"request_put":{"key":"cm9vdA=="}}]}"#;
     assert_eq!(http_post_with(&etcd.client_url, "/v3/kv/txn", &token, txn).0, 403);
     etcd.kill();
-    let (code, said) = utl(["snapshot", "save", &data, text(&file)]);
-    assert!(code == Some(1) && said.contains("authorized a write"), "{said}");
-    etcd.run();
-    shown(&["etcdctl"], &etcd.client_url, "--user=root:r put any 1");
-    etcd.stop("TERM");
     done(["snapshot", "save", &data, text(&file)]);
 }
 

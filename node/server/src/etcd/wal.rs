@@ -261,10 +261,9 @@ fn is_torn(file: &[u8], begin: usize, end: usize) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::store::Store;
     use quorate_reached::fuzz::Fuzz;
 
-    use super::super::requests::{replay, tests::examples};
+    use super::super::replay::tests::{examples, replay};
     use super::*;
 
     /// A log of entries with the data of a put each, in a file with room for more.
@@ -374,9 +373,9 @@ mod tests {
             let mut summed = input.to_vec();
             sum_up(&mut summed);
             for file in [input.to_vec(), summed] {
-                let (mut store, mut log) = (Store::new(), Log::default());
+                let mut log = Log::default();
                 let _ = read(&file.into(), &mut 0, &mut log);
-                let _ = log.after(0).and_then(|entries| replay(&mut store, entries));
+                let _ = log.after(0).map(|_| replay(&log));
             }
         });
     }
