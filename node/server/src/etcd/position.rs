@@ -1,16 +1,14 @@
 //! Where an etcd member's log stands. Reading this converts no keys and replays no requests, so it
 //! also works on data that cannot be migrated.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
-use bytes::Bytes;
 use quorate_core::types::{Index, LogId, Term};
 use quorate_core::wal::Identity;
 
 use super::database::DatabaseFile;
 use super::wal::Log;
-use super::{Membership, database_of, members, read_backend, read_bucket, wal_of};
+use super::{Membership, database_of, members, read_backend, wal_of};
 
 /// The position of one member.
 pub struct Position {
@@ -34,13 +32,12 @@ impl Position {
         let file = DatabaseFile::open(&path).map_err(|why| in_database(&why))?;
         let database = file.pin().map_err(|why| in_database(&why))?;
         let backend = read_backend(&database).map_err(|why| in_database(&why))?;
-        let bucket = |name: &str| read_bucket(&database, name).map_err(|why| in_database(&why));
-        let applied_term = applied_term(&bucket("meta")?, &bucket("cluster")?);
         let log = Log::read(&wal).map_err(|why| format!("{}: {why}", wal.display()))?;
         let (last, index) = (log.last(), Index(log.commit.max(backend.applied)));
         let is_restored = log.is_restored() && index <= last.index;
-        // The restore of etcd 3.4 leaves the term of the backup in the database.
-        let applied_term = applied_term.filter(|_| !is_restored).unwrap_or_default();
+        // etcd 3.4 and its restore tool leave the term that a backup had.
+        let has_term = !is_restored && backend.cluster_minor > Some(4);
+        let applied_term = Term(if has_term { backend.applied_term } else { 0 });
         let members = members::read(&data.join("member/snap"), &backend, &log);
         Ok(Self {
             owner: log.owner.ok_or_else(|| format!("{}: the WAL is empty", wal.display()))?,
@@ -51,10 +48,4 @@ impl Position {
             is_restored,
         })
     }
-}
-
-/// The term at the consistent index. etcd 3.4 does not maintain it, but may have inherited it.
-fn applied_term(meta: &BTreeMap<Bytes, Bytes>, cluster: &BTreeMap<Bytes, Bytes>) -> Option<Term> {
-    cluster.get(&b"clusterVersion"[..]).filter(|version| !version.starts_with(b"3.4."))?;
-    Some(Term(u64::from_be_bytes(*meta.get(&b"term"[..])?.first_chunk()?)))
 }

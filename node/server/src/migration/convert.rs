@@ -89,7 +89,7 @@ impl Conversion {
     /// Reads the data directory, and changes nothing.
     pub fn read(config: &Config) -> Result<Self, String> {
         let Etcd { mut store, last, owner, members, has_v2_keys } =
-            etcd::read_unlocked(&config.data_dir, config.wal_dir.as_deref())?;
+            etcd::read_unlocked(&config.data_dir, config.wal_dir.as_deref(), config.election)?;
         let members = members?;
         let owner = owner.filter(|_| last.term > Term(0)).ok_or("etcd's WAL has no entries")?;
         let status = describe(owner, last, &members);
