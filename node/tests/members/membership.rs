@@ -1,16 +1,18 @@
 //! Members that are added, promoted, replaced and removed, as an operator does it: with a command of the
 //! client, and with the settings that it prints.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use serde_json::{Value, json};
 use tonic::Code;
 
 use crate::common::cluster::{assert_equal, leader, started};
 use crate::common::etcd::can_run;
-use crate::common::{Client, SOON, Server, ended, quorate, wait};
+use crate::common::{Client, SOON, Server, ended, http_post_with, quorate, wait};
 
 /// Runs a command of the client against these members. Returns what it printed, which must be no error.
 pub fn ctl(members: &[Server], line: &str) -> String {
@@ -356,4 +358,29 @@ async fn a_member_moves_to_the_address_of_a_founder_that_was_removed() {
     members.push(moved.with_instead(&format!("--initial-advertise-peer-urls={url}")));
     members[1].run();
     assert_equal(&members).await;
+}
+
+#[test]
+fn a_peer_url_that_is_removed_and_added_again_at_once_gets_a_new_id() {
+    let members = started(&["--enable-v2", "--strict-reconfig-check=false"]);
+    let url = Server::single().peer_url.clone();
+    let mut ids = BTreeSet::new();
+    for round in 0..18 {
+        let via = &members[round % 3];
+        let id = if round < 12 {
+            let add = json!({"peerURLs": [url], "isLearner": round % 2 == 0}).to_string();
+            let (status, body) = via.post("/v3/cluster/member/add", &add);
+            assert_eq!(status, 200, "{body}");
+            let added: Value = serde_json::from_str(&body).unwrap();
+            format!("{:x}", added["member"]["ID"].as_str().unwrap().parse::<u64>().unwrap())
+        } else {
+            let (header, add) = ("Content-Type: application/json", json!({"peerURLs": [url]}));
+            let (status, body) =
+                http_post_with(&via.client_url, "/v2/members", header, &add.to_string());
+            assert_eq!(status, 201, "{body}");
+            serde_json::from_str::<Value>(&body).unwrap()["id"].as_str().unwrap().to_owned()
+        };
+        ctl(&members, &format!("member remove {id}"));
+        assert!(ids.insert(id));
+    }
 }

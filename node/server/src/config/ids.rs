@@ -3,7 +3,8 @@
 //! They are those that etcd would give, so that dashboards and scripts find the same ones. The name
 //! of a member has no part in them.
 //!
-//! That of a member which is added later has the time in it: so it never had another one.
+//! The ID of an added member is random. etcd derives it from the current second, so it repeats if a
+//! peer URL is removed and added again at once.
 
 use quorate_core::types::{ClusterId, NodeId};
 use sha1::{Digest, Sha1};
@@ -15,11 +16,6 @@ pub fn member_id(peer_urls: &[String], token: &str) -> NodeId {
     let mut text = sorted.concat();
     text.push_str(token);
     NodeId(first_eight(text.as_bytes()))
-}
-
-/// The id of a member that is added to a running cluster, at this Unix time in seconds.
-pub fn added_member_id(peer_urls: &[String], now: u64) -> NodeId {
-    member_id(peer_urls, &now.to_string())
 }
 
 /// The id of a cluster: SHA-1 over the ids of its founding members in ascending order.

@@ -3,7 +3,6 @@
 //! Not here: which changes are refused (core's `store/members.rs`), when a member counts.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_common::grpc::protocol::status;
 use quorate_common::grpc::stubs::etcdserverpb::cluster_server;
@@ -20,9 +19,9 @@ use quorate_core::router::{Request as RouterRequest, Response as RouterResponse}
 use tonic::{Request, Response, Status, async_trait};
 
 use super::{serve, unexpected};
-use crate::config::ids::added_member_id;
 use crate::config::membership::MemberChanges;
 use crate::member::Member;
+use crate::member::threads::fresh;
 
 /// The service of members.
 pub struct Cluster(pub Arc<Member>);
@@ -107,9 +106,8 @@ pub fn change_of(change: Change, flags: MemberChanges) -> MemberChange {
 
 /// The change that adds a member with these URLs.
 pub fn addition(peer_ur_ls: Vec<String>, is_learner: bool) -> Change {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let id = added_member_id(&peer_ur_ls, now.as_secs()).0;
-    Change::Add(Listed { id, peer_ur_ls, is_learner, ..Listed::default() })
+    // A random ID is unused even if this member has not applied the latest removal yet.
+    Change::Add(Listed { id: fresh(), peer_ur_ls, is_learner, ..Listed::default() })
 }
 
 /// Members are dialled at these: they must be valid URLs.

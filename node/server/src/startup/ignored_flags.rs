@@ -47,7 +47,7 @@ fn other_flags(config: &Config, own: NodeId, members: &[Member]) -> Vec<&'static
             vec!["--initial-cluster"]
         };
     }
-    // Ids are made of the URLs and the token; that of a member that was added, of the time as well.
+    // Ids are made of the URLs and the token; that of an added member is random.
     if config.may_found && !is_own { vec!["--initial-cluster-token"] } else { Vec::new() }
 }
 
