@@ -14,14 +14,15 @@
 //! - AD2. Only recorded evidence rejects a member, and one peer's evidence does so only if it
 //!   outweighs the evidence against that peer.
 //! - AD3. A failed handshake records nothing about the peer.
+//! - AD4. The driver screens each message first, and does not pass on one that is deferred.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::handshake::{Evidence, Hello};
 use super::{
-    Input, Introduction, JoinReply, Newcomer, Output, Refusal, Rejection, Roster, Started, Status,
-    Verdict, force, members,
+    Deferral, Input, Introduction, JoinReply, Newcomer, Output, PeerProcesses, Refusal, Rejection,
+    Roster, Started, Status, Verdict, force, members,
 };
 use crate::planted::Bug;
 use crate::quorum::majority;
@@ -178,14 +179,55 @@ impl Admission {
         out.into_iter().filter_map(asked).collect()
     }
 
+    /// Defers a join request that would replace the record of a running process (AD4).
+    pub fn screen_join_request(
+        &self,
+        from: &Introduction,
+        store: &Store,
+        processes: &mut PeerProcesses,
+    ) -> Result<(), Deferral> {
+        // A rejection records nothing, and must not wait: emptied members that get no result from
+        // their peers would bootstrap a second cluster.
+        let known = self.roster.others.get(&from.member).copied();
+        if from.check(known, status_of(from.member, store)).is_err() {
+            return Ok(());
+        }
+        self.screen(from, processes)
+    }
+
+    /// Defers a handshake if either side may be the second process of its member (AD4).
+    pub fn screen_hello(
+        &mut self,
+        theirs: &Hello,
+        processes: &mut PeerProcesses,
+    ) -> Result<(), Deferral> {
+        if theirs.to.cluster != self.identity.cluster {
+            return Ok(());
+        }
+        let Evidence { known, connected, .. } = theirs.evidence;
+        let knows_other =
+            theirs.to == self.identity && known.is_some_and(|known| known.start != self.roster.own);
+        let mut outcome = self.screen(&theirs.from, processes);
+        if outcome.is_ok() && connected && knows_other {
+            outcome = Err(Deferral::ConnectedElsewhere);
+        }
+        // A copy of a learner must not keep the sole voter from serving.
+        if outcome.is_err_and(|deferral| deferral != Deferral::Duplicate) {
+            self.on_deferred();
+        }
+        outcome
+    }
+
+    /// A handshake was deferred. A sole voter keeps listening, because the retry may reject it.
+    pub fn on_deferred(&mut self) {
+        if let AdmissionState::Listening(left) = &mut self.state {
+            *left = LISTEN;
+        }
+    }
+
     /// Responds to the join request of a new directory. `term` is this member's current term.
     pub fn on_join_request(&mut self, from: &Introduction, store: &Store, term: Term) -> JoinReply {
-        let status = Status {
-            promised: term > Term(1),
-            published: store.has_published(from.member),
-            removed: store.has_removed(from.member),
-            ..Status::default()
-        };
+        let status = Status { promised: term > Term(1), ..status_of(from.member, store) };
         JoinReply::new(self.roster.meet(from, status), self.roster.has_joined())
     }
 
@@ -201,6 +243,7 @@ impl Admission {
         let was_voter = self.former_voters.as_ref().is_some_and(|former| former.contains(&peer));
         let evidence = Evidence {
             known: self.roster.others.get(&peer).copied(),
+            connected: false,
             published: store.has_published(peer),
             removed,
             sole_voter: self.is_sole_voter(store) && !was_voter && !removed,
@@ -235,6 +278,15 @@ impl Admission {
     /// weighed, so the member exits without recording the rejection.
     pub fn on_refusal(&mut self, by: NodeId, reason: Refusal) {
         self.state = AdmissionState::Rejected(Rejection { by, reason });
+    }
+
+    fn screen(&self, from: &Introduction, processes: &mut PeerProcesses) -> Result<(), Deferral> {
+        if from.member == self.identity.member {
+            return if from.start == self.roster.own { Ok(()) } else { Err(Deferral::Duplicate) };
+        }
+        // A member that has not joined dials no peer, so it cannot probe one.
+        let known = self.roster.others.get(&from.member).filter(|_| self.roster.has_joined());
+        known.map_or(Ok(()), |known| processes.check(from, known.start))
     }
 
     fn compare(
@@ -314,4 +366,9 @@ impl Admission {
         self.roster.rejection = (!self.is_disposable()).then_some(rejection);
         self.state = AdmissionState::Rejected(rejection);
     }
+}
+
+fn status_of(member: NodeId, store: &Store) -> Status {
+    let (published, removed) = (store.has_published(member), store.has_removed(member));
+    Status { published, removed, ..Status::default() }
 }

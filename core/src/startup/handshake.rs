@@ -15,7 +15,7 @@
 
 use alloc::collections::BTreeSet;
 
-use super::{Introduction, Known, Refusal, Status};
+use super::{Introduction, Known, PeerProcesses, Refusal, Status};
 use crate::types::NodeId;
 use crate::wal::Identity;
 
@@ -37,6 +37,8 @@ pub struct Hello {
 pub struct Evidence {
     /// The recipient's latest known start.
     pub known: Option<Known>,
+    /// The sender is still connected to the process of that start.
+    pub connected: bool,
     /// The recipient has published its client URLs, so it once took part.
     pub published: bool,
     /// The recipient was removed.
@@ -74,6 +76,14 @@ impl Hello {
     #[must_use]
     pub fn new(to: Identity, from: Introduction, evidence: Evidence) -> Self {
         Self { to, from, evidence }
+    }
+
+    /// Adds whether the sender is connected to the process that it has recorded for the recipient.
+    #[must_use]
+    pub fn with_connection(mut self, processes: &PeerProcesses) -> Self {
+        let connected = processes.connected(self.to.member);
+        self.evidence.connected = self.evidence.known.is_some_and(|it| Some(it.start) == connected);
+        self
     }
 
     /// What the sender holds against the sender of `other`, its intended recipient.

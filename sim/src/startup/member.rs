@@ -8,13 +8,13 @@ use quorate_core::actors::{self, Consensus, Round};
 use quorate_core::api::etcdserverpb::{Member as Listed, PutRequest};
 use quorate_core::api::wire::Publish;
 use quorate_core::api::wire::command::Action;
-use quorate_core::link::Link;
+use quorate_core::link::{ConnectionId, Link};
 use quorate_core::member::{Config, FORWARDS, Input};
 use quorate_core::raft::{Envelope, RETENTION_BYTES, WINDOW_BYTES};
 use quorate_core::request::{self, Answer, RequestLimits};
 use quorate_core::snap::{Order, SnapshotFiles, SnapshotRoom};
 use quorate_core::snapshotter::Snapshotter;
-use quorate_core::startup::{Admission, AdmissionState, Operation, Started};
+use quorate_core::startup::{Admission, AdmissionState, Operation, PeerProcesses, Started};
 use quorate_core::store::{Image, Store};
 use quorate_core::types::{NodeId, RequestId, Seconds, Ticks};
 use quorate_core::wal::{Identity, Wal};
@@ -30,6 +30,8 @@ pub(super) struct Member {
     /// Unique among all processes of a run.
     pub boot: u64,
     pub admission: Admission,
+    pub processes: PeerProcesses,
+    pub connections: BTreeMap<(NodeId, ConnectionId), Remote>,
     pub consensus: Consensus,
     pub store: Store,
     pub peers: BTreeMap<NodeId, Peer>,
@@ -49,14 +51,22 @@ pub(super) struct Member {
 pub(super) struct Peer {
     pub machine: usize,
     pub link: Link,
-    /// The attempt that succeeded, and the process that accepted it.
-    pub connection: Option<(u64, u64)>,
+}
+
+/// The other end of a connection.
+#[derive(Clone, Copy)]
+pub(super) struct Remote {
+    pub machine: usize,
+    pub boot: u64,
+    /// Its ID for the connection.
+    pub id: ConnectionId,
 }
 
 impl Member {
     pub fn new(mut started: Started, boot: u64) -> Self {
         let identity = started.wal.identity;
         let admission = Admission::new(&started, None);
+        let processes = PeerProcesses::new(&started);
         let config = Config {
             id: identity.member,
             cluster: identity.cluster,
@@ -78,6 +88,8 @@ impl Member {
             identity,
             boot,
             admission,
+            processes,
+            connections: BTreeMap::new(),
             consensus: Consensus::new(consensus.expect("the planner checked WAL and backend")),
             store: started.store,
             peers: BTreeMap::new(),
@@ -195,9 +207,10 @@ impl Member {
             self.peers.entry(NodeId(listed.id)).or_insert_with(|| Peer {
                 machine: machine_of(listed),
                 link: Link::new(1, None).with_prompt_redial(),
-                connection: None,
             });
         }
-        self.peers.retain(|peer, _| !self.store.has_removed(*peer));
+        for (peer, _) in self.peers.extract_if(.., |peer, _| self.store.has_removed(*peer)) {
+            self.processes.remove(peer);
+        }
     }
 }

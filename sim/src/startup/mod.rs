@@ -9,11 +9,14 @@
 //! with a client that writes through every running process. What must hold:
 //!
 //! - A stale member beside reachable peers acknowledges no write, exits, and stays rejected.
+//! - A second process with the ID of a running member leaves that member able to restart.
 //! - No other member exits or fails to start, wherever its startup was interrupted.
 //! - After each step, exactly the expected members serve, and each has all acknowledged writes.
 
 mod backup;
 mod cluster;
+mod connections;
+mod copies;
 mod machine;
 mod member;
 mod operator;

@@ -16,6 +16,7 @@ use quorate_core::wal::Identity;
 
 use super::backup;
 use super::cluster::{Check, Cluster};
+use super::copies::RunningCopies;
 use super::machine::{Flags, Process, Role, listed};
 use super::member::{BACKEND_LAG, Member};
 use super::plan::{Action, MACHINES, StartupPlan, Step};
@@ -113,6 +114,24 @@ impl Operator {
             (Action::OldFlags, _) => self.empty_disk(step, Flags::bootstrap(self.initial)),
             (Action::OldDisk, _) => self.old_disk(step),
             (Action::WrongDisk, _) => self.wrong_disk(at),
+            (Action::PowerCut, _) => {
+                self.cluster.power_cut(at);
+                self.settle(None)
+            }
+            (Action::RunCopy | Action::RunForcedCopy, _) => {
+                self.run_copies(step, vec![(at, self.copy(at).data)])
+            }
+            (Action::RunCopies, _) => {
+                let all = self.members.keys().map(|at| (*at, self.copy(*at).data));
+                self.run_copies(step, all.collect())
+            }
+            (Action::RunOldCopy, _) => {
+                let own = (self.generation, self.member(at).identity);
+                let copy = self.copies.get(&at).filter(|it| (it.generation, it.identity) == own);
+                let Some(copy) = copy else { return Ok(()) };
+                self.run_copies(step, vec![(at, copy.data.clone())])
+            }
+            (Action::RunEmpty, _) => self.run_copies(step, vec![(at, DataDirectory::default())]),
         }
     }
 
@@ -246,6 +265,20 @@ impl Operator {
             boot,
             is_sole_voter: self.other_voters(at) == 0,
         }
+    }
+
+    /// Whatever the peers have recorded about a copy shows when its original restarts.
+    fn run_copies(&mut self, step: Step, directories: Vec<(usize, DataDirectory)>) -> Check {
+        let originals: Vec<usize> = directories.iter().map(|(at, _)| *at).collect();
+        let copies = RunningCopies {
+            directories,
+            others: self.members.keys().copied().filter(|at| !originals.contains(at)).collect(),
+            force: step.action == Action::RunForcedCopy,
+            redirected: step.partitioned.then_some(step.machine),
+        };
+        copies.run(&mut self.cluster, &mut self.random)?;
+        originals.iter().for_each(|at| self.cluster.machines[*at].start(Role::Member));
+        self.settle(None)
     }
 
     fn empty_disk(&mut self, Step { machine: at, partitioned, .. }: Step, flags: Flags) -> Check {

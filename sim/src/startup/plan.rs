@@ -55,6 +55,18 @@ words! {
         Restore = "restore",
         /// Empties all machines, and bootstraps a cluster with the first flags, and so the same IDs.
         Rebuild = "rebuild",
+        /// Cuts its power and restarts it. Its connections become silent, but stay open.
+        PowerCut = "power-cut",
+        /// Runs a copy of its directory on another machine, while it keeps running.
+        RunCopy = "run-copy",
+        /// The same for all members at once.
+        RunCopies = "run-copies",
+        /// The same with its last copy, which may be from an earlier start.
+        RunOldCopy = "run-old-copy",
+        /// The same with `--force-new-cluster`.
+        RunForcedCopy = "run-forced-copy",
+        /// The same with its flags and an empty directory.
+        RunEmpty = "run-empty",
     }
 }
 
@@ -78,6 +90,8 @@ pub struct StartupPlan {
     pub(super) members: usize,
     /// Whether handshakes lack the evidence, as between members of older releases.
     pub(super) old_handshake: bool,
+    /// Whether members accept a new process without probing the recorded one, as 0.3.0 does.
+    pub(super) no_probe: bool,
     pub(super) steps: Vec<Step>,
 }
 
@@ -102,7 +116,7 @@ impl StartupPlan {
             vec![Action::Add, Action::Add, Action::Add, Action::Copy, Action::OldDisk];
         actions.extend(Action::ALL.iter().filter(|_| random.below(2) == 0));
         let steps = (0..20).map(|_| Step::draw(&mut random, &actions)).collect();
-        Self { seed, members, old_handshake: false, steps }
+        Self { seed, members, old_handshake: false, no_probe: false, steps }
     }
 }
 
@@ -151,6 +165,9 @@ impl fmt::Display for StartupPlan {
         if self.old_handshake {
             writeln!(f, "old-handshake")?;
         }
+        if self.no_probe {
+            writeln!(f, "no-probe")?;
+        }
         self.steps.iter().try_for_each(|step| writeln!(f, "{step}"))
     }
 }
@@ -177,13 +194,15 @@ impl FromStr for StartupPlan {
         if lines.next().is_none_or(|(line, _)| line != HEAD) {
             return Err(ParseError(format!("a startup plan begins with the line \"{HEAD}\"")));
         }
-        let mut plan = Self { seed: 0, members: 1, old_handshake: false, steps: Vec::new() };
+        let mut plan =
+            Self { seed: 0, members: 1, old_handshake: false, no_probe: false, steps: Vec::new() };
         for (line, at) in lines {
             let failed = |cause| ParseError(format!("line {at}: {cause}"));
             match line.split_whitespace().collect::<Vec<_>>()[..] {
                 ["seed", seed] => plan.seed = number(seed).map_err(failed)?,
                 ["members", count] => plan.members = machines(count).map_err(failed)?,
                 ["old-handshake"] => plan.old_handshake = true,
+                ["no-probe"] => plan.no_probe = true,
                 ref words => plan.steps.push(Step::parse(words).map_err(failed)?),
             }
         }

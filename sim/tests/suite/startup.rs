@@ -31,6 +31,25 @@ fn random_seeds_find_the_split_brain_of_the_old_handshake() {
 }
 
 #[test]
+fn random_seeds_find_that_a_copy_stops_its_original_without_the_probe() {
+    let unprobed = |plan: &StartupPlan| format!("{plan}no-probe").parse::<StartupPlan>().unwrap();
+    let stops = |plan: &StartupPlan| {
+        unprobed(plan).run(None).is_err_and(|it| it.invariant == Invariant::MemberMustStart)
+    };
+    let found = (1..20).map(StartupPlan::draw).find(stops).expect("no seed finds it");
+    assert_eq!(found.run(None), Ok(()));
+    for lines in [
+        "seed 17; members 3; run-copies 1 crash 36",
+        "members 3; run-copy 2",
+        "members 3; run-forced-copy 2 partitioned",
+        "seed 2; add 3 crash 18; run-copies 1 partitioned crash 5",
+    ] {
+        assert!(stops(&plan(lines)), "{lines}");
+        assert_eq!(plan(lines).run(None), Ok(()), "{lines}");
+    }
+}
+
+#[test]
 fn seeds_reach_every_outcome() {
     let all: String = (1..150).map(|seed| events(&StartupPlan::draw(seed))).collect();
     for event in [
@@ -38,6 +57,9 @@ fn seeds_reach_every_outcome() {
         "is rejected: copy",
         "is rejected: removed",
         "Disputed",
+        "Probing",
+        "Duplicate",
+        "ConnectedElsewhere",
         "WrongRecipient",
         "does not start: member",
         "with its own --data-dir",

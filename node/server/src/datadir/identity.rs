@@ -4,7 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_core::migration::Status;
-use quorate_core::startup::{Admission, AdmissionState, Introduction, Rejection, Started};
+use quorate_core::startup::{
+    Admission, AdmissionState, Introduction, PeerProcesses, Rejection, Started,
+};
 use quorate_core::wal::Identity;
 use tokio::sync::Notify;
 use tokio::task::block_in_place;
@@ -21,9 +23,12 @@ pub struct DirectoryIdentity {
     pub identity: Identity,
     /// The record of its migration from etcd, which members that are replaced later need.
     pub migration: Option<Status>,
-    advice: Advice,
+    /// The recovery steps for this member.
+    pub advice: Advice,
     founding: Founding,
     state: Mutex<(Admission, Disk)>,
+    /// Has its own lock, because connections must not wait for an fsync.
+    processes: Mutex<PeerProcesses>,
     /// Consensus reads this on every tick, and must not wait for an fsync.
     is_admitted: AtomicBool,
     rejected: Notify,
@@ -40,6 +45,7 @@ impl DirectoryIdentity {
             founding: data.founding().clone(),
             is_admitted: AtomicBool::new(admission.state() == AdmissionState::Admitted),
             state: Mutex::new((admission, disk)),
+            processes: Mutex::new(PeerProcesses::new(started)),
             rejected: Notify::new(),
         }
     }
@@ -71,6 +77,11 @@ impl DirectoryIdentity {
             self.rejected.notify_one();
         }
         result
+    }
+
+    /// Which process runs as each peer. No other lock may be taken while this one is held.
+    pub fn processes(&self) -> MutexGuard<'_, PeerProcesses> {
+        self.processes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits until this member is rejected.

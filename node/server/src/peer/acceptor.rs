@@ -24,6 +24,7 @@ use hyper_util::server::conn::auto;
 use quorate_common::net::tcp;
 use quorate_common::net::wire::Wire;
 use quorate_common::stream::Stream;
+use quorate_core::startup::Start;
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 use tokio::time::sleep;
@@ -31,7 +32,7 @@ use tonic::body::Body;
 
 use super::connections::PeerConnections;
 use super::handshake::{self, Greeting, Refusal};
-use super::{identity_check, release_headers};
+use super::{deferral, identity_check, release_headers};
 use crate::link::Peers;
 use crate::member::Member;
 
@@ -107,6 +108,7 @@ impl Acceptor {
     fn accept(
         &self,
         greeting: Greeting,
+        process: Option<Start>,
         request: Request<Incoming>,
     ) -> Result<Response<Body>, Refusal> {
         // Release 0.1.0 takes no part in the identity check.
@@ -114,7 +116,7 @@ impl Acceptor {
         let connections = (!removed).then(|| self.connections(greeting.from)).flatten();
         let connections = connections.ok_or_else(|| greeting.unknown_member())?;
         release_headers::meet(&self.member, greeting.from, request.headers())?;
-        connections.accept(hyper::upgrade::on(request), greeting.protocol);
+        connections.accept(hyper::upgrade::on(request), greeting.protocol, process);
         let mut agreed = Response::new(Body::empty());
         *agreed.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         handshake::agree(agreed.headers_mut());
@@ -156,14 +158,21 @@ pub fn answer(
         return Err(handshake::refuse(StatusCode::HTTP_VERSION_NOT_SUPPORTED, text));
     }
     let greeting = Greeting::parse(request.headers())?;
+    let hello = identity_check::read(greeting.from, greeting.recipient(), request.headers())?;
+    if let Err(deferred) = identity_check::screen(member, hello.as_ref()) {
+        greeting.check(member.identity)?;
+        if let Some(connections) = acceptor.and_then(|it| it.lock().get(&greeting.from).cloned()) {
+            connections.wake();
+        }
+        return Ok(deferral::response(member, greeting.from, deferred));
+    }
     // A handshake for another member can also show that this one is stale.
-    let checked =
-        identity_check::check(member, greeting.from, greeting.recipient(), request.headers());
+    let checked = identity_check::check(member, hello.as_ref());
     log_wrong_recipient(greeting, member.identity);
     greeting.check(member.identity)?;
     let mut response = checked
         .and_then(|()| acceptor.ok_or_else(|| identity_check::not_joined(greeting.to)))
-        .and_then(|acceptor| acceptor.accept(greeting, request))
+        .and_then(|acceptor| acceptor.accept(greeting, hello.map(|it| it.from.start), request))
         .unwrap_or_else(Refusal::into_response);
     identity_check::write(member, greeting.from, response.headers_mut());
     Ok(response)

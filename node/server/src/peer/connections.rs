@@ -13,19 +13,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
-use bytes::Bytes;
 use hyper::upgrade::OnUpgrade;
 use quorate_common::clock::{TICK, passed};
 use quorate_common::net::tcp::DialError;
 use quorate_common::stream::Stream;
 use quorate_core::link::{self, ConnectionId, Input, News, Output, PROBES, TWO_WAY};
 use quorate_core::member;
+use quorate_core::startup::{PeerProcesses, Start};
 use quorate_core::types::Ticks;
 use tokio::io::AsyncRead;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
+use super::dial::Established;
 use super::handshake::OTHER_CLUSTER;
 use super::reader::Reader;
 use super::{acceptor, dial, probe};
@@ -94,15 +95,22 @@ impl PeerConnections {
             connection.task.abort();
         }
         self.link.set_route(None);
+        self.processes().remove(self.link.peer);
+    }
+
+    /// Sends any probe that is due without waiting for the next tick.
+    pub fn wake(&self) {
+        self.changed.notify_one();
     }
 
     /// Takes over a connection that the peer has made. It has greeted, and is being answered.
-    pub fn accept(self: &Arc<Self>, upgrade: OnUpgrade, protocol: u64) {
+    pub fn accept(self: &Arc<Self>, upgrade: OnUpgrade, protocol: u64, process: Option<Start>) {
         let mut state = self.lock();
         state.accepted += 1;
         let number = state.accepted;
-        let task =
-            tokio::spawn(critical(Arc::clone(self).serve_accepted(number, upgrade, protocol)));
+        let task = tokio::spawn(critical(
+            Arc::clone(self).serve_accepted(number, upgrade, protocol, process),
+        ));
         state.open.insert(ConnectionId::Accepted(number), Connection::new(task.abort_handle()));
     }
 
@@ -150,6 +158,7 @@ impl PeerConnections {
                 }
             }
             Output::Close(id) => {
+                self.processes().on_close(self.link.peer, id);
                 if let Some(connection) = state.open.remove(&id) {
                     connection.task.abort();
                 }
@@ -194,16 +203,32 @@ impl PeerConnections {
     /// Tells the machine the time; returns how long it needs no tick.
     fn tick(self: &Arc<Self>) -> Ticks {
         let mut state = self.lock();
+        let ticks = passed(&mut state.clock);
+        self.tick_processes(&state, ticks);
         // First what was heard: a connection must not time out for bytes that came in time.
         let heard = |(id, connection): (&ConnectionId, &Connection)| {
             connection.heard.swap(false, Ordering::Relaxed).then_some(*id)
         };
         for id in state.open.iter().filter_map(heard).collect::<Vec<_>>() {
+            self.processes().on_received(self.link.peer, id);
             self.step_in(&mut state, Input::Heard(id));
         }
-        let ticks = passed(&mut state.clock);
         self.step_in(&mut state, Input::Tick(ticks));
         state.machine.rest()
+    }
+
+    fn tick_processes(&self, state: &State, ticks: Ticks) {
+        let (peer, now) = (self.link.peer, probe::now());
+        self.processes().tick(peer, ticks);
+        if self.link.urls().is_empty() {
+            self.processes().on_dial_failure(peer, 0);
+        }
+        let due = self.processes().take_probes(peer, now);
+        let due = due.iter().filter_map(|id| state.open.get(id)).filter(|it| it.is_probed);
+        for writer in due.filter_map(|connection| connection.writer.as_ref()) {
+            // If this one is dropped, the probe that follows the next beat takes its place.
+            let _ = writer.send(frames::probe(Probe::Question(now)));
+        }
     }
 
     async fn dial(self: Arc<Self>, attempt: u64, address: usize) {
@@ -211,12 +236,8 @@ impl PeerConnections {
         // None: they have just changed, and the next attempt takes a new one.
         let url = urls.get(address).map_or("", String::as_str);
         let reached = || self.step(Input::Reached(attempt));
-        let place = (url, &self.link.dialer);
-        match dial::connect(place, self.link.peer, &self.member, reached).await {
-            Ok((stream, said, protocol)) => {
-                let id = ConnectionId::Dialled(attempt);
-                self.serve(id, Input::Dialled(attempt, protocol), protocol, stream, said).await;
-            }
+        match dial::connect(url, &self.link, &self.member, reached).await {
+            Ok(established) => self.serve(ConnectionId::Dialled(attempt), established).await,
             Err(error) => self.fail_attempt(attempt, error),
         }
     }
@@ -239,11 +260,17 @@ impl PeerConnections {
         }
     }
 
-    async fn serve_accepted(self: Arc<Self>, number: u64, upgrade: OnUpgrade, protocol: u64) {
+    async fn serve_accepted(
+        self: Arc<Self>,
+        number: u64,
+        upgrade: OnUpgrade,
+        protocol: u64,
+        process: Option<Start>,
+    ) {
         let id = ConnectionId::Accepted(number);
         match acceptor::upgraded(upgrade).await {
-            Ok((stream, said)) => {
-                self.serve(id, Input::Accepted(number, protocol), protocol, stream, said).await;
+            Ok((stream, received)) => {
+                self.serve(id, Established { stream, received, protocol, process }).await;
             }
             Err(why) => {
                 tracing::debug!(peer = %self.link.peer, "closed after the handshake: {why}");
@@ -253,14 +280,12 @@ impl PeerConnections {
     }
 
     /// Sends and receives on a connection until it ends.
-    async fn serve(
-        self: &Arc<Self>,
-        id: ConnectionId,
-        opened: Input,
-        protocol: u64,
-        stream: Stream,
-        said: Bytes,
-    ) {
+    async fn serve(self: &Arc<Self>, id: ConnectionId, established: Established) {
+        let Established { stream, received, protocol, process } = established;
+        let opened = match id {
+            ConnectionId::Dialled(attempt) => Input::Dialled(attempt, protocol),
+            ConnectionId::Accepted(number) => Input::Accepted(number, protocol),
+        };
         let (read, writer, mut sink) = split(stream);
         let writer = Arc::new(writer);
         let heard = {
@@ -270,6 +295,11 @@ impl PeerConnections {
             connection.writer = Some(Arc::clone(&writer));
             connection.is_probed = protocol >= PROBES;
             let heard = Arc::clone(&connection.heard);
+            let replaced = process.map(|it| self.processes().on_open(self.link.peer, id, it));
+            for old in replaced.unwrap_or_default() {
+                self.execute(&mut state, Output::Close(old));
+                self.step_in(&mut state, Input::Broken(old, "the peer has restarted".to_owned()));
+            }
             self.step_in(&mut state, opened);
             heard
         };
@@ -277,7 +307,7 @@ impl PeerConnections {
         let peer = self.link.peer;
         tracing::debug!(%peer, "{id} is open, protocol {protocol}");
         self.member.releases.note_protocol(peer, protocol);
-        let mut reader = Reader::new(&self.member, &self.link, protocol >= TWO_WAY, &said);
+        let mut reader = Reader::new(&self.member, &self.link, protocol >= TWO_WAY, &received);
         let ended = async {
             match id {
                 // Before protocol 3, envelopes go one way only: all that comes back on a connection
@@ -296,7 +326,12 @@ impl PeerConnections {
         };
         tracing::debug!(%peer, "{id} closed: {why}");
         self.lock().open.remove(&id);
+        self.processes().on_close(peer, id);
         self.step(Input::Broken(id, why));
+    }
+
+    fn processes(&self) -> MutexGuard<'_, PeerProcesses> {
+        self.member.directory.processes()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

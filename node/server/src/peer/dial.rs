@@ -9,14 +9,17 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use quorate_common::net::tcp::{DialError, Dialer, describe};
+use quorate_common::net::tcp::{DialError, describe};
 use quorate_common::stream::Stream;
 use quorate_common::url::Url;
+use quorate_core::startup::Start;
 use quorate_core::types::NodeId;
+use tokio::task::AbortHandle;
 
 use super::handshake::{self, Greeting, PATH};
-use super::{directory_headers, identity_check, release_headers};
+use super::{deferral, directory_headers, identity_check, release_headers};
 use crate::datadir::identity::DirectoryIdentity;
+use crate::link::Link;
 use crate::member::Member;
 
 /// How many bytes are read of the reason that a member gives for a refusal.
@@ -25,27 +28,51 @@ pub const REASON: usize = 4096;
 const RUNS_ETCD: &str = "404 Not Found: it runs etcd, or is not a member. After a migration, etcd \
     serves stale serializable reads and silent watches: restart it as Quorate with --migrate-from-etcd";
 
-/// Connects to `peer` and greets it. Returns the connection, the bytes that have come on it behind
-/// the greeting, and the protocol that both speak. `reached` is called between connecting and
-/// greeting.
-pub async fn connect(
-    (url, dialer): (&str, &Dialer),
-    peer: NodeId,
-    member: &Member,
-    reached: impl FnOnce(),
-) -> Result<(Stream, Bytes, u64), DialError> {
-    let url = url.parse()?;
-    let stream = dialer.dial(&url).await?;
-    reached();
-    Ok(greet(stream, &url, peer, member).await?)
+/// A connection whose handshake has succeeded.
+pub struct Established {
+    pub stream: Stream,
+    /// The bytes that have arrived after the handshake.
+    pub received: Bytes,
+    /// The latest protocol that both sides support.
+    pub protocol: u64,
+    /// The process at the other end. Release 0.1.0 does not identify it.
+    pub process: Option<Start>,
 }
 
+/// Connects to the peer of `link` at `url`. `reached` is called before the handshake.
+pub async fn connect(
+    url: &str,
+    link: &Link,
+    member: &Member,
+    reached: impl FnOnce(),
+) -> Result<Established, DialError> {
+    let (peer, urls) = (link.peer, link.urls().len());
+    let exchange = async {
+        let url = url.parse()?;
+        let stream = link.dialer.dial(&url).await?;
+        reached();
+        Ok::<_, DialError>(greet(stream, &url, peer, member).await?)
+    };
+    let exchange = exchange.await;
+    let process = exchange.as_ref().ok().and_then(|(response, _)| {
+        let introduction = directory_headers::read(response.headers(), peer).ok()?;
+        introduction.map(|it| it.start).or_else(|| deferral::read(response.headers()))
+    });
+    match process {
+        Some(process) => member.directory.processes().on_dial_response(peer, process),
+        None => member.directory.processes().on_dial_failure(peer, urls),
+    }
+    let (response, connection) = exchange?;
+    Ok(upgrade(response, peer, process, member).await.inspect_err(|_| connection.abort())?)
+}
+
+/// Sends the handshake request. Returns the response, and the task that drives the connection.
 async fn greet(
     stream: Stream,
     url: &Url,
     peer: NodeId,
     member: &Member,
-) -> Result<(Stream, Bytes, u64), String> {
+) -> Result<(Response<Incoming>, AbortHandle), String> {
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection.with_upgrades());
@@ -53,27 +80,30 @@ async fn greet(
     member.store_is_free().await;
     identity_check::write(member, peer, request.headers_mut());
     let response = sender.send_request(request).await.map_err(|error| describe(&error))?;
+    Ok((response, connection.abort_handle()))
+}
+
+async fn upgrade(
+    response: Response<Incoming>,
+    peer: NodeId,
+    process: Option<Start>,
+    member: &Member,
+) -> Result<Established, String> {
     member.store_is_free().await;
-    if let Err(refusal) = identity_check::check_response(member, peer, response.headers()) {
-        connection.abort();
-        return Err(refusal.text);
-    }
+    identity_check::check_response(member, peer, response.headers()).map_err(|it| it.text)?;
     if response.status() == StatusCode::NOT_FOUND {
-        connection.abort();
         return Err(RUNS_ETCD.to_owned());
     }
     let agreed = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     if !agreed || !handshake::upgrades(response.headers()) {
-        let refused = refusal(response).await;
-        connection.abort();
-        return Err(refused);
+        return Err(refusal(response).await);
     }
     release_headers::meet(member, peer, response.headers()).map_err(|why| why.text)?;
     let protocol = handshake::common_protocol(response.headers()).map_err(|why| why.to_string())?;
     let upgraded = hyper::upgrade::on(response).await.map_err(|error| describe(&error))?;
     let parts = upgraded.downcast::<TokioIo<Stream>>();
     let parts = parts.map_err(|_| "unexpected connection type".to_owned())?;
-    Ok((parts.io.into_inner(), parts.read_buf, protocol))
+    Ok(Established { stream: parts.io.into_inner(), received: parts.read_buf, protocol, process })
 }
 
 /// A request to `peer` that tells which member asks, and with which data directory.

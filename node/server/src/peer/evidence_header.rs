@@ -27,6 +27,7 @@ pub fn write(evidence: &Evidence, headers: &mut HeaderMap) {
     text.extend(evidence.known.map(|known| format!(" known={}", start_text(known.start))));
     let flags = [
         (" joined", evidence.known.is_some_and(|known| known.joined)),
+        (" connected", evidence.connected),
         (" published", evidence.published),
         (" removed", evidence.removed),
         (" listening", evidence.listening),
@@ -60,6 +61,7 @@ fn parse(text: &str) -> Option<Evidence> {
                     Some(Known { start: start(known)?, founder: false, joined: false });
             }
             ("joined", _) => evidence.known.as_mut()?.joined = true,
+            ("connected", _) => evidence.connected = true,
             ("published", _) => evidence.published = true,
             ("removed", _) => evidence.removed = true,
             ("listening", _) => evidence.listening = true,
@@ -79,7 +81,7 @@ mod tests {
         for text in [
             "voters= cut-off=",
             "voters=1.ff cut-off=3 known=a.2.b removed",
-            "voters=1 cut-off= known=a.2.b joined published listening sole-voter",
+            "voters=1 cut-off= known=a.2.b joined connected published listening sole-voter",
         ] {
             let mut headers = HeaderMap::new();
             write(&parse(&format!("{text} future=1")).unwrap(), &mut headers);

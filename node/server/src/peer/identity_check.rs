@@ -1,31 +1,39 @@
 //! Carries the core's identity check (`startup::Hello`) in the headers of a handshake.
 
 use http::{HeaderMap, StatusCode};
-use quorate_core::startup::{HandshakeError, Hello};
+use quorate_core::startup::{Admission, Deferral, HandshakeError, Hello};
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 
 use super::handshake::{Refusal, forbid, refuse};
-use super::{directory_headers, evidence_header};
+use super::{deferral, directory_headers, evidence_header};
 use crate::member::Member;
 
 /// Adds this member's half of the check to a request or a response.
 pub fn write(member: &Member, peer: NodeId, headers: &mut HeaderMap) {
     let hello = member.directory.with(|admission| admission.hello(peer, &member.store()));
+    let hello = hello.with_connection(&member.directory.processes());
     directory_headers::write(&hello.from, headers);
     evidence_header::write(&hello.evidence, headers);
 }
 
-/// Evaluates the half that `peer` has addressed to `to`. Release 0.1.0 sends none.
-pub fn check(
-    member: &Member,
-    peer: NodeId,
-    to: Identity,
-    headers: &HeaderMap,
-) -> Result<(), Refusal> {
-    let Some(from) = directory_headers::read(headers, peer)? else { return Ok(()) };
-    let hello = Hello::new(to, from, evidence_header::read(headers)?.unwrap_or_default());
-    let outcome = member.directory.with(|admission| admission.on_hello(&hello, &member.store()));
+/// Reads the half that `peer` has addressed to `to`. Release 0.1.0 sends none.
+pub fn read(peer: NodeId, to: Identity, headers: &HeaderMap) -> Result<Option<Hello>, Refusal> {
+    let Some(from) = directory_headers::read(headers, peer)? else { return Ok(None) };
+    Ok(Some(Hello::new(to, from, evidence_header::read(headers)?.unwrap_or_default())))
+}
+
+/// Decides whether the peer's half may be evaluated yet.
+pub fn screen(member: &Member, hello: Option<&Hello>) -> Result<(), Deferral> {
+    let Some(hello) = hello else { return Ok(()) };
+    member.directory.with(|it| it.screen_hello(hello, &mut member.directory.processes()))
+}
+
+/// Evaluates the peer's half.
+pub fn check(member: &Member, hello: Option<&Hello>) -> Result<(), Refusal> {
+    let Some(hello) = hello else { return Ok(()) };
+    let outcome = member.directory.with(|admission| admission.on_hello(hello, &member.store()));
+    let peer = hello.from.member;
     let own = member.identity.member;
     outcome.map_err(|error| match error {
         HandshakeError::PeerStale(reason) => directory_headers::refusal(peer, reason),
@@ -43,12 +51,17 @@ pub fn check(
 
 /// Evaluates the response of a peer that this member has dialed.
 pub fn check_response(member: &Member, peer: NodeId, headers: &HeaderMap) -> Result<(), Refusal> {
+    if deferral::read(headers).is_some() {
+        member.directory.with(Admission::on_deferred);
+    }
+    let hello = read(peer, member.identity, headers)?;
+    screen(member, hello.as_ref()).map_err(|it| forbid(deferral::describe(member, peer, it)))?;
     if let (Some(reason), None) =
         (directory_headers::read_refusal(headers), evidence_header::read(headers)?)
     {
         member.directory.with(|admission| admission.on_refusal(peer, reason));
     }
-    check(member, peer, member.identity, headers)
+    check(member, hello.as_ref())
 }
 
 /// The response while `member` accepts no connections yet.

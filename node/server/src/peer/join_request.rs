@@ -23,7 +23,7 @@ use tonic::body::Body;
 
 use super::dial::{refusal, request};
 use super::handshake::{Greeting, Refusal};
-use super::{directory_headers, release_headers};
+use super::{deferral, directory_headers, release_headers};
 use crate::datadir::identity::DirectoryIdentity;
 use crate::member::Member;
 
@@ -40,28 +40,23 @@ const FOUNDER: HeaderName = HeaderName::from_static("quorate-founder");
 
 /// Answers the request of another member.
 pub fn answer(headers: &HeaderMap, member: &Member) -> Response<Body> {
-    match receive(headers, member) {
-        Ok(reply) => {
-            let mut response = Response::new(Body::empty());
-            let headers = response.headers_mut();
-            directory_headers::write(&member.directory.introduce(), headers);
-            if let startup::JoinReply::Remembered { founder: true, .. } = reply {
-                headers.insert(FOUNDER, HeaderValue::from_static("1"));
-            }
-            response
-        }
-        Err(refusal) => refusal.into_response(),
-    }
+    receive(headers, member).unwrap_or_else(Refusal::into_response)
 }
 
 /// A member that this one does not know yet may have been added.
-fn receive(headers: &HeaderMap, member: &Member) -> Result<startup::JoinReply, Refusal> {
+fn receive(headers: &HeaderMap, member: &Member) -> Result<Response<Body>, Refusal> {
     let from = Greeting::read(headers, member.identity)?.from;
     let Some(said) = directory_headers::read(headers, from)? else {
         let text = "missing data directory header".to_owned();
         return Err(Refusal { status: StatusCode::BAD_REQUEST, text, directory: None });
     };
-    release_headers::meet(member, from, headers)?;
+    let screened = member.directory.with(|it| {
+        it.screen_join_request(&said, &member.store(), &mut member.directory.processes())
+    });
+    if let Err(deferred) = screened {
+        return Ok(deferral::response(member, from, deferred));
+    }
+    release_headers::check(member, from, headers)?;
     let term = member.status.view().term;
     match member.directory.with(|it| it.on_join_request(&said, &member.store(), term)) {
         startup::JoinReply::Refused(why) => {
@@ -69,7 +64,16 @@ fn receive(headers: &HeaderMap, member: &Member) -> Result<startup::JoinReply, R
             tracing::warn!(peer = %from, "rejected a join request: {}", refusal.text);
             Err(refusal)
         }
-        reply => Ok(reply),
+        reply => {
+            release_headers::meet(member, from, headers)?;
+            let mut response = Response::new(Body::empty());
+            let headers = response.headers_mut();
+            directory_headers::write(&member.directory.introduce(), headers);
+            if let startup::JoinReply::Remembered { founder: true, .. } = reply {
+                headers.insert(FOUNDER, HeaderValue::from_static("1"));
+            }
+            Ok(response)
+        }
     }
 }
 

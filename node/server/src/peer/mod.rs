@@ -10,6 +10,7 @@
 //!   each second: a probe <-----------> its answer                         probe.rs
 //!   a new data directory ------------> join_request.rs                    directory_headers.rs
 //!   is either of us stale? ----------> identity_check.rs                  evidence_header.rs
+//!   is either of us a running copy? -> deferral.rs
 //!   do we hold the same keys? -------> hash_request.rs
 //!   who are the members? ------------> members_request.rs
 //! ```
@@ -25,6 +26,7 @@
 
 pub mod acceptor;
 mod connections;
+mod deferral;
 pub mod dial;
 mod directory_headers;
 mod evidence_header;

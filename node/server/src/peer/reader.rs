@@ -10,9 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use quorate_common::net::tcp::describe;
 use quorate_core::link::{self, ConnectionId};
 use quorate_core::raft::{CodecError, Envelope};
+use quorate_core::startup::Deferral;
 use quorate_core::types::NodeId;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+use super::deferral;
 use super::dial::REASON;
 use super::probe::age;
 use crate::link::Link;
@@ -114,7 +116,10 @@ impl<'a> Reader<'a> {
                         // Without an answer, this measurement is left out.
                         let _ = writer.send(frames::probe(Probe::Answer(time)));
                     }
-                    Frame::Probe(Probe::Answer(time)) => sent.round_trips.count(age(time)),
+                    Frame::Probe(Probe::Answer(time)) => {
+                        sent.round_trips.count(age(time));
+                        on_probe_response(self.member, peer, time);
+                    }
                     Frame::Farewell(why) => return Err(Ended::Farewell(why)),
                 }
                 Ok::<_, Ended>(())
@@ -147,6 +152,12 @@ impl From<Refused> for Ended {
 impl From<CodecError> for Ended {
     fn from(error: CodecError) -> Self {
         Self::Invalid(format!("invalid peer message: {error}"))
+    }
+}
+
+fn on_probe_response(member: &Member, peer: NodeId, time: u64) {
+    if member.directory.processes().on_probe_response(peer, time) {
+        tracing::warn!(%peer, "{}", deferral::describe(member, peer, Deferral::Duplicate));
     }
 }
 

@@ -50,9 +50,17 @@ fn read_level(headers: &HeaderMap) -> Result<FeatureLevel, Refusal> {
     level.map(FeatureLevel).ok_or_else(|| malformed(&FEATURE_LEVEL))
 }
 
-/// Another member has greeted, or has answered a greeting: refuses it if it runs too early a release for
-/// this cluster.
+/// Checks and records the release of a peer that has passed the identity check.
 pub fn meet(member: &Member, other: NodeId, headers: &HeaderMap) -> Result<(), Refusal> {
+    check(member, other, headers)?;
+    let release = read(headers)?;
+    member.releases.note(other, release, read_level(headers)?);
+    member.inbox.push(Input::Runs(other, release));
+    Ok(())
+}
+
+/// Rejects a peer whose release is too old for this cluster.
+pub fn check(member: &Member, other: NodeId, headers: &HeaderMap) -> Result<(), Refusal> {
     let (release, level) = (read(headers)?, read_level(headers)?);
     let required = member.store().feature_level();
     if level < required {
@@ -75,8 +83,6 @@ pub fn meet(member: &Member, other: NodeId, headers: &HeaderMap) -> Result<(), R
     if let Some(text) = refused {
         return Err(Refusal { status: StatusCode::PRECONDITION_FAILED, text, directory: None });
     }
-    member.releases.note(other, release, level);
-    member.inbox.push(Input::Runs(other, release));
     Ok(())
 }
 

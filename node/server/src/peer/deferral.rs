@@ -1,0 +1,47 @@
+//! The response to a process that must retry, because another one may be running with its ID.
+//!
+//! ```text
+//!   HTTP/1.1 503 Service Unavailable
+//!   quorate-deferred-by: 5f3a.7.91c0     the start of the process that responds
+//! ```
+//! It has no directory headers and no evidence, so older releases also just log it and retry.
+
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use quorate_core::startup::{Deferral, Start};
+use quorate_core::types::NodeId;
+use tonic::body::Body;
+
+use super::directory_headers::{start, start_text};
+use super::handshake::refuse;
+use crate::member::Member;
+
+const DEFERRED_BY: HeaderName = HeaderName::from_static("quorate-deferred-by");
+
+/// The response to a deferred request from `peer`.
+pub fn response(member: &Member, peer: NodeId, deferral: Deferral) -> Response<Body> {
+    let text = describe(member, peer, deferral);
+    let mut response = refuse(StatusCode::SERVICE_UNAVAILABLE, text).into_response();
+    // Hex digits and dots are always valid in a header.
+    if let Ok(value) = HeaderValue::try_from(start_text(member.directory.introduce().start)) {
+        response.headers_mut().insert(DEFERRED_BY, value);
+    }
+    response
+}
+
+/// The process that has deferred a request, if this is such a response.
+pub fn read(headers: &HeaderMap) -> Option<Start> {
+    start(headers.get(DEFERRED_BY)?.to_str().ok()?)
+}
+
+/// Why a message from `peer` is deferred, for the log of either side.
+pub fn describe(member: &Member, peer: NodeId, deferral: Deferral) -> String {
+    if deferral == Deferral::Duplicate {
+        return format!(
+            "another process is already running as member {peer}, so the second one must wait: \
+             if it runs on a copy of the data directory, stop it before the original stops; to \
+             clone a cluster, restore a backup with quorate utl snapshot restore"
+        );
+    }
+    let id = if deferral == Deferral::ConnectedElsewhere { member.identity.member } else { peer };
+    format!("waiting until the previous process of member {id} has stopped responding")
+}

@@ -1,0 +1,182 @@
+//! Connections between processes: dialing, handshakes and probes.
+//!
+//! A member dials only the peers that it lists, at the times that the core's `Link` chooses. A
+//! connection closes with either process or a partition, but a power cut leaves it open and silent.
+
+use std::collections::BTreeSet;
+
+use quorate_core::link::{self, ConnectionId, PROTOCOLS};
+use quorate_core::startup::{Deferral, Evidence, HandshakeError, Hello, Start};
+use quorate_core::types::{NodeId, Ticks};
+
+use super::cluster::Cluster;
+use super::member::{Member, Remote};
+use super::plan::MACHINES;
+
+/// Lets one tick pass for the connections of the process on machine `at`.
+pub(super) fn tick(cluster: &mut Cluster, at: usize) {
+    let joined = cluster.machines[at].member().filter(|it| it.admission.roster().has_joined());
+    let Some(member) = joined else { return };
+    let connected = member.connections.keys().map(|(peer, _)| peer);
+    let peers: BTreeSet<NodeId> = member.peers.keys().chain(connected).copied().collect();
+    for peer in peers {
+        poll(cluster, at, peer);
+        dial(cluster, at, peer);
+    }
+}
+
+/// The machine that receives what the process on `at` sends to `peer`.
+pub(super) fn route(cluster: &Cluster, at: usize, peer: NodeId) -> Option<usize> {
+    let mut open = cluster.machines[at].member()?.connections.iter();
+    let found = open.find(|((to, _), remote)| *to == peer && works(cluster, at, remote));
+    found.map(|(_, remote)| remote.machine)
+}
+
+/// Closes the connections of a process that `select` picks.
+pub(super) fn cut(member: &mut Member, select: impl Fn(ConnectionId) -> bool) {
+    let selected: Vec<_> = member.connections.keys().copied().filter(|it| select(it.1)).collect();
+    selected.into_iter().for_each(|(peer, id)| close(member, peer, id));
+}
+
+fn works(cluster: &Cluster, at: usize, remote: &Remote) -> bool {
+    let both = cluster.machines[at].member().zip(cluster.reachable(at, remote.machine));
+    both.is_some_and(|(ours, theirs)| {
+        let end = theirs.connections.get(&(ours.identity.member, remote.id));
+        theirs.boot == remote.boot && end.is_some_and(|end| end.boot == ours.boot)
+    })
+}
+
+/// Exchanges keepalives and probes, and notices closed connections.
+fn poll(cluster: &mut Cluster, at: usize, peer: NodeId) -> Option<()> {
+    let open = cluster.machines[at].member()?.connections.iter();
+    let open = open.filter(|((to, _), it)| *to == peer && !cluster.silent.contains(&it.boot));
+    let open: Vec<_> = open.map(|((_, id), remote)| (*id, works(cluster, at, remote))).collect();
+    let member = cluster.machines[at].member_mut()?;
+    member.processes.tick(peer, Ticks(1));
+    if !member.peers.contains_key(&peer) {
+        member.processes.on_dial_failure(peer, 0);
+    }
+    let probed = member.processes.take_probes(peer, cluster.now);
+    for (id, works) in open {
+        if !works {
+            close(member, peer, id);
+            continue;
+        }
+        member.processes.on_received(peer, id);
+        if probed.contains(&id) {
+            member.processes.on_probe_response(peer, cluster.now);
+        }
+    }
+    Some(())
+}
+
+fn dial(cluster: &mut Cluster, at: usize, peer: NodeId) -> Option<()> {
+    let member = cluster.machines[at].member_mut()?;
+    let url = member.peers.get(&peer)?.machine;
+    let to = if cluster.redirected == Some(url) { url + MACHINES } else { url };
+    for output in step_link(member, peer, link::Input::Tick(Ticks(1))) {
+        let link::Output::Dial { attempt, .. } = output else { continue };
+        let input = if handshake(cluster, at, peer, to) {
+            connect(cluster, at, to, attempt);
+            // The first protocol needs no heartbeats. The cluster simulation covers those.
+            link::Input::Dialled(attempt, *PROTOCOLS.start())
+        } else {
+            link::Input::Failed(attempt, String::new())
+        };
+        step_link(cluster.machines[at].member_mut()?, peer, input);
+    }
+    Some(())
+}
+
+/// Returns whether both sides accept the connection.
+fn handshake(cluster: &mut Cluster, at: usize, peer: NodeId, to: usize) -> bool {
+    let release = Release { sends_evidence: !cluster.old_handshake, probes: cluster.probes };
+    let Some((ours, theirs)) = cluster.pair(at, to) else {
+        if let Some(ours) = cluster.machines[at].member_mut() {
+            ours.processes.on_dial_failure(peer, 1);
+        }
+        return false;
+    };
+    let outcome = release.exchange(ours, peer, theirs);
+    match outcome {
+        Ok(outcome) => cluster.log(format_args!("n{} dials n{}: {outcome:?}", at + 1, to + 1)),
+        Err(deferral) => cluster.log(format_args!("n{} dials n{}: {deferral:?}", at + 1, to + 1)),
+    }
+    cluster.persist(to);
+    cluster.persist(at);
+    outcome == Ok(Ok(()))
+}
+
+/// The parts of the handshake that the simulated release has.
+struct Release {
+    sends_evidence: bool,
+    probes: bool,
+}
+
+type Outcome = Result<Result<(), HandshakeError>, Deferral>;
+
+impl Release {
+    fn exchange(&self, ours: &mut Member, peer: NodeId, theirs: &mut Member) -> Outcome {
+        let request = self.hello(ours, peer);
+        let outcome = self.receive(theirs, &request);
+        if request.to != theirs.identity {
+            ours.processes.on_dial_failure(peer, 1);
+            return outcome;
+        }
+        ours.processes.on_dial_response(peer, process(theirs));
+        let outcome = outcome.inspect_err(|_| ours.admission.on_deferred())?;
+        if let (false, Err(HandshakeError::PeerStale(reason))) = (self.sends_evidence, outcome) {
+            ours.admission.on_refusal(peer, reason);
+            return Ok(outcome);
+        }
+        let response = self.hello(theirs, ours.identity.member);
+        Ok(self.receive(ours, &response)?.and(outcome))
+    }
+
+    fn hello(&self, member: &Member, peer: NodeId) -> Hello {
+        let hello = member.admission.hello(peer, &member.store);
+        if self.sends_evidence {
+            hello.with_connection(&member.processes)
+        } else {
+            Hello::new(hello.to, hello.from, Evidence::default())
+        }
+    }
+
+    fn receive(&self, member: &mut Member, hello: &Hello) -> Outcome {
+        if self.probes {
+            member.admission.screen_hello(hello, &mut member.processes)?;
+        }
+        Ok(member.admission.on_hello(hello, &member.store))
+    }
+}
+
+fn connect(cluster: &mut Cluster, at: usize, to: usize, attempt: u64) {
+    cluster.accepted += 1;
+    let ids = (ConnectionId::Dialled(attempt), ConnectionId::Accepted(cluster.accepted));
+    for (from, machine, (own, id)) in [(at, to, ids), (to, at, (ids.1, ids.0))] {
+        let (ours, theirs) = cluster.pair(from, machine).expect("both accepted the handshake");
+        let peer = theirs.identity.member;
+        ours.connections.insert((peer, own), Remote { machine, boot: theirs.boot, id });
+        for replaced in ours.processes.on_open(peer, own, process(theirs)) {
+            close(ours, peer, replaced);
+        }
+    }
+}
+
+fn close(member: &mut Member, peer: NodeId, id: ConnectionId) {
+    member.connections.remove(&(peer, id));
+    member.processes.on_close(peer, id);
+    step_link(member, peer, link::Input::Broken(id, String::new()));
+}
+
+fn step_link(member: &mut Member, peer: NodeId, input: link::Input) -> Vec<link::Output> {
+    let mut out = Vec::new();
+    if let Some(peer) = member.peers.get_mut(&peer) {
+        peer.link.step(input, &mut out);
+    }
+    out
+}
+
+fn process(member: &Member) -> Start {
+    member.admission.introduce().start
+}
