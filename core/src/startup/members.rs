@@ -116,7 +116,11 @@ pub(super) fn check(
 ) -> Result<(), StartError> {
     let Some(listed) = find(members, own) else {
         let cause = format!("{root} belongs to member {own}, which is not in its own member list");
-        return Err(ErrorKind::Mismatch.because(cause));
+        let remedy = "it was removed, or has not received the entry that adds it: if member list \
+                      shows its peer URLs, start it with empty data and WAL directories and \
+                      --initial-cluster-state existing; use --force-new-cluster only on a member \
+                      that has served clients";
+        return Err(StartError::wrong_member(cause, remedy));
     };
     let Some(other) = members.iter().find(|it| it.id != own.0 && is_advertised(it)) else {
         return Ok(());
@@ -130,7 +134,7 @@ pub(super) fn check(
         NodeId(other.id),
         other.name
     );
-    Err(ErrorKind::Mismatch.because(cause).with_remedy("start each member with its own --data-dir"))
+    Err(StartError::wrong_member(cause, "start each member with its own --data-dir"))
 }
 
 pub(super) fn find(members: &[Member], id: NodeId) -> Option<&Member> {

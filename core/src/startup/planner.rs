@@ -35,6 +35,8 @@ use crate::types::{Index, LogId, NodeId, Term};
 use crate::version::Release;
 use crate::wal::{self, FileOp, Found, Identity, Layout, Recovered, Wal};
 
+const FIND_WAL: &str = "set --wal-dir to the original location, or put the WAL back";
+
 /// The flags that affect a startup.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -294,7 +296,7 @@ impl Planner {
         } else if self.forces() {
             return Err(error.with_remedy(
                 "the WAL does not have all entries, and --force-new-cluster does not fetch them \
-                 from peers: restore a backup",
+                 from peers: start without the flag while a peer runs, or restore a backup",
             ));
         } else if let Some((_, cluster)) = &self.cluster {
             let cut_off = self.markers.cut_off();
@@ -420,8 +422,7 @@ fn wal_lost(dir: &impl Directory) -> StartError {
         "no WAL in {wal}, but {root} belongs to an initialized member, which cannot start \
          without its votes and acknowledged entries"
     );
-    let remedy = "set --wal-dir to the original location, or put the WAL back";
-    ErrorKind::StateLost.because(cause).with_remedy(remedy)
+    ErrorKind::StateLost.because(cause).with_remedy(FIND_WAL)
 }
 
 fn orphaned_backend(dir: &impl Directory) -> StartError {
@@ -430,5 +431,5 @@ fn orphaned_backend(dir: &impl Directory) -> StartError {
         "no WAL in {wal}, but {backend} contains a backend: this member's votes and acknowledged \
          entries are lost, and bootstrapping a new cluster here would overwrite the keys"
     );
-    ErrorKind::StateLost.because(cause).with_remedy("put the WAL back, or use another --data-dir")
+    ErrorKind::StateLost.because(cause).with_remedy(FIND_WAL)
 }

@@ -21,6 +21,8 @@ pub struct StartError {
     pub cause: String,
     /// What the operator can do about it.
     pub remedy: Option<&'static str>,
+    /// Whether the directory belongs to another member than the flags name, and needs no recovery.
+    pub is_wrong_member: bool,
 }
 
 /// The classes of [`StartError`].
@@ -46,7 +48,7 @@ pub enum ErrorKind {
 
 impl ErrorKind {
     pub(super) fn because(self, cause: String) -> StartError {
-        StartError { kind: self, cause, remedy: None }
+        StartError { kind: self, cause, remedy: None, is_wrong_member: false }
     }
 }
 
@@ -66,6 +68,10 @@ impl StartError {
 
     pub(super) fn io(error: impl fmt::Display) -> Self {
         ErrorKind::Io.because(error.to_string())
+    }
+
+    pub(super) fn wrong_member(cause: String, remedy: &'static str) -> Self {
+        Self { is_wrong_member: true, ..ErrorKind::Mismatch.because(cause).with_remedy(remedy) }
     }
 
     pub(super) fn rejected(member: NodeId, rejection: Rejection) -> Self {

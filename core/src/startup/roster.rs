@@ -148,6 +148,12 @@ impl Roster {
         self.joined
     }
 
+    /// Whether any other member has ever been recorded here.
+    #[must_use]
+    pub fn has_peers(&self) -> bool {
+        !self.others.is_empty()
+    }
+
     /// What `member`, which this directory belongs to, says to others.
     #[must_use]
     pub fn introduce(&self, member: NodeId) -> Introduction {

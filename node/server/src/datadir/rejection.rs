@@ -1,6 +1,8 @@
-//! How a rejected member exits, and what it tells the operator.
+//! How a member with unusable data exits, and the recovery steps that it prints.
+//!
+//! A starting member cannot know whether its peers have a quorum, so it gives steps for each case.
 
-use std::path::PathBuf;
+use std::path::Path;
 
 use quorate_core::startup::{Refusal, Rejection};
 use quorate_core::types::NodeId;
@@ -10,36 +12,69 @@ use crate::config::{Config, texts};
 use crate::error::ErrorKind;
 use crate::supervisor::{fail, fail_after};
 
-/// What the exit message needs to know.
-pub struct Advice {
-    root: PathBuf,
-    member: NodeId,
-    commands: String,
-}
+/// Recovery without a quorum. A rejected startup does not clear the marker of an earlier forced one.
+pub const WITHOUT_QUORUM: &str = "Without a quorum: stop all members, and choose the intact data \
+    directory for which `quorate utl snapshot save --data-dir DIR FILE` (with any --wal-dir) \
+    reports the highest term, then index; delete DIR/member/forced if it exists, start that member \
+    once with --force-new-cluster, and add the others again with empty directories; writes that it \
+    lacks are lost";
 
-/// The commands that replace a member whose data is lost.
-pub fn replacement(config: &Config, member: Option<NodeId>) -> String {
-    let id = member.map_or_else(|| "ID (see member list)".to_owned(), |id| id.to_string());
-    format!(
-        "quorate ctl member remove {id}, then quorate ctl member add {} --peer-urls={}, and start it with \
-         an empty --data-dir{} and --initial-cluster-state existing, and the --initial-cluster that \
-         member add prints",
-        config.name,
-        texts(&config.advertise_peer).join(","),
-        if config.wal_dir.is_some() { ", an empty --wal-dir" } else { "" }
-    )
+/// The recovery steps for one member.
+pub struct Advice {
+    /// The data directory, quoted for a shell.
+    root: String,
+    wal: Option<String>,
+    name: String,
+    peer_urls: String,
+    /// The `--initial-cluster` of a cluster with only this member.
+    initial_cluster: String,
+    member: String,
+    uses_discovery: bool,
 }
 
 impl Advice {
-    /// The advice for `member`.
-    pub fn new(config: &Config, member: NodeId) -> Self {
-        Self { root: config.data_dir.clone(), member, commands: replacement(config, Some(member)) }
+    /// The advice for `member`, whose ID may be lost with its WAL.
+    pub fn new(config: &Config, member: Option<NodeId>) -> Self {
+        let path = |path: &Path| quoted(&path.to_string_lossy());
+        let urls = texts(&config.advertise_peer);
+        let alone: Vec<String> = urls.iter().map(|url| format!("{}={url}", config.name)).collect();
+        Self {
+            root: path(&config.data_dir),
+            wal: config.wal_dir.as_deref().map(path),
+            name: quoted(&config.name),
+            peer_urls: quoted(&urls.join(",")),
+            initial_cluster: quoted(&alone.join(",")),
+            member: member.map_or_else(|| "ID (see member list)".to_owned(), |id| id.to_string()),
+            uses_discovery: config.discovery.is_some(),
+        }
+    }
+
+    /// How to recover from the data of other members, with and without a quorum.
+    pub fn replace(&self) -> String {
+        format!(
+            "If the other members have a quorum, replace the member through their --endpoints, \
+             skipping any step that is already done: quorate ctl member remove {}, then {}. \
+             {WITHOUT_QUORUM}",
+            self.member,
+            self.add()
+        )
+    }
+
+    /// How to recover what is readable in a corrupted directory.
+    pub fn salvage(&self) -> String {
+        let wal = self.wal.as_ref().map(|wal| format!(" --wal-dir {wal}")).unwrap_or_default();
+        self.restore(&format!("--salvage --data-dir {}{wal}", self.root))
+    }
+
+    /// How to recover from a backend that does not match the WAL.
+    pub fn save_backend(&self) -> String {
+        self.restore(&format!("--without-log --data-dir {}", self.root))
     }
 
     /// Stops the member. A `disposable` directory is deleted first, if this startup created it.
     pub fn exit(&self, rejection: Rejection, disposable: Option<&Founding>) -> ! {
-        let Self { root, member, commands } = self;
-        let (root, by) = (root.display(), rejection.by);
+        let Self { root, member, .. } = self;
+        let (by, add, replace) = (rejection.by, self.add(), self.replace());
         if rejection.reason == Refusal::Removed {
             log_removal();
         }
@@ -48,26 +83,25 @@ impl Advice {
                 ErrorKind::Removed,
                 format_args!(
                     "member {member} was removed from its cluster and is exiting; {root} is no \
-                     longer needed; if the member was added again, start it with an empty \
-                     --data-dir and --initial-cluster-state existing"
+                     longer needed. To rejoin, skipping any step that is already done: {add}"
                 ),
             ),
             Refusal::Removed => format!(
-                "this process started as member {member}, which was removed from its cluster; if \
-                 it was added again, start it with --initial-cluster-state existing and an empty \
-                 --data-dir; if you already did, a lagging peer reported the old ID, so try again"
+                "this process started as member {member}, which was removed from its cluster. To \
+                 rejoin, skipping any step that is already done: {add}; if all are done, a \
+                 lagging peer reported the old ID, so try again"
             ),
             Refusal::Seen | Refusal::Replaced => format!(
                 "{root} is not the data directory that member {member} last used ({by} recorded \
                  a different one), so votes and acknowledged writes could be lost: start the \
-                 member with its original data directory, including member/identity; or, if that \
-                 is lost, replace the member: {commands}"
+                 member with its original data directory, including member/identity, if that \
+                 exists and is not already in use. {replace}"
             ),
             Refusal::Copy => format!(
                 "{root} is an older copy of the data directory of member {member} ({by} recorded \
                  a later state), so votes and acknowledged writes could be lost: start the \
-                 member with its current data directory; or, if that is lost, replace the \
-                 member: {commands}"
+                 member with its current data directory, if that exists and is not already in \
+                 use. {replace}"
             ),
         };
         fail_after(
@@ -75,6 +109,38 @@ impl Advice {
             ErrorKind::Rejected.with(message),
         )
     }
+
+    /// How to add the member to a running cluster.
+    pub fn add(&self) -> String {
+        let Self { name, peer_urls, .. } = self;
+        let wal = if self.wal.is_some() { ", an empty --wal-dir" } else { "" };
+        let discovery = if self.uses_discovery { " instead of the discovery flags" } else { "" };
+        format!(
+            "quorate ctl member add {name} --peer-urls={peer_urls}, and start it with an empty \
+             --data-dir{wal} and --initial-cluster-state existing, and the --initial-cluster that \
+             member add prints{discovery}"
+        )
+    }
+
+    fn restore(&self, source: &str) -> String {
+        let Self { name, peer_urls, initial_cluster, .. } = self;
+        let wal = if self.wal.is_some() { " --wal-dir NEW_WAL_DIR" } else { "" };
+        format!(
+            "If this member has no healthy peer, use a recent backup as FILE, or save what is \
+             readable with `quorate utl snapshot save {source} FILE`; then run `quorate utl \
+             snapshot restore FILE --name {name} --initial-cluster {initial_cluster} \
+             --initial-advertise-peer-urls {peer_urls} --data-dir NEW_DIR{wal}`, and start the \
+             member with --data-dir NEW_DIR{wal}"
+        )
+    }
+}
+
+/// Quotes a word if a shell would split or expand it.
+fn quoted(word: &str) -> String {
+    if word.chars().all(|it| it.is_alphanumeric() || "/._-:,=@+".contains(it)) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// Logs etcd's line for a removed member. Start scripts wait for it, and then add the member again.

@@ -5,8 +5,7 @@
 //!       nobody does yet        core's `Search` says whom to ask next, and when to give up;
 //!                              meanwhile the ports say what it waits for (waiting.rs)
 //! ```
-//! The ids come from the cluster, not from the flags: that of an added member has the time of its
-//! addition in it.
+//! The ids come from the cluster, not from the flags: that of an added member is random.
 //!
 //! Not here: whether it may take part with its data directory (`join.rs`).
 
@@ -26,6 +25,7 @@ use tokio::sync::watch::Sender;
 use tokio::time::{sleep, timeout};
 
 use crate::config::{Config, texts};
+use crate::datadir::rejection::{Advice, WITHOUT_QUORUM};
 use crate::diagnostics::waiting::Waiting;
 use crate::link::Peers;
 use crate::peer::http_request::is_etcd;
@@ -48,14 +48,15 @@ pub async fn find(
     if others.is_empty() && own.is_some() {
         return Err(
             "if this member has peers, list them in --initial-cluster so that it can fetch a \
-             snapshot; otherwise, restore a backup"
+             snapshot"
                 .to_owned(),
         );
     }
     if others.is_empty() {
         return Err(
             "--initial-cluster-state is existing, but --initial-cluster lists no other member; \
-             use the value that quorate ctl member add prints"
+             set the state to new to bootstrap a cluster, or use the value that quorate ctl \
+             member add prints"
                 .to_owned(),
         );
     }
@@ -113,13 +114,15 @@ fn no_member(config: &Config, own: Option<Identity>) -> String {
     if let Some(Identity { member, cluster }) = own {
         return format!(
             "member {member} is no longer in cluster {cluster}, or the listed peers belong to \
-             another cluster"
+             another cluster: correct --initial-cluster, or rejoin, skipping any step that is \
+             already done: {}",
+            Advice::new(config, Some(member)).add()
         );
     }
     let urls = texts(&config.advertise_peer).join(",");
     format!(
         "the cluster has no member with the peer URLs {urls}: add it with quorate ctl member add {} \
-         --peer-urls={urls}, and then start it",
+         --peer-urls={urls}, and then start it. {WITHOUT_QUORUM}",
         config.name
     )
 }

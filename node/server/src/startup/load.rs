@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_common::version;
 use quorate_core::migration::Status;
-use quorate_core::startup::{ErrorKind, Incarnation, Options, Planner, StartError, Step};
+use quorate_core::startup::{self, ErrorKind, Incarnation, Options, Planner, StartError, Step};
 use quorate_core::store::Store;
 use quorate_core::wal::{self, Layout};
 
@@ -15,9 +15,8 @@ use super::peers::Others;
 use crate::config::Config;
 use crate::datadir::DataDir;
 use crate::datadir::identity::DirectoryIdentity;
-use crate::datadir::rejection::{Advice, replacement};
+use crate::datadir::rejection::Advice;
 use crate::diagnostics::waiting::NEEDS_STORE;
-use crate::disk::Disk;
 use crate::member::threads::{DurableState, fresh};
 
 /// The size of a WAL segment, which is preallocated: enough for some ten thousand small puts, and
@@ -26,6 +25,8 @@ const SEGMENT_BYTES: u64 = 8 << 20;
 pub const LAYOUT: Layout = Layout { segment_size: SEGMENT_BYTES, planted: None };
 
 const JOINS: &str = "it is contacting the cluster to join";
+const CHECK_DISK: &str =
+    "check the owner and permissions of that path and the free disk space, and start again";
 
 /// Reads the data directory, after bootstrapping or joining a cluster if it is empty. A startup that
 /// fails leaves no new directory behind.
@@ -47,9 +48,10 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
     let mut files = Files::new(data, config.space.cache_bytes);
     let started = loop {
         let step = planner.step(&mut files, |member| is_advertised(config, member));
-        match step.map_err(|error| explain(config, &files.wal, &error))? {
+        match step.map_err(|error| explain(config, &files, &error))? {
             Step::Execute(operations) => {
-                operations.into_iter().try_for_each(|it| files.execute(it))?;
+                let executed = operations.into_iter().try_for_each(|it| files.execute(it));
+                executed.map_err(|error| format!("{error}; {CHECK_DISK}"))?;
             }
             Step::Bootstrap => {
                 let discovered = cluster.discover()?;
@@ -65,11 +67,14 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
                 let (identity, found) = match corruption {
                     None => cluster.find(own, JOINS)?,
                     Some(cause) => {
+                        let salvage = Advice::new(config, None).salvage();
                         tracing::warn!(
-                            "{cause}; requesting a snapshot from the peers in --initial-cluster"
+                            "{cause}; requesting a snapshot from the peers in --initial-cluster. \
+                             {salvage}"
                         );
-                        let found = cluster.find(own, NEEDS_STORE);
-                        found.map_err(|why| format!("{cause}; nothing was changed; {why}"))?
+                        let failed =
+                            |why| format!("{cause}; nothing was changed; {why}. {salvage}");
+                        cluster.find(own, NEEDS_STORE).map_err(failed)?
                     }
                 };
                 planner.cluster_found(identity, found);
@@ -84,7 +89,7 @@ fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<Durable
     let Files { member, mut wal, snapshots, storage, .. } = files;
     wal.close_all(); // The WAL thread keeps the last files open, and a marker is not a segment.
     let directory =
-        Arc::new(DirectoryIdentity::new(&started, data, member, Advice::new(config, own)));
+        Arc::new(DirectoryIdentity::new(&started, data, member, Advice::new(config, Some(own))));
     let storage = storage.expect("the planner opens the backend");
     Ok(DurableState { started, storage, disk: wal, snap: snapshots, directory })
 }
@@ -98,15 +103,40 @@ fn options(config: &Config) -> Options {
     options
 }
 
-/// Adds the commands that replace the member, where they help.
-fn explain(config: &Config, wal: &Disk, error: &StartError) -> String {
-    if let ErrorKind::Rejected(member, rejection) = error.kind {
-        Advice::new(config, member).exit(rejection, None);
+/// Adds the recovery steps for data that cannot be put back.
+fn explain(config: &Config, files: &Files<'_>, error: &StartError) -> String {
+    // Intact segments that do not belong together cannot be salvaged.
+    let is_mixed_up = error.kind == ErrorKind::StateLost
+        && wal::recover(&files.wal, LAYOUT).is_err_and(|damage| !damage.is_of_the_disk());
+    let is_mismatch = is_mixed_up || error.kind == ErrorKind::Mismatch;
+    // A WAL that does not match may belong to a healthy member, which must not be removed.
+    let owner = wal::owner(&files.wal).filter(|_| !is_mismatch);
+    let advice = Advice::new(config, owner.map(|identity| identity.member));
+    let alone = match error.kind {
+        ErrorKind::Rejected(member, rejection) => {
+            Advice::new(config, Some(member)).exit(rejection, None)
+        }
+        ErrorKind::Io => {
+            let steps = with_peers(config, files, &advice, &advice.salvage());
+            return format!(
+                "{error}; {CHECK_DISK}. The following applies only to a failed disk. {steps}"
+            );
+        }
+        ErrorKind::StateLost if is_mixed_up => advice.save_backend(),
+        ErrorKind::StateLost | ErrorKind::BackendCorrupt => advice.salvage(),
+        ErrorKind::Mismatch if !error.is_wrong_member => advice.save_backend(),
+        _ => return error.to_string(),
+    };
+    format!("{error}. {}", with_peers(config, files, &advice, &alone))
+}
+
+/// Puts the steps that use peers before those for a member that is `alone`, unless it has none.
+fn with_peers(config: &Config, files: &Files<'_>, advice: &Advice, alone: &str) -> String {
+    // The flags of the first member of a cluster that has grown name no peer.
+    let has_met_none =
+        startup::read(&files.member).is_ok_and(|roster| roster.is_some_and(|it| !it.has_peers()));
+    if has_met_none && others(config).is_empty() && config.discovery.is_none() {
+        return alone.to_owned();
     }
-    let has_peers = !others(config).is_empty() || config.discovery.is_some();
-    if error.kind != ErrorKind::StateLost || !has_peers {
-        return error.to_string();
-    }
-    let commands = replacement(config, wal::owner(wal).map(|identity| identity.member));
-    format!("{error}; if that cannot be fixed, replace the member: {commands}")
+    format!("{}. {alone}", advice.replace())
 }

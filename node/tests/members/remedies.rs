@@ -1,0 +1,261 @@
+//! Follows the steps in fatal startup errors, with the commands exactly as they are printed.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::common::cluster::{assert_equal, put_somehow, started};
+use crate::common::{Server, ended, files, wait};
+use crate::copies::recorded;
+use crate::directories::copy_all;
+use crate::membership::{ctl, grow, id_of};
+
+/// The command in `error` that starts with `start`.
+fn printed<'a>(error: &'a str, start: &str) -> &'a str {
+    let at = error.rfind(start).unwrap_or_else(|| panic!("no {start} in {error}"));
+    error[at..].split(['`', ',']).next().unwrap()
+}
+
+/// Runs a printed `utl` command in a shell, beside the member's data directory.
+fn shell(member: &Server, line: &str) -> (Option<i32>, String) {
+    let mut command = Command::new("/bin/sh");
+    command.env_clear().env("PATH", Path::new(env!("CARGO_BIN_EXE_quorate")).parent().unwrap());
+    command.current_dir(member.data.parent().unwrap()).args(["-c", line]);
+    ended(command)
+}
+
+fn error_of(member: &Server, cause: &str) -> String {
+    let (code, text) = member.refused();
+    assert!(code == Some(1) && text.contains(cause), "{cause}: {code:?}: {text}");
+    text
+}
+
+fn add_again(members: &mut Vec<Server>, member: Server, command: &str) {
+    let settings = ctl(members, command);
+    let list = settings.lines().find_map(|it| it.strip_prefix("ETCD_INITIAL_CLUSTER=")).unwrap();
+    fs::remove_dir_all(&member.data).ok();
+    let mut member = member
+        .with_instead("--initial-cluster-state=existing")
+        .with_instead(&format!("--initial-cluster={}", list.trim_matches('"')));
+    member.run();
+    members.push(member);
+}
+
+/// Follows the steps for a cluster without a quorum.
+fn recover_without_quorum(mut members: Vec<Server>, error: &str) -> Vec<Server> {
+    members.iter_mut().filter(|member| member.is_running()).for_each(Server::kill);
+    let save = printed(error, "quorate utl snapshot save --data-dir DIR").replace("DIR", "data");
+    let last_entry = |member: &Server| {
+        let (_, text) = shell(member, &save);
+        let (term, index) = text.split_once("ends in term ")?.1.trim().split_once(", at index ")?;
+        Some([term, index].map(|number| number.parse::<u64>().unwrap()))
+    };
+    let latest = (0..members.len()).max_by_key(|at| last_entry(&members[*at]));
+    let chosen = members.remove(latest.unwrap());
+    assert!(error.contains("delete DIR/member/forced"), "{error}");
+    fs::remove_file(chosen.data.join("member/forced")).ok();
+    let flag = printed(error, "--force-new-cluster");
+    let mut chosen = chosen.with(flag);
+    chosen.run();
+    let mut recovered = vec![chosen.without(flag)];
+    for member in members {
+        let name = member.founding_flags().find_map(|it| it.strip_prefix("--name=")).unwrap();
+        let add = format!("member add {name} --peer-urls={}", member.peer_url);
+        add_again(&mut recovered, member, &add);
+    }
+    recovered
+}
+
+/// Follows the steps for a member without a healthy peer.
+fn recover_alone(member: Server, error: &str) -> Server {
+    // A salvage that has lost something exits nonzero, but writes the backup.
+    let save = printed(error, "quorate utl snapshot save");
+    let (_, mut saved) = shell(&member, save);
+    if saved.contains("Add --without-auth") {
+        saved = shell(&member, &format!("{save} --without-auth")).1;
+    }
+    let (code, text) = shell(&member, printed(error, "quorate utl snapshot restore"));
+    assert_eq!(code, Some(0), "{saved}{text}");
+    let flag = format!("--data-dir={}", member.data.with_file_name("NEW_DIR").display());
+    let mut member = member.with_instead(&flag);
+    member.run();
+    member
+}
+
+async fn with_key(members: Vec<Server>) -> Vec<Server> {
+    put_somehow(&members[0].client().await, "key", "value").await;
+    assert_equal(&members).await;
+    recorded(&members);
+    members
+}
+
+async fn single_with_key(mut member: Server) -> Server {
+    member.run();
+    put_somehow(&member.client().await, "key", "value").await;
+    member
+}
+
+async fn assert_recovered(members: &[Server]) {
+    let client = members[0].client().await;
+    put_somehow(&client, "later", "value").await;
+    assert_eq!(client.get("key").await.unwrap().as_deref(), Some("value"));
+    assert_eq!(client.members().await.unwrap().len(), members.len());
+    assert_equal(members).await;
+}
+
+/// Stops a member, copies its directory, and starts it again.
+fn cold_copy(members: &mut [Server], at: usize) -> PathBuf {
+    let copy = members[at].data.with_extension("copy");
+    members[at].stop("TERM");
+    fs::remove_dir_all(&copy).ok();
+    copy_all(&members[at].data, &copy);
+    members[at].run();
+    recorded(members);
+    copy
+}
+
+fn put_back(copy: &Path, target: &Path) {
+    fs::remove_dir_all(target).and_then(|()| fs::rename(copy, target)).unwrap();
+}
+
+/// Part of an error, and how to cause it, given `member/` and an older copy of it.
+type Fault = (&'static str, fn(&Path, &Path));
+
+const EMPTIED: Fault = ("is not the data directory", |dir, _| fs::remove_dir_all(dir).unwrap());
+const ROLLED_BACK: Fault = ("is an older copy", |dir, old| put_back(old, dir));
+const NO_WAL: Fault = ("no WAL in", |dir, _| fs::remove_dir_all(dir.join("wal")).unwrap());
+const OLD_WAL: Fault = ("the WAL ends at", |dir, old| put_back(&old.join("wal"), &dir.join("wal")));
+const BAD_IDENTITY: Fault = ("checksum", |dir, _| fs::write(dir.join("identity"), "x").unwrap());
+const BAD_WAL: Fault = ("the WAL is corrupted", |dir, _| {
+    let is_segment = |path: &PathBuf| path.extension().is_some_and(|it| it == "wal");
+    let newest = files(&dir.join("wal")).into_keys().rfind(is_segment).unwrap();
+    let mut bytes = fs::read(&newest).unwrap();
+    *bytes.iter_mut().rfind(|byte| **byte != 0).unwrap() ^= 4;
+    fs::write(newest, bytes).unwrap();
+});
+const MISNAMED: Fault = ("has the wrong file name", |dir, _| {
+    let segment = |number: u64| dir.join(format!("wal/{number:016x}.wal"));
+    fs::copy(segment(1), segment(2)).unwrap();
+});
+const FOREIGN_WAL: Fault = ("does not belong to", |dir, _| {
+    let mut other = Server::single();
+    other.run();
+    other.kill();
+    put_back(&other.data.join("member/wal"), &dir.join("wal"));
+});
+const FAULTS: [Fault; 6] = [NO_WAL, EMPTIED, ROLLED_BACK, OLD_WAL, BAD_IDENTITY, BAD_WAL];
+
+/// Stops the first member and injects a fault. Returns the error of its next startup.
+async fn break_first(members: &mut [Server], (cause, inject): Fault) -> String {
+    let copy = cold_copy(members, 0);
+    put_somehow(&members[0].client().await, "after", "the copy").await;
+    members[0].stop("TERM");
+    inject(&members[0].data.join("member"), &copy.join("member"));
+    error_of(&members[0], cause)
+}
+
+/// The cluster has grown from one member, whose flags therefore name no peer.
+#[tokio::test(flavor = "multi_thread")]
+async fn with_a_quorum_the_member_is_replaced() {
+    let mut members = vec![single_with_key(Server::single()).await];
+    grow(&mut members, "b", "");
+    grow(&mut members, "c", "");
+    for fault in FAULTS {
+        let id = id_of(&members[0]).await;
+        let error = break_first(&mut members, fault).await;
+        let broken = members.remove(0);
+        put_somehow(&members[0].client().await, "has", "a quorum").await;
+        ctl(&members, &printed(&error, "member remove").replace("ID (see member list)", &id));
+        add_again(&mut members, broken, add_command(&error));
+        assert_recovered(&members).await;
+    }
+}
+
+fn add_command(error: &str) -> &str {
+    printed(error, "quorate ctl member add").trim_start_matches("quorate ctl ")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_quorum_a_survivor_is_forced() {
+    let mut members = vec![single_with_key(Server::single()).await];
+    grow(&mut members, "b", "");
+    for fault in FAULTS {
+        // The survivor is the member that was forced before, and has not restarted since.
+        members.reverse();
+        let error = break_first(&mut members, fault).await;
+        members = recover_without_quorum(members, &error);
+        assert_recovered(&members).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_was_rolled_back_to_different_times_recovers() {
+    let mut members = with_key(started(&[])).await;
+    let copies = [0, 1, 2].map(|at| cold_copy(&mut members, at));
+    members.iter_mut().for_each(Server::kill);
+    members.iter().zip(copies).for_each(|(member, copy)| put_back(&copy, &member.data));
+    members.iter_mut().for_each(Server::start);
+    assert_eq!([0, 1].map(|at| members[at].end().code()), [Some(1); 2]);
+    let error = error_of(&members[0], "is an older copy");
+    assert_recovered(&recover_without_quorum(members, &error)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_directory_can_be_saved_and_forced() {
+    let mut members = with_key(started(&[])).await;
+    let error = break_first(&mut members, ROLLED_BACK).await;
+    members.truncate(1);
+    let members = recover_without_quorum(members, &error);
+    assert_recovered(&members).await;
+    let mut restored = Server::single();
+    crate::restore::restore(&restored, &members[0].data.with_file_name("FILE"), &[]);
+    restored.run();
+    assert_recovered(&[restored]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_member_is_salvaged() {
+    for fault in [NO_WAL, BAD_IDENTITY, BAD_WAL] {
+        let mut members = vec![single_with_key(Server::single()).await];
+        let error = break_first(&mut members, fault).await;
+        assert_recovered(&[recover_alone(members.remove(0), &error)]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_member_with_the_wrong_wal_is_restored_from_its_backend() {
+    for fault in [OLD_WAL, FOREIGN_WAL, MISNAMED] {
+        let mut member = Server::single();
+        member.data.set_file_name("it's quoted");
+        let flag = format!("--data-dir={}", member.data.display());
+        let mut members = vec![single_with_key(member.with_instead(&flag)).await];
+        let error = break_first(&mut members, fault).await;
+        assert!(!error.contains("member remove"), "{error}");
+        assert_recovered(&[recover_alone(members.remove(0), &error)]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_member_rejoins() {
+    let mut members = with_key(started(&[])).await;
+    for (is_emptied, state, cause) in [
+        (false, "new", "was removed from its cluster and is exiting"),
+        (true, "new", "this process started as member"),
+        (true, "existing", "has no member with the peer URLs"),
+    ] {
+        let id = id_of(&members[0]).await;
+        let mut removed = members.remove(0).with(&format!("--initial-cluster-state={state}"));
+        removed.stop("TERM");
+        put_somehow(&members[0].client().await, "has", "a quorum").await;
+        ctl(&members, &format!("member remove {id}"));
+        let lists_it = |at: usize| ctl(&members[at..=at], "member list").contains(&id);
+        wait("the removal to be applied", || (!(0..2).any(lists_it)).then_some(()));
+        if is_emptied {
+            fs::remove_dir_all(&removed.data).unwrap();
+        }
+        let (_, error) = removed.refused();
+        assert!(error.contains(cause), "{error}");
+        add_again(&mut members, removed, add_command(&error));
+        assert_recovered(&members).await;
+    }
+}
