@@ -39,7 +39,7 @@ pub fn refuse_foreign(root: &Path) -> Result<(), String> {
     if root.join(DRAFT).exists() && !root.join("member").exists() {
         return Err(format!(
             "{shown} contains an unfinished restore; nothing was changed. Run the restore again, \
-             or remove {shown}/{} to start without its keys",
+             after removing its --wal-dir if it had one, or remove {shown}/{} to start without its keys",
             DRAFT
         ));
     }

@@ -58,7 +58,8 @@ pub async fn compare_at_start(member: &Arc<Member>, peers: &Arc<Peers>) {
             ErrorKind::Corrupt,
             format_args!(
                 "initial corruption check failed: the keyspace of member {own} differs from its \
-                 peers' at revision {revision}; see docs/operations.md"
+                 peers' at revision {revision}. {}",
+                member.directory.advice.replace()
             ),
         );
     }
