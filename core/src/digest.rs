@@ -12,6 +12,8 @@
 
 /// An odd constant with well-spread bits: 2^64 divided by the golden ratio.
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
+const INVERSE: u64 = 0xf1de_83e1_9937_733d;
+const _: () = assert!(SPREAD.wrapping_mul(INVERSE) == 1);
 
 /// A hash under construction.
 #[derive(Clone, Copy, Debug)]
@@ -47,5 +49,18 @@ impl Digest {
         let mut end = self;
         end.word(SPREAD);
         end.0
+    }
+
+    /// The inverse of [`Self::finish`].
+    pub(crate) fn before_finish(hash: u64) -> Self {
+        let mut digest = Self(hash);
+        digest.undo_word(SPREAD);
+        digest
+    }
+
+    /// The inverse of [`Self::word`]. Returns the earlier state.
+    pub(crate) fn undo_word(&mut self, word: u64) -> u64 {
+        self.0 = (self.0 ^ (self.0 >> 32)).wrapping_mul(INVERSE) ^ word;
+        self.0
     }
 }

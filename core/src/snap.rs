@@ -171,6 +171,11 @@ impl SnapshotFiles {
         Ok(Self { whole: whole.collect(), ..Self::default() })
     }
 
+    /// Returns the complete snapshots.
+    pub fn newest_first(&self) -> impl Iterator<Item = LogId> {
+        self.whole.iter().rev().map(|&(index, term)| LogId { index, term })
+    }
+
     /// The operations that remove the incomplete ones.
     pub fn drafts<D: ReadDisk>(disk: &D) -> Result<Vec<FileOp>, String> {
         Ok(list(disk, Form::Draft)?.map(|(_, name)| FileOp::Remove { name }).collect())

@@ -24,6 +24,7 @@
 //! - Writing: `plan.rs`, `preallocate.rs`, `outline.rs`.
 //! - Recovery: `scan.rs` (torn write or corruption?), `recover.rs`.
 //! - Repair: `salvage.rs`, `repair.rs`, `promised.rs`.
+//! - Backups of a corrupt WAL: `extract.rs`.
 //!
 //! Invariants, asserted when writing and checked during recovery:
 //! - W1. A receipt exists only after every operation that it covers has succeeded.
@@ -38,6 +39,7 @@
 //! - W10. A batch overwrites only durable zeros.
 
 mod corruption;
+mod extract;
 mod fields;
 mod outline;
 mod plan;
@@ -62,6 +64,7 @@ use crate::planted::Bug;
 use crate::types::{ClusterId, HardState, Index, LogId, NodeId, Term};
 
 pub use corruption::{Damage, Flaw};
+pub use extract::Extracted;
 pub use plan::Wal;
 pub use preallocate::{Preallocated, Preallocation};
 pub use recover::{owner, recover};

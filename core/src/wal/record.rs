@@ -125,7 +125,7 @@ fn parse_entries(from: &mut Unframer<'_>, count: usize) -> Vec<Entry> {
     entries
 }
 
-fn parse_entry(from: &mut Unframer<'_>) -> Option<Entry> {
+pub(super) fn parse_entry(from: &mut Unframer<'_>) -> Option<Entry> {
     let bytes = from.array::<RECORD>()?;
     let mut take = Decoder(&bytes);
     let (index, term) = (Index(take.u64()), Term(take.u64()));

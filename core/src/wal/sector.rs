@@ -203,6 +203,15 @@ impl<'a> Unframer<'a> {
     }
 }
 
+/// Returns the seed for which the sector at `offset` is valid, by running its CRC backward.
+pub(super) fn seed_of(sector: &[u8], offset: u64) -> u32 {
+    const POLYNOMIAL: u32 = 0x82f6_3b78;
+    let unshift = |crc: u32, _| if crc >> 31 == 1 { (crc ^ POLYNOMIAL) << 1 | 1 } else { crc << 1 };
+    let covered = offset.to_le_bytes().into_iter().chain(sector[4..].iter().copied());
+    let stored = number_at::<4>(sector, 0) as u32;
+    !covered.rfold(!stored, |crc, byte| (0..8).fold(crc, unshift) ^ u32::from(byte))
+}
+
 fn checksum(sector: &[u8], location: Location) -> u32 {
     let seed = crc32c_append(location.seed, &location.offset.to_le_bytes());
     crc32c_append(seed, &sector[4..])

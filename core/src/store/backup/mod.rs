@@ -20,6 +20,7 @@
 mod database;
 mod pages;
 mod restore;
+pub mod salvage;
 mod summary;
 mod tables;
 mod values;

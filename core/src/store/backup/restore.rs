@@ -47,7 +47,7 @@ const HIGHEST_RAISED: i64 = 9_000_000_000_000_000_000;
 const LARGEST_RECORD: usize = LARGEST_REQUEST_BYTES + (512 << 10);
 
 /// What [`Store::open_backup`] keeps in memory.
-const RECENT: Recent = Recent { changes: 1000, bytes: 1 << 20 };
+pub(super) const RECENT: Recent = Recent { changes: 1000, bytes: 1 << 20 };
 
 /// The entry at which a restored store stands, and behind which its log begins.
 pub const RESTORED: LogId = LogId { index: Index(1), term: Term(1) };
@@ -77,9 +77,19 @@ impl Store {
         database: Database<F>,
         restoration: Restoration,
     ) -> Result<Self, Damage> {
+        Self::open_backup_or(database, restoration, |error| panic!("{error}"))
+    }
+
+    /// Like [`Store::open_backup`], but a later read error calls `abort`.
+    pub fn open_backup_or<F: ReadAt + Send + Sync + 'static>(
+        database: Database<F>,
+        restoration: Restoration,
+        abort: fn(Damage) -> !,
+    ) -> Result<Self, Damage> {
         let loader = Loader::new().caching(RECENT, RECENT.bytes);
         let mut store = Self::restore_with(loader, &database, restoration)?;
-        store.archive_in(Arc::new(BackupValues { database, revision: store.revision() }), RECENT);
+        let values = BackupValues { database, revision: store.revision(), abort };
+        store.archive_in(Arc::new(values), RECENT);
         Ok(store)
     }
 

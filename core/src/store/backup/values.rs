@@ -1,5 +1,6 @@
 //! Reads values from a backup on demand, so that a restore holds only the key index.
 
+use alloc::format;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -15,6 +16,7 @@ const MAX_BYTES: usize = 1 << 20;
 pub struct BackupValues<F> {
     pub database: Database<F>,
     pub revision: i64,
+    pub abort: fn(Damage) -> !,
 }
 
 impl<F: ReadAt> BackupValues<F> {
@@ -41,11 +43,15 @@ impl<F: ReadAt + Send + Sync> Archive for BackupValues<F> {
     }
 
     fn read(&self, from: Revision, max: usize) -> Vec<(Revision, Bytes)> {
-        self.records(from, max).unwrap_or_else(|why| panic!("the backup became unreadable: {why}"))
+        self.records(from, max).unwrap_or_else(|why| {
+            (self.abort)(Damage::table(format!("the backup became unreadable: {why}")))
+        })
     }
 
     fn lost(&self, at: Revision) -> ! {
-        panic!("the backup has changed, or its index is corrupted: cannot find revision {at}")
+        (self.abort)(Damage::table(format!(
+            "the backup has changed, or its index is corrupted: cannot find revision {at}"
+        )))
     }
 }
 
