@@ -7,7 +7,9 @@ pub use crate::datadir::{DRAFT, DataDir};
 pub use crate::handle::{is_loading, start_dedicated};
 pub use crate::migration::dry_run::check as check_migration;
 pub use crate::peer::members_request::send as fetch_members;
-pub use crate::startup::offline::{defragment_stopped, read_stopped, read_without_log};
+pub use crate::startup::offline::{
+    Salvage, abort, defragment_stopped, read_stopped, read_without_log, run_tool, salvage_stopped,
+};
 pub use crate::startup::restored::Target;
 pub use crate::supervisor::ProcessHooks;
 

@@ -85,6 +85,12 @@ pub enum Snapshot {
         /// Save only the backend, if the WAL is corrupted or lost; omits the latest writes
         #[arg(long, conflicts_with = "wal_dir")]
         without_log: bool,
+        /// Save what is still readable in a corrupted data directory; exits with 7 if data was lost
+        #[arg(long, conflicts_with = "without_log")]
+        salvage: bool,
+        /// With --salvage, omit all users and roles, and disable authentication in the backup
+        #[arg(long, requires = "salvage", conflicts_with = "without_log")]
+        without_auth: bool,
         #[arg(value_name = "FILE")]
         files: Vec<PathBuf>,
     },

@@ -25,6 +25,7 @@ use clap::{CommandFactory, Parser};
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::{command_line, version};
 use quorate_core::store::{Database, HashStep, Restoration, Store, Summary};
+use quorate_server::internal::{abort, run_tool};
 
 use self::backup::BackupFile;
 use self::flags::{Command, Line, Snapshot};
@@ -60,6 +61,10 @@ pub fn carry_out(line: impl IntoIterator<Item = OsString>) -> Result<(), Failure
 }
 
 fn perform(line: Line) -> Result<(), Failure> {
+    run_tool(|| dispatch(line)).map_err(failed)?
+}
+
+fn dispatch(line: Line) -> Result<(), Failure> {
     let format = print::format(&line.write_out)?;
     match line.command {
         Command::Snapshot(Snapshot::Status { files }) => {
@@ -69,8 +74,18 @@ fn perform(line: Line) -> Result<(), Failure> {
             print::status(&Summary::read(&database).map_err(failed)?, format)
         }
         Command::Snapshot(Snapshot::Restore(flags)) => restore::restore(flags),
-        Command::Snapshot(Snapshot::Save { data_dir, wal_dir, without_log, files }) => {
+        Command::Snapshot(Snapshot::Save {
+            data_dir,
+            wal_dir,
+            without_log,
+            salvage,
+            without_auth,
+            files,
+        }) => {
             let [file] = one(files, "snapshot save expects one argument <filename>")?;
+            if salvage {
+                return offline::salvage(&data_dir, wal_dir.as_deref(), without_auth, &file);
+            }
             if without_log {
                 return offline::save_without_log(&data_dir, &file);
             }
@@ -78,7 +93,8 @@ fn perform(line: Line) -> Result<(), Failure> {
         }
         Command::Hashkv { file, rev } => {
             let database = Database::open(BackupFile::open(&file)?).map_err(failed)?;
-            let store = Store::open_backup(database, Restoration::default()).map_err(failed)?;
+            let store =
+                Store::open_backup_or(database, Restoration::default(), abort).map_err(failed)?;
             let mut cursor = None;
             loop {
                 let step = store.hash_kv(rev, cursor.take(), STEP);

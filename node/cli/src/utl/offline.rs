@@ -2,10 +2,11 @@
 //! etcd.
 
 use std::collections::BTreeMap;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
-use quorate_client::failure::Failure;
+use quorate_client::failure::{Exit, Failure};
 use quorate_common::fs::make_directory;
 use quorate_common::to_stderr;
 use quorate_common::url::Url;
@@ -14,7 +15,8 @@ use quorate_core::store::{BackupStep, Database, Restoration, Store};
 use quorate_core::types::LogId;
 use quorate_server::internal::etcd::{self, Etcd};
 use quorate_server::internal::{
-    DRAFT, DataDir, Founders, Target, defragment_stopped, read_stopped, read_without_log,
+    DRAFT, DataDir, Founders, Salvage, Target, abort, defragment_stopped, read_stopped,
+    read_without_log, salvage_stopped,
 };
 
 use super::backup::BackupFile;
@@ -25,14 +27,20 @@ use crate::partial_file::Draft;
 
 /// Bytes of records that are written at once.
 const STEP: usize = 2 << 20;
+/// The exit code of a salvage that saved an incomplete backup. etcdctl uses the lower ones.
+const INCOMPLETE: Exit = Exit::Program(7);
 
 /// `snapshot save --data-dir`: a backup of all that the member has.
 pub fn save(data: &Path, wal: Option<&Path>, path: &Path) -> Result<(), Failure> {
     let (last, store) = read(data, wal).map_err(failed)?;
     save_store(&store, path)?;
-    // Not the revision: a leader that was cut off has a high one, of writes that nobody was told of.
-    to_stderr!("The log ends in term {}, at index {}", last.term.0, last.index.0);
+    print_log_end(last);
     Ok(())
+}
+
+/// Not the revision: a partitioned leader has a high one, from writes that were never acknowledged.
+fn print_log_end(last: LogId) {
+    to_stderr!("The log ends in term {}, at index {}", last.term.0, last.index.0);
 }
 
 fn read(data: &Path, wal: Option<&Path>) -> Result<(LogId, Store), String> {
@@ -67,11 +75,67 @@ pub fn save_without_log(data: &Path, path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
+/// `snapshot save --salvage`: a backup of everything that is still readable.
+pub fn salvage(
+    data: &Path,
+    wal: Option<&Path>,
+    without_auth: bool,
+    path: &Path,
+) -> Result<(), Failure> {
+    if etcd::is_here(data).map_err(failed)? {
+        return Err(failed(
+            "--salvage requires a Quorate data directory; for etcd, omit the flag, or, if its WAL \
+             is corrupted, restore member/snap/db with --skip-hash-check",
+        ));
+    }
+    if let Some(wal) = wal.filter(|wal| !wal.is_dir()) {
+        return Err(failed(format!(
+            "--wal-dir {} is not a directory; if the WAL is lost, omit the flag",
+            wal.display()
+        )));
+    }
+    let data = open(data, wal).map_err(failed)?;
+    let Salvage { store, losses, is_corrupt, is_torn, .. } =
+        salvage_stopped(&data, without_auth).map_err(failed)?;
+    save_store(&store, path)?;
+    if is_torn {
+        to_stderr!(
+            "Warning: ignored an incomplete write at the end of the WAL; unless a crash \
+             interrupted it, the latest changes to keys or auth data are missing"
+        );
+    }
+    if without_auth {
+        to_stderr!(
+            "Warning: the backup has no users or roles, and authentication is disabled; set it \
+             up again before clients can reach the restored cluster"
+        );
+    }
+    if losses.is_empty() {
+        if is_corrupt {
+            to_stderr!("The data directory is corrupted, but the backup is complete");
+        }
+        print_log_end(store.applied());
+        return Ok(());
+    }
+    for loss in losses {
+        to_stderr!("Lost: {loss}");
+    }
+    to_stderr!("Warning: keys may be missing, and old values and deleted keys may reappear");
+    let (keys, revision) = (store.keys(), store.revision());
+    Err(Failure::new(
+        INCOMPLETE,
+        format!(
+            "the backup is incomplete: it has {keys} keys at revision {revision}, and no history"
+        ),
+    ))
+}
+
 fn save_store(store: &Store, path: &Path) -> Result<(), Failure> {
     let mut draft = Draft::create(path)?;
     write(store, &mut draft)?;
     draft.finish()?;
-    println!("Snapshot saved at {}", path.display());
+    // The backup is complete, even if stdout is closed or full.
+    let _ = writeln!(io::stdout(), "Snapshot saved at {}", path.display());
     Ok(())
 }
 
@@ -100,8 +164,10 @@ pub fn migrate(data: &Path, wal: Option<&Path>, new: PathBuf, token: &str) -> Re
     let all = BTreeMap::from([(name.clone(), urls.clone())]);
     let founders = Founders { name, urls: &urls, all: &all, token };
     write_as_owner_of(if target.data.exists() { &target.data } else { data });
-    let store = begin_anew(&store, founders.members(), &target.data)?;
-    target.make(&founders, &store).map_err(failed)?;
+    let store = target.undo_on_failure(|| {
+        let store = begin_anew(&store, founders.members(), &target.data)?;
+        target.make(&founders, &store).map(|_| store).map_err(failed)
+    })?;
     to_stderr!(
         "migrated {} keys at revision {} as member {name}: start it with --data-dir {}",
         store.keys(),
@@ -120,7 +186,7 @@ fn begin_anew(store: &Store, members: Vec<Member>, data: &Path) -> Result<Store,
     write(store, &mut draft)?;
     let file = draft.reopen()?;
     let database = Database::open(BackupFile::new(file).map_err(failed)?).map_err(failed)?;
-    Store::open_backup(database, Restoration { members, bump: None }).map_err(failed)
+    Store::open_backup_or(database, Restoration { members, bump: None }, abort).map_err(failed)
 }
 
 /// Writes a backup, and its checksum.

@@ -8,7 +8,7 @@ use quorate_client::failure::{Exit, Failure};
 use quorate_common::to_stderr;
 use quorate_common::url::Url;
 use quorate_core::store::{Database, Restoration, Store};
-use quorate_server::internal::{Founders, Target, founders_of};
+use quorate_server::internal::{Founders, Target, abort, founders_of};
 
 use super::backup::BackupFile;
 use super::flags::Restore;
@@ -46,7 +46,7 @@ pub fn restore(flags: Restore) -> Result<(), Failure> {
         i64::try_from(flags.bump_revision).map_err(|_| failed("--bump-revision is too large"))
     });
     let restoration = Restoration { members: founders.members(), bump: bump.transpose()? };
-    let store = Store::open_backup(database, restoration).map_err(wrong)?;
+    let store = Store::open_backup_or(database, restoration, abort).map_err(wrong)?;
     write_as_owner_of(&target.data);
     target.make(&founders, &store).map_err(failed)?;
     let wal = target.wal.as_ref().map(|wal| format!(" --wal-dir {}", wal.display()));

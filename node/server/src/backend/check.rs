@@ -79,14 +79,26 @@ pub fn check(store: &Path) -> Result<Checked, StorageError> {
     check_format(&store.join(VERSION))?;
     let catalog = check_keyspace(&keyspaces, CATALOG)?;
     let Checked::Keyspace { directory, runs, .. } = &catalog else { return Ok(catalog) };
-    // The catalog maps `n` and a big-endian ID to the name of a keyspace.
-    for row in TableReader::open(directory, runs)?.range(b"n", b"o") {
+    look_up(directory, runs)?.map_or(Ok(Checked::Empty), |id| check_keyspace(&keyspaces, id))
+}
+
+/// The ID of our keyspace, if the catalog is intact and has it.
+pub(super) fn keyspace_id(keyspaces: &Path) -> Option<u64> {
+    match check_keyspace(keyspaces, CATALOG).ok()? {
+        Checked::Keyspace { directory, runs, .. } => look_up(&directory, &runs).ok()?,
+        Checked::Missing(_) | Checked::Empty => None,
+    }
+}
+
+/// The catalog maps `n` and a big-endian ID to the name of a keyspace.
+fn look_up(catalog: &Path, runs: &[Run]) -> Result<Option<u64>, StorageError> {
+    for row in TableReader::open(catalog, runs)?.range(b"n", b"o") {
         let (key, name) = row?;
         if let Some(id) = key.last_chunk().filter(|_| *name == *KEYSPACE.as_bytes()) {
-            return check_keyspace(&keyspaces, u64::from_be_bytes(*id));
+            return Ok(Some(u64::from_be_bytes(*id)));
         }
     }
-    Ok(Checked::Empty)
+    Ok(None)
 }
 
 /// Whether a directory contains any part of a backend, rather than nothing or only stray files.
@@ -143,7 +155,7 @@ pub fn remove_unlisted(store: &Path) -> Result<(), StorageError> {
 }
 
 /// The file with the list that counts.
-fn current_list(keyspace: &Path) -> Result<PathBuf, StorageError> {
+pub(super) fn current_list(keyspace: &Path) -> Result<PathBuf, StorageError> {
     let current = &keyspace.join(CURRENT);
     let named = read(current)?;
     let parts = named.split_first_chunk::<8>();
@@ -199,7 +211,7 @@ fn table_files(keyspace: &Path) -> Result<Vec<PathBuf>, StorageError> {
 }
 
 /// Reads a manifest.
-fn listed(list: &Path) -> Result<Vec<Run>, StorageError> {
+pub(super) fn listed(list: &Path) -> Result<Vec<Run>, StorageError> {
     let malformed = || damaged(list, "invalid or unsupported table manifest");
     let archive = sfa::Reader::new(list).map_err(|_| malformed())?;
     let section = archive.toc().section(TABLES.as_bytes()).ok_or_else(malformed)?;

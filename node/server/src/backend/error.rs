@@ -66,11 +66,25 @@ impl fmt::Display for StorageError {
     }
 }
 
+/// The remedy for corruption in `path`, which is in a data directory's `member/`.
+pub fn salvage_advice(path: &Path) -> String {
+    let root = path.ancestors().find(|path| path.ends_with("member")).and_then(Path::parent);
+    format!(
+        "if no other member has the data, save what is readable from the stopped member with \
+         `quorate utl snapshot save --salvage --data-dir {} FILE`",
+        root.unwrap_or(Path::new("DIR")).display()
+    )
+}
+
 /// A disk without room for so many bytes counts as full.
 const PROBE: usize = 1 << 20;
 
 /// Stops the member, because the durable copy cannot be written.
 pub fn give_up(path: &Path, error: &StorageError) -> ! {
+    let advice = match error {
+        StorageError::Damage(_) => format!("; {}", salvage_advice(path)),
+        StorageError::Failed(_) => String::new(),
+    };
     // If its worker has ended, fjall does not tell why: a full disk is found by writing to it.
     let error = error.to_string();
     let reason = probe(path).err().map(|error| error.to_string());
@@ -80,7 +94,8 @@ pub fn give_up(path: &Path, error: &StorageError) -> ! {
         ErrorKind::Storage,
         format_args!(
             "cannot write to the backend in {}: {error}{full}; exiting to avoid corruption; \
-             acknowledged writes are in the WAL, so restart the member once the disk is fixed",
+             acknowledged writes are in the WAL, so restart the member once the disk is fixed\
+             {advice}",
             path.display()
         ),
     )

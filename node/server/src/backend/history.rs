@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use quorate_core::store::{Archive, Recent, Revision, Store, pair_at, pair_key};
 
 use super::StorageError;
+use super::error::salvage_advice;
 use crate::error::ErrorKind;
 use crate::supervisor::fail;
 
@@ -72,8 +73,9 @@ impl History {
             ErrorKind::Storage,
             format_args!(
                 "cannot read revision {at} from the backend in {}: {why}; exiting to avoid \
-                 returning incorrect data",
-                path.display()
+                 returning incorrect data; {}",
+                path.display(),
+                salvage_advice(&path)
             ),
         )
     }

@@ -29,16 +29,16 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::check::parse_number;
 
-const START: u8 = 1;
-const ITEM: u8 = 2;
-const END: u8 = 3;
-const CLEAR: u8 = 4;
-const TRAILER: [u8; 4] = *b"FJL\x03";
+pub const START: u8 = 1;
+pub const ITEM: u8 = 2;
+pub const END: u8 = 3;
+pub const CLEAR: u8 = 4;
+pub const TRAILER: [u8; 4] = *b"FJL\x03";
 
 const VALUE: u8 = 0;
 const TOMBSTONE: u8 = 1;
 const PLAIN: u8 = 0;
-const ITEM_HEAD: usize = 20;
+pub const ITEM_HEAD: usize = 20;
 
 /// Bytes that are read at once.
 const BLOCK: usize = 64 << 10;
@@ -71,6 +71,26 @@ pub struct Change {
     pub keyspace: u64,
     /// The key with its new value, or without one if it is deleted. None: all keys are deleted.
     pub row: Option<(Bytes, Option<Bytes>)>,
+}
+
+/// The fields before an item's key and value.
+pub struct ItemHead {
+    pub keyspace: u64,
+    /// The lengths of the key and the value.
+    pub key: u64,
+    pub value: u64,
+    pub has_value: bool,
+}
+
+impl ItemHead {
+    pub fn parse(head: [u8; ITEM_HEAD]) -> Option<Self> {
+        let [kind @ (VALUE | TOMBSTONE), PLAIN, rest @ ..] = head else { return None };
+        let number = |from: usize, to: usize| {
+            rest[from..to].iter().rev().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+        };
+        let (keyspace, key, value) = (number(0, 8), number(8, 10), number(10, 14));
+        (value == number(14, 18)).then_some(Self { keyspace, key, value, has_value: kind == VALUE })
+    }
 }
 
 /// Why reading ended.
@@ -244,20 +264,15 @@ impl Reader {
             [_] => return unknown,
         }
         let head: [u8; ITEM_HEAD] = self.array()?;
-        let [kind, PLAIN, rest @ ..] = head else { return unknown };
-        let number = |from: usize, to: usize| {
-            rest[from..to].iter().rev().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
-        };
-        let (keyspace, key, value) = (number(0, 8), number(8, 10), number(10, 14));
-        if value != number(14, 18) || !matches!(kind, VALUE | TOMBSTONE) {
+        let Some(ItemHead { keyspace, key, value, has_value }) = ItemHead::parse(head) else {
             return unknown;
-        }
+        };
         let row = self.bytes(key + value)?;
         self.sum.update(&[ITEM]);
         self.sum.update(&head);
         self.sum.update(&row);
         let (key, value) = (row.slice(..key as usize), row.slice(key as usize..));
-        Ok(Change { keyspace, row: Some((key, (kind == VALUE).then_some(value))) })
+        Ok(Change { keyspace, row: Some((key, has_value.then_some(value))) })
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Stop> {

@@ -9,6 +9,7 @@
 //!              pace.rs      has batches wait, or pass by the journal, while many tables are unmerged
 //!              tables.rs    gives room back to the file system, when asked or by itself (reclaim.rs)
 //!              history.rs   reads pairs that are no longer in memory
+//!   offline    salvage/     finds the readable rows in corrupt files
 //! ```
 //! The durable copy lags behind the store by a batch, which is written atomically every few seconds.
 //! Once it is synced, consensus is told (`Input::Stored`) and may shorten the log. After a crash the
@@ -40,6 +41,7 @@ mod journal;
 mod pace;
 mod reader;
 mod recover;
+pub mod salvage;
 mod snapshot;
 pub mod space;
 mod stray;

@@ -25,7 +25,7 @@ use quorate_common::clock::TICK;
 
 use super::StorageError;
 use super::check::TABLES;
-use super::error::give_up;
+use super::error::{give_up, salvage_advice};
 use crate::supervisor;
 
 /// The tables of an open database.
@@ -63,7 +63,9 @@ impl Tables {
             StorageError::Failed(_) => give_up(&self.path, error),
             StorageError::Damage(what) => {
                 *closed = Some(format!(
-                    "a table merge detected corruption; restart the member for details: {what}"
+                    "a table merge detected corruption: {what}; restart the member to repair it, \
+                     or, {}",
+                    salvage_advice(&self.path)
                 ));
             }
         })

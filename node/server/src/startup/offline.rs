@@ -1,17 +1,45 @@
 //! Reads or defragments the data directory of a stopped member, for `quorate utl`.
 
+mod salvage;
+
+use std::thread;
+
 use quorate_core::startup::{
     Area, BackendError, Directory, Keyspace, Markers, StartError, replayed,
 };
-use quorate_core::store::Store;
+use quorate_core::store::{Damage, Store};
 use quorate_core::types::{Index, LogId};
 use quorate_core::wal::{self, Found};
 
+pub use self::salvage::{Salvage, salvage_stopped};
 use super::files::{Files, write_error};
 use super::load::LAYOUT;
+use crate::backend::error::salvage_advice;
 use crate::backend::space::{check_room_for_merge, measure};
 use crate::backend::{Recovery, SMALL_CACHE, StorageError};
 use crate::datadir::DataDir;
+use crate::error::{Error, ErrorKind};
+use crate::supervisor::{Supervisor, fail};
+
+/// The usual stack size of a main thread.
+const STACK_BYTES: usize = 8 << 20;
+
+/// Runs an offline tool. A store cannot return an error when it loads a value, so such an error
+/// unwinds `tool`, which removes its partial output, and is returned here.
+pub fn run_tool<T: Send>(tool: impl FnOnce() -> T + Send) -> Result<T, Error> {
+    let (supervisor, mut output) = (Supervisor::new(None), None);
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().name("utl".to_owned()).stack_size(STACK_BYTES);
+        thread.spawn_scoped(scope, || supervisor.run(|| output = Some(tool()))).map(drop)
+    })
+    .map_err(|error| ErrorKind::System.with(format_args!("cannot start a thread: {error}")))?;
+    supervisor.result().map(|()| output.expect("the supervisor records every failure"))
+}
+
+/// Makes the enclosing [`run_tool`] return `error`.
+pub fn abort(error: Damage) -> ! {
+    fail(ErrorKind::Storage, error)
+}
 
 /// Reads the keyspace with the effects of all entries in the WAL, committed or not. If a repair has
 /// lost acknowledged entries, also returns the last of them.
@@ -20,13 +48,18 @@ pub fn read_stopped(data: &DataDir) -> Result<(Store, Option<LogId>), String> {
     let path = files.path(Area::Wal);
     let wal = match wal::recover(&files.wal, LAYOUT) {
         Ok(Found::Log(wal)) => wal,
-        Ok(Found::Nothing) => return Err(format!("no WAL in {path}")),
-        Err(damage) => return Err(StartError::of_wal(damage, &path).to_string()),
+        Ok(Found::Nothing) => return Err(with_advice(data, format!("no WAL in {path}"))),
+        Err(damage) => {
+            let is_salvageable = salvage::is_salvageable(&damage);
+            let error = StartError::of_wal(damage, &path).to_string();
+            return Err(if is_salvageable { with_advice(data, error) } else { error });
+        }
     };
-    let keyspace = Markers::read(&files)
+    Markers::read(&files)
         .and_then(|markers| markers.check_owner(&files, wal.identity.cluster))
-        .and_then(|()| Keyspace::read(&mut files, &wal))
         .map_err(|error| error.to_string())?;
+    let keyspace =
+        Keyspace::read(&mut files, &wal).map_err(|error| with_advice(data, error.to_string()))?;
     Ok((replayed(keyspace.store, &wal), wal.promised))
 }
 
@@ -61,5 +94,14 @@ pub fn defragment_stopped(data: &DataDir) -> Result<(), String> {
 }
 
 fn read_error(data: &DataDir, error: StorageError) -> String {
-    BackendError::from(error).in_backend(&data.store().display().to_string()).to_string()
+    let error = BackendError::from(error).in_backend(&data.store().display().to_string());
+    with_advice(data, error.to_string())
+}
+
+/// Names `--salvage`, unless the startup error already does.
+fn with_advice(data: &DataDir, error: String) -> String {
+    if error.contains("--salvage") {
+        return error;
+    }
+    format!("{error}; {}", salvage_advice(data.member()))
 }

@@ -11,6 +11,7 @@
 //! The member has promised nothing, and asks the others before it votes, as one that founds a
 //! cluster. The cluster's id tells from which backup it comes.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{self, Path, PathBuf};
 use std::{fs, io};
 
@@ -65,13 +66,21 @@ impl Target {
         let founded = founders.identity(store.members());
         let cluster = restored_cluster_id(founded.cluster, store.state_hash());
         let identity = Identity { cluster, ..founded };
-        let made = self.write(identity, store);
-        made.inspect_err(|_| {
-            // The first error counts.
+        self.undo_on_failure(|| self.write(identity, store))?;
+        Ok(identity)
+    }
+
+    /// Runs `work`, and removes the unfinished directories if it fails or unwinds.
+    pub fn undo_on_failure<T, E>(&self, work: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+        let existed = self.data.exists();
+        let result = catch_unwind(AssertUnwindSafe(work));
+        if !matches!(result, Ok(Ok(_))) {
+            // The first error is the one to report.
             let _ = remove_all_if_there(&self.data.join(DRAFT));
             let _ = self.wal.as_ref().map(|wal| remove_all_if_there(wal));
-        })?;
-        Ok(identity)
+            let _ = (!existed).then(|| fs::remove_dir(&self.data));
+        }
+        result.unwrap_or_else(|failure| resume_unwind(failure))
     }
 
     /// Where the log is written. One that is to be below `member` is below the draft until then.
@@ -102,7 +111,10 @@ impl Target {
             ops.iter().try_for_each(|op| disk.execute(op)).map_err(|error| error.to_string())?;
         }
         let synced = sync_directory(&draft).and_then(|()| fs::rename(&draft, &member));
-        let synced = synced.and_then(|()| sync_directory(&self.data));
+        let synced = synced.and_then(|()| {
+            // As a draft again, it is removed along with its WAL.
+            sync_directory(&self.data).inspect_err(|_| drop(fs::rename(&member, &draft)))
+        });
         synced.map_err(|error| failed(&member, &error))
     }
 }

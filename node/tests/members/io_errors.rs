@@ -1,0 +1,92 @@
+//! An I/O error in a backup or restore is an ordinary error, and leaves no partial output.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use crate::common::etcd::{can_run, is_installed};
+use crate::common::{Server, ended, quorate};
+use crate::restore::{done, text};
+use crate::salvage::{backup_of, in_tables, load, table_of};
+
+/// Runs `quorate` with `line`, and makes the system call `call` fail from its middle or last use
+/// on. `only` limits that to one file. The output goes to the relative path `out`.
+fn assert_fails_cleanly(line: &str, call: &str, only: Option<&Path>) {
+    let run = |from: Option<usize>| {
+        let (directory, trace) =
+            (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let mut strace = Command::new("strace");
+        strace.args([
+            "-fqq",
+            "--seccomp-bpf",
+            "-o",
+            text(trace.path()),
+            &format!("-etrace={call}"),
+        ]);
+        strace.args(only.iter().flat_map(|path| ["-P", text(path)]));
+        strace.args(from.map(|from| format!("-einject={call}:error=EIO:when={from}+")));
+        strace.arg(quorate().get_program()).args(line.split(' ')).current_dir(&directory);
+        let (code, output) = ended(strace);
+        (
+            code,
+            output,
+            fs::read_dir(&directory).unwrap().count(),
+            fs::read_to_string(trace).unwrap(),
+        )
+    };
+    let (code, output, _, trace) = run(None);
+    assert_eq!(code, Some(0), "{line}: {output}");
+    // strace counts calls per thread, and each line of the trace starts with the thread's ID.
+    let calls = trace.lines().filter(|line| line.contains(&format!("{call}(")));
+    let threads: Vec<_> = calls.map(|line| line.split(' ').next()).collect();
+    let count = threads.iter().filter(|thread| Some(*thread) == threads.last()).count();
+    for from in [count.div_ceil(2), count] {
+        let (code, output, left, _) = run(Some(from));
+        let what = format!("{line}: {call} {from} of {count}: {code:?}: {output}");
+        assert!(matches!(code, Some(1 | 6)) && output.starts_with("Error: "), "{what}");
+        assert!(!output.contains("panic") && left == 0, "{what}");
+    }
+}
+
+#[test]
+fn backups_and_restores_report_io_errors() {
+    if !can_run("backups_and_restores_report_io_errors", &[["strace", "-V"]]) {
+        return;
+    }
+    let mut source = Server::single();
+    source.run();
+    load(&source, 30);
+    let online = format!("ctl --endpoints {} snapshot save out", source.client_url);
+    assert_fails_cleanly(&online, "fsync", None);
+    let file = backup_of(&source);
+    source.stop("TERM");
+    done(["snapshot", "save", "--data-dir", text(&source.data), text(&file)]);
+    let restore = format!("utl snapshot restore {} --data-dir out", text(&file));
+    assert_fails_cleanly(&restore, "pread64", Some(&file));
+    assert_fails_cleanly(&format!("{restore} --wal-dir wal"), "fsync", None);
+    assert_fails_cleanly(&format!("utl hashkv {}", text(&file)), "pread64", Some(&file));
+
+    // With more values than its cache holds, a backup reads them twice.
+    source.run();
+    load(&source, 200);
+    let member = in_tables(source);
+    let save = format!("utl snapshot save --data-dir {} out", text(&member.data));
+    assert_fails_cleanly(&save, "pread64", Some(&table_of(&member)));
+    fs::remove_file(member.data.join("member/store/version")).unwrap();
+    assert_fails_cleanly(&format!("{save} --salvage"), "pread64", Some(&table_of(&member)));
+}
+
+#[test]
+fn a_migration_reports_io_errors() {
+    let test = "a_migration_reports_io_errors";
+    if !is_installed(test) || !can_run(test, &[["strace", "-V"]]) {
+        return;
+    }
+    let mut etcd = Server::single().into_etcd();
+    etcd.run();
+    load(&etcd, 30);
+    etcd.stop("TERM");
+    let migrate = format!("utl migrate --data-dir {} --new-data-dir out", text(&etcd.data));
+    assert_fails_cleanly(&migrate, "pread64", None);
+    assert_fails_cleanly(&migrate, "fsync", None);
+}

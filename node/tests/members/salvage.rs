@@ -1,0 +1,182 @@
+//! `utl snapshot save --salvage` as an operator uses it. The backend's tests cover each kind of file.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use crate::backup::restored;
+use crate::common::etcd::Release;
+use crate::common::{Server, ended, metadata_tree, quorate};
+use crate::restore::{done, restore, text, utl};
+
+fn ctl(member: &Server, line: &str) -> String {
+    crate::membership::ctl(std::slice::from_ref(member), line)
+}
+
+/// Puts `count` values of 100 kB under the keys `000000`, `000001` and so on.
+pub fn load(member: &Server, count: usize) {
+    let mut bench = quorate();
+    bench.args(["bench", "put", "--endpoints", &member.client_url, "--sequential-keys"]);
+    bench.args(["--key-size=6", "--val-size=100000", &format!("--total={count}")]);
+    let (code, output) = ended(bench);
+    assert_eq!(code, Some(0), "{output}");
+}
+
+/// Returns a stopped member with the data of `source`, which only its tables have.
+pub fn in_tables(mut source: Server) -> Server {
+    source.stop("TERM");
+    let (member, file) = (Server::single().with("--value-cache-bytes=0"), backup_of(&source));
+    done(["snapshot", "save", "--data-dir", text(&source.data), text(&file)]);
+    restore(&member, &file, &[]);
+    done(["defrag", "--data-dir", text(&member.data)]);
+    fs::remove_file(member.data.join("member/store/0.jnl")).unwrap();
+    member
+}
+
+pub fn backup_of(member: &Server) -> PathBuf {
+    member.data.with_file_name("backup")
+}
+
+/// The result of the defragmentation. Its smaller inputs may remain.
+pub fn table_of(member: &Server) -> PathBuf {
+    let tables = fs::read_dir(member.data.join("member/store/keyspaces/1/tables")).unwrap();
+    tables.map(|table| table.unwrap().path()).max_by_key(|it| it.metadata().unwrap().len()).unwrap()
+}
+
+fn corrupt(member: &Server, text: &str) {
+    let table = table_of(member);
+    let at = fs::read(&table).unwrap().windows(text.len()).position(|it| it == text.as_bytes());
+    let file = fs::File::options().write(true).open(table).unwrap();
+    file.write_all_at(b"?", at.unwrap() as u64).unwrap();
+}
+
+fn save(member: &Server, flags: &[&str]) -> (Option<i32>, String) {
+    let file = backup_of(member);
+    utl([&["snapshot", "save", "--data-dir", text(&member.data), text(&file)], flags].concat())
+}
+
+fn started_from_backup(member: &Server) -> Server {
+    let mut new = Server::single();
+    restore(&new, &backup_of(member), &[]);
+    new.run();
+    new
+}
+
+fn revision(member: &Server) -> i64 {
+    let response = ctl(member, "get none -w json");
+    let response: serde_json::Value = serde_json::from_str(&response).unwrap();
+    response["header"]["revision"].as_i64().unwrap()
+}
+
+#[test]
+fn one_bad_byte_costs_one_value() {
+    let mut source = Server::single();
+    source.run();
+    ctl(&source, &format!("put marked MARKED{}", ".".repeat(9000)));
+    load(&source, 19);
+    let mut member = in_tables(source);
+    member.run();
+    let granted = ctl(&member, "lease grant 5000");
+    let lease = granted.split(' ').nth(1).unwrap();
+    ctl(&member, &format!("put 0-leased v --lease={lease}"));
+    let (others, last) = (ctl(&member, "get 0 --prefix"), revision(&member));
+    corrupt(&member, "MARKED");
+
+    let (mut online, file) = (quorate(), backup_of(&member));
+    online.args(["ctl", "--endpoints", &member.client_url, "snapshot", "save", text(&file)]);
+    assert_ne!(ended(online).0, Some(0));
+    assert_eq!(member.end().code(), Some(1));
+    let command = format!("quorate utl snapshot save --salvage --data-dir {}", text(&member.data));
+    assert!(member.log().contains(&command) && !member.log().contains("panic"), "{}", member.log());
+    let defrag = utl(["defrag", "--data-dir", text(&member.data)]);
+    for (code, output) in [save(&member, &[]), save(&member, &["--without-log"]), defrag] {
+        assert!(code == Some(1) && output.contains("snapshot save --salvage"), "{output}");
+    }
+    assert!(!file.exists() && !file.with_extension("part").exists());
+
+    let before = metadata_tree(&member.data);
+    let (code, output) = save(&member, &["--salvage"]);
+    assert!(code == Some(7) && output.contains("keys up to revision 2"), "{output}");
+    assert!(output.contains("old values and deleted keys may reappear"), "{output}");
+    assert!(!output.contains("ARKED"), "{output}");
+    assert_eq!(metadata_tree(&member.data), before);
+
+    let etcds = [Release::installed, Release::three_five].map(|it| it("one_bad_byte (in etcd)"));
+    let etcds = etcds.iter().flatten().map(|release| restored(release, &file));
+    for new in etcds.chain([started_from_backup(&member)]) {
+        assert!(ctl(&new, "get 0 --from-key") == others && revision(&new) > last);
+        ctl(&new, &format!("lease revoke {lease}"));
+        assert_eq!(ctl(&new, "get 0-leased"), "");
+    }
+}
+
+#[test]
+fn auth_is_kept_while_it_is_readable_and_never_dropped_silently() {
+    let mut source = Server::single();
+    source.run();
+    for key in ["a", "b", "c"] {
+        ctl(&source, &format!("put {key} {}", key.repeat(9000)));
+    }
+    for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
+        ctl(&source, line);
+    }
+    let member = in_tables(source);
+    corrupt(&member, "bbbbbbbb");
+    assert_eq!(save(&member, &["--salvage"]).0, Some(7));
+    assert!(ctl(&started_from_backup(&member), "--user=root:pw auth status").contains("true"));
+
+    fs::remove_file(backup_of(&member)).unwrap();
+    corrupt(&member, "root");
+    let (code, output) = save(&member, &["--salvage"]);
+    assert!(code == Some(1) && output.contains("--without-auth"), "{output}");
+    assert!(!backup_of(&member).exists());
+    let (code, output) = save(&member, &["--salvage", "--without-auth"]);
+    assert!(code == Some(7) && output.contains("authentication is disabled"), "{output}");
+    assert_eq!(ctl(&started_from_backup(&member), "get a z --keys-only"), "a\n\nc\n\n");
+}
+
+#[test]
+fn a_salvage_without_loss_equals_an_ordinary_backup() {
+    let mut member = Server::single();
+    member.run();
+    load(&member, 3);
+    member.stop("TERM");
+    let saved = |flags| {
+        let (code, output) = save(&member, flags);
+        assert!(code == Some(0) && !output.contains("Warning"), "{output}");
+        fs::read(backup_of(&member)).unwrap()
+    };
+    let ordinary = saved(&[]);
+    assert!(saved(&["--salvage"]) == ordinary);
+    for file in ["identity", "store/version", "store/keyspaces/1/current", "store/0.jnl"] {
+        fs::write(member.data.join("member").join(file), "corrupted").unwrap();
+        assert!(saved(&["--salvage"]) == ordinary, "{file}");
+    }
+}
+
+#[test]
+fn misuse_is_rejected_without_a_backup() {
+    let rejected = |member: &Server, flags: &[&str], words: &str| {
+        let (code, output) = save(member, flags);
+        assert!(code == Some(1) && output.contains(words), "{flags:?}: {output}");
+        assert!(!backup_of(member).exists());
+    };
+    let (mut member, mut other) = (Server::single(), Server::single());
+    rejected(&member, &["--salvage"], "is not a data directory");
+    member.run();
+    rejected(&member, &["--salvage"], "in use by another process");
+    member.kill();
+    rejected(&member, &["--without-auth"], "--salvage");
+    rejected(&member, &["--salvage", "--without-log"], "cannot be used with");
+    let wal = format!("--wal-dir={}/member/wal", text(&other.data));
+    rejected(&member, &["--salvage", &wal], "is not a directory");
+    other.run();
+    other.kill();
+    rejected(&member, &["--salvage", &wal], "does not belong to");
+
+    fs::remove_dir_all(&other.data).unwrap();
+    fs::create_dir_all(other.data.join("member/snap")).unwrap();
+    rejected(&other, &["--salvage", "--without-auth"], "neither the backend nor the WAL");
+    fs::write(other.data.join("member/snap/db"), "").unwrap();
+    rejected(&other, &["--salvage"], "requires a Quorate data directory");
+}
