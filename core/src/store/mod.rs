@@ -69,7 +69,7 @@ pub use self::apply::{Effects, Fact};
 pub use self::archive::{pair_at, pair_key};
 pub use self::auth::{Auth, PasswordHash, Target, command_target};
 pub use self::backup::{
-    Backup, BackupStep, Database, Pair, Pairs, RESTORED, ReadAt, Restoration, Summary,
+    Backup, BackupStep, Database, Pair, Pairs, RESTORED, ReadAt, Restoration, Summary, salvage,
 };
 pub use self::cluster::Standing;
 pub use self::compact::Swept;

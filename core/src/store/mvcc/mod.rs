@@ -225,6 +225,11 @@ impl KeySpace {
         (self.revision, self.written) = (self.head(), 0);
     }
 
+    /// Advances the revision without a change. Compact past the gap before saving the keyspace.
+    pub fn skip_revisions(&mut self, count: i64) {
+        self.revision += count;
+    }
+
     /// Allocates the revision of the next change.
     fn next(&mut self) -> Revision {
         self.committed_keys = self.keys();
