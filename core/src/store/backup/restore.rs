@@ -230,6 +230,8 @@ fn lease(lease: &Lease) -> Row {
 }
 
 fn role(Role { name, mut permissions }: Role) -> Result<Row, Damage> {
+    // Older releases of etcd store a permission with an empty key, but it grants nothing.
+    permissions.retain(|permission| !permission.key.is_empty());
     permissions
         .sort_by(|one, other| (&one.key, &one.range_end).cmp(&(&other.key, &other.range_end)));
     // etcd may hold a range twice (AU-4), and then permits what either does.

@@ -4,11 +4,12 @@ use std::path::Path;
 use std::{fs, io};
 
 use flate2::read::GzDecoder;
+use quorate_core::api::authpb::Permission;
 use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::*;
 
-use super::client::{Client, alarm, list};
+use super::client::{Client, PASSWORDS, alarm, list};
 use super::{database, etcd, persist, programs};
 use crate::backup::shown;
 use crate::common::cluster::start_all;
@@ -111,6 +112,33 @@ fn lease_checkpoints_and_their_resets_carry_over() {
         let store = quorate_server::internal::etcd::read(data.path(), None).unwrap().store;
         let left: Vec<_> = store.leases().map(|(id, span)| (id.0, span.left().0)).collect();
         assert_eq!(left, [(7, 312), (8, 12)], "{database}");
+    }
+}
+
+#[test]
+fn a_permission_with_an_empty_key_grants_nothing() {
+    for program in programs("a_permission_with_an_empty_key_grants_nothing") {
+        let mut member = etcd(&program).with("--snapshot-count=1");
+        member.run();
+        let client = Client::new(&member);
+        client.add_user("ann");
+        let perm = Some(Permission { perm_type: 2, key: "".into(), range_end: "\0".into() });
+        let grant = AuthRoleGrantPermissionRequest { name: "ann".into(), perm };
+        client.call::<()>("Auth/RoleGrantPermission", grant).ok(); // Later releases reject it.
+        client.add_user("root");
+        client.run("Auth/AuthEnable", ());
+        drop(client);
+        let assert_denied = |member: &Server| {
+            let mut client = Client::new(member);
+            assert!(client.authenticate("ann", PASSWORDS[0]));
+            let error = client.call::<()>("KV/Txn", txn([put()])).unwrap_err();
+            assert_eq!(error.code(), tonic::Code::PermissionDenied, "{error}");
+        };
+        assert_denied(&member);
+        member.stop("TERM");
+        member.become_quorate(&["--migrate-from-etcd"]);
+        member.run();
+        assert_denied(&member);
     }
 }
 
