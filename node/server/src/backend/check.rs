@@ -140,7 +140,8 @@ fn check_format(version: &Path) -> Result<(), StorageError> {
     let (named, what) = (read(version)?, "unrecognized format version");
     if named.starts_with(&FORMAT[..3]) && named.get(3) > FORMAT.last() {
         // Not damage: a later release may have written all of it.
-        return Err(StorageError::Failed(format!("{}: {what}", version.display())));
+        let remedy = "run the release that wrote it";
+        return Err(StorageError::Failed(format!("{}: {what}; {remedy}", version.display())));
     }
     if named == FORMAT { Ok(()) } else { Err(damaged(version, what)) }
 }

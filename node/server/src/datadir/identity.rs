@@ -7,6 +7,7 @@ use quorate_core::migration::Status;
 use quorate_core::startup::{
     Admission, AdmissionState, Introduction, PeerProcesses, Rejection, Started,
 };
+use quorate_core::store::Store;
 use quorate_core::wal::Identity;
 use tokio::sync::Notify;
 use tokio::task::block_in_place;
@@ -22,7 +23,7 @@ pub struct DirectoryIdentity {
     /// The member whose directory it is.
     pub identity: Identity,
     /// The record of its migration from etcd, which members that are replaced later need.
-    pub migration: Option<Status>,
+    migration: Option<Status>,
     /// The recovery steps for this member.
     pub advice: Advice,
     founding: Founding,
@@ -48,6 +49,12 @@ impl DirectoryIdentity {
             processes: Mutex::new(PeerProcesses::new(started)),
             rejected: Notify::new(),
         }
+    }
+
+    /// The record of the migration from etcd, unless `store` shows that all members have migrated.
+    pub fn pending_migration(&self, store: &Store) -> Option<&Status> {
+        let status = self.migration.as_ref()?;
+        (!status.decision()?.has_migrated(self.identity.member, store)).then_some(status)
     }
 
     /// This member and its data directory.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorate_core::migration::Status;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
@@ -39,8 +38,7 @@ impl Cleanup {
     /// Moves the fence if that is due. After an error, the next start retries.
     pub fn check(&self) {
         let Self { member, fence, is_done } = self;
-        let chosen = member.directory.migration.as_ref().and_then(Status::decision);
-        if chosen.is_none_or(|log| log.has_migrated(member.identity.member, &member.store()))
+        if member.directory.pending_migration(&member.store()).is_none()
             && !is_done.swap(true, Ordering::Relaxed)
         {
             match fence.seal() {

@@ -22,7 +22,7 @@ use crate::datadir::DataDir;
 use crate::datadir::fence::Fence;
 use crate::etcd::wal_of;
 use crate::startup::existing::Joining;
-use crate::startup::load::load_or_found;
+use crate::startup::load::load_scratch;
 use crate::startup::peers::Others;
 use crate::startup::security::Security;
 
@@ -68,7 +68,10 @@ impl<'a> Rehearsal<'a> {
             };
             let names = paths(&self.scratch).into_iter().zip(paths(self.real));
             let why = names.fold(why, |why, (scratch, real)| why.replace(&scratch, &real));
-            format!("Quorate would not start from the converted data: {why}")
+            format!(
+                "Quorate would not start from the converted data: {why}; check the disk, and move \
+                 away any file there that etcd did not create"
+            )
         })
     }
 
@@ -79,7 +82,7 @@ impl<'a> Rehearsal<'a> {
         install::run(config, &fence, decided)?;
         let data = DataDir::open(&config.data_dir, config.wal_dir.as_deref());
         let data = data.map_err(|error| error.to_string())?;
-        let state = load_or_found(config, &data, &NoPeers)?;
+        let state = load_scratch(config, &data, &NoPeers)?;
         let urls = state.started.members.iter().flat_map(|member| &member.peer_ur_ls);
         Security::read(config)?.complete(config, data.root(), urls)?;
         Authenticator::new(&config.auth, status.identity().cluster).map(drop)

@@ -35,7 +35,16 @@ pub fn load_or_found(
     data: &DataDir,
     cluster: &dyn Others,
 ) -> Result<DurableState, String> {
-    load(config, data, cluster).inspect_err(|_| data.founding().undo())
+    load(config, data, cluster, explain).inspect_err(|_| data.founding().undo())
+}
+
+/// The same on a scratch directory, to which the recovery steps for a member do not apply.
+pub fn load_scratch(
+    config: &Config,
+    data: &DataDir,
+    cluster: &dyn Others,
+) -> Result<DurableState, String> {
+    load(config, data, cluster, |_, _, error| error.cause.clone())
 }
 
 /// Rejects a cluster whose version is later than that of this member.
@@ -43,7 +52,12 @@ pub fn check_release(store: &Store) -> Result<(), String> {
     store.version().admit(version::RELEASE).map_err(|why| why.to_string())
 }
 
-fn load(config: &Config, data: &DataDir, cluster: &dyn Others) -> Result<DurableState, String> {
+fn load(
+    config: &Config,
+    data: &DataDir,
+    cluster: &dyn Others,
+    explain: fn(&Config, &Files<'_>, &StartError) -> String,
+) -> Result<DurableState, String> {
     let mut planner = Planner::new(options(config), Incarnation(fresh()), fresh());
     let mut files = Files::new(data, config.space.cache_bytes);
     let started = loop {

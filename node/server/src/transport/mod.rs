@@ -382,7 +382,8 @@ impl PeerServices {
             join_request::PATH => join_request::answer(request.headers(), member),
             members_request::PATH => members_request::answer(member),
             migration_request::PATH => {
-                migration_request::respond(member.directory.migration.as_ref())
+                // A directory restored later has the same IDs, and must not adopt this decision.
+                migration_request::respond(member.directory.pending_migration(&member.store()))
             }
             hash_request::PATH => {
                 let (headers, stay) = (request.into_parts().0.headers, || connections.stay(number));
