@@ -62,6 +62,10 @@ pub fn carry_out(line: impl IntoIterator<Item = OsString>) -> Result<(), Failure
 }
 
 fn perform(line: Line) -> Result<(), Failure> {
+    // `ctl` calls this with stdout locked, so its one command that prints must stay on this thread.
+    if matches!(line.command, Command::Snapshot(Snapshot::Status { .. })) {
+        return dispatch(line);
+    }
     run_tool(|| dispatch(line)).map_err(failed)?
 }
 

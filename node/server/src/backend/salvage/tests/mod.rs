@@ -153,9 +153,9 @@ fn a_snapshot_loses_only_its_corrupt_block() {
     let mut member = with_values(Place::Snapshot);
     member.put("later", "in the WAL", 0);
     member.stop();
-    // The second batch records the snapshot.
+    // The first batch of the segment records the snapshot.
     let (segment, mut bytes) = files(&member.path("wal")).pop_first().unwrap();
-    bytes[2 * 512] ^= 1;
+    bytes[512] ^= 1;
     fs::write(segment, bytes).unwrap();
     assert_eq!(check(&member, "WAL"), (Outcome::Complete, 0));
     member.corrupt("snap", "value5");
