@@ -179,6 +179,9 @@ async fn history_leases_users_and_alarms_carry_over_once() {
         fs::remove_file(member.data.join("member/identity")).unwrap();
         let (code, output) = member.refused();
         assert!(code == Some(1) && output.contains("has already migrated"), "{output}");
+        let (_, output) =
+            utl(["unfence", "--data-dir", text(&member.data), "--wal-dir", text(&wal)]);
+        assert!(output.contains("still has Quorate's WAL"), "{output}");
     }
 }
 

@@ -7,9 +7,11 @@ use quorate_common::to_stderr;
 use quorate_server::internal::{FORCE_WARNING, Unfenced, unfence_with};
 
 use super::failed;
+use super::ownership::write_as_owner_of;
 
 /// Lifts the fence, and reports what that costs.
 pub fn run(data: &Path, wal: Option<&Path>, force: bool) -> Result<(), Failure> {
+    write_as_owner_of(&data.join("member/store"));
     match unfence_with(data, wal, force).map_err(failed)? {
         Unfenced::Safely => {}
         Unfenced::Forced => to_stderr!("Warning: {FORCE_WARNING}"),

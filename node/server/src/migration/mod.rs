@@ -78,9 +78,7 @@ impl Migration {
         let (config, (participant, obstacle)) = (doors.config, self.start);
         let agreed = agree::run(doors, supervisor, participant, obstacle, on_wait);
         let Some(decided) = agreed.or_kind(ErrorKind::Startup)? else { return Ok(false) };
-        if let Err(error) = rehearsal::remove_scratch(&config.data_dir, config.wal_dir.as_deref()) {
-            tracing::warn!("{error}");
-        }
+        rehearsal::remove_scratch(&config.data_dir, config.wal_dir.as_deref());
         install::run(config, &self.fence, decided).or_kind(ErrorKind::Storage)?;
         Ok(true)
     }

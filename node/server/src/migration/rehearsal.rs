@@ -12,6 +12,7 @@ use quorate_common::fs::{make_directory, remove_all_if_there};
 use quorate_core::migration::{Stage, Status};
 use quorate_core::wal::Identity;
 use rustix::fs::{Access, access};
+use rustix::process::geteuid;
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use super::archive::Archive;
@@ -25,6 +26,8 @@ use crate::startup::existing::Joining;
 use crate::startup::load::load_scratch;
 use crate::startup::peers::Others;
 use crate::startup::security::Security;
+
+const SCRATCH: &str = "quorate-rehearsal-";
 
 /// Scratch directories, which are deleted when this is dropped.
 pub struct Rehearsal<'a> {
@@ -41,8 +44,11 @@ impl<'a> Rehearsal<'a> {
         let failed = |error: io::Error| format!("cannot write to {}: {error}", root.display());
         let lock = File::open(root.join("member/snap")).map_err(failed)?;
         lock.lock().map_err(failed)?;
-        remove_scratch(root, Some(&wal))?;
-        let [data_dir, scratch_wal] = scratch_of(root, Some(&wal));
+        remove_scratch(root, Some(&wal));
+        // What a killed dry run as root has left must not block etcd's user.
+        let user = geteuid().as_raw();
+        let data_dir = root.join(format!("member/{SCRATCH}{user}"));
+        let scratch_wal = wal.join(format!("{SCRATCH}wal-{user}"));
         let scratch = Config { data_dir, wal_dir: Some(scratch_wal.clone()), ..real.clone() };
         let rehearsal = Self { real, scratch, _lock: lock };
         let unused_wal =
@@ -103,9 +109,7 @@ impl<'a> Rehearsal<'a> {
 
 impl Drop for Rehearsal<'_> {
     fn drop(&mut self) {
-        if let Err(error) = remove_scratch(&self.real.data_dir, self.real.wal_dir.as_deref()) {
-            tracing::warn!("{error}");
-        }
+        remove_scratch(&self.real.data_dir, self.real.wal_dir.as_deref());
     }
 }
 
@@ -117,17 +121,16 @@ impl Others for NoPeers {
     }
 }
 
-/// Deletes the scratch directories, which a killed process may have left.
-pub fn remove_scratch(root: &Path, wal: Option<&Path>) -> Result<(), String> {
-    scratch_of(root, wal).iter().try_for_each(|path| {
-        remove_all_if_there(path).map_err(|error| {
-            format!("cannot delete the temporary directory {}: {error}", path.display())
-        })
-    })
-}
-
-fn scratch_of(root: &Path, wal: Option<&Path>) -> [PathBuf; 2] {
-    [root.join("member/quorate-rehearsal"), wal_of(root, wal).join("quorate-rehearsal-wal")]
+/// Deletes all scratch directories, including those of killed processes.
+pub fn remove_scratch(root: &Path, wal: Option<&Path>) {
+    let listings = [root.join("member"), wal_of(root, wal)].into_iter().flat_map(fs::read_dir);
+    for file in listings.flatten().flatten() {
+        if file.file_name().to_string_lossy().starts_with(SCRATCH)
+            && let Err(error) = remove_all_if_there(&file.path())
+        {
+            tracing::warn!("cannot delete the temporary {}: {error}", file.path().display());
+        }
+    }
 }
 
 /// A stand-in does not have the permissions of its original.

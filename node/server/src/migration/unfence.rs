@@ -3,12 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use quorate_core::migration::Stage;
+use quorate_core::wal;
 
 use super::archive::Archive;
 use super::rehearsal::remove_scratch;
 use crate::datadir::fence::Fence;
 use crate::datadir::foreign::is_ours;
 use crate::datadir::{lock_directory, lock_member};
+use crate::disk::Disk;
 use crate::etcd::{self, Position, numbered_files, wal_of};
 
 /// What `--force` risks.
@@ -37,6 +39,15 @@ pub fn unfence_with(root: &Path, wal: Option<&Path>, force: bool) -> Result<Unfe
     let locks = lock_directory(root, "--data-dir").and_then(|it| Ok((it, lock_member(root)?)));
     let _locks = locks.map_err(|error| error.to_string())?;
     let is_restored = is_freshly_restored(root, wal);
+    let wal_dir = wal_of(root, wal);
+    if etcd::is_here(root)? && wal::owner(&Disk::new(&wal_dir)).is_some() {
+        return Err(format!(
+            "{} has etcd's database, but {} still has Quorate's WAL: replace the files there with \
+             the WAL that belongs to that database",
+            root.display(),
+            wal_dir.display()
+        ));
+    }
     // The fence of a finished migration is inside member/, so the restore has replaced it.
     if !fence.exists() && !archive.has_database() && !fence.is_sealed() && !is_restored {
         return Err(format!("{} is not fenced", root.display()));
@@ -45,19 +56,19 @@ pub fn unfence_with(root: &Path, wal: Option<&Path>, force: bool) -> Result<Unfe
         None => Unfenced::Safely,
         Some(_) if force => roll_back(root, wal, &fence, &archive)?,
         Some(objection) => {
-            let hint = if has_wal(&wal_of(root, wal)) || is_ours(&root.join("member")) {
+            let hint = if has_wal(&wal_dir) || is_ours(&root.join("member")) {
                 ""
             } else {
                 " If the restored WAL is outside member/, pass --wal-dir."
             };
             return Err(format!(
                 "{objection}. To return to etcd with all writes, stop all members, run `quorate utl \
-                 snapshot save`, restore that backup with etcdutl in place of member/, and repeat \
-                 this command.{hint} Or use --force: {FORCE_WARNING}"
+                 snapshot save`, restore that backup with etcdutl in place of member/ and any WAL \
+                 directory, and repeat this command.{hint} Or use --force: {FORCE_WARNING}"
             ));
         }
     };
-    remove_scratch(root, wal)?;
+    remove_scratch(root, wal);
     fence.remove().map(|()| unfenced)
 }
 
@@ -105,7 +116,8 @@ fn roll_back(
     if !is_archived && is_ours(&root.join("member")) {
         return missing("database", &old_snap, "Put it back");
     }
-    if old_snap.exists() && !archive.has_wal() && !has_wal(&wal_of(root, wal)) {
+    // The WAL returns after the database. Until then, a WAL outside the archive is a stale one.
+    if old_snap.exists() && !archive.has_wal() && (is_archived || !has_wal(&wal_of(root, wal))) {
         return missing("WAL", &old_wal, "Pass the member's --wal-dir");
     }
     let earlier = archive.quorate().into_iter().find(|path| path.exists());

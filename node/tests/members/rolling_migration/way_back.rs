@@ -92,6 +92,8 @@ fn force_puts_etcds_files_back_and_keeps_the_later_writes_aside() {
         ctl(&member, "put k quorate");
         assert!(force(&member, &[&wal]).1.contains("in use by another process"));
         member.kill();
+        let archived_wal = member.data.with_file_name("wal").join("etcd");
+        copy(&archived_wal, &member.data.join("member/wal")); // Left from before --wal-dir.
         let before = files(&member.data);
         assert!(force(&member, &[]).1.contains("Pass the member's --wal-dir"));
         assert_eq!(files(&member.data), before);
