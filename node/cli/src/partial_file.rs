@@ -105,7 +105,7 @@ fn open_alone(path: &Path) -> io::Result<File> {
     if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) || !has_name(&file, path) {
         return Err(io::Error::other("another backup is being saved to this path"));
     }
-    file.set_len(0).map(|()| file)
+    file.set_len(0).map(|()| file).inspect_err(|_| _ = fs::remove_file(path))
 }
 
 fn has_name(file: &File, path: &Path) -> bool {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::common::cluster::{assert_equal, put_somehow, started};
+use crate::common::cluster::{assert_equal, put_somehow, start_all, started};
 use crate::common::{Server, ended, files, wait};
 use crate::copies::recorded;
 use crate::directories::copy_all;
@@ -258,4 +258,51 @@ async fn a_removed_member_rejoins() {
         add_again(&mut members, removed, add_command(&error));
         assert_recovered(&members).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_cannot_be_forced_is_restored() {
+    let mut members = with_key(started(&[])).await;
+    let error = break_first(&mut members, BAD_IDENTITY).await;
+    let chosen = members.remove(0).with("--force-new-cluster");
+    members.iter_mut().for_each(Server::kill);
+    let save = printed(&error, "quorate utl snapshot save --data-dir DIR").replace("DIR", "data");
+    assert_eq!(shell(&chosen, &save).0, Some(0));
+    error_of(&chosen, "If it does not start, restore its FILE on all members");
+    let backup = chosen.data.with_file_name("FILE");
+    members.push(chosen.without("--force-new-cluster"));
+    for member in &members {
+        fs::remove_dir_all(&member.data).unwrap();
+        crate::restore::restore(member, &backup, &[]);
+    }
+    start_all(&mut members);
+    assert_recovered(&members).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_starts_once_an_unreadable_file_is_readable_again() {
+    let mut member = single_with_key(Server::single()).await;
+    for name in ["identity", "lock", "wal/0000000000000001.wal"] {
+        member.kill();
+        let (path, aside) = (member.data.join("member").join(name), member.data.join("aside"));
+        // Permissions would not stop root.
+        fs::rename(&path, &aside).and_then(|()| fs::create_dir(&path)).unwrap();
+        error_of(&member, "check the owner and permissions");
+        put_back(&aside, &path);
+        member.run();
+    }
+    assert_recovered(&[member]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unfinished_restore_is_repeated() {
+    let mut source = single_with_key(Server::single()).await;
+    source.kill();
+    assert_eq!(shell(&source, "quorate utl snapshot save --data-dir data FILE").0, Some(0));
+    let mut member = Server::single();
+    fs::create_dir_all(member.data.join("member.new/store")).unwrap();
+    error_of(&member, "Run the restore again");
+    crate::restore::restore(&member, &source.data.with_file_name("FILE"), &[]);
+    member.run();
+    assert_recovered(&[member]).await;
 }

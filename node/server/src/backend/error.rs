@@ -71,7 +71,7 @@ pub fn salvage_advice(path: &Path) -> String {
     let root = path.ancestors().find(|path| path.ends_with("member")).and_then(Path::parent);
     format!(
         "if no other member has the data, save what is readable from the stopped member with \
-         `quorate utl snapshot save --salvage --data-dir {} FILE`",
+         `quorate utl snapshot save --salvage --data-dir {} FILE`, adding its --wal-dir if it has one",
         root.unwrap_or(Path::new("DIR")).display()
     )
 }

@@ -39,6 +39,9 @@ const LOCK: &str = "lock";
 pub const LOST_AND_FOUND: &str = "lost+found";
 /// What `member` is called until it is whole.
 pub const DRAFT: &str = "member.new";
+/// The remedy for an I/O error during startup.
+pub const CHECK_DISK: &str =
+    "check the owner and permissions of that path and the free disk space, and start again";
 /// Free bytes that are enough for everything a startup writes before it opens the backend.
 const STARTUP_SPACE: u64 = 64 << 20;
 
@@ -67,7 +70,7 @@ impl DataDir {
         {
             make_directory(directory).map_err(|error| {
                 ErrorKind::Storage.with(format!(
-                    "cannot create the data directory {}: {error}",
+                    "cannot create the data directory {}: {error}; {CHECK_DISK}",
                     directory.display()
                 ))
             })?;
@@ -82,7 +85,8 @@ impl DataDir {
         let founding = Founding { root: root.to_owned(), wal: wal.clone(), made_root, was_empty };
         for directory in [&wal, &member.join("store"), &member.join("snap")] {
             make_directory(directory).map_err(|error| {
-                ErrorKind::Storage.with(format!("cannot create {}: {error}", directory.display()))
+                ErrorKind::Storage
+                    .with(format!("cannot create {}: {error}; {CHECK_DISK}", directory.display()))
             })?;
         }
         let data = Self { root: root.to_owned(), member, wal, founding, migration, locks };
@@ -231,7 +235,7 @@ fn check_mode(root: &Path) {
 fn lock(path: &Path) -> Result<File, Error> {
     let open = OpenOptions::new().create(true).truncate(false).write(true).open(path);
     let file = open.map_err(|error| {
-        ErrorKind::Storage.with(format!("cannot open {}: {error}", path.display()))
+        ErrorKind::Storage.with(format!("cannot open {}: {error}; {CHECK_DISK}", path.display()))
     })?;
     let root = path.parent().and_then(Path::parent).unwrap_or(path);
     file.try_lock().map(|()| file).map_err(|error| lock_error(error, root, "--data-dir"))
@@ -241,7 +245,7 @@ fn lock(path: &Path) -> Result<File, Error> {
 pub fn lock_directory(path: &Path, flag: &str) -> Result<File, Error> {
     let file = File::open(path);
     let file = file.map_err(|error| {
-        ErrorKind::Storage.with(format!("cannot open {}: {error}", path.display()))
+        ErrorKind::Storage.with(format!("cannot open {}: {error}; {CHECK_DISK}", path.display()))
     })?;
     file.try_lock().map(|()| file).map_err(|error| lock_error(error, path, flag))
 }

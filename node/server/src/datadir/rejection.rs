@@ -17,7 +17,7 @@ pub const WITHOUT_QUORUM: &str = "Without a quorum: stop all members, and choose
     directory for which `quorate utl snapshot save --data-dir DIR FILE` (with any --wal-dir) \
     reports the highest term, then index; delete DIR/member/forced if it exists, start that member \
     once with --force-new-cluster, and add the others again with empty directories; writes that it \
-    lacks are lost";
+    lacks are lost. If it does not start, restore its FILE on all members instead";
 
 /// The recovery steps for one member.
 pub struct Advice {
@@ -126,11 +126,12 @@ impl Advice {
         let Self { name, peer_urls, initial_cluster, .. } = self;
         let wal = if self.wal.is_some() { " --wal-dir NEW_WAL_DIR" } else { "" };
         format!(
-            "If this member has no healthy peer, use a recent backup as FILE, or save what is \
-             readable with `quorate utl snapshot save {source} FILE`; then run `quorate utl \
+            "If this member has no healthy peer, stop all members, and do this on only one: use a \
+             recent backup as FILE, or save what is readable \
+             with `quorate utl snapshot save {source} FILE`; then run `quorate utl \
              snapshot restore FILE --name {name} --initial-cluster {initial_cluster} \
              --initial-advertise-peer-urls {peer_urls} --data-dir NEW_DIR{wal}`, and start the \
-             member with --data-dir NEW_DIR{wal}"
+             member with --data-dir NEW_DIR{wal}; add any others to it with empty directories"
         )
     }
 }

@@ -1,6 +1,7 @@
 //! Drives the core's startup planner with the flags, the data directory and the peers (BO).
 
 use std::sync::Arc;
+use std::{fs, io};
 
 use quorate_common::version;
 use quorate_core::migration::Status;
@@ -13,9 +14,9 @@ use super::files::Files;
 use super::ignored_flags::name_ignored_flags;
 use super::peers::Others;
 use crate::config::Config;
-use crate::datadir::DataDir;
 use crate::datadir::identity::DirectoryIdentity;
 use crate::datadir::rejection::Advice;
+use crate::datadir::{CHECK_DISK, DataDir};
 use crate::diagnostics::waiting::NEEDS_STORE;
 use crate::member::threads::{DurableState, fresh};
 
@@ -25,8 +26,6 @@ const SEGMENT_BYTES: u64 = 8 << 20;
 pub const LAYOUT: Layout = Layout { segment_size: SEGMENT_BYTES, planted: None };
 
 const JOINS: &str = "it is contacting the cluster to join";
-const CHECK_DISK: &str =
-    "check the owner and permissions of that path and the free disk space, and start again";
 
 /// Reads the data directory, after bootstrapping or joining a cluster if it is empty. A startup that
 /// fails leaves no new directory behind.
@@ -126,7 +125,11 @@ fn explain(config: &Config, files: &Files<'_>, error: &StartError) -> String {
     // A WAL that does not match may belong to a healthy member, which must not be removed.
     let owner = wal::owner(&files.wal).filter(|_| !is_mismatch);
     let advice = Advice::new(config, owner.map(|identity| identity.member));
-    let alone = match error.kind {
+    // The planner reports an unreadable identity file like a corrupted one.
+    let identity = fs::read(files.member.directory().join(startup::FILE));
+    let is_unreadable = identity.is_err_and(|error| error.kind() != io::ErrorKind::NotFound);
+    let kind = if is_unreadable { ErrorKind::Io } else { error.kind };
+    let alone = match kind {
         ErrorKind::Rejected(member, rejection) => {
             Advice::new(config, Some(member)).exit(rejection, None)
         }

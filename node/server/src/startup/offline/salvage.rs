@@ -59,13 +59,11 @@ pub fn salvage_stopped(data: &DataDir, without_auth: bool) -> Result<Salvage, St
             Ok(Salvage { store, losses, is_corrupt: true, is_torn: log.is_torn() })
         }
         Err(error @ salvage::Error::Auth(_)) => Err(format!(
-            "{error}. No backup was written. Add --without-auth to save the keys without users and \
-             roles, and with authentication disabled{}",
-            if data.wal().is_dir() {
-                ""
-            } else {
-                "; if the member had a --wal-dir, pass it instead"
-            }
+            "{error}. No backup was written. Check that {} is the member's WAL directory, or pass \
+             its --wal-dir. Add --without-auth to save the keys without users and roles, and with \
+             authentication disabled. If the backend is intact, --without-log in place of --salvage \
+             keeps its users and roles, but omits the latest writes and auth changes",
+            data.wal().display()
         )),
         Err(error) => Err(format!("cannot salvage {}: {error}", data.root().display())),
     }
