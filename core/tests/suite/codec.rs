@@ -13,8 +13,52 @@ use quorate_core::types::{Index, LeaseId, LeaseLife, LogId, NodeId, Seconds, Ter
 
 /// The largest index or term that is believed.
 const LARGEST: u64 = 1 << 62;
-/// How many kinds of messages there are.
-const KINDS: u64 = 19;
+
+/// Defines a generator for each kind of message. A kind without one does not compile.
+macro_rules! generators {
+    ($sender:ident; $($kind:ident => $message:expr,)*) => {
+        const GENERATORS: &[fn(&mut Sender) -> Message] = &[$(|$sender| {
+            let _ = &$sender;
+            $message
+        }),*];
+        const _: fn(&Message) = |message| match message {
+            $(Message::$kind { .. })|* => {}
+        };
+    };
+}
+
+generators! { s;
+    RequestPreVote => Message::RequestPreVote { last: s.log_id() },
+    PreVote => Message::PreVote { granted: s.flag(), term: Term(s.number()) },
+    RequestVote => Message::RequestVote { last: s.log_id() },
+    Vote => Message::Vote { granted: s.flag() },
+    Append => s.append(),
+    AppendAccepted => Message::AppendAccepted { matched: s.index() },
+    AppendRejected => Message::AppendRejected { prev: s.index(), hint: s.log_id() },
+    Heartbeat => Message::Heartbeat { commit: s.index(), round: s.number(), settled: s.index() },
+    HeartbeatEcho => Message::HeartbeatEcho { round: s.number() },
+    Forward => Message::Forward { command: s.bytes(100) },
+    Returned => Message::Returned { term: Term(s.number()), command: s.bytes(100) },
+    AskReadIndex => Message::AskReadIndex { boot: s.number(), round: s.number() },
+    ReadIndex => Message::ReadIndex { boot: s.number(), round: s.number(), index: s.index() },
+    AskLeases => {
+        let questions = (0..s.0.below(4)).map(|_| s.lease_question()).collect();
+        Message::AskLeases { boot: s.number(), questions }
+    },
+    TellLeases => {
+        let answers = (0..s.0.below(4)).map(|_| s.lease_answer()).collect();
+        Message::TellLeases { boot: s.number(), index: s.index(), answers }
+    },
+    Snapshot => Message::Snapshot { outgoing: OutgoingId(s.number()), chunk: s.chunk() },
+    SnapshotKept => Message::SnapshotKept { outgoing: OutgoingId(s.number()), end: s.number() },
+    SnapshotRefused => Message::SnapshotRefused { outgoing: OutgoingId(s.number()) },
+    AskState => Message::AskState { from: s.index() },
+    State => Message::State { outgoing: OutgoingId(s.number()), chunk: s.chunk() },
+    StateKept => Message::StateKept { outgoing: OutgoingId(s.number()), end: s.number() },
+    TimeoutNow => Message::TimeoutNow,
+}
+
+const KINDS: u64 = GENERATORS.len() as u64;
 
 /// Draws messages that a member could really send.
 struct Sender(Random);
@@ -69,44 +113,7 @@ impl Sender {
     }
 
     fn message(&mut self, kind: u64) -> Message {
-        match kind {
-            0 => Message::RequestPreVote { last: self.log_id() },
-            1 => Message::PreVote { granted: self.flag(), term: Term(self.number()) },
-            2 => Message::RequestVote { last: self.log_id() },
-            3 => Message::Vote { granted: self.flag() },
-            4 => self.append(),
-            5 => Message::AppendAccepted { matched: self.index() },
-            6 => Message::AppendRejected { prev: self.index(), hint: self.log_id() },
-            7 => Message::Heartbeat {
-                commit: self.index(),
-                round: self.number(),
-                settled: self.index(),
-            },
-            8 => Message::HeartbeatEcho { round: self.number() },
-            9 => Message::Forward { command: self.bytes(100) },
-            10 => Message::AskReadIndex { boot: self.number(), round: self.number() },
-            14 => Message::Snapshot { outgoing: OutgoingId(self.number()), chunk: self.chunk() },
-            15 => Message::SnapshotKept { outgoing: OutgoingId(self.number()), end: self.number() },
-            16 => Message::TimeoutNow,
-            19 => Message::AskState { from: self.index() },
-            20 => Message::State { outgoing: OutgoingId(self.number()), chunk: self.chunk() },
-            21 => Message::StateKept { outgoing: OutgoingId(self.number()), end: self.number() },
-            18 => Message::Returned { term: Term(self.number()), command: self.bytes(100) },
-            17 => Message::SnapshotRefused { outgoing: OutgoingId(self.number()) },
-            11 => Message::ReadIndex {
-                boot: self.number(),
-                round: self.number(),
-                index: self.index(),
-            },
-            12 => {
-                let questions = (0..self.0.below(4)).map(|_| self.lease_question()).collect();
-                Message::AskLeases { boot: self.number(), questions }
-            }
-            _ => {
-                let answers = (0..self.0.below(4)).map(|_| self.lease_answer()).collect();
-                Message::TellLeases { boot: self.number(), index: self.index(), answers }
-            }
-        }
+        GENERATORS[kind as usize](self)
     }
 
     fn lease_question(&mut self) -> LeaseQuestion {
@@ -175,31 +182,6 @@ fn every_kind_is_drawn() {
     let mut sender = Sender::new(2);
     let kinds: BTreeSet<_> = (0..KINDS).map(|kind| sender.message(kind).kind()).collect();
     assert_eq!(kinds.len() as u64, KINDS);
-    // A new kind does not compile here before it is drawn above.
-    match sender.message(0) {
-        Message::RequestPreVote { .. }
-        | Message::PreVote { .. }
-        | Message::RequestVote { .. }
-        | Message::Vote { .. }
-        | Message::Append { .. }
-        | Message::AppendAccepted { .. }
-        | Message::AppendRejected { .. }
-        | Message::Heartbeat { .. }
-        | Message::HeartbeatEcho { .. }
-        | Message::Forward { .. }
-        | Message::Returned { .. }
-        | Message::AskReadIndex { .. }
-        | Message::ReadIndex { .. }
-        | Message::AskLeases { .. }
-        | Message::TellLeases { .. }
-        | Message::Snapshot { .. }
-        | Message::SnapshotKept { .. }
-        | Message::SnapshotRefused { .. }
-        | Message::AskState { .. }
-        | Message::State { .. }
-        | Message::StateKept { .. }
-        | Message::TimeoutNow => {}
-    }
 }
 
 #[test]
