@@ -285,8 +285,10 @@ impl Admission {
             return if from.start == self.roster.own { Ok(()) } else { Err(Deferral::Duplicate) };
         }
         // A member that has not joined dials no peer, so it cannot probe one.
-        let known = self.roster.others.get(&from.member).filter(|_| self.roster.has_joined());
-        known.map_or(Ok(()), |known| processes.check(from, known.start))
+        if !self.roster.has_joined() {
+            return Ok(());
+        }
+        processes.check(from, self.roster.others.get(&from.member).map(|known| known.start))
     }
 
     fn compare(

@@ -171,10 +171,16 @@ impl PeerProcesses {
     }
 
     /// Defers a process other than the `recorded` one while its member may be running elsewhere.
-    pub(super) fn check(&mut self, from: &Introduction, recorded: Start) -> Result<(), Deferral> {
+    /// A member that has just joined may have no record yet, and must not record a copy first.
+    pub(super) fn check(
+        &mut self,
+        from: &Introduction,
+        recorded: Option<Start>,
+    ) -> Result<(), Deferral> {
         let Some(peer) = self.peers.get_mut(&from.member) else { return Ok(()) };
         let probe = peer.claims.remove(&from.start.token).unwrap_or(Probe::Due);
-        if from.start == recorded || !peer.may_run_beside(from.start, recorded) {
+        let is_expected = recorded.map_or(!from.joined, |recorded| recorded == from.start);
+        if is_expected || !peer.may_run_beside(from.start, recorded.unwrap_or(from.start)) {
             return Ok(());
         }
         if peer.claims.len() == MAX_CLAIMS {
@@ -221,7 +227,7 @@ mod tests {
 
     fn check(processes: &mut PeerProcesses, start: Start) -> Result<(), Deferral> {
         let from = Introduction { member: PEER, start, earlier: Earlier::default(), joined: true };
-        processes.check(&from, OLD)
+        processes.check(&from, Some(OLD))
     }
 
     #[test]
@@ -234,6 +240,22 @@ mod tests {
         assert!(processes.on_probe_response(PEER, 5));
         assert_eq!(check(&mut processes, NEW), Err(Deferral::Duplicate));
         assert_eq!(check(&mut processes, OLD), Ok(()));
+    }
+
+    #[test]
+    fn a_member_without_a_record_dials_before_it_admits_a_process() {
+        let mut processes = PeerProcesses::default();
+        processes.tick(PEER, Ticks(1));
+        let [original, copy] = [OLD, NEW].map(|start| Introduction {
+            member: PEER,
+            start,
+            earlier: Earlier::default(),
+            joined: true,
+        });
+        assert_eq!(processes.check(&copy, None), Err(Deferral::Probing));
+        processes.on_dial_response(PEER, OLD);
+        assert_eq!(processes.check(&copy, None), Err(Deferral::Duplicate));
+        assert_eq!(processes.check(&original, None), Ok(()));
     }
 
     #[test]
