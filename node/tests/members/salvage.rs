@@ -180,3 +180,35 @@ fn misuse_is_rejected_without_a_backup() {
     fs::write(other.data.join("member/snap/db"), "").unwrap();
     rejected(&other, &["--salvage"], "requires a Quorate data directory");
 }
+
+#[test]
+fn a_backend_can_be_salvaged_until_its_replacement_arrives() {
+    let mut source = Server::single();
+    source.run();
+    load(&source, 5);
+    source.stop("TERM");
+    assert_eq!(save(&source, &[]).0, Some(0));
+    let mut members = Server::cluster(3);
+    members.iter().for_each(|member| drop(restore(member, &backup_of(&source), &[])));
+    crate::common::cluster::start_all(&mut members);
+    let expected = ctl(&members[0], "get 0 --prefix");
+    members[0].stop("TERM");
+    let (store, kept) =
+        ["member/store", "member/store.corrupted"].map(|it| members[0].data.join(it)).into();
+    fs::write(store.join("keyspaces/1/current"), "corrupted").unwrap();
+
+    // The peers respond, so the member empties its backend. It exits before it fetches another.
+    let obstacle = members[0].data.join("member/identity.draft");
+    fs::create_dir(&obstacle).unwrap();
+    for _ in 0..2 {
+        let (_, output) = members[0].refused();
+        assert!(output.contains("identity.draft") && kept.exists(), "{output}");
+    }
+    let (code, output) = save(&members[0], &["--salvage"]);
+    assert_eq!(code, Some(0), "{output}");
+    assert!(ctl(&started_from_backup(&members[0]), "get 0 --prefix") == expected);
+
+    fs::remove_dir(obstacle).unwrap();
+    members[0].run();
+    assert!(!kept.exists());
+}

@@ -9,6 +9,7 @@
 //!     no-quota                empty: likewise
 //!     wal/                    the log: what the member promised; elsewhere with --wal-dir
 //!     store/                  fjall: the durable copy of the key space, behind the log
+//!     store.corrupted/        only during a repair: see `quarantine.rs`
 //!     snap/                   received snapshots
 //!   <data-dir>/proxy/         only during a migration from etcd: see `fence.rs`
 //! ```
@@ -18,6 +19,7 @@
 pub mod fence;
 pub mod foreign;
 pub mod identity;
+pub mod quarantine;
 pub mod rejection;
 
 use std::fs::{self, File, OpenOptions, TryLockError};

@@ -11,6 +11,7 @@ use std::{fs, io};
 
 use quorate_common::fs::{make_directory, sync_directory};
 
+use crate::datadir::quarantine::QUARANTINE;
 use crate::etcd::{numbered_files, wal_of};
 
 const ETCD: &str = "etcd";
@@ -99,7 +100,7 @@ fn is_wal_file(name: &str) -> bool {
 
 /// What Quorate keeps directly in `member/`, apart from its lock.
 fn is_member_file(name: &str) -> bool {
-    ["store", quorate_core::startup::FILE, "forced", "no-quota"].contains(&name)
+    ["store", QUARANTINE, quorate_core::startup::FILE, "forced", "no-quota"].contains(&name)
         || ["cluster-", "cut-off-"].iter().any(|prefix| name.starts_with(prefix))
 }
 

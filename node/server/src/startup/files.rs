@@ -6,7 +6,7 @@ use quorate_core::store::Store;
 use quorate_core::types::{ClusterId, LogId};
 
 use crate::backend::{Recovery, Storage, StorageError, clear_store, has_backend, read_snapshot};
-use crate::datadir::DataDir;
+use crate::datadir::{DataDir, quarantine};
 use crate::disk::Disk;
 
 /// The files of a data directory during startup.
@@ -55,6 +55,7 @@ impl<'a> Files<'a> {
             }
             Operation::ClearBackend => {
                 (self.recovery, self.storage) = (None, None);
+                quarantine::keep(self.data.member());
                 clear_store(&path).map_err(StorageError::from)
             }
             Operation::OpenBackend => {

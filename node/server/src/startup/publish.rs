@@ -16,10 +16,12 @@ use quorate_core::api::{Failure, Unavailable};
 use quorate_core::raft::RoleKind;
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::types::Ticks;
+use tokio::task::block_in_place;
 use tokio::time::sleep;
 
 use super::announce;
 use crate::config::{Config, texts};
+use crate::datadir::quarantine;
 use crate::member::Member;
 use crate::supervisor::{Phase, Supervisor};
 
@@ -42,6 +44,7 @@ pub async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: C
                     tracing::warn!("cannot publish this member's name yet: {failure}");
                 } else if !ready && member.waiters.ready().await.is_ok() {
                     ready = true;
+                    block_in_place(|| quarantine::discard(&config.data_dir.join("member")));
                     tracing::info!("published local member to cluster through raft");
                     announce::serving(&config);
                     tracing::info!(name, urls = urls.join(","), "ready to serve client requests");

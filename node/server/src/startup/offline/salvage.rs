@@ -1,5 +1,6 @@
 //! Reads what is left of a corrupt data directory, for `quorate utl snapshot save --salvage`.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,11 +8,13 @@ use quorate_core::snap::{SnapshotFiles, file_name};
 use quorate_core::startup::{Area, Directory, Keyspace, Markers, replayed};
 use quorate_core::store::salvage::{self, remove_auth};
 use quorate_core::store::{ReadAt, Store};
+use quorate_core::types::Index;
 use quorate_core::wal::{self, Damage, Extracted, Found, ReadDisk};
 
 use crate::backend::SMALL_CACHE;
 use crate::backend::salvage::{FaultyFile, ScannedFiles, scan};
 use crate::datadir::DataDir;
+use crate::datadir::quarantine::QUARANTINE;
 use crate::disk::Disk;
 use crate::startup::files::Files;
 use crate::startup::load::LAYOUT;
@@ -43,7 +46,7 @@ pub fn salvage_stopped(data: &DataDir, without_auth: bool) -> Result<Salvage, St
     }
     let log = Extracted::read(&FaultyDisk(Disk::new(&data.wal()))).map_err(text)?;
     let mut files = ScannedFiles::default();
-    let mut inventory = scan(&data.store(), &mut files).map_err(text)?;
+    let mut inventory = scan(&backend_of(data), &mut files).map_err(text)?;
     // The WAL's record of a snapshot may be what is corrupt, so go by the files.
     let snapshots = SnapshotFiles::open(&Disk::new(&data.snap()))?;
     for id in snapshots.newest_first() {
@@ -67,6 +70,16 @@ pub fn salvage_stopped(data: &DataDir, without_auth: bool) -> Result<Salvage, St
         )),
         Err(error) => Err(format!("cannot salvage {}: {error}", data.root().display())),
     }
+}
+
+/// A member that waits for a snapshot has emptied its backend, and kept the corrupted one.
+fn backend_of(data: &DataDir) -> PathBuf {
+    let kept = data.member().join(QUARANTINE);
+    let is_empty = || {
+        let position = Files::new(data, SMALL_CACHE).backend_position();
+        position.is_ok_and(|position| position.is_none_or(|it| it.index == Index(0)))
+    };
+    if kept.exists() && is_empty() { kept } else { data.store() }
 }
 
 /// Reads the directory as an ordinary backup does. Returns `None` if it is corrupt, and an error
