@@ -15,7 +15,7 @@ pub const EXCHANGE_INTERVAL: Ticks = Ticks::from_millis(200);
 const PEER_TIMEOUT: Ticks = Ticks::from_millis(2000);
 /// How long the first ballot may stall before another starts. It grows with the round, up to tenfold.
 const BALLOT_TIMEOUT: Ticks = Ticks::from_millis(1000);
-const MAX_PEERS: usize = 100;
+pub(super) const MAX_PEERS: usize = 100;
 
 /// What the driver does next.
 #[derive(Clone, PartialEq, Eq, Debug)]

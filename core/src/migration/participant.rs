@@ -8,8 +8,9 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::agreement::{Agreement, Step};
+use super::agreement::{Agreement, MAX_PEERS, Step};
 use super::status::{Log, Status};
+use crate::api::etcdserverpb::Member;
 use crate::types::{LogId, NodeId, Ticks};
 
 /// How long a silent peer can delay the conversion.
@@ -60,6 +61,8 @@ pub struct Participant {
     phase: Phase,
     committed: LogId,
     is_dialed: bool,
+    /// Members that were added or moved after this member's log ends, as their own logs list them.
+    introduced: BTreeMap<NodeId, Member>,
     /// The time since the phase or the status changed.
     elapsed: Ticks,
     /// The peers to which a request has completed or failed since then.
@@ -86,6 +89,7 @@ impl Participant {
             phase: Phase::Reporting,
             committed,
             is_dialed: false,
+            introduced: BTreeMap::new(),
             elapsed: Ticks(0),
             contacted: BTreeSet::new(),
             requests: BTreeMap::new(),
@@ -102,6 +106,23 @@ impl Participant {
     #[must_use]
     pub fn agreement(&self) -> &Agreement {
         &self.agreement
+    }
+
+    /// The members to dial. If one is listed twice, the first has the URLs to try first.
+    pub fn contacts(&self) -> impl Iterator<Item = &Member> {
+        self.agreement.peers().into_values().chain(self.introduced.values())
+    }
+
+    /// Whether a peer's data is from the same side of a restore. A restore can keep all IDs, but
+    /// starts a new log, which would lose against any old one. An old log does meet the decision of
+    /// restored members, and diverges from it.
+    #[must_use]
+    pub fn is_comparable(&self, theirs: &Status) -> bool {
+        let is_restored = |status: &Status| status.decision().unwrap_or(&status.log).is_restored();
+        match is_restored(self.agreement.status()) {
+            true => is_restored(theirs),
+            false => !is_restored(theirs) || theirs.decision().is_some(),
+        }
     }
 
     /// Whether it may still give up because its data cannot be converted.
@@ -129,14 +150,17 @@ impl Participant {
         }
         self.is_dialed = true;
         let peer = theirs.identity().member;
-        self.agreement.peers().contains_key(&peer)
+        self.introduce(&theirs.log);
+        self.contacts().any(|member| member.id == peer.0)
             && self.requests.insert(peer, theirs.clone()).as_ref() != Some(theirs)
     }
 
     /// This member has dialed the peer URLs of `peer`, and received this status or none.
     pub fn on_response(&mut self, peer: NodeId, theirs: Option<Status>) {
         self.contacted.insert(peer);
-        if let Some(theirs) = theirs.filter(|theirs| theirs.identity().member == peer) {
+        if let Some(theirs) =
+            theirs.filter(|theirs| theirs.identity().member == peer && self.is_comparable(theirs))
+        {
             self.agreement.receive(theirs);
         }
         if self.phase == Phase::Blocked && self.agreement.are_peers_a_quorum() {
@@ -187,6 +211,21 @@ impl Participant {
             (_, Phase::Starting | Phase::Blocked | Phase::Following | Phase::Reporting) => {
                 Action::Wait
             }
+        }
+    }
+
+    /// A later log may have a membership change that this member missed. A copy's log lists the
+    /// original's URLs, and that of a cloned cluster lists this member at other URLs.
+    fn introduce(&mut self, theirs: &Log) {
+        let own = &self.agreement.status().log;
+        let urls = |log: &Log| log.member(own.owner).map(|member| member.peer_ur_ls.clone());
+        if (theirs.term, theirs.index) > (own.term, own.index)
+            && theirs.owner != own.owner
+            && urls(theirs) == urls(own)
+            && self.introduced.len() < MAX_PEERS
+            && let Some(sender) = theirs.member(theirs.owner)
+        {
+            self.introduced.insert(NodeId(sender.id), sender.clone());
         }
     }
 

@@ -110,9 +110,21 @@ impl Log {
     #[must_use]
     pub fn has_migrated(&self, own: NodeId, store: &Store) -> bool {
         let ids = || store.members().iter().map(|member| NodeId(member.id));
-        let ran_etcd = |id: &NodeId| self.members.iter().any(|member| member.id == id.0);
+        let ran_etcd = |id: &NodeId| self.member(id.0).is_some();
         ids().any(|id| id == own)
             && ids().filter(ran_etcd).all(|id| id == own || store.has_published(id))
+    }
+
+    /// Whether no leader has appended to it, as after a restore.
+    #[must_use]
+    pub fn is_restored(&self) -> bool {
+        self.term <= 1
+    }
+
+    /// The member with this ID, if the log lists it.
+    #[must_use]
+    pub fn member(&self, id: u64) -> Option<&Member> {
+        self.members.iter().find(|member| member.id == id)
     }
 
     /// Orders logs by how up-to-date they are (§5.4.1).

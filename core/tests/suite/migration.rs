@@ -2,8 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::migration::{Agreement, Ballot, Log, Stage, Status, Step, Voters};
-use quorate_core::types::{ClusterId, Ticks};
+use quorate_core::api::etcdserverpb::Member;
+use quorate_core::migration::{
+    Action, Agreement, Ballot, Log, Participant, Stage, Status, Step, Voters,
+};
+use quorate_core::types::{ClusterId, LogId, NodeId, Ticks};
 use quorate_testkit::migration::{Mistake, world, world_with};
 
 const LONG: Ticks = Ticks::from_millis(60_000);
@@ -81,6 +84,43 @@ fn a_peer_that_may_have_returned_to_etcd_is_forgotten() {
     agreement.tick(LONG);
     agreement.receive(third);
     assert_eq!(agreement.step(), Step::Wait);
+}
+
+#[test]
+fn restored_and_old_logs_do_not_form_a_quorum() {
+    let step = |terms: [u64; 2]| {
+        let [mut own, mut peer] = [1, 2].map(|id| fenced(id, 10, &[&[1, 2, 3]]));
+        [own.log.term, peer.log.term] = terms;
+        let mut participant = Participant::resume(own, LogId::default());
+        participant.on_request(&peer);
+        participant.on_response(NodeId(2), Some(peer));
+        participant.step()
+    };
+    assert_eq!([step([1, 2]), step([2, 1])], [Action::Wait, Action::Wait]);
+    assert!(matches!([step([1, 1]), step([2, 3])], [Action::Persist(_), Action::Persist(_)]));
+}
+
+#[test]
+fn a_later_log_of_the_same_cluster_introduces_its_owner() {
+    let status = |owner, index, members: &[(u64, &str)]| {
+        let mut status = fenced(owner, index, &[&[1, 2, 4]]);
+        let member = |&(id, url): &(u64, &str)| Member {
+            id,
+            peer_ur_ls: vec![url.into()],
+            ..Member::default()
+        };
+        status.log.members = members.iter().map(member).collect();
+        status
+    };
+    let dials = |theirs: Status| {
+        let mut own = Participant::resume(status(1, 10, &[(1, "a")]), LogId::default());
+        own.on_request(&theirs);
+        assert_eq!(own.step(), Action::Wait, "a request never counts");
+        own.contacts().any(|member| member.peer_ur_ls == ["d"])
+    };
+    assert!(dials(status(4, 11, &[(1, "a"), (4, "d")])));
+    assert!(!dials(status(4, 9, &[(1, "a"), (4, "d")])), "a removed member");
+    assert!(!dials(status(4, 11, &[(1, "staging"), (4, "d")])), "a cloned cluster");
 }
 
 /// Explores every run of three members with up to `BALLOTS` ballots.

@@ -68,8 +68,9 @@ impl Node {
 
 impl Etcd {
     pub fn new(voters: usize, learners: usize, changes_voters: bool) -> Self {
-        let log = vec![Entry { term: 1, voters: (0..voters).collect() }];
-        let node = Node { term: 1, log: log.clone(), commit: 1, matched: None };
+        // The first leader's term. A log that ends in term 1 was just restored.
+        let log = vec![Entry { term: 2, voters: (0..voters).collect() }];
+        let node = Node { term: 2, log: log.clone(), commit: 1, matched: None };
         Self { nodes: vec![node; voters + learners], committed: log, changes_voters }
     }
 

@@ -247,7 +247,7 @@ impl World {
         let is_running = matches!(process.step(), Action::Install(_));
         let request = Message::Request(process.status().cloned());
         let message = if is_running { Message::Handshake } else { request };
-        for peer in process.agreement().peers().into_keys().map(|peer| peer.0 as usize - 1) {
+        for peer in process.contacts().map(|peer| peer.id as usize - 1).collect::<BTreeSet<_>>() {
             if self.reaches(node, peer) {
                 self.network.push((node, peer, message.clone()));
             }

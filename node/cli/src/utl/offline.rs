@@ -50,6 +50,12 @@ fn read(data: &Path, wal: Option<&Path>) -> Result<(LogId, Store), String> {
     let (store, promised) = read_stopped(&open(data, wal)?).map_err(|why| {
         format!("{why}; if only the WAL is unusable, use --without-log to save the backend alone")
     })?;
+    if store.applied() == LogId::default() {
+        to_stderr!(
+            "Warning: this member has not received any data yet, so the backup is empty; use \
+             another member"
+        );
+    }
     if let Some(LogId { index, term }) = promised {
         to_stderr!(
             "Warning: this member has lost acknowledged entries, up to index {} in term {}; use \

@@ -28,7 +28,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use quorate_common::fs::make_directory;
-use quorate_core::migration::Status;
+use quorate_core::migration::{Stage, Status};
 
 use self::fence::Fence;
 use self::foreign::refuse_foreign;
@@ -102,6 +102,13 @@ impl DataDir {
     /// Opens a stopped member's directory for reading, and creates nothing. Shared locks keep the
     /// member from starting meanwhile.
     pub fn open_read_only(root: &Path, wal: Option<&Path>) -> Result<Self, Error> {
+        if Fence::of(root).read().is_ok_and(|it| it.is_some_and(|it| it.stage() == Stage::Decided))
+        {
+            return Err(ErrorKind::Startup.with(format!(
+                "the migration of {} from etcd was interrupted: start the member to finish it",
+                root.display()
+            )));
+        }
         refuse_foreign(root).or_kind(ErrorKind::Startup)?;
         let member = root.join("member");
         let mut locks = Vec::from_iter(lock_member(root)?);

@@ -101,6 +101,10 @@ fn convert(
     let wal = wal_of(data, wal);
     let in_wal = |error| format!("{}: {error}", wal.display());
     let log = Log::read(&wal).map_err(in_wal)?;
+    if log.is_torn {
+        let (wal, last) = (wal.display(), log.last());
+        tracing::warn!("dropping a torn write after entry {last} in {wal}, as etcd would");
+    }
     let entries = log.after(backend.applied).map_err(in_wal)?;
     let store =
         Store::restore(&database, Restoration::default()).map_err(|why| in_database(&why))?;

@@ -84,6 +84,8 @@ pub struct Log {
     pub commit: u64,
     /// The position of the latest snapshot.
     pub snapshot: LogId,
+    /// Whether an incomplete last write was dropped.
+    pub is_torn: bool,
 }
 
 impl Log {
@@ -108,6 +110,7 @@ impl Log {
                 sum = initial;
                 end = read(&fs::read(path).map_err(unreadable)?.into(), &mut sum, &mut log);
             }
+            log.is_torn = end == Some(End::Torn);
             let end = end.filter(|end| place + 1 == files.len() || *end == End::Whole);
             end.ok_or_else(|| format!("{name} is corrupted: its latest writes would be lost"))?;
         }

@@ -141,7 +141,7 @@ impl Driver<'_> {
     fn contact_new_peers(&mut self) {
         let (known, tasks) = &mut self.contacts;
         let participant = self.exchange.participant.lock();
-        for peer in participant.agreement().peers().into_keys().filter(|it| known.insert(*it)) {
+        for peer in participant.contacts().map(|it| NodeId(it.id)).filter(|it| known.insert(*it)) {
             let (exchange, mut dial) = (Arc::clone(&self.exchange), self.exchange.dial.subscribe());
             tasks.spawn(async move {
                 loop {

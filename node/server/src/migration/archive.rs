@@ -57,6 +57,11 @@ impl Archive {
             return Ok(());
         }
         let [snap, wal] = self.etcd();
+        // An interrupted attempt has created `snap`, without the database. Anything else is left
+        // from an earlier migration, and must not mix with these files.
+        if !snap.exists() || self.has_database() {
+            rename_old(&wal).and_then(|()| rename_old(&snap))?;
+        }
         move_files(&self.snap, &snap, is_numbered)?;
         move_files(&self.wal, &wal, is_wal_file)?;
         move_files(&self.snap, &snap, |name| name == DATABASE)
@@ -102,6 +107,13 @@ fn is_wal_file(name: &str) -> bool {
 fn is_member_file(name: &str) -> bool {
     ["store", QUARANTINE, quorate_core::startup::FILE, "forced", "no-quota"].contains(&name)
         || ["cluster-", "cut-off-"].iter().any(|prefix| name.starts_with(prefix))
+}
+
+fn rename_old(archive: &Path) -> io::Result<()> {
+    let mut names = (1..u32::MAX).map(|number| archive.with_extension(number.to_string()));
+    let free = names.find(|name| !name.exists());
+    let Some(free) = free.filter(|_| archive.is_dir()) else { return Ok(()) };
+    fs::rename(archive, free).and_then(|()| archive.parent().map_or(Ok(()), sync_directory))
 }
 
 fn move_files(from: &Path, to: &Path, is_moved: impl Fn(&str) -> bool) -> io::Result<()> {

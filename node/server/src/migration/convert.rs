@@ -94,8 +94,8 @@ impl Conversion {
         let owner = owner.filter(|_| last.term > Term(0)).ok_or("etcd's WAL has no entries")?;
         let status = describe(owner, last, &members);
         check_v2(config, has_v2_keys)?;
-        // A restored directory ends in term 1. It has no serving cluster that an alarm could stop.
-        check_space(config, &store, last.term > Term(1))?;
+        // A restored directory has no serving cluster that an alarm could stop.
+        check_space(config, &store, !status.log.is_restored())?;
         if status.log.base().index <= store.applied().index {
             return Err("etcd's WAL does not belong to its database: check --wal-dir".to_owned());
         }

@@ -29,9 +29,13 @@ use tonic::codegen::BoxFuture;
 use super::data_file::DataFile;
 use crate::datadir::fence::Fence;
 use crate::peer::handshake::Greeting;
-use crate::peer::migration_request::{self, PATH, TIMEOUT, downloaded_member, timed_out};
+use crate::peer::migration_request::{
+    self, PATH, RUNS_ETCD, TIMEOUT, downloaded_member, timed_out,
+};
 
 const READ_BYTES: u64 = 1 << 20;
+const OTHER_HISTORY: &str = "only one of the two has a freshly restored directory; restore all \
+     members from the same backup, or replace the one that is outdated";
 const MIGRATING: &str = "this member cannot serve yet: it is migrating from etcd";
 
 /// The state that the driver shares with its tasks and the peer port.
@@ -77,11 +81,15 @@ impl Exchange {
         for url in self.urls(peer) {
             response =
                 migration_request::exchange((&url, &self.dialer), expected, &self.status()).await;
-            if response.is_ok() {
+            // While etcd runs at one of its URLs, a process at another is a copy.
+            if response.as_ref().err().is_none_or(|error| error == RUNS_ETCD) {
                 break;
             }
         }
         match &response {
+            Ok(theirs) if !self.participant.lock().is_comparable(theirs) => {
+                self.errors.lock().insert(peer, OTHER_HISTORY.to_owned())
+            }
             Ok(_) => self.errors.lock().remove(&peer),
             Err(error) => self.errors.lock().insert(peer, error.clone()),
         };
@@ -119,9 +127,10 @@ impl Exchange {
 
     fn urls(&self, peer: NodeId) -> Vec<Url> {
         let participant = self.participant.lock();
-        let member = participant.agreement().peers().remove(&peer);
-        let urls = member.into_iter().flat_map(|it| &it.peer_ur_ls);
-        urls.filter_map(|url| url.parse().ok()).collect()
+        let members = participant.contacts().filter(|member| member.id == peer.0);
+        let mut urls: Vec<_> = members.map(|member| &member.peer_ur_ls).collect();
+        urls.dedup();
+        urls.into_iter().flatten().filter_map(|url| url.parse().ok()).collect()
     }
 
     /// Returns the status to respond with.

@@ -30,6 +30,15 @@ pub fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), Str
     let chosen = status.decision().expect("the agreement has decided");
     let Log { term, index, owner, .. } = *chosen;
     tracing::info!(term, index, "continuing from the etcd log of member {}", NodeId(owner));
+    if status.log.index > index || status.log.term > term {
+        tracing::warn!(
+            "this member's etcd log continues to term {}, index {}. Those entries are not known to \
+             be committed, and are dropped; if a member migrated from an outdated copy of its \
+             directory, they may be acknowledged writes, so keep etcd's files",
+            status.log.term,
+            status.log.index
+        );
+    }
     let archive = Archive::of(root, Some(&wal));
     archive.store().map_err(failed)?;
     let (converted, snapshot) =

@@ -25,7 +25,7 @@ pub fn waiting(participant: &Participant, errors: &BTreeMap<NodeId, String>) -> 
         agreement.peers().into_iter().partition(|(id, _)| agreement.is_fenced(*id));
     if !fenced.is_empty() && !participant.is_dialed() {
         let own = &agreement.status().log;
-        let own = own.members.iter().find(|member| member.id == own.owner).map(describe);
+        let own = own.member(own.owner).map(describe);
         return format!(
             "waiting for a peer to connect to {}. Check --listen-peer-urls and the firewall; a \
              removed member, or a copy at another address, cannot take part",
@@ -84,8 +84,8 @@ pub fn diverged(config: &Config, chosen: &Log) -> String {
         "{root} has writes that etcd committed, but that the migrated cluster lacks: it continued \
          from the log of member {}, which ends at term {}, index {}. etcd's files are unchanged. \
          Save those writes with `quorate utl snapshot save --data-dir {root}{} FILE`. Then either \
-         restore FILE on all members, which discards the writes since the migration, or restore it \
-         elsewhere, copy the missing keys, {REPLACE}",
+         stop all members and restore FILE on each, which discards the writes since the migration, \
+         or restore it elsewhere, copy the missing keys, {REPLACE}",
         NodeId(chosen.owner),
         chosen.term,
         chosen.index,

@@ -63,8 +63,8 @@ pub fn unfence_with(root: &Path, wal: Option<&Path>, force: bool) -> Result<Unfe
             };
             return Err(format!(
                 "{objection}. To return to etcd with all writes, stop all members, run `quorate utl \
-                 snapshot save`, restore that backup with etcdutl in place of member/ and any WAL \
-                 directory, and repeat this command.{hint} Or use --force: {FORCE_WARNING}"
+                 snapshot save`, restore that backup with etcdutl into new directories, move them in \
+                 place of member/ and any WAL directory, and repeat this command.{hint} Or use --force: {FORCE_WARNING}"
             ));
         }
     };

@@ -29,6 +29,8 @@ use super::http_request::send;
 pub const PATH: &str = "/quorate/migration";
 /// How long a peer may take for a response, or for the next part of one.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
+/// The error for a peer that has not been replaced.
+pub const RUNS_ETCD: &str = "it runs etcd";
 const MAX_STATUS_BYTES: usize = 256 << 10;
 const NO_MIGRATION: &str = "it runs Quorate, and no migration is in progress there; restore it from \
      the same backup, or replace the member that has etcd's files";
@@ -86,7 +88,7 @@ async fn post(peer: (&Url, &Dialer), path: &str, own: &Status) -> Result<Incomin
         let response = send(peer, Method::POST, path, Bytes::from(own.encode_to_vec())).await?;
         match response.status() {
             StatusCode::OK => Ok(response.into_body()),
-            StatusCode::NOT_FOUND => Err("it runs etcd".to_owned()),
+            StatusCode::NOT_FOUND => Err(RUNS_ETCD.to_owned()),
             _ => Err(refusal(response).await),
         }
     };

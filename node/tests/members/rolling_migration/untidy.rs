@@ -174,3 +174,21 @@ fn a_member_whose_conversion_is_blocked_joins_after_the_takeover() {
     blocked.run();
     assert_eq!(ctl(&blocked, "get k"), "k\nv\n");
 }
+
+#[test]
+fn a_quorum_takes_over_although_one_member_missed_a_move_of_the_other() {
+    let test = "a_quorum_takes_over_although_one_member_missed_a_move_of_the_other";
+    let Some(release) = Release::installed(test) else { return };
+    let mut members = etcd_cluster(&release, 3);
+    replace(&mut members[0]);
+    put(&members[2], "v");
+    let list = ctl(&members[2], "member list");
+    let id = list.lines().find(|line| line.contains(" m2,")).unwrap().split(',').next().unwrap();
+    let url = format!("http://{}", crate::common::etcd::free_address());
+    change(&members[2], &format!("update {id} --peer-urls={url}"));
+    wait("the update", || ctl(&members[1], "member list").contains(&url).then_some(()));
+    let mut moved = members.remove(2).with_instead(&format!("--listen-peer-urls={url}"));
+    replace(&mut moved);
+    members[0].wait_ready();
+    assert_eq!(ctl(&members[0], "get k"), "k\nv\n");
+}

@@ -87,12 +87,15 @@ fn force_puts_etcds_files_back_and_keeps_the_later_writes_aside() {
         let mut member = member.with(&wal);
         member.run();
         ctl(&member, "put k etcd");
+        let archived_wal = member.data.with_file_name("wal").join("etcd");
+        fs::create_dir(&archived_wal).unwrap();
+        let segment = archived_wal.join(format!("{0:016x}-{0:016x}.wal", 1));
+        fs::write(segment, "left from an earlier migration").unwrap();
         replace(&mut member);
         member.wait_ready();
         ctl(&member, "put k quorate");
         assert!(force(&member, &[&wal]).1.contains("in use by another process"));
         member.kill();
-        let archived_wal = member.data.with_file_name("wal").join("etcd");
         copy(&archived_wal, &member.data.join("member/wal")); // Left from before --wal-dir.
         let before = files(&member.data);
         assert!(force(&member, &[]).1.contains("Pass the member's --wal-dir"));
