@@ -6,7 +6,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use quorate_common::fs::{make_directory, remove_all_if_there};
 use quorate_core::migration::{Stage, Status};
