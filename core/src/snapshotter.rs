@@ -10,7 +10,7 @@
 //! A received snapshot is read as it arrives, so that a damaged one is refused before anything
 //! relies on it, and a good one need not be read again. One that the disk has no room for is refused, too.
 //!
-//! Not here: the execution of file operations (`node/server/`, `sim/src/world/`).
+//! Not here: the execution of file operations (`node/server/`, `sim/src/run/world/`).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

@@ -32,9 +32,11 @@ use std::time::{Duration, Instant};
 use clap::{Args, Parser, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_core::planted::Bug;
-use quorate_sim::clock::SECOND;
-use quorate_sim::sweep::{Sweep, Tally};
-use quorate_sim::{Engine, Plan, bugs, engine};
+use quorate_sim::base::time::SECOND;
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::{Engine, engine};
+use quorate_sim::search::bugs;
+use quorate_sim::search::sweep::{Sweep, Tally};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

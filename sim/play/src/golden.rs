@@ -5,8 +5,8 @@
 //! ```
 //! A transcript has no times: its lines are a millisecond apart. Its remarks stand outside of all lanes.
 
-use quorate_sim::Plan;
-use quorate_sim::page::Story;
+use quorate_sim::plan::types::Plan;
+use quorate_sim::report::page::Story;
 use serde_json::Value;
 
 /// The time between two lines, in microseconds.

@@ -2,7 +2,7 @@
 //!
 //! Not here: what they say, in each language (`web/lessons.js`).
 
-use quorate_sim::counters::Counter;
+use quorate_sim::base::counters::Counter;
 use serde::Serialize;
 
 use crate::past::Past;

@@ -23,9 +23,9 @@ mod session;
 use std::str::FromStr;
 
 use quorate_core::planted::Bug;
-use quorate_sim::Plan;
-use quorate_sim::bugs::{Seeds, is_planted};
-use quorate_sim::clock::Micros;
+use quorate_sim::base::time::Micros;
+use quorate_sim::plan::types::Plan;
+use quorate_sim::search::bugs::{Seeds, is_planted};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -33,7 +33,7 @@ pub use lessons::{CLUSTER, LESSONS, Lesson};
 use session::Session;
 
 /// For each planted bug, a seed that finds it.
-const SEEDS: &str = include_str!("../../src/bugs/seeds.txt");
+const SEEDS: &str = include_str!("../../src/search/bugs/seeds.txt");
 
 /// What the page asks.
 #[derive(Debug, Deserialize)]

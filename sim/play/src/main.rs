@@ -26,13 +26,13 @@ use serde_json::json;
 const PAGE: &str = include_str!("../web/index.html");
 const WORKER: &str = include_str!("../web/worker.js");
 const STYLES: [&str; 2] =
-    [include_str!("../../src/page/style.css"), include_str!("../web/play.css")];
+    [include_str!("../../src/report/page/style.css"), include_str!("../web/play.css")];
 /// In the order in which they run: first those of the page of a finished run.
 const SCRIPTS: [&str; 12] = [
-    include_str!("../../src/page/data.js"),
-    include_str!("../../src/page/layout.js"),
-    include_str!("../../src/page/drawing.js"),
-    include_str!("../../src/page/controls.js"),
+    include_str!("../../src/report/page/data.js"),
+    include_str!("../../src/report/page/layout.js"),
+    include_str!("../../src/report/page/drawing.js"),
+    include_str!("../../src/report/page/controls.js"),
     include_str!("../web/plan.js"),
     include_str!("../web/cluster.js"),
     include_str!("../web/state.js"),

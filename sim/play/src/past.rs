@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_sim::counters::{Counter, Counters};
-use quorate_sim::world::Look;
-use quorate_sim::{Outcome, Plan};
+use quorate_sim::base::counters::{Counter, Counters};
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::Outcome;
+use quorate_sim::run::world::Look;
 
 /// What has happened so far.
 #[derive(Debug, Default)]

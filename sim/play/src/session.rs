@@ -6,11 +6,12 @@
 use std::fmt;
 
 use quorate_core::planted::Bug;
-use quorate_sim::clock::Micros;
-use quorate_sim::engine::raw::Steps;
-use quorate_sim::page::{Recorder, Story, judgement};
-use quorate_sim::world::{ElectionTimer, Look, RaftState, World};
-use quorate_sim::{Outcome, Plan};
+use quorate_sim::base::time::Micros;
+use quorate_sim::plan::types::Plan;
+use quorate_sim::report::page::{Recorder, Story, judgement};
+use quorate_sim::run::Outcome;
+use quorate_sim::run::engine::raw::Steps;
+use quorate_sim::run::world::{ElectionTimer, Look, RaftState, World};
 use serde::Serialize;
 use serde_json::{Value, json};
 

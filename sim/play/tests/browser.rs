@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use quorate_play::LESSONS;
-use quorate_sim::{Engine, Plan, run};
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::{Engine, simulate};
 use serde_json::Value;
 
 /// How long all of it may take.
@@ -65,7 +66,7 @@ fn lessons_are_done_by_clicks() {
             lesson.name
         );
         let plan: Plan = result["plan"].as_str().expect("a plan").parse().expect("it can be read");
-        let hash = run(plan, Engine::Raw, None, None).hash;
+        let hash = simulate(plan, Engine::Raw, None, None).hash;
         assert_eq!(
             result["hash"],
             format!("{hash:016x}"),

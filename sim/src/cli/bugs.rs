@@ -7,11 +7,12 @@ use std::{fs, io};
 
 use clap::Args;
 use quorate_core::planted::Bug;
-use quorate_sim::bugs::{self, Hunt, Seeds};
-use quorate_sim::in_order::in_order;
-use quorate_sim::shrink::Budget;
-use quorate_sim::sweep::Sweep;
-use quorate_sim::{Engine, replay};
+use quorate_sim::run::Engine;
+use quorate_sim::search::bugs::{self, Hunt, Seeds};
+use quorate_sim::search::parallel::in_order;
+use quorate_sim::search::replay;
+use quorate_sim::search::shrink::Budget;
+use quorate_sim::search::sweep::Sweep;
 
 use super::shrink::runs_bar;
 use crate::{Answer, CliError, check_build, file_error, read_plan};
@@ -37,7 +38,7 @@ pub struct BugsArgs {
     #[arg(long)]
     record: bool,
     /// File with the recorded seed of each bug.
-    #[arg(long, default_value = "sim/src/bugs/seeds.txt")]
+    #[arg(long, default_value = "sim/src/search/bugs/seeds.txt")]
     seeds: PathBuf,
     /// Directory of regression plans.
     #[arg(long, default_value = "traces/regressions")]

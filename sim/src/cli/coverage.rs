@@ -9,9 +9,10 @@ use std::ops::Range;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use quorate_sim::run::run_cluster;
-use quorate_sim::sweep::Sweep;
-use quorate_sim::{Engine, Plan};
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::Engine;
+use quorate_sim::run::simulate_cluster;
+use quorate_sim::search::sweep::Sweep;
 
 use crate::{Answer, CliError, progress, seeds};
 
@@ -57,6 +58,6 @@ pub fn coverage(args: &CoverageArgs) -> Answer {
 
 fn replay_matches(seed: u64) -> bool {
     let reader = |line: &str| assert!(!line.contains('\n'), "{line:?} is more than one line");
-    let hash = |reader| run_cluster(Plan::draw(seed), Engine::Raw, None, reader).hash;
+    let hash = |reader| simulate_cluster(Plan::draw(seed), Engine::Raw, None, reader).hash;
     hash(Some(Box::new(reader))) == hash(None)
 }

@@ -5,9 +5,9 @@ use std::{fs, thread};
 
 use clap::Args;
 use quorate_core::planted::Bug;
-use quorate_sim::Engine;
-use quorate_sim::exhaust::{Bounds, UNSOUND, search};
-use quorate_sim::in_order::in_order;
+use quorate_sim::run::Engine;
+use quorate_sim::search::model_check::{Bounds, UNSOUND, search};
+use quorate_sim::search::parallel::in_order;
 
 use crate::{Answer, CliError, bug, check_build};
 

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use quorate_core::planted::Bug;
-use quorate_sim::Engine;
-use quorate_sim::explore::compare::{Comparison, Cost, Way};
-use quorate_sim::explore::{FOLDER, Finding, Search};
-use quorate_sim::shrink::Budget;
+use quorate_sim::run::Engine;
+use quorate_sim::search::explore::compare::{Comparison, Cost, Way};
+use quorate_sim::search::explore::{FOLDER, Finding, Search};
+use quorate_sim::search::shrink::Budget;
 
 use super::bugs::read_seeds;
 use super::shrink::runs_bar;
@@ -53,7 +53,7 @@ pub struct ExploreArgs {
     #[arg(long, default_value_t = 1)]
     times: u64,
     /// File with the recorded seed of each planted bug, for --compare.
-    #[arg(long, default_value = "sim/src/bugs/seeds.txt")]
+    #[arg(long, default_value = "sim/src/search/bugs/seeds.txt")]
     seeds: PathBuf,
 }
 

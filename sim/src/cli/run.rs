@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_core::planted::Bug;
-use quorate_sim::page::Recorder;
-use quorate_sim::run::run_cluster;
-use quorate_sim::small_worlds::{SmallWorld, WorldFailure};
-use quorate_sim::trace::Reader;
-use quorate_sim::{Engine, Outcome, Plan};
+use quorate_sim::base::trace::Reader;
+use quorate_sim::plan::types::Plan;
+use quorate_sim::report::page::Recorder;
+use quorate_sim::run::simulate_cluster;
+use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
+use quorate_sim::run::{Engine, Outcome};
 
 use crate::{Answer, CliError, bug, check_build, file_error, read_plan, show};
 
@@ -57,7 +58,7 @@ pub fn run_one(args: &RunArgs) -> Answer {
     }
     // As in a sweep, a failure of the cluster takes precedence over that of a small world.
     let world_failure = WorldFailure::of_plan(&plan, args.planted)
-        .map(|failure| (failure, run_cluster(plan.clone(), args.engine, args.planted, None)))
+        .map(|failure| (failure, simulate_cluster(plan.clone(), args.engine, args.planted, None)))
         .filter(|(_, cluster)| cluster.verdict.is_ok());
     let outcome = match world_failure {
         Some((failure, cluster)) => show_world(args, failure, cluster)?,
@@ -91,7 +92,7 @@ fn show_cluster(args: &RunArgs, plan: &Plan) -> Result<Outcome, CliError> {
     if args.html.is_some() {
         reader = Some(recorder.reader(reader));
     }
-    let outcome = run_cluster(plan.clone(), args.engine, args.planted, reader);
+    let outcome = simulate_cluster(plan.clone(), args.engine, args.planted, reader);
     say!("{outcome}");
     if let Some(explanation) = outcome.explanation(plan) {
         say!("\n{explanation}\n");

@@ -8,10 +8,11 @@ use std::time::Duration;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_core::planted::Bug;
-use quorate_sim::shrink::{Budget, Shrunk, Size, shrink};
-use quorate_sim::small_worlds::WorldFailure;
-use quorate_sim::sweep::Failure;
-use quorate_sim::{Engine, Plan};
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::Engine;
+use quorate_sim::run::small_worlds::WorldFailure;
+use quorate_sim::search::shrink::{Budget, Shrunk, Size, shrink};
+use quorate_sim::search::sweep::Failure;
 
 use crate::{Answer, CliError, check_build, file_error, read_plan, show};
 

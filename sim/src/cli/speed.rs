@@ -9,9 +9,10 @@
 use std::fmt::Write as _;
 
 use clap::Args;
-use quorate_sim::clock::SECOND;
-use quorate_sim::processor::processor_time;
-use quorate_sim::{Engine, Plan, run};
+use quorate_sim::base::cpu_time::processor_time;
+use quorate_sim::base::time::SECOND;
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::{Engine, simulate};
 
 use crate::{Answer, CliError, check_build};
 
@@ -74,7 +75,7 @@ pub fn speed(args: &SpeedArgs) -> Answer {
     let used = loop {
         seed += 1;
         plan.settings.seed = seed;
-        let outcome = run(plan.clone(), args.engine, None, None);
+        let outcome = simulate(plan.clone(), args.engine, None, None);
         if let Err(violation) = outcome.verdict {
             return Err(CliError(format!(
                 "the benchmark plan fails with seed {seed}: {violation}"

@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_sim::startup::StartupPlan;
-use quorate_sim::trace::Reader;
+use quorate_sim::base::trace::Reader;
+use quorate_sim::run::startup::StartupPlan;
 
 use crate::{Answer, file_error, show};
 

@@ -2,7 +2,7 @@
 //! cluster.
 //!
 //! Its messages are subject to partitions. The identity file is written atomically here;
-//! `disk/tests.rs` covers crashes during that write.
+//! `env/disk/tests.rs` covers crashes during that write.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +19,11 @@ use super::hooks::Hooks;
 use super::host::Stage;
 use super::timeline::Phase;
 use super::{Cluster, Name, boot, membership, planner, process};
-use crate::clock::{Micros, SECOND, TICK};
-use crate::counters::Counter;
-use crate::data_directory::DataDirectory;
-use crate::ids::{id, index_of};
-use crate::verdict::{Invariant, Violation};
+use crate::base::counters::Counter;
+use crate::base::ids::{id, index_of};
+use crate::base::time::{Micros, SECOND, TICK};
+use crate::base::violation::{Invariant, Violation};
+use crate::env::data_directory::DataDirectory;
 
 /// How often a member that has not joined is told the time.
 const STEP: Ticks = Ticks(5);
@@ -108,7 +108,7 @@ pub fn begin_admission(
         started.roster.join();
         save(cluster, hooks.checker, member, &started.roster);
     }
-    let admission = Admission::new(&started, cluster.planted);
+    let admission = Admission::new(&started, None);
     let state = admission.state();
     let Some(process) = &mut cluster.hosts[member].process else { return Ok(()) };
     let boot = process.boot;

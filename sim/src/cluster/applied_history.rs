@@ -8,8 +8,8 @@ use quorate_checks::history;
 use quorate_core::store::{Effects, Fact, Kind, Written};
 use quorate_core::types::LeaseId;
 
-use crate::clock::Micros;
-use crate::record;
+use crate::base::time::Micros;
+use crate::cluster::record;
 
 /// The records so far.
 #[derive(Debug, Default)]

@@ -17,10 +17,10 @@ use quorate_core::watch::WatchInput;
 use super::checker::{AppliedEntry, Check};
 use super::hooks::Hooks;
 use super::{Cluster, Name, membership, releases, router, snapshotter, sweeper, values, watch_hub};
-use crate::counters::Counter;
-use crate::oracle::State;
-use crate::plan::{Actor, Moment};
-use crate::verdict::{Invariant, Violation};
+use crate::base::counters::Counter;
+use crate::base::violation::{Invariant, Violation};
+use crate::cluster::raft_model::State;
+use crate::plan::types::{Actor, Moment};
 
 /// Applies the entries up to the snapshot, installs the snapshot, and applies the rest.
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
@@ -97,7 +97,7 @@ fn apply_one(
 ) -> Result<Option<Effects>, Violation> {
     let takes_steps = cluster.plan.settings.has_value_caches();
     if !takes_steps {
-        cluster.oracle.on_apply(member, entry)?;
+        cluster.raft_model.on_apply(member, entry)?;
     }
     hooks.checker.before_apply(cluster, member, entry)?;
     let is_first = cluster.ledger.applied.is_first(entry.index.0);
@@ -137,9 +137,9 @@ fn apply_one(
         watch_hub::reopen_hub(cluster, member);
     }
     if takes_steps {
-        cluster.oracle.on_apply(member, entry)?;
+        cluster.raft_model.on_apply(member, entry)?;
     }
-    cluster.oracle.on_state(member, entry.index, state)?;
+    cluster.raft_model.on_state(member, entry.index, state)?;
     hooks.checker.on_store_change(cluster, member)?;
     let ends = command.as_ref().and_then(|command| lease_end(cluster, entry, command));
     let first = cluster.ledger.applied.applied(cluster.now, entry.index.0, ends, &effects);

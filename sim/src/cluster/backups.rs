@@ -9,7 +9,7 @@ use super::Cluster;
 use super::hooks::Hooks;
 use super::timeline::Phase;
 use super::values;
-use crate::clock::{MILLI, Micros};
+use crate::base::time::{MILLI, Micros};
 
 /// Backups begin in such a span of time, and none begins in the next one.
 const PAUSE: Micros = 200 * MILLI;

@@ -34,14 +34,15 @@ use super::{
     CLUSTER, Cluster, Name, consensus, lost_backend, membership, planner, releases, router,
     sweeper, values,
 };
-use crate::clock::{TICK, Ticker};
-use crate::counters::Counter;
-use crate::history::History;
-use crate::ids::id;
-use crate::log_model::LogModel;
-use crate::oracle::State;
-use crate::plan::{Actor, Moment};
-use crate::verdict::{Invariant, Violation};
+use crate::base::counters::Counter;
+use crate::base::ids::id;
+use crate::base::time::TICK;
+use crate::base::violation::{Invariant, Violation};
+use crate::cluster::log_model::LogModel;
+use crate::cluster::raft_model::State;
+use crate::env::archive::History;
+use crate::env::clock::Ticker;
+use crate::plan::types::{Actor, Moment};
 
 /// So short that some expire in a run.
 const TOKEN_TTL: Ticks = Ticks::from_millis(1500);
@@ -107,7 +108,7 @@ pub fn open_store(
     );
     cluster.log(line);
     check_log(cluster, member, log_model, promised)?;
-    cluster.oracle.on_load(member, applied.index, State::from(&store))?;
+    cluster.raft_model.on_load(member, applied.index, State::from(&store))?;
     let lacks_store = others.is_some();
     let running = match assemble(cluster, hooks, member, recovered, (store, history, others)) {
         Ok(running) => running,
@@ -142,13 +143,13 @@ fn check_log(
     host.rot_unread &= !host.mended;
     let mended = std::mem::take(&mut host.mended);
     if cluster.hosts[member].data_lost {
-        cluster.oracle.on_loss(member, read);
+        cluster.raft_model.on_loss(member, read);
         return Ok(());
     }
     if mended {
-        return cluster.oracle.on_mended(member, read, promised);
+        return cluster.raft_model.on_mended(member, read, promised);
     }
-    cluster.oracle.on_start(member, read, promised)
+    cluster.raft_model.on_start(member, read, promised)
 }
 
 fn assemble(
@@ -185,17 +186,16 @@ fn assemble(
         view: consensus.view(),
         consensus,
         inbox,
-        received: Inbox::new(setting_or(cluster.plan.settings.inbox, INBOX_BYTES), cluster.planted),
+        received: Inbox::new(setting_or(cluster.plan.settings.inbox, INBOX_BYTES), None),
         arrivals: Vec::new(),
         ticker: Ticker::new(cluster.hosts[member].clock.local(cluster.now)),
         peer_links: links::new_peer_links(cluster, member),
-        silent: Connections::of_members(SILENT_CONNECTIONS, cluster.planted),
-        lifecycle: Lifecycle::new(cluster.plan.settings.publishes > 0, cluster.planted),
+        silent: Connections::of_members(SILENT_CONNECTIONS, None),
+        lifecycle: Lifecycle::new(cluster.plan.settings.publishes > 0),
         compactor: compactor::new(cluster),
         comparison: comparison(
             cluster.plan.settings.comparison,
             cluster.plan.settings.members as usize,
-            cluster.planted,
         ),
         backup: None,
         v2_ends: V2Ends::default(),
@@ -208,7 +208,7 @@ fn assemble(
         entries: Vec::new(),
         applier: values::applier(cluster, member),
         loads: values::SlowLoads::default(),
-        image: Image::new(cluster.planted),
+        image: Image::new(None),
         history,
         held,
         removed,
@@ -220,8 +220,7 @@ fn assemble(
             values::cache(cluster, member),
             member,
             cluster.plan.settings.part as usize,
-            SnapshotFiles::default().with_planted(cluster.planted),
-            cluster.planted,
+            SnapshotFiles::default(),
         ),
         hub,
         waiters,
@@ -251,7 +250,7 @@ fn config(cluster: &Cluster, member: usize) -> Config {
         retention: setting_or(settings.retention, RETENTION_BYTES),
         forwards: setting_or(settings.forwards, FORWARDS),
         seed: cluster.fate("member").of(member as u64).of(boot).number(),
-        planted: cluster.planted,
+        planted: None,
     }
 }
 

@@ -13,8 +13,8 @@ use quorate_core::request::Answer;
 use quorate_core::types::RequestId;
 
 use super::reply::Reply;
-use crate::clock::Micros;
-use crate::record;
+use crate::base::time::Micros;
+use crate::cluster::record;
 
 /// The request ids of calls, and what the stores answered.
 #[derive(Debug, Default)]

@@ -23,8 +23,8 @@ use super::backups::Content;
 use super::hooks::CallResult;
 use super::reply::Reply;
 use super::router::CallOrigin;
-use crate::oracle::{State, Turn};
-use crate::verdict::Violation;
+use crate::base::violation::Violation;
+use crate::cluster::raft_model::{State, Turn};
 
 /// The result of a check.
 pub type Check = Result<(), Violation>;

@@ -13,9 +13,9 @@ use super::Cluster;
 use super::hooks::{CallResult, Hooks};
 use super::reply::Reply;
 use super::router::CallOrigin;
-use crate::clock::TICK;
-use crate::counters::Counter;
-use crate::record;
+use crate::base::counters::Counter;
+use crate::base::time::TICK;
+use crate::cluster::record;
 
 /// The number of the first compaction by a member: above those of all clients.
 const FIRST: u32 = 4_000_000_000;
@@ -32,7 +32,7 @@ pub fn new(cluster: &Cluster) -> Option<AutoCompaction> {
     } else {
         Retention::Time(ticks)
     };
-    (ticks.0 > 0).then(|| AutoCompaction::new(kept, cluster.planted))
+    (ticks.0 > 0).then(|| AutoCompaction::new(kept, None))
 }
 
 /// Whether members count the revisions that they keep, and not their time.

@@ -17,13 +17,13 @@ use super::event::Event;
 use super::hooks::Hooks;
 use super::links::{self, Route};
 use super::{Cluster, Name, admission, late_responses, lifecycle, router, watch_hub};
-use crate::clock::Micros;
-use crate::counters::Counter;
-use crate::fate::fold;
-use crate::ids::index_of;
-use crate::network::{MessageId, Outgoing, encoded};
-use crate::oracle::Turn;
-use crate::plan::{Actor, Moment};
+use crate::base::counters::Counter;
+use crate::base::fate::fold;
+use crate::base::ids::index_of;
+use crate::base::time::Micros;
+use crate::cluster::raft_model::Turn;
+use crate::env::network::{MessageId, Outgoing, encoded};
+use crate::plan::types::{Actor, Moment};
 
 /// A message of a leader: its sender, its term, and when it left.
 pub type Arrival = (usize, Term, Micros);
@@ -100,7 +100,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
         }
     }
     running.received.taken(Load::received(&inputs));
-    cluster.oracle.on_heard(member, inputs.iter().filter_map(sender));
+    cluster.raft_model.on_heard(member, &mut inputs.iter().filter_map(sender));
     hooks.checker.on_inputs(cluster, member, &inputs)?;
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let round = running.consensus.drain(inputs.drain(..));
@@ -126,7 +126,8 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     if !round.is_empty() || turn.before != turn.after {
         pass_on(cluster, hooks, member, round, &turn)?;
     }
-    cluster.oracle.on_contact(member, &turn, (ticks > 0, cluster.election_timeout()))?;
+    let election = cluster.election_timeout();
+    cluster.raft_model.on_contact(member, &turn, ticks > 0, election)?;
     hooks.checker.on_turn_end(cluster, member, &turn, ticks > 0)?;
     lifecycle::tick(cluster, hooks, member, ticks)
 }
@@ -140,7 +141,7 @@ fn pass_on(
 ) -> Check {
     let Some(boot) = cluster.hosts[member].boot() else { return Ok(()) };
     pass_writes(cluster, hooks, member, &round, turn)?;
-    cluster.oracle.on_turn(member, turn)?;
+    cluster.raft_model.on_turn(member, turn)?;
     hooks.checker.on_outputs(cluster, member, turn, &round)?;
     let asked = !round.writes.is_empty();
     if let Some(running) = cluster.hosts[member].running().filter(|_| asked) {
@@ -205,7 +206,7 @@ fn pass_writes(
         hooks.checker.before_write(cluster, member, write)?;
         let line = format_args!("{} persist {write}", Name(member));
         cluster.out.trace.numbers(cluster.now, &numbers_of_write(member, write), line);
-        let replaced = cluster.oracle.on_write(member, write, turn)?;
+        let replaced = cluster.raft_model.on_write(member, write, turn)?;
         hooks.checker.on_write(cluster, member, turn, write)?;
         cluster.out.add(Counter::Truncations, u64::from(replaced > 0));
         if write.entries.iter().any(|entry| Configuration::in_command(&entry.command).is_some()) {
@@ -243,7 +244,7 @@ fn pass_sends(
         let (line, to) = (format_args!("{} send {envelope}", Name(member)), envelope.to.0);
         let digest = fold(&bytes);
         cluster.out.trace.numbers(cluster.now, &[member as u64, to, digest], line);
-        cluster.oracle.on_send(member, &envelope)?;
+        cluster.raft_model.on_send(member, &envelope)?;
         hooks.checker.on_send(cluster, member, &envelope, digest)?;
         late_responses::on_send(cluster, member, &envelope, bytes.len());
         if matches!(envelope.message, Message::TimeoutNow) {

@@ -5,16 +5,15 @@
 use quorate_core::actors::{
     Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
 };
-use quorate_core::planted::Bug;
 use quorate_core::store::{HashStep, KvHash};
 use quorate_core::types::Ticks;
 
 use super::event::Event;
 use super::{Cluster, Name};
-use crate::clock::{Micros, SECOND, TICK};
-use crate::counters::Counter;
-use crate::ids::{id, index_of};
-use crate::verdict::{Invariant, Violation};
+use crate::base::counters::Counter;
+use crate::base::ids::{id, index_of};
+use crate::base::time::{Micros, SECOND, TICK};
+use crate::base::violation::{Invariant, Violation};
 
 /// After this, a member that was asked counts as not reached: so short that some answers come in the next round.
 const SHORT: Ticks = Ticks::from_millis(300);
@@ -106,9 +105,9 @@ fn hash_question_takes(cluster: &Cluster, question: SentQuestion, kind: &str) ->
 }
 
 /// The comparisons of a process that starts; none if the plan has none.
-pub fn comparison(interval: Micros, members: usize, planted: Option<Bug>) -> Option<Comparison> {
+pub fn comparison(interval: Micros, members: usize) -> Option<Comparison> {
     let interval = Some(Ticks(interval / TICK)).filter(|ticks| *ticks > Ticks(0));
     let when = Comparisons { regular: interval, compactions: interval };
     let new = || Comparison::new((0..members).map(id).collect(), when);
-    interval.map(|_| new().with_patience(SHORT).with_planted(planted))
+    interval.map(|_| new().with_patience(SHORT))
 }

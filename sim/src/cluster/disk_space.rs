@@ -8,8 +8,8 @@ use quorate_core::router::{DiskRoom, Room};
 
 use super::Cluster;
 use super::timeline::Phase;
-use crate::clock::{MILLI, Micros};
-use crate::ids::id;
+use crate::base::ids::id;
+use crate::base::time::{MILLI, Micros};
 
 const MIB: u64 = 1 << 20;
 /// Disk sizes, each with its documented reserve: the minimum, an eighth, and the maximum.

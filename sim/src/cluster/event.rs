@@ -5,9 +5,9 @@ use quorate_core::store::KvHash;
 
 use super::admission::{JoinAnswer, JoinQuestion};
 use super::corruption_check::SentQuestion;
-use crate::network::MessageId;
-use crate::network::connections::End;
-use crate::plan::{Actor, Stream};
+use crate::env::network::MessageId;
+use crate::env::network::connections::End;
+use crate::plan::types::{Actor, Stream};
 
 /// Something that happens at a certain time.
 #[derive(Clone, PartialEq, Eq, Debug)]

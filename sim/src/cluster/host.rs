@@ -25,10 +25,11 @@ use super::snapshotter::Snapshots;
 use super::v2_expiry::V2Ends;
 use super::values::SlowLoads;
 use super::watch_hub::HubActor;
-use crate::clock::{Micros, SkewClock, Ticker};
-use crate::data_directory::DataDirectory;
-use crate::history::History;
-use crate::plan::Actor;
+use crate::base::time::Micros;
+use crate::env::archive::History;
+use crate::env::clock::{SkewClock, Ticker};
+use crate::env::data_directory::DataDirectory;
+use crate::plan::types::Actor;
 
 /// The keep-alive streams of a member, by number.
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use quorate_core::actors::{Gathering, Urgency};
 use quorate_core::member::Input;
 use quorate_core::wal::Write;
 
-use crate::clock::{MILLI, Micros};
+use crate::base::time::{MILLI, Micros};
 
 /// How long proposals gather at most.
 const GATHER: Duration = Duration::from_micros(MILLI);

@@ -8,8 +8,8 @@ use quorate_core::raft::{Envelope, Message};
 
 use super::timeline::Phase;
 use super::{Cluster, consensus};
-use crate::counters::Counter;
-use crate::ids::index_of;
+use crate::base::counters::Counter;
+use crate::base::ids::index_of;
 
 /// What a question is about, whichever run of a process has asked it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

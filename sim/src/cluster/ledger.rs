@@ -8,7 +8,7 @@ use quorate_core::types::{NodeId, RequestId};
 
 use super::applied_history::AppliedHistory;
 use super::call_outcomes::CallOutcomes;
-use crate::clock::Micros;
+use crate::base::time::Micros;
 
 /// The records that workloads, invariants and the final history share.
 #[derive(Debug, Default)]

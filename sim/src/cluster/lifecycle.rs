@@ -7,7 +7,6 @@ use quorate_core::actors::{
     CompactionInput, Publish, PublishInput, PublishStep, Resign, ResignInput, ResignStep, Resigned,
 };
 use quorate_core::api::{Failure, Unavailable};
-use quorate_core::planted::Bug;
 use quorate_core::request::Answer;
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::types::Ticks;
@@ -21,10 +20,10 @@ use super::{
     Cluster, Name, backups, compactor, corruption_check, membership, process, releases, v2_expiry,
     values, watch_hub,
 };
-use crate::clock::{MILLI, Micros};
-use crate::counters::Counter;
-use crate::ids::id;
-use crate::verdict::{Invariant, Violation};
+use crate::base::counters::Counter;
+use crate::base::ids::id;
+use crate::base::time::{MILLI, Micros};
+use crate::base::violation::{Invariant, Violation};
 
 /// A member that is told to stop does so within so many ticks of its own clock.
 const STOP_TICKS: u64 = 300;
@@ -42,8 +41,8 @@ pub struct Lifecycle {
 
 impl Lifecycle {
     /// That of a process that starts.
-    pub fn new(publishes: bool, planted: Option<Bug>) -> Self {
-        Self { publish: publishes.then(|| Publish::new(planted)), resign: None, stopping: 0 }
+    pub fn new(publishes: bool) -> Self {
+        Self { publish: publishes.then(|| Publish::new(None)), resign: None, stopping: 0 }
     }
 }
 
@@ -71,12 +70,12 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64)
 
 /// A member is told to stop.
 pub fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
-    let (leads, planted) = (cluster.hosts[member].leads(), cluster.planted);
+    let leads = cluster.hosts[member].leads();
     // A process that has only begun to start has nothing to hand over.
     let Some(running) = cluster.hosts[member].running() else {
         return process::crash(cluster, hooks, member, false);
     };
-    running.lifecycle.resign = Some(Resign::new(planted));
+    running.lifecycle.resign = Some(Resign::new(None));
     running.lifecycle.stopping = 0;
     cluster.out.count(Counter::Stops);
     step_resign(cluster, member, ResignInput::Told { leads });

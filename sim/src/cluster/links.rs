@@ -12,11 +12,11 @@ use quorate_core::types::Ticks;
 use super::event::Event;
 use super::hooks::Hooks;
 use super::{Cluster, Name, passwords};
-use crate::clock::{MILLI, Micros, SECOND};
-use crate::counters::Counter;
-use crate::network::connections::{End, EndOwner, Signal};
-use crate::plan::Actor;
-use crate::verdict::{Invariant, Violation};
+use crate::base::counters::Counter;
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::base::violation::{Invariant, Violation};
+use crate::env::network::connections::{End, EndOwner, Signal};
+use crate::plan::types::Actor;
 
 /// The failure of a dial to a port on which no process listens, or that a firewall rejects.
 const REFUSED: &str = "connection refused";
@@ -60,7 +60,7 @@ pub fn new_peer_links(cluster: &Cluster, member: usize) -> BTreeMap<usize, PeerL
         return BTreeMap::new();
     }
     let peer_link = || PeerLink {
-        link: Link::new(1 + cluster.plan.settings.dead_addresses as usize, cluster.planted)
+        link: Link::new(1 + cluster.plan.settings.dead_addresses as usize, None)
             .with_prompt_redial(),
         open: BTreeMap::new(),
         accepted: 0,
@@ -210,7 +210,7 @@ fn on_refused(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, peer: usi
     }
     outputs.into_iter().for_each(|output| follow_output(cluster, hooks, member, peer, output));
     if is_down && let Some(running) = cluster.hosts[member].running() {
-        running.consensus.report_down(crate::ids::id(peer));
+        running.consensus.report_down(crate::base::ids::id(peer));
         cluster.log(format_args!("{} suspects that {} is down", Name(member), Name(peer)));
     }
 }
@@ -290,7 +290,7 @@ fn follow_output(
                 None => {
                     cluster.log(format_args!("{from} has no way to {to}"));
                     if let Some(running) = cluster.hosts[member].running() {
-                        running.inbox.push(member::Input::CutOff(crate::ids::id(peer)));
+                        running.inbox.push(member::Input::CutOff(crate::base::ids::id(peer)));
                     }
                 }
                 Some(id) => {

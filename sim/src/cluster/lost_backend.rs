@@ -6,8 +6,8 @@ use quorate_core::member::Input;
 use quorate_core::version::Release;
 
 use super::Cluster;
-use crate::counters::Counter;
-use crate::ids::id;
+use crate::base::counters::Counter;
+use crate::base::ids::id;
 
 /// Tells a member without a store which others know the question.
 pub fn tell_who_may_be_asked(cluster: &mut Cluster, member: usize) {

@@ -8,9 +8,9 @@ use super::event::Event;
 use super::hooks::Hooks;
 use super::host::Host;
 use super::{Cluster, links, process};
-use crate::clock::{Micros, SECOND};
-use crate::counters::Counter;
-use crate::ids::id;
+use crate::base::counters::Counter;
+use crate::base::ids::id;
+use crate::base::time::{Micros, SECOND};
 
 /// An added machine is started within this time.
 const STARTED: Micros = SECOND;

@@ -30,6 +30,7 @@ mod late_responses;
 mod ledger;
 pub mod lifecycle;
 pub mod links;
+pub mod log_model;
 mod lost_backend;
 pub mod membership;
 mod output;
@@ -38,6 +39,8 @@ mod planner;
 mod preallocator;
 pub mod process;
 mod queries;
+pub mod raft_model;
+pub mod record;
 pub mod releases;
 pub mod reply;
 mod responses;
@@ -51,7 +54,6 @@ pub mod wal_writer;
 pub mod watch_hub;
 
 use quorate_core::api::etcdserverpb::Member;
-use quorate_core::planted::Bug;
 use quorate_core::raft::Entry;
 use quorate_core::request::found;
 use quorate_core::router::Call;
@@ -65,17 +67,17 @@ use self::host::Host;
 use self::late_responses::LateResponses;
 use self::ledger::Ledger;
 use self::output::Output;
+use self::raft_model::RaftModel;
 use self::releases::Releases;
 use self::router::{CallOrigin, PendingCall};
 use self::timeline::{Phase, Timeline};
-use crate::clock::Micros;
-use crate::fate::Fate;
-use crate::ids::id;
-use crate::network::Network;
-use crate::oracle::Oracle;
-use crate::plan::{Actor, Plan};
-use crate::trace::{Reader, Trace};
-use crate::verdict::Violation;
+use crate::base::fate::Fate;
+use crate::base::ids::id;
+use crate::base::time::Micros;
+use crate::base::trace::{Reader, Trace};
+use crate::base::violation::Violation;
+use crate::env::network::Network;
+use crate::plan::types::{Actor, Plan};
 
 /// The id of the cluster in every run.
 pub const CLUSTER: ClusterId = ClusterId(0xc1);
@@ -83,7 +85,6 @@ pub const CLUSTER: ClusterId = ClusterId(0xc1);
 /// The system under test, and the records of what it has done.
 pub struct Cluster {
     pub plan: Plan,
-    pub planted: Option<Bug>,
     pub now: Micros,
     pub hosts: Vec<Host>,
     pub network: Network,
@@ -91,7 +92,7 @@ pub struct Cluster {
     pub introduced: Introduced,
     late_responses: LateResponses,
     /// The model of every Raft log. It checks Raft's safety properties as it is updated.
-    pub oracle: Oracle,
+    pub raft_model: Box<dyn RaftModel>,
     pub ledger: Ledger,
     pub timeline: Timeline,
     pub out: Output,
@@ -99,18 +100,21 @@ pub struct Cluster {
 
 impl Cluster {
     /// Creates the machines of a plan. No process runs yet.
-    pub fn new(plan: Plan, planted: Option<Bug>, reader: Option<Reader>) -> Self {
+    pub fn new<M: RaftModel + 'static>(
+        plan: Plan,
+        new_model: fn((usize, usize), HardState, &Entry) -> M,
+        reader: Option<Reader>,
+    ) -> Self {
         let (members, machines) = (plan.settings.members as usize, plan.settings.machines());
         let hard = HardState { term: Term(1), vote: None };
         Self {
-            planted,
             now: 0,
             hosts: (0..machines).map(|host| Host::new(host >= members)).collect(),
             network: Network::new(&plan.settings),
             releases: Releases::default(),
             introduced: Introduced::new(),
             late_responses: LateResponses::default(),
-            oracle: Oracle::new((members, machines), hard, &founding(members)),
+            raft_model: Box::new(new_model((members, machines), hard, &founding(members))),
             ledger: Ledger::default(),
             timeline: Timeline::default(),
             out: Output::new(Trace::new(reader)),

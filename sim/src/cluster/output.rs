@@ -5,9 +5,9 @@ use std::cell::RefCell;
 use super::checker::Check;
 use super::event::{Event, ProcessChange};
 use super::fields::Fields;
-use crate::clock::Micros;
-use crate::counters::{Counter, Counters};
-use crate::trace::Trace;
+use crate::base::counters::{Counter, Counters};
+use crate::base::time::Micros;
+use crate::base::trace::Trace;
 
 /// The output so far.
 pub struct Output {

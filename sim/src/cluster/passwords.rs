@@ -10,8 +10,8 @@ use super::event::Event;
 use super::hooks::Hooks;
 use super::router::{self, CallOrigin};
 use super::{Cluster, responses};
-use crate::clock::{MILLI, Micros};
-use crate::counters::Counter;
+use crate::base::counters::Counter;
+use crate::base::time::{MILLI, Micros};
 
 /// How long a check takes.
 const CHECK: Micros = 2 * MILLI;

@@ -1,7 +1,7 @@
 //! Drives the core's startup planner, and checks its decisions against the injected faults.
 //!
 //! WAL operations take time, so a fault can come between any two. The other operations take effect
-//! at once; startup plans (`crate::startup`) interrupt those too.
+//! at once; startup plans (`crate::run::startup`) interrupt those too.
 
 use std::collections::VecDeque;
 
@@ -20,10 +20,10 @@ use super::{
     CLUSTER, Cluster, Name, admission, initial_members, membership, process, releases, values,
     wal_writer,
 };
-use crate::counters::Counter;
-use crate::data_directory::Reading;
-use crate::history::History;
-use crate::ids::id;
+use crate::base::counters::Counter;
+use crate::base::ids::id;
+use crate::env::archive::History;
+use crate::env::data_directory::Reading;
 
 /// A startup in progress.
 #[derive(Debug)]
@@ -60,10 +60,9 @@ pub fn continue_startup(cluster: &mut Cluster, hooks: &mut Hooks, member: usize)
         match startup.pending.pop_front() {
             Some(Operation::Wal(op)) => process.ops.push_back(op),
             Some(Operation::Report(notice)) => check_notice(cluster, member, &notice)?,
-            Some(operation) => host.data.execute(operation, cluster.planted),
+            Some(operation) => host.data.execute(operation),
             None => {
-                let planted = (cluster.planted, id(member));
-                let mut dir = Reading { data: &host.data, planted, recent, cache };
+                let mut dir = Reading { data: &host.data, recent, cache };
                 match startup.planner.step(&mut dir, |it: &Member| it.id == id(member).0) {
                     Ok(Step::Execute(operations)) => startup.pending = operations.into(),
                     Ok(Step::Bootstrap) => {

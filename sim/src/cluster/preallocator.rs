@@ -10,10 +10,10 @@ use quorate_core::wal::{FileOp, Preallocated, Preallocation};
 use super::hooks::Hooks;
 use super::host::Host;
 use super::{Cluster, Name, process, timeline, wal_writer};
-use crate::clock::Micros;
-use crate::counters::Counter;
-use crate::disk::{Disk, OpenFile};
-use crate::plan::{Actor, Moment};
+use crate::base::counters::Counter;
+use crate::base::time::Micros;
+use crate::env::disk::{Disk, OpenFile};
+use crate::plan::types::{Actor, Moment};
 
 /// Filling a file takes so many times as long as a write.
 const FILLING: Micros = 20;

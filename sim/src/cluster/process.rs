@@ -7,8 +7,8 @@ use super::event::ProcessChange;
 use super::hooks::Hooks;
 use super::host::Stage;
 use super::{Cluster, Name, consensus, links};
-use crate::counters::Counter;
-use crate::plan::Actor;
+use crate::base::counters::Counter;
+use crate::plan::types::Actor;
 
 /// Lets an operation fail if there is such a fault, and ends the process. Returns whether it
 /// did.

@@ -9,9 +9,9 @@ use quorate_core::wal::Layout;
 
 use super::Cluster;
 use super::host::Host;
-use crate::clock::TICK;
-use crate::ids::id;
-use crate::plan::{Fault, FaultKind};
+use crate::base::ids::id;
+use crate::base::time::TICK;
+use crate::plan::types::{Fault, FaultKind};
 
 impl Cluster {
     pub fn election_timeout(&self) -> Ticks {
@@ -19,7 +19,7 @@ impl Cluster {
     }
 
     pub fn layout(&self) -> Layout {
-        Layout { segment_size: self.plan.settings.segment, planted: self.planted }
+        Layout { segment_size: self.plan.settings.segment, planted: None }
     }
 
     /// The user behind credentials, by what the log said about tokens.

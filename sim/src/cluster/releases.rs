@@ -10,9 +10,9 @@ use quorate_core::version::{ClusterVersion, Release, TooEarly};
 use super::event::Event;
 use super::hooks::Hooks;
 use super::{Cluster, Name, process};
-use crate::clock::{MILLI, Micros};
-use crate::counters::Counter;
-use crate::ids::{id, index_of};
+use crate::base::counters::Counter;
+use crate::base::ids::{id, index_of};
+use crate::base::time::{MILLI, Micros};
 
 /// What a process may run, as minor versions of 3. The usual ones come more often.
 const MINORS: [u64; 7] = [5, 6, 6, 7, 7, 7, 8];

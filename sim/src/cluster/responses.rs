@@ -7,8 +7,8 @@ use quorate_core::types::Term;
 use super::hooks::{CallResult, Hooks};
 use super::router::CallOrigin;
 use super::{CLUSTER, Cluster, compactor, lifecycle, v2_expiry};
-use crate::counters::Counter;
-use crate::ids::id;
+use crate::base::counters::Counter;
+use crate::base::ids::id;
 
 /// Completes the header of an answer.
 fn with_header(cluster: &Cluster, member: usize, response: Response) -> Response {

@@ -15,11 +15,11 @@ use super::boot::setting_or;
 use super::hooks::Hooks;
 use super::timeline::Phase;
 use super::{Cluster, Name, disk_space, lifecycle, passwords, releases, responses, values};
-use crate::clock::Micros;
-use crate::counters::Counter;
-use crate::plan::{Actor, Stream};
-use crate::spec;
-use crate::verdict::{Invariant, Violation};
+use crate::base::counters::Counter;
+use crate::base::spec;
+use crate::base::time::Micros;
+use crate::base::violation::{Invariant, Violation};
+use crate::plan::types::{Actor, Stream};
 
 /// So many of a hundred processes have room for a few calls only,
 const SMALL_QUEUE_PERCENT: u64 = 5;
@@ -283,7 +283,7 @@ fn ask_consensus(
     let is_of_lease = matches!(question, Question::KeepAlive(_) | Question::TimeToLive(_));
     running.inbox.push(Input::Request(id, question));
     if is_of_lease {
-        cluster.ledger.lease_requests.insert(id, (cluster.now, cluster.oracle.committed()));
+        cluster.ledger.lease_requests.insert(id, (cluster.now, cluster.raft_model.committed()));
     }
     if reads {
         cluster.report(hooks.checker.on_read_index_request(cluster, member, id));

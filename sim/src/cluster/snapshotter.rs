@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use quorate_core::member::Input;
-use quorate_core::planted::Bug;
 use quorate_core::snap::{IncomingId, Kept, Order, OutgoingId, Piece, SnapshotFiles, SnapshotRoom};
 use quorate_core::snapshotter::{SnapshotRefusal, Snapshotter, Unkept};
 use quorate_core::store::{Recent, RefillStep, Values};
@@ -21,11 +20,11 @@ use super::{
     CLUSTER, Cluster, Name, lost_backend, membership, releases, sweeper, values, wal_writer,
     watch_hub,
 };
-use crate::counters::Counter;
-use crate::ids::id;
-use crate::oracle::State;
-use crate::plan::{Actor, Moment};
-use crate::verdict::{Invariant, Violation};
+use crate::base::counters::Counter;
+use crate::base::ids::id;
+use crate::base::violation::{Invariant, Violation};
+use crate::cluster::raft_model::State;
+use crate::plan::types::{Actor, Moment};
 
 /// The snapshotter of one process.
 #[derive(Debug)]
@@ -71,10 +70,9 @@ impl Snapshots {
         member: usize,
         part: usize,
         snapshot_files: SnapshotFiles,
-        planted: Option<Bug>,
     ) -> Self {
         let identity = Identity { cluster: CLUSTER, member: id(member) };
-        let mut snapshotter = Snapshotter::new(identity, part, snapshot_files, planted);
+        let mut snapshotter = Snapshotter::new(identity, part, snapshot_files, None);
         if let Some((recent, bytes)) = cache {
             snapshotter = snapshotter.caching(recent, bytes);
         }
@@ -297,7 +295,7 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     running.inbox.push(told);
     let steps = host
         .data
-        .refill_steps(CLUSTER, snapshot, cluster.planted)
+        .refill_steps(CLUSTER, snapshot)
         .unwrap_or_else(|damage| panic!("{}: {damage}", Name(member)));
     if let Some(running) = host.running() {
         running.snapshots.refill = Some((snapshot, running.store.revision(), steps.into()));
@@ -307,9 +305,9 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     lost_backend::store_is_replaced(cluster, member);
     hooks.checker.on_apply_wakeup(cluster, member)?;
     hooks.checker.on_calls_excused(cluster, member)?; // It cannot see which writes are in there (KV-38).
-    cluster.oracle.on_install(member, snapshot)?;
+    cluster.raft_model.on_install(member, snapshot)?;
     hooks.checker.on_store_change(cluster, member)?;
-    cluster.oracle.on_load(member, snapshot.index, state)?;
+    cluster.raft_model.on_load(member, snapshot.index, state)?;
     watch_hub::reopen_hub(cluster, member);
     sweeper::wake_sweeper(cluster, member);
     cluster.wake(member, Actor::Consensus);

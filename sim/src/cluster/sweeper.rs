@@ -7,8 +7,8 @@ use quorate_core::store::{Left, Store};
 use super::hooks::Hooks;
 use super::timeline::Phase;
 use super::{Cluster, Name};
-use crate::counters::Counter;
-use crate::plan::{Actor, Moment};
+use crate::base::counters::Counter;
+use crate::plan::types::{Actor, Moment};
 
 /// Lets the sweeper run if there is something to remove.
 pub fn wake_sweeper(cluster: &mut Cluster, member: usize) {

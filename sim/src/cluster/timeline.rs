@@ -1,6 +1,6 @@
 //! The phase of a run, and the conditions that currently apply to the cluster.
 //!
-//! [`crate::liveness`] advances the timeline. Workloads and invariants read it to learn what they
+//! [`crate::invariants::liveness`] advances the timeline. Workloads and invariants read it to learn what they
 //! can expect of the cluster.
 
 use std::fmt;
@@ -8,9 +8,9 @@ use std::fmt;
 use quorate_core::types::{Index, Term};
 
 use super::Cluster;
-use crate::clock::{Micros, SECOND};
-use crate::counters::Counter;
-use crate::verdict::Invariant;
+use crate::base::counters::Counter;
+use crate::base::time::{Micros, SECOND};
+use crate::base::violation::Invariant;
 
 /// How long each stage lasts, in election timeouts: a hand-over that fails takes one.
 pub const STAGE: u64 = 3;

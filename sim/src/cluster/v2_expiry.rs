@@ -10,8 +10,8 @@ use quorate_core::store::{Store, V2Limits};
 use super::Cluster;
 use super::boot::setting_or;
 use super::router::CallOrigin;
-use crate::clock::MILLI;
-use crate::plan::{Fault, FaultKind};
+use crate::base::time::MILLI;
+use crate::plan::types::{Fault, FaultKind};
 
 /// The end of keys, as far as a process sees to it.
 #[derive(Clone, Copy, Debug, Default)]

@@ -12,9 +12,9 @@ use super::hooks::Hooks;
 use super::router::{CallOrigin, PendingCall};
 use super::timeline::Phase;
 use super::{Cluster, Name, process};
-use crate::clock::Micros;
-use crate::history::History;
-use crate::plan::Actor;
+use crate::base::time::Micros;
+use crate::env::archive::History;
+use crate::plan::types::Actor;
 
 /// The number of recent changes that stay in memory, in a plan that has caches but no `recent`.
 const DEFAULT_RECENT: u64 = 100;

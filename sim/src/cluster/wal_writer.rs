@@ -10,12 +10,12 @@ use super::checker::Check;
 use super::hooks::Hooks;
 use super::host::{Process, Stage};
 use super::{Cluster, Name, planner, preallocator, process, timeline};
-use crate::clock::Micros;
-use crate::counters::Counter;
-use crate::disk::Disk;
-use crate::fate::{Fate, fold};
-use crate::plan::{Actor, Moment};
-use crate::verdict::{Invariant, Violation};
+use crate::base::counters::Counter;
+use crate::base::fate::{Fate, fold};
+use crate::base::time::Micros;
+use crate::base::violation::{Invariant, Violation};
+use crate::env::disk::Disk;
+use crate::plan::types::{Actor, Moment};
 
 /// So many syncs in a million are slow,
 const SLOW_SYNC: u32 = 20_000;
@@ -134,7 +134,7 @@ fn finish_plan(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
             if let Some(order) = running.wal.preallocate(&receipt) {
                 preallocator::preallocate(cluster, member, order);
             }
-            cluster.oracle.on_receipt(member, receipt.number(), durable)?;
+            cluster.raft_model.on_receipt(member, receipt.number(), durable)?;
             cluster.wake(member, Actor::Consensus);
             hooks.moment(cluster, member, Moment::Syncs);
             Ok(())

@@ -15,11 +15,11 @@ use super::boot::setting_or;
 use super::checker::Check;
 use super::hooks::Hooks;
 use super::{CLUSTER, Cluster, Name, values};
-use crate::clock::{Micros, TICK};
-use crate::counters::Counter;
-use crate::ids::id;
-use crate::plan::{Actor, Moment};
-use crate::verdict::{Invariant, Violation};
+use crate::base::counters::Counter;
+use crate::base::ids::id;
+use crate::base::time::{Micros, TICK};
+use crate::base::violation::{Invariant, Violation};
+use crate::plan::types::{Actor, Moment};
 
 /// More than a client of a plan ever has in progress.
 const UNREAD_REQUESTS: usize = 1000;
@@ -154,13 +154,13 @@ pub fn hub_settings(cluster: &Cluster, member: usize) -> Settings {
         progress: Ticks((settings.progress / TICK).max(1)),
         leaderless: Ticks((3 * settings.election / TICK).max(1)),
         seed: cluster.fate("hub").of(member as u64).of(cluster.hosts[member].boots).number(),
-        planted: cluster.planted,
+        planted: None,
     }
 }
 
 /// An empty backlog, with the limit of the plan.
 pub fn backlog(cluster: &Cluster) -> Backlog {
-    Backlog::new(setting_or(cluster.plan.settings.watch_backlog, BACKLOG_BYTES), cluster.planted)
+    Backlog::new(setting_or(cluster.plan.settings.watch_backlog, BACKLOG_BYTES), None)
 }
 
 /// The applier changed the store.

@@ -4,15 +4,15 @@
 //! cluster.
 
 use super::quorum_guard;
-use crate::clock::MILLI;
+use crate::base::counters::Counter;
+use crate::base::time::MILLI;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::Hooks;
 use crate::cluster::host::Host;
 use crate::cluster::{Cluster, Name, admission, process};
-use crate::counters::Counter;
-use crate::data_directory::DataDirectory;
-use crate::disk::Disk;
-use crate::plan::Files;
+use crate::env::data_directory::DataDirectory;
+use crate::env::disk::Disk;
+use crate::plan::types::Files;
 
 /// The names of snapshot files begin with this.
 const SNAPSHOTS: &str = "snap/";
@@ -67,7 +67,7 @@ fn is_spared(cluster: &Cluster, member: usize) -> bool {
 /// with the emptied one, and could not know that they must not.
 pub fn wipe(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let founders = cluster.plan.settings.members as usize;
-    let all_promised = (0..founders).all(|member| cluster.oracle.has_promised(member));
+    let all_promised = (0..founders).all(|member| cluster.raft_model.has_promised(member));
     if is_spared(cluster, member) || !all_promised || would_found_again(cluster, member) {
         return cluster.log(format_args!("{} is spared", Name(member)));
     }
@@ -90,7 +90,7 @@ fn would_found_again(cluster: &Cluster, member: usize) -> bool {
 /// of a cluster that may grow: with that copy it would lead at once, before anybody could refuse it.
 pub fn copy_directory(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     process::crash(cluster, hooks, member, false);
-    let alone = cluster.plan.settings.reserve > 0 && cluster.oracle.has_one_voter();
+    let alone = cluster.plan.settings.reserve > 0 && cluster.raft_model.has_one_voter();
     let host = &mut cluster.hosts[member];
     host.copy = (!alone).then(|| Box::new(host.data.clone()));
     host.copy_is_rotten = host.rotten;

@@ -11,12 +11,12 @@ mod reconfiguration;
 
 use std::fmt;
 
+use crate::base::counters::Counter;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::{Hooks, Injector};
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name, consensus, lifecycle, links, process, wal_writer};
-use crate::counters::Counter;
-use crate::plan::{Fault, FaultKind, InFlight, Moment, Plan, Target, Trigger, Who};
+use crate::plan::types::{Fault, FaultKind, InFlight, Moment, Plan, Target, Trigger, Who};
 
 impl Injector for Faults {
     fn on_moment(&mut self, cluster: &mut Cluster, hooks: &mut Hooks, member: usize, what: Moment) {

@@ -1,8 +1,8 @@
 //! Network partitions: complete, partial and one-way.
 
+use crate::base::counters::Counter;
 use crate::cluster::Cluster;
-use crate::counters::Counter;
-use crate::plan::{Direction, FaultKind, InFlight};
+use crate::plan::types::{Direction, FaultKind, InFlight};
 
 /// The links that a fault cuts.
 pub fn links(cluster: &Cluster, what: &FaultKind, targets: &[usize]) -> Vec<(usize, usize)> {

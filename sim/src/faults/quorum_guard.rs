@@ -3,8 +3,8 @@
 //! Raft guarantees progress only while a quorum is intact. Any configuration in any log may take
 //! effect, and a member that is being removed may leave at any time, so each must keep its quorum.
 
+use crate::base::ids::{id, index_of};
 use crate::cluster::{Cluster, Name};
-use crate::ids::{id, index_of};
 
 /// Whether the cluster can go on if this member loses its data, too.
 pub fn can_lose(cluster: &Cluster, member: usize) -> bool {
@@ -35,8 +35,9 @@ fn goes_on(
     let is_sound =
         |host: usize| !is_lost(host) && !is_leaving(host) && !cluster.hosts[host].dismissed;
     cluster
-        .oracle
+        .raft_model
         .voter_sets()
+        .into_iter()
         .all(|voters| voters.iter().filter(|voter| is_sound(index_of(**voter))).count() > lost)
 }
 

@@ -6,13 +6,13 @@ use quorate_core::api::wire::member_change::Change;
 use quorate_core::router::Request;
 
 use super::{data_loss, quorum_guard};
+use crate::base::counters::Counter;
+use crate::base::ids::id;
 use crate::cluster::event::Event;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
-use crate::counters::Counter;
-use crate::data_directory::DataDirectory;
-use crate::ids::id;
-use crate::plan::MemberOp;
+use crate::env::data_directory::DataDirectory;
+use crate::plan::types::MemberOp;
 use crate::workloads::operator;
 
 /// An operator asks for a change: the leader, or any member if there is none.

@@ -10,16 +10,16 @@ use quorate_core::raft::RoleKind;
 use quorate_core::router::Request;
 
 use super::latency::{LEASES, Latency, kind, usual_time};
-use crate::clock::Micros;
+use crate::base::counters::Counter;
+use crate::base::spec;
+use crate::base::time::Micros;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::hooks::CallResult;
+use crate::cluster::raft_model::Turn;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::{self, Phase, SETTLED};
 use crate::cluster::{Cluster, Name};
-use crate::counters::Counter;
-use crate::oracle::Turn;
-use crate::spec;
-use crate::verdict::{Invariant, Violation};
 
 /// So many parts of a snapshot take seconds, a tick or two each. Only plans make parts small enough for that.
 const MANY_PARTS: u64 = 200;

@@ -4,9 +4,9 @@ use quorate_core::member::Input;
 use quorate_core::raft::{Envelope, Message};
 use quorate_core::watch::WatchInput;
 
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name};
-use crate::verdict::{Invariant, Violation};
 
 /// Measures the queues independently of the core.
 pub struct BoundedQueues;

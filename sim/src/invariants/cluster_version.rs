@@ -11,13 +11,13 @@ use quorate_core::request::check_txn;
 use quorate_core::version::{ClusterVersion, Running};
 use quorate_core::wal::Write;
 
-use crate::clock::{Micros, SECOND};
+use crate::base::counters::Counter;
+use crate::base::ids::index_of;
+use crate::base::time::{Micros, SECOND};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
-use crate::counters::Counter;
-use crate::ids::index_of;
-use crate::oracle::Turn;
-use crate::verdict::{Invariant, Violation};
 
 /// So long a leader may believe that a member runs what it ran before it was started again, besides
 /// election timeouts: it may have been paused.

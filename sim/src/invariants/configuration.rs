@@ -11,11 +11,11 @@ use quorate_core::quorum::Configuration;
 use quorate_core::store::{Effects, Store};
 use quorate_core::types::NodeId;
 
+use crate::base::spec;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
-use crate::oracle::Turn;
-use crate::spec;
-use crate::verdict::{Invariant, Violation};
 
 /// Who is a learner, according to the log.
 #[derive(Debug, Default)]
@@ -59,7 +59,7 @@ impl Checker for Learners {
         }
         let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
         let (counts, right) =
-            (running.consensus.configuration(), cluster.oracle.configuration_of(member));
+            (running.consensus.configuration(), cluster.raft_model.configuration_of(member));
         // A newcomer knows nobody before it has a log.
         if counts == right || *counts == Configuration::default() {
             return Ok(());

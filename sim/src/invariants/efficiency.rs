@@ -16,17 +16,17 @@ use quorate_core::snap::Order;
 use quorate_core::types::{Index, NodeId, Term};
 use quorate_core::wal::Write;
 
-use crate::clock::{MILLI, Micros, TICK};
+use crate::base::fast_map::FastMap;
+use crate::base::fate::fold;
+use crate::base::ids::index_of;
+use crate::base::time::{MILLI, Micros, TICK};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::boot::setting_or;
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::links::{self, CONNECTED};
+use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name};
-use crate::fast_map::FastMap;
-use crate::fate::fold;
-use crate::ids::index_of;
-use crate::oracle::Turn;
-use crate::verdict::{Invariant, Violation};
 
 /// The same question may be asked so many times,
 const REPEATS: u64 = 4;
@@ -353,7 +353,7 @@ fn budget_of(cluster: &Cluster, message: &Message) -> Option<(u64, Micros)> {
 
 /// Calls and entries so far.
 fn work(cluster: &Cluster) -> u64 {
-    cluster.ledger.requests + cluster.oracle.committed()
+    cluster.ledger.requests + cluster.raft_model.committed()
 }
 
 /// Whether a leader wrote this because leases were renewed.

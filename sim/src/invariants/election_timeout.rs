@@ -9,11 +9,11 @@ use quorate_core::member::Input;
 use quorate_core::raft::{Envelope, Message};
 use quorate_core::types::{NodeId, Term};
 
+use crate::base::ids::{id, index_of};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
+use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
-use crate::ids::{id, index_of};
-use crate::oracle::Turn;
-use crate::verdict::{Invariant, Violation};
 
 /// Some ticks pass between a receipt and the turn in which consensus learns of it.
 const SLACK: u64 = 5;
@@ -50,7 +50,7 @@ impl ElectionTimeout {
         ticked: bool,
     ) -> Check {
         let most = 2 * cluster.election_timeout().0 + SLACK;
-        let counts = ticked && cluster.oracle.has_durable_term(member);
+        let counts = ticked && cluster.raft_model.has_durable_term(member);
         let named = turn.after.leader.filter(|leader| *leader != id(member));
         let silent = &mut self.timers[member].silent;
         let before = silent.filter(|(leader, _)| !spoke && Some(*leader) == named);

@@ -9,11 +9,11 @@ use quorate_core::raft::{Envelope, Message};
 use quorate_core::types::{NodeId, Term};
 
 use super::election_timeout::leading;
+use crate::base::ids::{id, index_of};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
+use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
-use crate::ids::{id, index_of};
-use crate::oracle::Turn;
-use crate::verdict::{Invariant, Violation};
 
 /// Derives each member's evidence from its messages and connections.
 #[derive(Debug)]

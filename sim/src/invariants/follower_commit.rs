@@ -8,10 +8,10 @@ use quorate_core::member::Input;
 use quorate_core::raft::{Message, RoleKind};
 use quorate_core::types::Index;
 
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
+use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
-use crate::oracle::Turn;
-use crate::verdict::{Invariant, Violation};
 
 /// The limit that the inputs of the current turn set.
 #[derive(Debug, Default)]

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::startup::{Incarnation, JoinReply};
 
+use crate::base::ids::index_of;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name, admission};
-use crate::ids::index_of;
-use crate::verdict::{Invariant, Violation};
 
 /// The members that have remembered each data directory when it asked.
 #[derive(Debug, Default)]

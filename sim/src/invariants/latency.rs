@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use quorate_core::router::Request;
 use quorate_core::wal::FileOp;
 
-use crate::clock::{MILLI, Micros};
+use crate::base::time::{MILLI, Micros};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::checker::Check;
 use crate::cluster::host::{Process, Stage};
-use crate::plan::Settings;
-use crate::verdict::{Invariant, Violation};
+use crate::plan::types::Settings;
 
 /// So many calls tell something.
 const ENOUGH: usize = 12;

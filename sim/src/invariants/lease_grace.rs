@@ -14,12 +14,12 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::store::Fact;
 use quorate_core::types::{Index, LeaseId, Seconds, Term};
 
-use crate::clock::{MILLI, Micros, SECOND};
+use crate::base::counters::Counter;
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
-use crate::counters::Counter;
-use crate::oracle::Turn;
-use crate::verdict::{Invariant, Violation};
+use crate::cluster::raft_model::Turn;
 
 /// A member counts in ticks, and may have begun one right before it led.
 const TICKS: Micros = 20 * MILLI;

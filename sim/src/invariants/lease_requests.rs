@@ -7,12 +7,12 @@ use quorate_core::actors::Round;
 use quorate_core::request::Answer;
 use quorate_core::types::RequestId;
 
-use crate::clock::{Micros, SECOND};
+use crate::base::ids::id;
+use crate::base::time::{Micros, SECOND};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
+use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
-use crate::ids::id;
-use crate::oracle::Turn;
-use crate::verdict::{Invariant, Violation};
 
 /// How long a request may wait at a leader that has nothing left to apply.
 const LIMIT: Micros = 2 * SECOND;

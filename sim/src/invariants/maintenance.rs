@@ -6,13 +6,13 @@ use quorate_core::api::etcdserverpb::{HashKvResponse, StatusResponse};
 use quorate_core::api::{Failure, Refusal, Response as Applied, Unavailable};
 use quorate_core::router::Response;
 
+use crate::base::counters::Counter;
+use crate::base::ids::id;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
-use crate::counters::Counter;
-use crate::ids::id;
-use crate::verdict::{Invariant, Violation};
 
 /// The keyspace hashes, by revision and compact revision.
 #[derive(Debug, Default)]

@@ -9,8 +9,8 @@
 //!    `monotonic_revision.rs` is a short example.
 //! 2. Register it in [`all`] with one line: `.and(my_module::MyInvariant::default())`.
 //!
-//! Raft's safety properties are checked by [`crate::oracle`], client histories by [`crate::judge`],
-//! and progress by [`crate::liveness`].
+//! Raft's safety properties are checked by [`crate::invariants::raft`], client histories by [`crate::invariants::history`],
+//! and progress by [`crate::invariants::liveness`].
 
 mod availability;
 mod bounded_queues;
@@ -20,16 +20,19 @@ mod efficiency;
 mod election_timeout;
 mod fast_failover;
 mod follower_commit;
+pub mod history;
 mod join_quorum;
 mod latency;
 mod lease_grace;
 mod lease_requests;
+pub mod liveness;
 mod maintenance;
 mod monotonic_revision;
 mod permissions;
 mod power_loss;
 mod proposals;
 mod quota;
+pub mod raft;
 mod range_options;
 mod read_index;
 mod read_quorum;
@@ -86,11 +89,11 @@ mod tests {
     use quorate_core::api::etcdserverpb::{RangeResponse, ResponseHeader};
 
     use super::*;
+    use crate::base::violation::{Invariant, Violation};
     use crate::cluster::Cluster;
     use crate::cluster::checker::{Check, ClientCall};
     use crate::cluster::reply::Reply;
-    use crate::plan::Plan;
-    use crate::verdict::{Invariant, Violation};
+    use crate::plan::types::Plan;
 
     /// No two replies leave at the same time.
     #[derive(Default)]
@@ -115,7 +118,7 @@ mod tests {
 
     #[test]
     fn an_added_invariant_keeps_its_state_and_runs_after_the_others() {
-        let mut cluster = Cluster::new(Plan::draw(1), None, None);
+        let mut cluster = Cluster::new(Plan::draw(1), raft::Oracle::new, None);
         let mut checker = all(cluster.hosts.len()).and(OneReplyAtATime::default());
         for (now, boot, revision, violated) in [
             (1, 1, 7, None),

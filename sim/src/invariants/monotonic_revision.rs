@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker, ClientCall};
 use crate::cluster::reply::Reply;
 use crate::cluster::{Cluster, Name};
-use crate::verdict::{Invariant, Violation};
 
 /// The newest revision that clients were shown, by member and boot.
 #[derive(Debug, Default)]

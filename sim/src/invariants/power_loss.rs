@@ -12,18 +12,17 @@ use quorate_core::store::Store;
 use quorate_core::types::LogId;
 use quorate_core::wal::{self, FileOp, Found, Recovered};
 
+use crate::base::counters::Counter;
+use crate::base::fate::{Fate, fold};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::host::{Process, Stage};
+use crate::cluster::log_model::LogModel;
+use crate::cluster::raft_model::State;
 use crate::cluster::{Cluster, Name};
-use crate::counters::Counter;
-use crate::data_directory::{DataDirectory, Reading};
-use crate::disk::Disk;
-use crate::durable_store::DurableStore;
-use crate::fate::{Fate, fold};
-use crate::ids::id;
-use crate::log_model::LogModel;
-use crate::oracle::State;
-use crate::verdict::{Invariant, Violation};
+use crate::env::backend::DurableStore;
+use crate::env::data_directory::{DataDirectory, Reading};
+use crate::env::disk::Disk;
 
 /// The first times that a step comes, the steps behind it are looked at, too,
 const NEW: u64 = 2;
@@ -189,12 +188,12 @@ fn check_remaining_log(
             };
             let (write, base) = (&mending.write, mending.write.discard.unwrap_or_default());
             let back = LogModel::new(write.hard, base, &write.entries);
-            return cluster.oracle.check_disk(member, &back, mending.lost, true).map(|()| None);
+            return cluster.raft_model.check_disk(member, &back, mending.lost, true).map(|()| None);
         }
         Err(damage) => return cannot_start(damage.to_string()),
     };
     let back = LogModel::new(recovered.hard, recovered.base, &recovered.entries);
-    cluster.oracle.check_disk(member, &back, recovered.promised, host.mended)?;
+    cluster.raft_model.check_disk(member, &back, recovered.promised, host.mended)?;
     Ok(Some(recovered))
 }
 
@@ -205,11 +204,10 @@ fn read_store(
     wal: &Recovered,
 ) -> Result<ReadStore, Violation> {
     let (rows, snapshots) = (data.store.clone(), data.snapshots.clone());
-    let mut dir =
-        Reading { data, planted: (cluster.planted, id(member)), recent: None, cache: None };
+    let mut dir = Reading { data, recent: None, cache: None };
     let Keyspace { store, .. } = Keyspace::read(&mut dir, wal)
         .or_else(|error| Violation::of(Invariant::MemberMustStart, error.cause))?;
-    cluster.oracle.check_load(member, store.applied().index, State::from(&store))?;
+    cluster.raft_model.check_load(member, store.applied().index, State::from(&store))?;
     Ok(ReadStore { rows, snapshots, base: wal.base, store })
 }
 

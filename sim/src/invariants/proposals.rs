@@ -8,10 +8,10 @@ use quorate_core::api::Unavailable;
 use quorate_core::request::Answer;
 use quorate_core::types::RequestId;
 
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
-use crate::oracle::Turn;
-use crate::verdict::{Invariant, Violation};
 
 /// The requests that were applied, and those that were reported as never proposed.
 #[derive(Debug, Default)]

@@ -11,10 +11,10 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::request::Request as Question;
 use quorate_core::store::{Step, Store};
 
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::disk_space::{self, PAIR};
 use crate::cluster::{Cluster, Name};
-use crate::verdict::{Invariant, Violation};
 
 /// The bytes charged for a lease.
 const LEASE: u64 = 64;

@@ -13,12 +13,12 @@ use quorate_core::types::RequestId;
 use quorate_core::wal::Write;
 
 use super::read_quorum::ReadQuorum;
-use crate::clock::Micros;
+use crate::base::fast_map::FastMap;
+use crate::base::time::Micros;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
+use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
-use crate::fast_map::FastMap;
-use crate::oracle::Turn;
-use crate::verdict::{Invariant, Violation};
 
 /// What is known of read indexes in a run.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ pub struct ReadIndexes {
 impl Checker for ReadIndexes {
     /// A member asks whether its store is recent enough.
     fn on_read_index_request(&mut self, cluster: &Cluster, _: usize, id: RequestId) -> Check {
-        let committed = cluster.oracle.committed();
+        let committed = cluster.raft_model.committed();
         self.asked.insert(id, (cluster.now, committed));
         Ok(())
     }
@@ -56,7 +56,7 @@ impl Checker for ReadIndexes {
             cluster,
             member,
             &"a read without a read index",
-            (cluster.now, cluster.oracle.committed()),
+            (cluster.now, cluster.raft_model.committed()),
         );
         Ok(())
     }

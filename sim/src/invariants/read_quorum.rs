@@ -9,11 +9,11 @@ use quorate_core::quorum::Configuration;
 use quorate_core::raft::{Envelope, Message};
 use quorate_core::wal::Write;
 
-use crate::clock::Micros;
+use crate::base::ids::{id, index_of};
+use crate::base::spec;
+use crate::base::time::Micros;
 use crate::cluster::Cluster;
-use crate::ids::{id, index_of};
-use crate::oracle::Turn;
-use crate::spec;
+use crate::cluster::raft_model::Turn;
 
 /// Who has heard whom.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ impl ReadQuorum {
     /// A member is about to write, which may change who counts for it.
     pub fn note_former_voters(&mut self, cluster: &Cluster, member: usize, write: &Write) {
         if cluster.plan.settings.reserve > 0 && !write.entries.is_empty() {
-            let counts = cluster.oracle.configuration_of(member);
+            let counts = cluster.raft_model.configuration_of(member);
             match self.former.iter_mut().find(|it| it.0 == member && it.1 == *counts) {
                 Some((.., until)) => *until = cluster.now,
                 None => self.former.push((member, counts.clone(), cluster.now)),
@@ -60,7 +60,8 @@ impl ReadQuorum {
             let heard = |to| self.newest.get(&(leader, to)).is_some_and(|at| *at >= since);
             spec::is_quorum(counts, |node| node == id(leader) || heard(index_of(node)))
         };
-        let present = (0..cluster.hosts.len()).map(|it| (it, cluster.oracle.configuration_of(it)));
+        let present =
+            (0..cluster.hosts.len()).map(|it| (it, cluster.raft_model.configuration_of(it)));
         let former = self.former.iter().filter(|(.., until)| *until >= since);
         present.chain(former.map(|(leader, counts, _)| (*leader, counts))).any(confirms)
     }

@@ -2,12 +2,12 @@
 
 use quorate_core::api::{Failure, Refusal};
 
+use crate::base::counters::Counter;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
-use crate::counters::Counter;
-use crate::verdict::{Invariant, Violation};
 use crate::workloads::invalid;
 
 /// Checks the responses to [`crate::workloads::invalid`].

@@ -18,13 +18,13 @@ use quorate_core::store::{Loader, Step, Store};
 use quorate_core::types::{Index, LeaseId, NodeId, Term};
 
 use super::permissions::is_denial;
-use crate::clock::{MILLI, Micros};
+use crate::base::counters::Counter;
+use crate::base::ids::id;
+use crate::base::time::{MILLI, Micros};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker, ClientCall};
 use crate::cluster::reply::Reply;
 use crate::cluster::{CLUSTER, Cluster, Name};
-use crate::counters::Counter;
-use crate::ids::id;
-use crate::verdict::{Invariant, Violation};
 
 /// No checkpoint of a lease follows its renewal sooner.
 const NEXT_CHECKPOINT: Micros = 700 * MILLI;

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use quorate_core::actors::Dispatch;
 use quorate_core::watch::{Ending, StreamId, WatchInput};
 
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name, watch_hub};
-use crate::verdict::{Invariant, Violation};
 
 #[derive(Debug, Default)]
 pub struct RequireLeader {

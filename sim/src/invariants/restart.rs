@@ -5,10 +5,10 @@ use quorate_core::startup::{self, Incarnation, Roster};
 use quorate_core::types::HardState;
 use quorate_core::wal::{self, Found, Recovered};
 
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::host::{Host, Stage};
 use crate::cluster::{Cluster, Name};
-use crate::verdict::{Invariant, Violation};
 
 /// Reads disks as a restart would.
 pub struct Restart;

@@ -9,11 +9,11 @@ use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::store::{Database, Restoration, Store, Summary};
 use quorate_core::watch::{Hub, StreamId, WatchInput};
 
+use crate::base::counters::Counter;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::backups::Content;
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name, watch_hub};
-use crate::counters::Counter;
-use crate::verdict::{Invariant, Violation};
 
 /// So many of a million backups are restored a second time, with a raised revision.
 const RAISED: u32 = 200_000;

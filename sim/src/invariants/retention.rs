@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_core::actors::{CompactionInput, CompactionStep, Round};
 
-use crate::clock::{Micros, SECOND, TICK};
+use crate::base::time::{Micros, SECOND, TICK};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::compactor::{self, KEPT};
+use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name};
-use crate::oracle::Turn;
-use crate::verdict::{Invariant, Violation};
 
 /// Looks at the store that take twice the retention, and some more: core looks ten times in that time.
 const LOOKS: usize = 25;

@@ -9,10 +9,10 @@ use quorate_core::raft::{Envelope, Message};
 use quorate_core::snap::{Chunk, Order, OutgoingId};
 use quorate_core::types::{NodeId, Term};
 
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
+use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
-use crate::oracle::Turn;
-use crate::verdict::{Invariant, Violation};
 
 /// So many repetitions of a part may stay without an answer.
 const SILENT: u32 = 2;

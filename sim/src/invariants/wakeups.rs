@@ -7,10 +7,10 @@ use quorate_core::member::Input;
 use quorate_core::request::Answer;
 use quorate_core::types::RequestId;
 
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
+use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
-use crate::oracle::Turn;
-use crate::verdict::{Invariant, Violation};
 
 /// The members that were woken since their last turn, and what the current turn handles.
 #[derive(Debug, Default)]

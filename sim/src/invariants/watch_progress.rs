@@ -7,9 +7,9 @@ use quorate_core::actors::Dispatch;
 use quorate_core::api::etcdserverpb::WatchResponse;
 use quorate_core::watch::WatchInput;
 
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name};
-use crate::verdict::{Invariant, Violation};
 
 #[derive(Debug, Default)]
 pub struct WatchProgress {

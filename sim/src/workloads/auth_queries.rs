@@ -5,10 +5,10 @@ use std::sync::Arc;
 use quorate_core::api::{Credentials, Method};
 use quorate_core::router::{Call, Caller, Request};
 
+use crate::base::fate::Fate;
 use crate::cluster::Cluster;
 use crate::cluster::router::CallOrigin;
-use crate::fate::Fate;
-use crate::plan;
+use crate::plan::types;
 
 /// One in so many calls of clients is accompanied by such a request.
 const EVERY: u64 = 8;
@@ -38,7 +38,7 @@ pub fn auth_query(cluster: &Cluster, number: u32) -> (String, Request) {
 
 /// Who asks, and for what.
 fn draw(fate: Fate) -> (String, Request) {
-    let name = |what: &str| plan::Name::Number(fate.named(what).below(NAMES) as u8);
+    let name = |what: &str| types::Name::Number(fate.named(what).below(NAMES) as u8);
     let user = name("user").user();
     let asker = if fate.named("asker").below(2) == 0 { ROOT.to_owned() } else { user.clone() };
     let role = if fate.named("root").below(8) == 0 { ROOT.to_owned() } else { name("role").role() };

@@ -8,11 +8,11 @@ use quorate_core::types::NodeId;
 use super::alarms;
 use super::clients::identity;
 use super::invalid::keys::NO_LEASE;
+use crate::base::fate::Fate;
+use crate::base::ids::index_of;
 use crate::cluster::Cluster;
 use crate::cluster::host::Running;
 use crate::cluster::router::CallOrigin;
-use crate::fate::Fate;
-use crate::ids::index_of;
 
 /// One in so many calls of clients is accompanied by such a request.
 const EVERY: u64 = 12;

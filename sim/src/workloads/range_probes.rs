@@ -10,10 +10,10 @@ use quorate_core::router::Request;
 
 use super::clients::requests::key_name;
 use super::operator;
+use crate::base::fate::Fate;
 use crate::cluster::Cluster;
 use crate::cluster::checker::Checker;
 use crate::cluster::router::CallOrigin;
-use crate::fate::Fate;
 
 /// Keys that they are about.
 const KEYS: u64 = 12;

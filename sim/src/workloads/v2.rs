@@ -5,10 +5,10 @@ use quorate_core::api::wire::{V2Change, V2Delete, V2Put};
 use quorate_core::router::{Request, V2Get, V2Wait};
 
 use super::operator;
-use crate::clock::{MILLI, TICK};
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, TICK};
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, v2_expiry};
-use crate::fate::Fate;
 
 /// One in so many calls of clients is accompanied by such a request.
 const EVERY: u64 = 3;

@@ -2,10 +2,11 @@
 
 use std::process::Command;
 
-use quorate_sim::engine::NO_MADSIM;
-use quorate_sim::page::Recorder;
-use quorate_sim::sweep::Sweep;
-use quorate_sim::{Engine, Plan, run};
+use quorate_sim::plan::types::Plan;
+use quorate_sim::report::page::Recorder;
+use quorate_sim::run::engine::NO_MADSIM;
+use quorate_sim::run::{Engine, simulate};
+use quorate_sim::search::sweep::Sweep;
 
 /// One hash for some seeds, whatever the order in which they ran.
 fn hash(engine: Engine, seeds: std::ops::Range<u64>, threads: usize) -> u64 {
@@ -35,10 +36,10 @@ fn a_run_repeats_itself_in_another_process() {
 #[test]
 fn reading_along_changes_nothing() {
     for engine in Engine::ALL {
-        let silent = run(Plan::draw(3), engine, None, None);
+        let silent = simulate(Plan::draw(3), engine, None, None);
         // The reader that keeps all of it, for a page.
         let recorder = Recorder::default();
-        let read = run(Plan::draw(3), engine, None, Some(recorder.reader(None)));
+        let read = simulate(Plan::draw(3), engine, None, Some(recorder.reader(None)));
         assert_eq!((silent.hash, silent.lines), (read.hash, read.lines), "{engine}");
     }
 }

@@ -1,7 +1,7 @@
 //! Small clusters are searched to the end, and what is wrong with a member is found.
 
-use quorate_sim::exhaust::{Bounds, Budget, Report, search};
-use quorate_sim::verdict::Invariant;
+use quorate_sim::base::violation::Invariant;
+use quorate_sim::search::model_check::{Bounds, Budget, Report, search};
 
 fn within(budget: Budget) -> Bounds {
     Bounds { members: 3, budget, lying_disks: false, states: 10_000_000, seconds: 600 }

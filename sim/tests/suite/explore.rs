@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use quorate_core::random::Random;
-use quorate_sim::counters::Counter;
-use quorate_sim::explore::choice::Choice;
-use quorate_sim::explore::{Search, vary};
-use quorate_sim::shrink::Budget;
-use quorate_sim::{Engine, Outcome, Plan, run};
+use quorate_sim::base::counters::Counter;
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::{Engine, Outcome, simulate};
+use quorate_sim::search::explore::choice::Choice;
+use quorate_sim::search::explore::{Search, vary};
+use quorate_sim::search::shrink::Budget;
 
 fn budget(runs: u64) -> Budget {
     Budget { runs, time: Duration::MAX }
@@ -91,7 +92,7 @@ fn rare_things_come_together_in_dense_plans() {
 fn fewer_calls_are_answered_among_the_faults_of_dense_plans_than_in_busy_ones() {
     let percent_answered = |draw: fn(u64) -> Plan| {
         let each = (0..20).map(|seed| {
-            let Outcome { verdict, counters, .. } = run(draw(seed), Engine::Raw, None, None);
+            let Outcome { verdict, counters, .. } = simulate(draw(seed), Engine::Raw, None, None);
             assert_eq!(verdict, Ok(()), "seed {seed}");
             100 * counters.get(Counter::Answered) / counters.get(Counter::Calls)
         });
@@ -105,7 +106,7 @@ fn fewer_calls_are_answered_among_the_faults_of_dense_plans_than_in_busy_ones() 
 #[test]
 fn a_planted_bug_is_found() {
     use quorate_core::planted::Bug;
-    use quorate_sim::bugs::expected;
+    use quorate_sim::search::bugs::expected;
 
     let bug = Bug::MembersAreNobody;
     let found = Search::new(1, Some(bug)).run(budget(200), 2, &|| {}).expect("a finding");

@@ -2,7 +2,8 @@
 
 use std::sync::mpsc;
 
-use quorate_sim::{Engine, Plan, run};
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::{Engine, simulate};
 
 const SETTINGS: &str = "duration 8s; heartbeat 100ms; election 1s; latency 500us; jitter 1ms; \
     service 50us; disk-write 100us; disk-sync 1ms; segment 65536; discard 1000; tail 1000; \
@@ -23,7 +24,7 @@ fn pause(seed: u64, members: u64, fault: &str) -> Option<f64> {
             sender.send(line.split_whitespace().next().unwrap().parse().unwrap()).unwrap();
         }
     });
-    assert_eq!(run(plan, Engine::Raw, None, Some(reader)).verdict, Ok(()), "seed {seed}");
+    assert_eq!(simulate(plan, Engine::Raw, None, Some(reader)).verdict, Ok(()), "seed {seed}");
     elections.try_iter().map(|second| second - FAULT_SECOND).find(|pause| *pause > 0.0)
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use quorate_reached::fuzz::Fuzz;
-use quorate_sim::Plan;
+use quorate_sim::plan::types::Plan;
 
 const WORDS: [&str; 24] = [
     "fault 1 at 1s for 1s ",

@@ -4,8 +4,8 @@
 #[test]
 fn this_build_really_simulates() {
     assert!(
-        quorate_sim::Engine::Madsim.is_built(),
+        quorate_sim::run::Engine::Madsim.is_built(),
         "the madsim engine is missing: {}",
-        quorate_sim::engine::NO_MADSIM
+        quorate_sim::run::engine::NO_MADSIM
     );
 }

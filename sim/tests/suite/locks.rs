@@ -1,16 +1,17 @@
 //! Clients that take locks, which few seeds draw: runs with all of them, and the demonstration of the
 //! simulator's page.
 
-use quorate_sim::counters::{Counter, Counters};
-use quorate_sim::verdict::Invariant;
-use quorate_sim::{Engine, Plan, run};
+use quorate_sim::base::counters::{Counter, Counters};
+use quorate_sim::base::violation::Invariant;
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::{Engine, simulate};
 
 const PLAN: &str = include_str!("../../../traces/seen/a_lock_without_fencing.plan");
 
 #[test]
 fn a_paused_holder_writes_unless_he_is_fenced() {
     let plan: Plan = PLAN.parse().expect("a plan");
-    let outcome = run(plan.clone(), Engine::Raw, None, None);
+    let outcome = simulate(plan.clone(), Engine::Raw, None, None);
     let violation = outcome.verdict.as_ref().expect_err("a lost lock was written under");
     assert_eq!(violation.invariant, Invariant::Fenced, "{violation}");
     let shown = outcome.explanation(&plan).expect("the clients saw it").to_string();
@@ -19,7 +20,7 @@ fn a_paused_holder_writes_unless_he_is_fenced() {
 
     let mut fenced = plan;
     fenced.settings.unfenced = 0;
-    assert_eq!(run(fenced, Engine::Raw, None, None).verdict, Ok(()));
+    assert_eq!(simulate(fenced, Engine::Raw, None, None).verdict, Ok(()));
 }
 
 #[test]
@@ -27,7 +28,7 @@ fn locks_have_one_holder_whatever_goes_wrong() {
     let mut counters = Counters::default();
     for seed in 1..151 {
         let plan = Plan::draw(seed).with_lock_clients();
-        let outcome = run(plan, Engine::Raw, None, None);
+        let outcome = simulate(plan, Engine::Raw, None, None);
         assert_eq!(outcome.verdict, Ok(()), "seed {seed} with lock clients");
         counters.merge(&outcome.counters);
     }

@@ -1,9 +1,9 @@
 //! Two hundred runs on the madsim engine: the same plans, with actors as tasks in random order.
 
-use quorate_sim::Engine;
-use quorate_sim::counters::Counter;
-use quorate_sim::engine::NO_MADSIM;
-use quorate_sim::sweep::Sweep;
+use quorate_sim::base::counters::Counter;
+use quorate_sim::run::Engine;
+use quorate_sim::run::engine::NO_MADSIM;
+use quorate_sim::search::sweep::Sweep;
 
 #[test]
 fn two_hundred_seeds_hold_on_madsim() {

@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use quorate_sim::page::Recorder;
-use quorate_sim::{Engine, Invariant, Outcome, Plan, Violation, run};
+use quorate_sim::base::violation::{Invariant, Violation};
+use quorate_sim::plan::types::Plan;
+use quorate_sim::report::page::Recorder;
+use quorate_sim::run::{Engine, Outcome, simulate};
 use serde_json::Value;
 
 const ORIGIN: &str = "make sim SEED=3 </script><b>";
@@ -13,7 +15,7 @@ const ORIGIN: &str = "make sim SEED=3 </script><b>";
 fn page(seed: u64, engine: Engine) -> (String, Outcome) {
     let recorder = Recorder::default();
     let plan = Plan::draw(seed);
-    let mut outcome = run(plan.clone(), engine, None, Some(recorder.reader(None)));
+    let mut outcome = simulate(plan.clone(), engine, None, Some(recorder.reader(None)));
     let what = "operation 2 was invoked after operation 1 (put \"</script>\") had returned";
     let what = what.to_owned();
     outcome.verdict = Err(Violation { invariant: Invariant::Linearizability, what });

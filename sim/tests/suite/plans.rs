@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
-use quorate_sim::plan::Trigger;
-use quorate_sim::{Engine, Plan, run};
+use quorate_sim::plan::types::Plan;
+use quorate_sim::plan::types::Trigger;
+use quorate_sim::run::{Engine, simulate};
 
 #[test]
 fn a_plan_reads_back_as_itself() {
@@ -55,7 +56,7 @@ fn lines(plan: Plan, before: u64) -> Vec<String> {
     let lines = Arc::new(Mutex::new(Vec::new()));
     let kept = Arc::clone(&lines);
     let reader = move |line: &str| kept.lock().expect("nobody panics").push(line.to_owned());
-    let _ = run(plan, Engine::Raw, None, Some(Box::new(reader)));
+    let _ = simulate(plan, Engine::Raw, None, Some(Box::new(reader)));
     let lines = lines.lock().expect("nobody panics");
     let end = format!("{:>4}.{:06}", before / 1_000_000, before % 1_000_000);
     lines.iter().take_while(|line| **line < end).cloned().collect()

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use quorate_sim::counters::Counter;
-use quorate_sim::plan::FaultKind;
-use quorate_sim::sweep::Sweep;
-use quorate_sim::{Engine, Plan, run};
+use quorate_sim::base::counters::Counter;
+use quorate_sim::plan::types::FaultKind;
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::{Engine, simulate};
+use quorate_sim::search::sweep::Sweep;
 
 #[test]
 fn a_thousand_seeds_hold_and_leave_nothing_untried() {
@@ -35,7 +36,7 @@ fn plans_come_to_what_they_are_drawn_for() {
     ];
     for (counter, has, least) in aims {
         let plans = (1..).map(Plan::draw).filter(has).take(20);
-        let outcomes = plans.map(|plan| run(plan, Engine::Raw, None, None));
+        let outcomes = plans.map(|plan| simulate(plan, Engine::Raw, None, None));
         let reached = outcomes.filter(|outcome| outcome.counters.get(counter) > 0).count();
         assert!(reached >= least, "{}: in {reached} of 20 such runs", counter.name());
     }
@@ -45,7 +46,7 @@ fn plans_come_to_what_they_are_drawn_for() {
 fn plans_with_the_latest_features_change_a_key_twice_in_a_revision() {
     let plans = (1..).map(Plan::draw).filter(|plan| plan.settings.oddities % 4 == 3).take(20);
     let repeats = |plan: &Plan| {
-        let history = run(plan.clone(), Engine::Raw, None, None).history.unwrap();
+        let history = simulate(plan.clone(), Engine::Raw, None, None).history.unwrap();
         history.revealed().iter().any(|revision| {
             let keys: BTreeSet<_> = revision.events.iter().map(|event| &event.kv.key).collect();
             keys.len() < revision.events.len()

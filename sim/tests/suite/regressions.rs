@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_sim::Plan;
-use quorate_sim::counters::Counter;
-use quorate_sim::replay::{Bad, replay, stored};
+use quorate_sim::base::counters::Counter;
+use quorate_sim::plan::types::Plan;
+use quorate_sim::search::replay::{Bad, replay, stored};
 
 fn all() -> Vec<(String, Plan)> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../traces/regressions");

@@ -3,10 +3,12 @@
 use std::process::Command;
 use std::sync::mpsc;
 
-use quorate_sim::small_worlds::{SmallWorld, WorldFailure};
-use quorate_sim::sweep::Failure;
-use quorate_sim::trace::Reader;
-use quorate_sim::{Engine, Invariant, Plan, Violation, run};
+use quorate_sim::base::trace::Reader;
+use quorate_sim::base::violation::{Invariant, Violation};
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
+use quorate_sim::run::{Engine, simulate};
+use quorate_sim::search::sweep::Failure;
 use quorate_testkit::narration::NEW_RUN;
 use quorate_testkit::worlds::ALL;
 
@@ -66,7 +68,7 @@ fn a_failure_has_only_the_steps_of_the_run_that_failed() {
 #[test]
 fn a_failed_assertion_in_the_cluster_has_its_location() {
     for engine in Engine::ALL {
-        let verdict = run(Plan::draw(3), engine, None, Some(failing_reader(50))).verdict;
+        let verdict = simulate(Plan::draw(3), engine, None, Some(failing_reader(50))).verdict;
         assert_eq!(verdict, Err(Violation { invariant: Invariant::Assertion, what: message() }));
     }
 }

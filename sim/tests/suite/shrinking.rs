@@ -3,16 +3,17 @@
 
 use std::time::Duration;
 
-use quorate_sim::counters::Counter;
-use quorate_sim::shrink::{Budget, Shrunk, Size, shrink, shrink_while};
-use quorate_sim::{Engine, Outcome, Plan, run};
+use quorate_sim::base::counters::Counter;
+use quorate_sim::plan::types::Plan;
+use quorate_sim::run::{Engine, Outcome, simulate};
+use quorate_sim::search::shrink::{Budget, Shrunk, Size, shrink, shrink_while};
 
 /// Enough time, so that only the number of runs can end it.
 const BUDGET: Budget = Budget { runs: 3_000, time: Duration::from_secs(600) };
 
 fn reaches(what: Counter) -> impl Fn(&Plan) -> Option<Outcome> {
     move |plan| {
-        let outcome = run(plan.clone(), Engine::Raw, None, None);
+        let outcome = simulate(plan.clone(), Engine::Raw, None, None);
         (outcome.verdict.is_ok() && outcome.counters.get(what) > 0).then_some(outcome)
     }
 }
@@ -62,7 +63,7 @@ fn shrinking_repeats_itself() {
 
 #[test]
 fn shrinking_ends_with_its_budget_and_says_that_more_may_go() {
-    let keeps = |plan: &Plan| Some(run(plan.clone(), Engine::Raw, None, None));
+    let keeps = |plan: &Plan| Some(simulate(plan.clone(), Engine::Raw, None, None));
     let few_runs = Budget { runs: 2, ..BUDGET };
     let no_time = Budget { time: Duration::ZERO, ..BUDGET };
     for (budget, runs) in [(few_runs, 2), (no_time, 0)] {
@@ -85,7 +86,7 @@ fn every_candidate_is_a_plan_that_can_be_run() {
     let mut keeps = |candidate: &Plan| {
         let read = candidate.to_string().parse::<Plan>();
         assert_eq!(read.as_ref(), Ok(candidate));
-        Some(run(candidate.clone(), Engine::Raw, None, None))
+        Some(simulate(candidate.clone(), Engine::Raw, None, None))
     };
     let shrunk = shrink_while(plan, BUDGET, &mut keeps, &mut |_, _| {}).expect("all is wanted").0;
     assert_eq!(shrunk.plan.settings.members, 1);

@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use quorate_sim::Invariant;
-use quorate_sim::startup::StartupPlan;
+use quorate_sim::base::violation::Invariant;
+use quorate_sim::run::startup::StartupPlan;
 
 /// Runs a plan that must hold, and returns its events.
 fn events(plan: &StartupPlan) -> String {

@@ -7,11 +7,11 @@ use quorate_core::router::Response;
 
 use super::users::Users;
 use super::{Permissions, denied, of_range};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Check;
 use crate::cluster::hooks::CallResult;
 use crate::cluster::{Cluster, Name};
-use crate::plan;
-use crate::verdict::{Invariant, Violation};
+use crate::plan::types;
 use crate::workloads::tokens::signed_read;
 
 impl Users {
@@ -67,7 +67,7 @@ impl Permissions {
             Err(Failure::Refused(why)) => Some(*why),
             Ok(_) => None,
         };
-        let user = Arc::from(plan::Name::Number(user).user());
+        let user = Arc::from(types::Name::Number(user).user());
         let expected = users.refuses_signed(&Login { user, revision: Some(revision) });
         if told != expected {
             let what = format!(

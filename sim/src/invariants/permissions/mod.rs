@@ -28,14 +28,14 @@ use quorate_core::types::LeaseId;
 
 use self::users::{Access, Users};
 use super::reference::held;
+use crate::base::counters::Counter;
+use crate::base::spec;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{AppliedEntry, Check, Checker, ClientCall};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
-use crate::counters::Counter;
-use crate::spec;
-use crate::verdict::{Invariant, Violation};
 
 /// What the log says about users.
 #[derive(Debug, Default)]
@@ -259,7 +259,7 @@ impl Checker for Permissions {
         if cluster.plan.settings.users == 0 {
             return Ok(());
         }
-        let user = &crate::plan::Name::Number(client as u8).user();
+        let user = &crate::plan::types::Name::Number(client as u8).user();
         for pair in told.events.iter().filter_map(|event| event.kv.as_ref()) {
             if !self.might_see(user, &pair.key, pair.mod_revision) {
                 let (key, at) = (pair.key.escape_ascii(), pair.mod_revision);

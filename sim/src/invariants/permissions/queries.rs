@@ -11,11 +11,11 @@ use quorate_core::router::{Request, Response};
 
 use super::Permissions;
 use super::users::Users;
+use crate::base::counters::Counter;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Check;
 use crate::cluster::hooks::CallResult;
 use crate::cluster::{Cluster, Name};
-use crate::counters::Counter;
-use crate::verdict::{Invariant, Violation};
 use crate::workloads::auth_queries::{self, ROOT};
 
 /// What an answer says, in an order of its own.

@@ -15,8 +15,8 @@ use quorate_core::store::{Store, Target};
 
 use super::users::{Access, Users};
 use super::{denied, of_delete, of_put, of_range, of_txn, one, touch};
-use crate::fate::Fate;
-use crate::plan::Name;
+use crate::base::fate::Fate;
+use crate::plan::types::Name;
 use crate::workloads::clients::requests::key_name;
 
 /// How many requests are tried after each change,

@@ -17,12 +17,12 @@ use quorate_core::api::{Failure, Refusal};
 use quorate_core::router::Response;
 use quorate_core::store::{InParts, Step};
 
+use crate::base::counters::Counter;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
-use crate::counters::Counter;
-use crate::verdict::{Invariant, Violation};
 
 /// The pending reads, by call number.
 #[derive(Debug, Default)]

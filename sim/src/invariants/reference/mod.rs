@@ -26,9 +26,9 @@ use quorate_core::types::{Index, LeaseId, LogId, RequestId, Seconds, Term};
 use self::keys::Keys;
 use self::members::Members;
 use super::permissions::is_denial;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
-use crate::verdict::{Invariant, Violation};
 
 /// Bytes of an explanation: there may be long values in it.
 const LONGEST: usize = 2000;

@@ -6,9 +6,8 @@
 use quorate_core::store::{Loader, Reader, Store};
 
 use super::Reference;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::{CLUSTER, Cluster};
-use crate::ids::id;
-use crate::verdict::{Invariant, Violation};
 
 /// One in so many entries is followed by such a look.
 const EVERY: u64 = 100;
@@ -25,7 +24,7 @@ impl Reference {
         if store.revision() - store.compact_revision() > MOST {
             return;
         }
-        let loader = Loader::with_planted(cluster.planted, id(member));
+        let loader = Loader::new();
         if let Some(what) = difference(store, loader) {
             let what = format!("a snapshot at entry {index} restores a different store: {what}");
             self.doubt(Violation { invariant: Invariant::RowsSuffice, what });

@@ -9,12 +9,12 @@ use quorate_core::request::Answer;
 use quorate_core::router::{Response, V2Get, V2Wait};
 
 use self::model::Model;
+use crate::base::counters::Counter;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name, v2_expiry};
-use crate::counters::Counter;
-use crate::verdict::{Invariant, Violation};
 use crate::workloads::v2::{draw_get, draw_wait};
 
 /// Why etcd 3.4 refuses changes, by number and text.

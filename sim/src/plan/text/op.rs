@@ -1,15 +1,15 @@
 //! The text of a client's operation, which is one line of a plan.
 //!
-//! Not here: what the words mean (`plan/op.rs`).
+//! Not here: what the words mean (`plan/types/op.rs`).
 
 use std::fmt;
 
 use super::{Read, Span, Words, number};
-use crate::plan::op::{
+use crate::plan::types::UserChange;
+use crate::plan::types::{
     Aspect, Compare, Delete, Filter, Keys, Lease, Only, Op, Operand, Put, PutLease, Range,
     Relation, Request, RevisionRef, Stream, Txn, TxnOp, Watch,
 };
-use crate::plan::users::UserChange;
 
 /// A word that is written, after a blank, if the flag is set.
 struct Flag(bool, &'static str);
@@ -382,7 +382,7 @@ impl fmt::Display for Keys {
 }
 
 impl Keys {
-    pub(in crate::plan) fn read(words: &mut Words<'_>) -> Read<Self> {
+    pub(super) fn read(words: &mut Words<'_>) -> Read<Self> {
         let word = words.word()?;
         Ok(match word.split_once("..") {
             None => Self::One(key(word)?),

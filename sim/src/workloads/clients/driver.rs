@@ -9,21 +9,19 @@ use super::requests::{RequestBuilder, watch_request};
 use super::statistics::count_reply;
 use super::watcher::Watcher;
 use super::{Clients, Pending, identity, repeated_keys};
-use crate::clock::{MILLI, Micros};
+use crate::base::counters::Counter;
+use crate::base::time::{MILLI, Micros};
 use crate::cluster::Cluster;
 use crate::cluster::checker::Checker;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::CallResult;
+use crate::cluster::record::{self, OpenCall};
 use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::{self, Phase};
-use crate::counters::Counter;
-use crate::plan::{Keys, Lease, Op, Put, PutLease, Range, Request};
-use crate::record::{self, OpenCall};
+use crate::plan::types::{Keys, Lease, Op, Put, PutLease, Range, Request, WRITE_PAUSE};
 use crate::workloads::tokens;
 
-/// The time between an answer and the next put of the same client.
-pub const WRITE_PAUSE: Micros = 20 * MILLI;
 /// Operations of probers, and those that are asked again, are numbered from here.
 const PROBES: u32 = 1_000_000;
 /// Renewals of a keeper are numbered from here, so many for each operation.

@@ -10,7 +10,7 @@ use quorate_core::router::Request as ApiRequest;
 
 use super::Client;
 use crate::cluster::Cluster;
-use crate::plan::Name;
+use crate::plan::types::Name;
 
 /// What a client shows with a request.
 pub fn credentials(

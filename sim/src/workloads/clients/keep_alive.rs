@@ -13,13 +13,13 @@ use quorate_core::request::{Answer, Request};
 use quorate_core::types::{LeaseId, RequestId};
 
 use super::Client;
-use crate::clock::Micros;
+use crate::base::counters::Counter;
+use crate::base::time::Micros;
 use crate::cluster::Cluster;
 use crate::cluster::event::Event;
+use crate::cluster::record::{self, OpenCall};
 use crate::cluster::reply::Reply;
-use crate::counters::Counter;
-use crate::plan::Actor;
-use crate::record::{self, OpenCall};
+use crate::plan::types::Actor;
 
 /// Small limits, so that some requests must wait.
 const LIMITS: KeepAliveLimits = KeepAliveLimits { asked: 1, leases: 8 };
@@ -97,7 +97,7 @@ impl Keepers {
         let Some(running) = running else { return false };
         self.opened += 1;
         let number = self.opened;
-        running.keep_alives.open.insert(number, KeepAlives::new(LIMITS, cluster.planted));
+        running.keep_alives.open.insert(number, KeepAlives::new(LIMITS, None));
         let stream = Stream { number, member, boot, open: VecDeque::new(), reads: false };
         self.streams.insert(client, stream);
         cluster.out.count(Counter::KeepAliveStreams);
@@ -213,7 +213,7 @@ fn put_questions(cluster: &mut Cluster, member: usize, number: u64) {
     {
         asks = true;
         let id = running.waiters.id();
-        cluster.ledger.lease_requests.insert(id, (cluster.now, cluster.oracle.committed()));
+        cluster.ledger.lease_requests.insert(id, (cluster.now, cluster.raft_model.committed()));
         running.keep_alives.asked.insert(id, (number, lease));
         running.inbox.push(Input::Request(id, Request::KeepAlive(lease)));
     }

@@ -12,7 +12,7 @@ use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::router::Request as ApiRequest;
 
 use crate::cluster::reply::Reply;
-use crate::plan::RevisionRef;
+use crate::plan::types::RevisionRef;
 
 /// What one client has seen.
 #[derive(Debug)]

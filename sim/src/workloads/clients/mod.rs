@@ -30,9 +30,9 @@ use self::keep_alive::Keepers;
 use self::known::{Known, KnownToAny};
 use self::watch_streams::Streams;
 use crate::cluster::checker::ClientCall;
+use crate::cluster::record::OpenCall;
 use crate::cluster::reply::Reply;
-use crate::plan::{Op, Plan, Request};
-use crate::record::OpenCall;
+use crate::plan::types::{Op, Plan, Request};
 
 /// All clients.
 #[derive(Debug)]

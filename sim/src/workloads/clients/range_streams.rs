@@ -12,16 +12,16 @@ use quorate_core::router::{Request, Response, Route};
 use quorate_core::store::Step;
 
 use super::Clients;
-use crate::clock::Micros;
+use crate::base::counters::Counter;
+use crate::base::spec;
+use crate::base::time::Micros;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Checker;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::CallResult;
 use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
-use crate::counters::Counter;
-use crate::spec;
-use crate::verdict::{Invariant, Violation};
 
 /// In so many of a hundred runs, clients read ranges page by page,
 const RUNS: u64 = 25;

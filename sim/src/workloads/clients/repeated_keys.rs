@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
 
-use crate::fate::Fate;
+use crate::base::fate::Fate;
 
 /// Adds deletes around the first put of most branches.
 pub fn add_deletes(txn: &mut TxnRequest, fate: Fate) {

@@ -16,7 +16,7 @@ use quorate_core::types::{LeaseId, NodeId};
 use super::identity::token;
 use super::known::{Known, KnownToAny};
 use super::users::change_users;
-use crate::plan::{
+use crate::plan::types::{
     Aspect, Compare, Delete, Filter, Keys, Lease, Name, Only, Operand, Put, PutLease, Range,
     Relation, Request, RevisionRef, Txn, TxnOp, Watch,
 };

@@ -4,8 +4,8 @@ use quorate_core::api::etcdserverpb::TxnRequest;
 use quorate_core::api::etcdserverpb::request_op::Request as Inner;
 use quorate_core::router::Request as ApiRequest;
 
+use crate::base::counters::{Counter, Counters};
 use crate::cluster::reply::Reply;
-use crate::counters::{Counter, Counters};
 
 /// Counts an answer. `newest` is the newest revision that anybody had seen when the call was made.
 pub fn count_reply(counters: &mut Counters, call: &ApiRequest, reply: &Reply, newest: i64) {

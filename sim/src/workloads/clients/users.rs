@@ -13,7 +13,7 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::wire::auth_command::Change;
 
 use super::requests::bounds;
-use crate::plan::{Access, UserChange};
+use crate::plan::types::{Access, UserChange};
 
 /// The message for a change.
 pub fn change_users(change: UserChange, number: u32) -> Change {

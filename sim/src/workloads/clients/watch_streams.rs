@@ -14,15 +14,15 @@ use quorate_core::watch::{StreamId, WatchId, WatchInput};
 
 use super::watcher::{Watcher, WatcherStatus};
 use super::{Client, identity};
-use crate::clock::Micros;
+use crate::base::counters::Counter;
+use crate::base::time::Micros;
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Checker;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::CallResult;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, watch_hub};
-use crate::counters::Counter;
-use crate::plan::Stream;
-use crate::verdict::{Invariant, Violation};
+use crate::plan::types::Stream;
 
 /// A watch id that nobody has, however many watches a stream has had.
 const UNKNOWN: i64 = i64::MAX;

@@ -6,8 +6,8 @@ use quorate_checks::history;
 use quorate_core::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use quorate_core::watch::StreamId;
 
-use crate::clock::Micros;
-use crate::record;
+use crate::base::time::Micros;
+use crate::cluster::record;
 
 /// An operation has so many numbers for its watches: one for each time that the watcher starts.
 const WATCHES_PER_OP: u64 = 10_000;

@@ -7,8 +7,8 @@ use quorate_core::api::wire::member_change::Change;
 use quorate_core::router::Request;
 
 use super::InvalidRequest;
-use crate::fate::Fate;
-use crate::plan::Settings;
+use crate::base::fate::Fate;
+use crate::plan::types::Settings;
 
 /// The id of a member that there never was.
 const NOBODY: u64 = 99;

@@ -6,7 +6,7 @@
 use quorate_core::api::etcdserverpb::{RequestOp, TxnRequest};
 
 use super::txns::{delete, inside, last_end, put};
-use crate::fate::Fate;
+use crate::base::fate::Fate;
 
 /// The keys that are put, and at which spans begin and end. At the last one they only end.
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];

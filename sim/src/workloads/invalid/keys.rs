@@ -8,9 +8,9 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::router::Request;
 
 use super::InvalidRequest;
-use crate::fate::Fate;
-use crate::plan::Settings;
-use crate::spec::{MAX_REQUEST_BYTES, MAX_TTL};
+use crate::base::fate::Fate;
+use crate::base::spec::{MAX_REQUEST_BYTES, MAX_TTL};
+use crate::plan::types::Settings;
 
 /// A key that nobody puts.
 pub const NOWHERE: &str = "nowhere";

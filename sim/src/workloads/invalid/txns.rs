@@ -8,9 +8,9 @@ use quorate_core::router::Request;
 
 use super::keys::{NO_LEASE, NOWHERE};
 use super::{InvalidRequest, conflicts};
-use crate::fate::Fate;
-use crate::plan::Settings;
-use crate::spec::{MAX_TXN_DEPTH, MAX_TXN_OPS};
+use crate::base::fate::Fate;
+use crate::base::spec::{MAX_TXN_DEPTH, MAX_TXN_OPS};
+use crate::plan::types::Settings;
 
 /// One of them, sometimes inside another one.
 pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {

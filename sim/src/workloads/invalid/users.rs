@@ -11,8 +11,8 @@ use quorate_core::api::wire::auth_command::Change;
 use quorate_core::router::Request;
 
 use super::InvalidRequest;
-use crate::fate::Fate;
-use crate::plan::Settings;
+use crate::base::fate::Fate;
+use crate::plan::types::Settings;
 
 /// A user and a role that nobody adds.
 const NOBODY: &str = "nobody";

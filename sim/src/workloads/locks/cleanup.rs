@@ -10,9 +10,9 @@ use quorate_core::store::Step;
 
 use super::contenders::LockClients;
 use super::{LockCall, Steps};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::reply::Reply;
-use crate::verdict::{Invariant, Violation};
 
 impl LockClients {
     /// X2: the key that was removed in revision `at` is not that of a client who relies on it. He may have put

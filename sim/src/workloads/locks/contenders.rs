@@ -21,12 +21,12 @@ use quorate_core::lock::{Place, Request as ServiceCall};
 use quorate_core::router::Request;
 
 use super::{Asker, LockCalls, Told};
-use crate::clock::{MILLI, Micros, SECOND};
+use crate::base::counters::Counter;
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, Micros, SECOND};
 use crate::cluster::Cluster;
 use crate::cluster::event::Event;
 use crate::cluster::timeline::Phase;
-use crate::counters::Counter;
-use crate::fate::Fate;
 use crate::workloads::client_count;
 
 /// Names of locks: before all keys of plans, so that no client of a plan deletes them. The second one begins like

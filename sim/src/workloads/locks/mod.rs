@@ -28,16 +28,16 @@ use quorate_core::watch::{Ending, StreamId, WatchInput};
 use self::cleanup::{excuses, removes};
 use self::contenders::LockClients;
 use self::observers::ElectionObservers;
-use crate::clock::{MILLI, Micros};
+use crate::base::counters::Counter;
+use crate::base::time::{MILLI, Micros};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::event::Event;
 use crate::cluster::hooks::CallResult;
+use crate::cluster::record::{self, OpenCall};
 use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, watch_hub};
-use crate::counters::Counter;
-use crate::record::{self, OpenCall};
-use crate::verdict::{Invariant, Violation};
 
 /// Operations of lock clients and their calls are numbered from here.
 const OPERATIONS: u32 = 3_000_000;
@@ -141,7 +141,7 @@ impl LockCalls {
             }
             _ => None,
         };
-        let work = Box::new(Work::new(request, cluster.planted));
+        let work = Box::new(Work::new(request, None));
         self.begin_lock_call(cluster, client, session, Steps::Work(work));
         if let Some(call) = self.open.get_mut(&self.begun) {
             call.resigns = resigns;

@@ -19,15 +19,15 @@ use quorate_core::router::Request;
 
 use super::contenders::NAMES;
 use super::{Asker, LockCalls, Told};
-use crate::clock::{MILLI, Micros, SECOND};
+use crate::base::counters::Counter;
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::applied_history::AppliedHistory;
 use crate::cluster::checker::Check;
 use crate::cluster::event::Event;
+use crate::cluster::record;
 use crate::cluster::reply::Reply;
-use crate::counters::Counter;
-use crate::record;
-use crate::verdict::{Invariant, Violation};
 use crate::workloads::client_count;
 
 /// What observers put when the faults are over begins like this, behind the name.

@@ -1,5 +1,5 @@
 //! The real engine, killed and cut off from power, held against what the simulator assumes of it
-//! (`sim/src/durable_store.rs`): the copy comes back as it was after some batch. After a kill that is the
+//! (`sim/src/env/backend.rs`): the copy comes back as it was after some batch. After a kill that is the
 //! last one, after a power cut none before the last sync, whichever of the pages that were not
 //! synced are lost.
 //!

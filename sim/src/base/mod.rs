@@ -1,0 +1,14 @@
+//! What every other module uses: time, seeded randomness, IDs, counters and violations.
+
+pub mod counters;
+pub mod cpu_time;
+pub(crate) mod ddmin;
+pub(crate) mod fast_map;
+pub mod fate;
+pub(crate) mod ids;
+pub(crate) mod panics;
+pub(crate) mod spec;
+pub mod time;
+pub mod trace;
+pub mod violation;
+pub(crate) mod watchdog;

@@ -1,0 +1,26 @@
+//! Virtual time.
+
+use std::fmt;
+
+/// Microseconds, of the virtual time or of one clock.
+pub type Micros = u64;
+
+/// One millisecond.
+pub const MILLI: Micros = 1_000;
+/// One second.
+pub const SECOND: Micros = 1_000_000;
+/// The unit in which the core counts time.
+pub const TICK: Micros = 10 * MILLI;
+
+/// A span of time, written in the largest unit that needs no fraction.
+pub(crate) struct Span(pub(crate) Micros);
+
+impl fmt::Display for Span {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            span if span % SECOND == 0 => write!(f, "{}s", span / SECOND),
+            span if span % MILLI == 0 => write!(f, "{}ms", span / MILLI),
+            span => write!(f, "{span}us"),
+        }
+    }
+}

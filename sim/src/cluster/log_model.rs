@@ -1,0 +1,162 @@
+//! A model of one member's log and hard state, as the oracle sees them: terms and hashes, no
+//! commands.
+//!
+//! The oracle applies every write that a member asks for to such a model. So it knows what the
+//! member's disk must hold without reading it.
+//!
+//! Not here: what is checked with it (`invariants/raft/mod.rs`).
+
+use std::collections::VecDeque;
+
+use quorate_core::raft::Entry;
+use quorate_core::types::{HardState, Index, LogId, Term};
+use quorate_core::wal::Write;
+
+use crate::base::fate::fold;
+
+/// Stands for an entry: two entries of an index are equal if their digests are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct EntryDigest {
+    /// Its term.
+    pub term: Term,
+    /// The hash of its command.
+    pub hash: u64,
+}
+
+impl EntryDigest {
+    /// The digest of an entry.
+    #[must_use]
+    pub fn of(entry: &Entry) -> Self {
+        Self { term: entry.term, hash: fold(&entry.command) }
+    }
+}
+
+/// A write to the log, with digests instead of entries.
+#[derive(Clone, Debug)]
+pub struct LogWrite {
+    /// The write's number.
+    pub number: u64,
+    /// The hard state after it.
+    pub hard: HardState,
+    /// The index of the first entry.
+    pub first: Index,
+    /// The entries.
+    pub entries: Vec<EntryDigest>,
+    /// Up to where the log may be discarded.
+    pub discard: Option<LogId>,
+}
+
+impl LogWrite {
+    /// The same as the core has it.
+    #[must_use]
+    pub fn of(write: &Write) -> Self {
+        Self {
+            number: write.number,
+            hard: write.hard,
+            first: write.entries.first().map_or(Index(0), |entry| entry.index),
+            entries: write.entries.iter().map(EntryDigest::of).collect(),
+            discard: write.discard,
+        }
+    }
+}
+
+/// One state of a member's log and hard state.
+#[derive(Clone, Debug, Default)]
+pub struct LogModel {
+    /// Term and vote.
+    pub hard: HardState,
+    /// The entry before the first one kept.
+    pub base: LogId,
+    entries: VecDeque<EntryDigest>,
+}
+
+impl LogModel {
+    /// The state that a restart read back.
+    #[must_use]
+    pub fn new(hard: HardState, base: LogId, entries: &[Entry]) -> Self {
+        Self { hard, base, entries: entries.iter().map(EntryDigest::of).collect() }
+    }
+
+    /// The last index.
+    #[must_use]
+    pub fn last(&self) -> Index {
+        Index(self.base.index.0 + self.entries.len() as u64)
+    }
+
+    /// The last entry.
+    #[must_use]
+    pub fn last_id(&self) -> LogId {
+        let index = self.last();
+        LogId { index, term: self.term_at(index).unwrap_or_default() }
+    }
+
+    /// The entry at `index`; none outside, nor at the base.
+    #[must_use]
+    pub fn at(&self, index: Index) -> Option<EntryDigest> {
+        let offset = index.0.checked_sub(self.base.index.0 + 1)?;
+        self.entries.get(offset as usize).copied()
+    }
+
+    /// The term at `index`, the base's included.
+    #[must_use]
+    pub fn term_at(&self, index: Index) -> Option<Term> {
+        if index == self.base.index {
+            return Some(self.base.term);
+        }
+        self.at(index).map(|digest| digest.term)
+    }
+
+    /// Whether it holds an entry of this term at this index, or has discarded it.
+    #[must_use]
+    pub fn covers(&self, index: Index, term: Term) -> bool {
+        index <= self.base.index || self.term_at(index) == Some(term)
+    }
+
+    /// Applies a write. Returns how many entries it has replaced.
+    pub fn apply(&mut self, change: &LogWrite) -> usize {
+        self.hard = change.hard;
+        let mut replaced = 0;
+        if let Some(discard) = change.discard {
+            self.discard(discard);
+        }
+        if !change.entries.is_empty() {
+            let keep = change.first.0.saturating_sub(self.base.index.0 + 1) as usize;
+            replaced = self.entries.len().saturating_sub(keep);
+            self.entries.truncate(keep);
+            self.entries.extend(&change.entries);
+        }
+        replaced
+    }
+
+    /// Discards the log up to an entry. If it does not hold that entry, a snapshot has replaced all
+    /// of it.
+    fn discard(&mut self, discard: LogId) {
+        if self.term_at(discard.index) == Some(discard.term) {
+            let gone = discard.index.0.saturating_sub(self.base.index.0) as usize;
+            self.entries.drain(..gone);
+        } else {
+            self.entries.clear();
+        }
+        self.base = discard;
+    }
+
+    /// Whether `rest` is in this state but for entries that are in the store, and so left out of it.
+    #[must_use]
+    pub fn ends_with(&self, rest: &Self) -> bool {
+        let from = self.base.index.max(rest.base.index).0 + 1;
+        rest.hard == self.hard
+            && rest.last() == self.last()
+            && (from..=self.last().0).all(|index| rest.at(Index(index)) == self.at(Index(index)))
+    }
+
+    /// Whether the log that a restart has read, `back`, is in this state. It may begin earlier:
+    /// what is discarded need not be removed at once.
+    #[must_use]
+    pub fn matches_recovered(&self, back: &Self) -> bool {
+        let from = self.base.index.0 + 1;
+        back.hard == self.hard
+            && back.last() == self.last()
+            && back.base.index <= self.base.index
+            && (from..=self.last().0).all(|index| back.at(Index(index)) == self.at(Index(index)))
+    }
+}

@@ -1,0 +1,90 @@
+//! Translates requests and responses from the messages of the API into the client history.
+
+mod request;
+mod response;
+mod watch;
+
+use std::fmt;
+use std::sync::Arc;
+
+use history::{ByteString, ClientId, OpNumber, Outcome, Request, Response};
+use quorate_checks::history;
+
+use crate::base::time::Micros;
+
+pub use request::request;
+pub use response::{outcome, pair};
+pub use watch::{watch_message, watch_request};
+
+/// A call that has no outcome yet.
+#[derive(Debug)]
+pub struct OpenCall {
+    /// The number of the operation.
+    pub number: u32,
+    /// The session of the client.
+    pub session: u64,
+    /// When it was sent.
+    pub invoked: Micros,
+    /// The request; none if the history has no such requests.
+    pub request: Option<Request>,
+}
+
+impl OpenCall {
+    /// The operation with its outcome. `endpoint` is the member and the start of its process.
+    #[must_use]
+    pub fn into_record(
+        self,
+        outcome: Outcome,
+        endpoint: Option<(usize, u64)>,
+    ) -> Option<history::Operation> {
+        Some(history::Operation {
+            number: OpNumber(u64::from(self.number)),
+            client: ClientId(self.session),
+            endpoint: endpoint.map(|(at, boot)| self::endpoint(at, boot)),
+            invoked: history::Micros(self.invoked),
+            request: self.request?,
+            outcome,
+        })
+    }
+}
+
+/// The history has no sorted ranges. They come last in the transactions of a lock, and a request is
+/// recorded without them. Leaves out their answers.
+#[must_use]
+pub fn without_sorted(mut operation: history::Operation) -> history::Operation {
+    if let (Request::Txn(txn), Outcome::Ok { response: Response::Txn(answer), .. }) =
+        (&operation.request, &mut operation.outcome)
+    {
+        answer.responses.truncate(txn.branch(answer.succeeded).len());
+    }
+    operation
+}
+
+/// The name of a process of a member.
+#[must_use]
+pub fn endpoint(at: usize, boot: u64) -> Arc<str> {
+    Arc::from(format!("n{}.{boot}", at + 1))
+}
+
+fn bytes(bytes: &[u8]) -> ByteString {
+    ByteString::from(bytes)
+}
+
+/// An outcome in a few words, for the trace.
+pub struct Shown<'a>(pub &'a Option<Outcome>);
+
+impl fmt::Display for Shown<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            None => f.write_str("done"),
+            Some(Outcome::Ok { response: Response::Range(range), .. }) => {
+                write!(f, "ok at revision {} with {} pairs", range.revision.0, range.kvs.len())
+            }
+            Some(Outcome::Ok { response, .. }) => {
+                write!(f, "ok at revision {}", response.revision().0)
+            }
+            Some(Outcome::Refused { refusal, .. }) => write!(f, "refused: {}", refusal.message),
+            Some(Outcome::Unknown { why }) => write!(f, "unknown: {why}"),
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The durable copy of a store, as a member reads history from it that is no longer in memory.
+//!
+//! ```text
+//!   batches --written--> rows of this process --read--> who asks for the past
+//! ```
+//! It has just what the member has written since it started, and what it found then. So a member that
+//! counts on a row too early, or on one of a store that was replaced, finds none, and fails.
+//!
+//! Not here: what a crash leaves of the copy (`env/backend.rs`).
+
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use quorate_core::store::{
+    Archive, Batch, Recent, Revision, SnapshotFile, Store, pair_at, pair_key,
+};
+
+use crate::env::backend::DurableStore;
+
+/// The rows of one store, and how far they go.
+#[derive(Debug, Default)]
+pub struct History {
+    /// Whether its store reads it at all.
+    is_read: bool,
+    rows: Mutex<DurableStore>,
+    /// The installed snapshot, which is read until the backend has been replaced.
+    snapshot: Mutex<Option<SnapshotFile<Bytes>>>,
+    written: AtomicI64,
+    reads: AtomicU64,
+}
+
+impl History {
+    /// That of a store whose rows are not written yet. So many of its last changes stay in memory; 0: all.
+    pub fn of(store: &mut Store, recent: u64) -> Arc<Self> {
+        let history = Arc::new(Self { is_read: recent > 0, ..Self::default() });
+        if let Some(recent) = Self::recent(recent) {
+            store.archive_in(Arc::clone(&history) as Arc<dyn Archive>, recent);
+        }
+        history
+    }
+
+    /// What stays in memory by that setting; none: all.
+    pub fn recent(changes: u64) -> Option<Recent> {
+        (changes > 0).then_some(Recent { changes, bytes: u64::MAX })
+    }
+
+    /// All rows up to this revision are there.
+    pub fn fill(&self, copy: &DurableStore, revision: i64) {
+        if self.is_read {
+            let mut rows = self.rows();
+            rows.clone_from(copy);
+            *self.snapshot() = None;
+            rows.sync();
+            self.written.store(revision, Ordering::Relaxed);
+        }
+    }
+
+    /// Serves the rows up to `revision` from a snapshot file, until [`Self::fill`].
+    pub(crate) fn read_snapshot(&self, file: Bytes, revision: i64) {
+        *self.snapshot() = Some(SnapshotFile::open(file).expect("the snapshot was validated"));
+        self.written.store(revision, Ordering::Relaxed);
+    }
+
+    /// Drops the rows of a store that was replaced, so that loads in progress miss them.
+    pub(crate) fn clear(&self) {
+        *self.rows() = DurableStore::default();
+    }
+
+    fn snapshot(&self) -> MutexGuard<'_, Option<SnapshotFile<Bytes>>> {
+        self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A batch was written.
+    pub fn write(&self, batch: &Batch) {
+        if !self.is_read {
+            return;
+        }
+        let mut rows = self.rows();
+        rows.write(batch.rows.clone());
+        rows.sync();
+        self.written.store(batch.revision, Ordering::Relaxed);
+    }
+
+    /// How often it was read since the last time that somebody asked.
+    pub fn take_reads(&self) -> u64 {
+        self.reads.swap(0, Ordering::Relaxed)
+    }
+
+    fn rows(&self) -> MutexGuard<'_, DurableStore> {
+        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Archive for History {
+    fn written(&self) -> i64 {
+        self.written.load(Ordering::Relaxed)
+    }
+
+    fn read(&self, from: Revision, most: usize) -> Vec<(Revision, Bytes)> {
+        self.reads.fetch_add(1, Ordering::Relaxed);
+        if let Some(file) = &*self.snapshot() {
+            return file.read(from, most).expect("the snapshot was validated");
+        }
+        let rows = self.rows();
+        let pairs = rows.synced_from(pair_key(from));
+        let pairs = pairs.filter_map(|(key, row)| Some((pair_at(key)?, row)));
+        pairs.take(most).map(|(at, row)| (at, row.clone())).collect()
+    }
+}

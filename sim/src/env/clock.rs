@@ -1,0 +1,144 @@
+//! A member's own clock, which may be off, run fast or slow, stand still and jump.
+//!
+//! ```text
+//!   local time                  ..../ runs 20 % fast
+//!     |            jumps  ____/
+//!     |          |-------'  stands still
+//!     |  _______/
+//!     +-------------------------------- virtual time (microseconds)
+//! ```
+//! All events of a run happen at a *virtual time*, which is the same for everybody. A member sees
+//! only the time of its own clock, and drives the core by counting whole ticks of 10 ms on it.
+//! After a clock has jumped back, counting goes on from the new time: ticks are never taken back.
+//!
+//! Not here: when a clock drifts or jumps (`faults/mod.rs`).
+
+use crate::base::time::{Micros, SECOND, TICK};
+
+/// The rate of a clock that stands still, in millionths off the right one.
+pub const FROZEN: i64 = -1_000_000;
+
+/// `local = base_local + (time - base_time) * (1 + ppm / 10^6)`.
+#[derive(Clone, Copy, Debug)]
+pub struct SkewClock {
+    base_time: Micros,
+    base_local: Micros,
+    ppm: i64,
+}
+
+impl Default for SkewClock {
+    fn default() -> Self {
+        Self { base_time: 0, base_local: 1_000 * SECOND, ppm: 0 }
+    }
+}
+
+impl SkewClock {
+    /// What the clock shows at a virtual time.
+    #[must_use]
+    pub fn local(&self, time: Micros) -> Micros {
+        // A run takes minutes: the product has room for weeks.
+        let moved = time.saturating_sub(self.base_time) * (1_000_000 + self.ppm) as u64 / 1_000_000;
+        self.base_local + moved
+    }
+
+    /// The first virtual time at which it shows `local` or more; none while it stands still.
+    #[must_use]
+    pub fn time(&self, local: Micros) -> Option<Micros> {
+        let Some(ahead) = local.checked_sub(self.base_local) else { return Some(self.base_time) };
+        let rate = Some((1_000_000 + self.ppm) as u64).filter(|rate| *rate > 0)?;
+        Some(self.base_time + (ahead * 1_000_000).div_ceil(rate))
+    }
+
+    /// Lets it jump by `by` microseconds.
+    pub fn jump(&mut self, time: Micros, by: i64) {
+        self.base_local = self.local(time).saturating_add_signed(by);
+        self.base_time = time;
+    }
+
+    /// Lets it run faster or slower from `time` on, by millionths.
+    pub fn set_rate(&mut self, time: Micros, ppm: i64) {
+        assert!(ppm >= FROZEN, "a clock does not run backwards: {ppm} ppm");
+        self.jump(time, 0);
+        self.ppm = ppm;
+    }
+
+    /// Whether it runs at the right rate.
+    #[must_use]
+    pub fn is_true(&self) -> bool {
+        self.ppm == 0
+    }
+}
+
+/// Counts the whole ticks that a clock has moved, as a driver does.
+#[derive(Clone, Copy, Debug)]
+pub struct Ticker {
+    counted: Micros,
+}
+
+impl Ticker {
+    /// Counts from here.
+    #[must_use]
+    pub fn new(local: Micros) -> Self {
+        Self { counted: local }
+    }
+
+    /// The whole ticks since the last call.
+    pub fn elapsed(&mut self, local: Micros) -> u64 {
+        self.follow_jump_back(local);
+        let ticks = (local - self.counted) / TICK;
+        self.counted += ticks * TICK;
+        ticks
+    }
+
+    /// What the clock will show at the end of the next tick. `local` is what it shows now.
+    pub fn next(&mut self, local: Micros) -> Micros {
+        self.follow_jump_back(local);
+        self.counted + TICK
+    }
+
+    /// Goes on from `local` if the clock has jumped back behind what was counted.
+    fn follow_jump_back(&mut self, local: Micros) {
+        self.counted = self.counted.min(local);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_is_the_inverse_of_local() {
+        let mut clock = SkewClock::default();
+        for (at, ppm, by) in [(0, 0, 0), (5_000, 200_000, -300), (9_999, -199_999, 77)] {
+            clock.jump(at, by);
+            clock.set_rate(at, ppm);
+            for ahead in [0, 1, 2, 999, 10_000, 123_457] {
+                let local = clock.local(at) + ahead;
+                let time = clock.time(local).expect("the clock runs");
+                assert!(clock.local(time) >= local, "too early");
+                assert!(time == at || clock.local(time - 1) < local, "too late");
+            }
+        }
+    }
+
+    #[test]
+    fn a_frozen_clock_never_shows_more() {
+        let mut clock = SkewClock::default();
+        clock.set_rate(100, FROZEN);
+        assert_eq!(clock.local(100), clock.local(1_000_000));
+        assert_eq!(clock.time(clock.local(100) + 1), None);
+    }
+
+    #[test]
+    fn ticks_are_whole_and_never_negative() {
+        let mut ticker = Ticker::new(50_000);
+        assert_eq!(ticker.elapsed(59_999), 0);
+        assert_eq!(ticker.elapsed(60_000), 1);
+        assert_eq!(ticker.elapsed(95_000), 3);
+        assert_eq!(ticker.next(95_000), 100_000);
+        assert_eq!(ticker.next(20_000), 30_000, "the clock jumped back");
+        assert_eq!(ticker.elapsed(95_000), 7);
+        assert_eq!(ticker.elapsed(10_000), 0, "the clock jumped back");
+        assert_eq!(ticker.elapsed(20_000), 1, "and is taken up from there");
+    }
+}

@@ -1,0 +1,396 @@
+//! A disk that keeps what was synced, and may lose or tear everything else.
+//!
+//! ```text
+//!   Write --> cache ----Sync----> platter        a killed process loses nothing that it wrote;
+//!               |                                a power loss empties the cache, and of each
+//!               +--power loss--> per sector:     unsynced sector one version is left, the old or
+//!                                old? newer?     a newer one, independently of its neighbours
+//!   Create, Rename, Remove --SyncDir--> directory; a power loss takes back any of the changes
+//! ```
+//! A sector of 512 bytes is written whole or not at all, as disks promise. A write of several
+//! sectors can be torn anywhere between them, in any mixture. A file that was never synced may come
+//! back empty. Changes of the directory survive each by itself, a rename whole: most file systems keep them in
+//! order, but not all (Pillai et al., "All File Systems Are Not Created Equal", OSDI 2014, table 1), and
+//! POSIX promises nothing.
+//!
+//! Disks also fail in two other ways. A bit of a file at rest may turn over. And a sync may fail:
+//! then the cache is lost as at a power loss, and nobody can read more than what had reached the
+//! platter (man page of fsync).
+//!
+//! Copies of a disk share the contents of its files until one of them changes.
+//!
+//! Invariants:
+//! - K1. What was synced survives everything.
+//! - K2. A killed process loses nothing but the rest of the write that it was in.
+//!
+//! Not here: how long an operation takes (`cluster/wal_writer.rs`), when a disk fails (`cluster/process.rs`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use quorate_core::wal::{FileOp, ReadDisk, SECTOR};
+
+use crate::base::fate::Fate;
+
+/// The files of one directory. Those of the log, of snapshots and of the identity are separate.
+#[derive(Clone, Debug, Default)]
+pub struct Disk {
+    files: BTreeMap<u64, File>,
+    next: u64,
+    names: Arc<BTreeMap<String, u64>>,
+    durable_names: Arc<BTreeMap<String, u64>>,
+    changes: Vec<Change>,
+}
+
+/// One file: what a reader sees, what the platter holds, and the writes between the two.
+#[derive(Clone, Debug)]
+struct File {
+    cache: Bytes,
+    platter: Bytes,
+    unsynced: Vec<(usize, Bytes)>,
+    synced_once: bool,
+}
+
+/// An open file: it stays the same when the file is renamed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct OpenFile(u64);
+
+/// A change of the directory that was not made durable yet.
+#[derive(Clone, Debug)]
+enum Change {
+    Link(String, u64),
+    /// It names the file, too: the link to its former name may have been lost.
+    Rename(String, String, u64),
+    Unlink(String),
+}
+
+/// What a power loss did.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Outage {
+    /// Unsynced sectors that came back older than written.
+    pub lost: u64,
+    /// Unsynced sectors that came back as written.
+    pub kept: u64,
+    /// Directory changes that were taken back.
+    pub names: u64,
+}
+
+impl Disk {
+    /// Executes an operation: a reader sees its effect at once, durable or not.
+    pub fn execute(&mut self, op: &FileOp) {
+        match op {
+            FileOp::Create { name, size, .. } => self.create(name, *size),
+            FileOp::Write { name, offset, bytes } => self.write(name, *offset, bytes.clone()),
+            FileOp::Sync { name } => self.file(name).sync(),
+            FileOp::Rename { from, to } => {
+                let id = self.names.get(from).unwrap_or_else(|| panic!("no file {from} to rename"));
+                self.change(Change::Rename(from.clone(), to.clone(), *id));
+            }
+            FileOp::Remove { name } => {
+                assert!(self.names.contains_key(name), "no file {name} to remove");
+                self.change(Change::Unlink(name.clone()));
+            }
+            FileOp::SyncDir => self.sync_dir(),
+        }
+    }
+
+    /// K2: the process was killed in the middle of `op`. Of a write, the first sectors may be
+    /// there.
+    pub fn interrupt(&mut self, op: &FileOp, fate: Fate) {
+        if let FileOp::Write { name, offset, bytes } = op {
+            let sectors = bytes.len().div_ceil(SECTOR) as u64;
+            let done = fate.below(sectors + 1) as usize * SECTOR;
+            self.write(name, *offset, bytes.slice(..done.min(bytes.len())));
+        }
+    }
+
+    /// A sync of this file fails. Of each unsynced sector one version is left, and readers see it.
+    pub fn fail_sync(&mut self, name: &str, fate: Fate) -> Outage {
+        let mut outage = Outage::default();
+        self.file(name).lose_writes(fate, &mut outage);
+        outage
+    }
+
+    /// A bit turns over in a file at rest, somewhere up to the last byte that is not zero. `among`
+    /// chooses files by name. Returns file and offset; none if no such file holds anything.
+    pub fn rot(&mut self, among: impl Fn(&str) -> bool, fate: Fate) -> Option<(String, usize)> {
+        let written = |file: &File| file.platter.iter().rposition(|byte| *byte != 0);
+        let files = self.names.iter().filter(|(name, _)| among(name));
+        let files: Vec<(String, u64, usize)> = files
+            .filter_map(|(name, id)| Some((name.clone(), *id, written(self.files.get(id)?)?)))
+            .collect();
+        let count = u64::try_from(files.len()).ok().filter(|count| *count > 0)?;
+        let (name, id, last) = files.into_iter().nth(fate.named("file").below(count) as usize)?;
+        let file = self.files.get_mut(&id)?;
+        let at = fate.named("byte").below(last as u64 + 1) as usize;
+        let byte = file.platter[at] ^ 1 << fate.named("bit").below(8);
+        let byte = Bytes::copy_from_slice(&[byte]);
+        put(&mut file.platter, at, &byte);
+        put(&mut file.cache, at, &byte);
+        Some((name, at))
+    }
+
+    /// The machine loses power: what is left is what a restart will read.
+    pub fn lose_power(&mut self, fate: Fate) -> Outage {
+        let mut outage = Outage::default();
+        // A removal may be taken back, so files that are only in the durable directory count, too.
+        let directories = self.names.iter().chain(self.durable_names.iter());
+        let named: BTreeMap<u64, &String> = directories.map(|(name, id)| (*id, name)).collect();
+        for (id, name) in named {
+            if let Some(file) = self.files.get_mut(&id) {
+                file.lose_power(fate.named(name), &mut outage);
+            }
+        }
+        let kept = fate.named("names").below(self.changes.len() as u64 + 1) as usize;
+        let in_order = fate.named("names in order").below(2) == 0;
+        let survives = |at: usize| {
+            if in_order { at < kept } else { fate.named("name").of(at as u64).below(2) == 0 }
+        };
+        for (at, change) in self.changes.drain(..).enumerate() {
+            if survives(at) {
+                change.apply(Arc::make_mut(&mut self.durable_names));
+            } else {
+                outage.names += 1;
+            }
+        }
+        self.names.clone_from(&self.durable_names);
+        self.forget_unnamed();
+        outage
+    }
+
+    /// Whether all that was written is durable, under names that are durable. A file that was
+    /// removed may come back after a power loss, which does no harm.
+    #[must_use]
+    pub fn is_durable(&self) -> bool {
+        self.is_durable_but_for(None)
+    }
+
+    /// The same, but for one file that nobody relies on yet.
+    #[must_use]
+    pub fn is_durable_but_for(&self, draft: Option<&str>) -> bool {
+        // A file that was removed again matters as little as one that nobody relies on.
+        let gone = |id: &u64| self.names.values().all(|named| named != id);
+        let harmless = |change: &Change| match change {
+            Change::Link(name, id) => Some(&**name) == draft || gone(id),
+            Change::Rename(..) => false,
+            Change::Unlink(_) => true,
+        };
+        let synced = |id| self.files.get(id).is_none_or(|file| file.unsynced.is_empty());
+        self.changes.iter().all(harmless)
+            && self.names.iter().all(|(name, id)| Some(&**name) == draft || synced(id))
+    }
+
+    /// The file that the last change of the directory is about, unless all changes are durable.
+    #[must_use]
+    pub fn changed(&self) -> &str {
+        self.changes.last().map_or("", |change| match change {
+            Change::Link(name, _) | Change::Rename(_, name, _) | Change::Unlink(name) => name,
+        })
+    }
+
+    /// Whether a file whose name ends so holds something that was not synced, or has its name only in the cache.
+    #[must_use]
+    pub fn has_unsynced(&self, end: &str) -> bool {
+        let files = self.names.iter().filter(|(name, _)| name.ends_with(end));
+        let mut files = files.filter_map(|(_, id)| self.files.get(id));
+        let is_named = |change: &Change| match change {
+            Change::Link(name, _) | Change::Rename(_, name, _) => name.ends_with(end),
+            Change::Unlink(_) => false,
+        };
+        files.any(|file| !file.unsynced.is_empty()) || self.changes.iter().any(is_named)
+    }
+
+    /// Whether a reader finds the same files with the same contents on another disk.
+    #[must_use]
+    pub fn reads_like(&self, other: &Self) -> bool {
+        // Copies mostly share what they hold.
+        let equal = |(one, other): (&Bytes, &Bytes)| {
+            one.as_ptr_range() == other.as_ptr_range() || one == other
+        };
+        self.names.keys().eq(other.names.keys()) && self.contents().zip(other.contents()).all(equal)
+    }
+
+    fn contents(&self) -> impl Iterator<Item = &Bytes> {
+        self.names.values().map(|id| &self.files[id].cache)
+    }
+
+    /// Creates an empty file, which is filled later.
+    pub fn create_empty(&mut self, name: &str) -> OpenFile {
+        self.create(name, 0);
+        OpenFile(self.next)
+    }
+
+    /// Fills an open file with zeros.
+    pub fn fill(&mut self, OpenFile(id): OpenFile, size: u64) {
+        let size = usize::try_from(size).expect("a segment fits into memory");
+        if let Some(file) = self.files.get_mut(&id) {
+            file.write(0, vec![0; size].into());
+        }
+    }
+
+    /// Syncs an open file.
+    pub fn sync_open(&mut self, OpenFile(id): OpenFile) {
+        if let Some(file) = self.files.get_mut(&id) {
+            file.sync();
+        }
+    }
+
+    fn create(&mut self, name: &str, size: u64) {
+        self.next += 1;
+        let size = usize::try_from(size).expect("a segment fits into memory");
+        let blank = Bytes::from(vec![0; size]);
+        let file =
+            File { cache: blank.clone(), platter: blank, unsynced: Vec::new(), synced_once: false };
+        self.files.insert(self.next, file);
+        self.change(Change::Link(name.to_owned(), self.next));
+    }
+
+    fn write(&mut self, name: &str, offset: u64, bytes: Bytes) {
+        let offset = usize::try_from(offset).expect("an offset fits into memory");
+        let file = self.file(name);
+        assert!(offset <= file.cache.len(), "a write leaves a hole in {name}");
+        file.write(offset, bytes);
+    }
+
+    fn change(&mut self, change: Change) {
+        change.apply(Arc::make_mut(&mut self.names));
+        self.changes.push(change);
+    }
+
+    fn sync_dir(&mut self) {
+        self.changes.clear();
+        self.durable_names.clone_from(&self.names);
+        self.forget_unnamed();
+    }
+
+    fn forget_unnamed(&mut self) {
+        let named: BTreeSet<u64> = self.names.values().copied().collect();
+        self.files.retain(|id, _| named.contains(id));
+    }
+
+    fn file(&mut self, name: &str) -> &mut File {
+        let id = self.names.get(name);
+        let file = id.and_then(|id| self.files.get_mut(id));
+        file.unwrap_or_else(|| panic!("the log has no file {name}"))
+    }
+}
+
+impl File {
+    fn write(&mut self, offset: usize, bytes: Bytes) {
+        put(&mut self.cache, offset, &bytes);
+        self.unsynced.push((offset, bytes));
+    }
+
+    fn sync(&mut self) {
+        for (offset, bytes) in self.unsynced.drain(..) {
+            put(&mut self.platter, offset, &bytes);
+        }
+        self.synced_once = true;
+    }
+
+    fn lose_power(&mut self, fate: Fate, outage: &mut Outage) {
+        self.lose_writes(fate, outage);
+        if !self.synced_once && fate.named("size").happens(500_000) {
+            self.platter = Bytes::new();
+        }
+        self.cache.clone_from(&self.platter);
+    }
+
+    /// The platter gets one version of each unsynced sector: the old one, or that of some write.
+    fn lose_writes(&mut self, fate: Fate, outage: &mut Outage) {
+        let mut reached = Vec::new();
+        for sector in self.unsynced_sectors() {
+            let touching = self.unsynced.iter().filter(|write| overlap(write, sector).is_some());
+            let versions = touching.count() as u64;
+            let survives = sector_fate(fate, sector, versions);
+            outage.lost += u64::from(survives < versions);
+            outage.kept += u64::from(survives == versions);
+            let writes = self.unsynced.iter().filter_map(|write| overlap(write, sector));
+            reached.extend(writes.take(survives as usize));
+        }
+        if !reached.is_empty() {
+            let mut platter = BytesMut::from(std::mem::take(&mut self.platter));
+            reached.iter().for_each(|(offset, bytes)| overwrite(&mut platter, *offset, bytes));
+            self.platter = platter.freeze();
+        }
+        self.unsynced.clear();
+        self.cache.clone_from(&self.platter);
+    }
+
+    fn unsynced_sectors(&self) -> BTreeSet<usize> {
+        let span = |(offset, bytes): &(usize, Bytes)| {
+            offset / SECTOR..(offset + bytes.len()).div_ceil(SECTOR)
+        };
+        self.unsynced.iter().flat_map(span).collect()
+    }
+}
+
+impl Change {
+    fn apply(&self, names: &mut BTreeMap<String, u64>) {
+        match self {
+            Self::Link(name, id) => {
+                names.insert(name.clone(), *id);
+            }
+            Self::Rename(from, to, id) => {
+                // Another file may have this name by now, if the change that made room for it was lost.
+                if names.get(from) == Some(id) {
+                    names.remove(from);
+                }
+                names.insert(to.clone(), *id);
+            }
+            Self::Unlink(name) => drop(names.remove(name)),
+        }
+    }
+}
+
+impl ReadDisk for Disk {
+    type Error = Infallible;
+
+    fn list(&self) -> Result<Vec<String>, Infallible> {
+        Ok(self.names.keys().cloned().collect())
+    }
+
+    fn read(&self, name: &str) -> Result<Bytes, Infallible> {
+        let file = self.names.get(name).and_then(|id| self.files.get(id));
+        Ok(file.map(|file| file.cache.clone()).unwrap_or_default())
+    }
+}
+
+/// Overwrites bytes of a file, or appends behind its end.
+fn put(content: &mut Bytes, offset: usize, bytes: &Bytes) {
+    if offset == 0 && bytes.len() >= content.len() {
+        return content.clone_from(bytes);
+    }
+    // Copies the content only if somebody else has it, too.
+    let mut own = BytesMut::from(std::mem::take(content));
+    overwrite(&mut own, offset, bytes);
+    *content = own.freeze();
+}
+
+fn overwrite(content: &mut BytesMut, offset: usize, bytes: &[u8]) {
+    let end = offset + bytes.len();
+    content.resize(content.len().max(end), 0);
+    content[offset..end].copy_from_slice(bytes);
+}
+
+/// How many of a sector's unsynced writes survive. In a quarter of all cases no sector of a
+/// file keeps any, in another quarter each keeps all; otherwise each is decided on its own.
+fn sector_fate(fate: Fate, sector: usize, versions: u64) -> u64 {
+    match fate.named("mood").below(4) {
+        0 => 0,
+        1 => versions,
+        _ => fate.of(sector as u64).below(versions + 1),
+    }
+}
+
+/// The part of a write that falls into a sector.
+fn overlap((offset, bytes): &(usize, Bytes), sector: usize) -> Option<(usize, &[u8])> {
+    let from = (sector * SECTOR).max(*offset);
+    let to = ((sector + 1) * SECTOR).min(offset + bytes.len());
+    (from < to).then(|| (from, &bytes[from - offset..to - offset]))
+}
+
+#[cfg(test)]
+mod tests;

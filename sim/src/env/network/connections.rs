@@ -1,0 +1,270 @@
+//! Connections between members: who can dial whom, and what each connection still carries.
+//!
+//! ```text
+//!   dial --> can the peer be dialled? does its answer arrive? --> a connection with two ends
+//!                                                                either end may become mute
+//! ```
+//! A cut stops everything between two members. This file has the faults of single connections: a
+//! connection may carry messages one way only for the rest of its life, and neither end is told. A
+//! member may be able to dial others and not be dialled itself, because its name is published late
+//! or its address has changed.
+//!
+//! Invariants:
+//! - D1. What becomes of a connection depends on the seed, the two members, the process that dials
+//!   and its attempt.
+//! - D2. Signals arrive in the order in which they were sent, as on a connection of TCP. How long
+//!   each takes decides only when the next one arrives.
+//!
+//! Not here: what members do about it (core's `link/`), cuts and disturbed messages (`env/network/mod.rs`).
+
+use std::collections::VecDeque;
+
+use quorate_core::link::{Beat, ConnectionId};
+
+use crate::base::fate::Fate;
+use crate::base::time::Micros;
+use crate::plan::types::Settings;
+
+/// One of the two ends of a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct End {
+    /// The index of the connection.
+    pub connection: usize,
+    /// 0 for the end of the member that dialled, 1 for the other one.
+    pub side: usize,
+}
+
+/// The process that has an end of a connection, and its own name for the connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct EndOwner {
+    /// The member, counted from 0.
+    pub host: usize,
+    /// Which start of its process.
+    pub boot: u64,
+    /// How it names the connection.
+    pub id: ConnectionId,
+}
+
+/// What arrives at an end of a connection besides envelopes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Signal {
+    /// The peer has dialled, and greets.
+    Greeting,
+    /// The greeting has reached the peer's machine.
+    Reached,
+    /// The peer has accepted the greeting.
+    Agreed,
+    /// The attempt to connect has failed.
+    Failed(&'static str),
+    /// A heartbeat of the connection.
+    Beat(Beat),
+    /// The other end was closed.
+    Gone(&'static str),
+}
+
+#[derive(Debug)]
+struct Connection {
+    fate: Fate,
+    owners: [Option<EndOwner>; 2],
+    /// The members at the two ends, whether they have accepted it or not.
+    hosts: [usize; 2],
+    /// Sides that nothing arrives from any more.
+    muted: [bool; 2],
+    /// Whether the answer to the greeting was lost, so that the dialler will give it up.
+    unanswered: bool,
+    sent: u64,
+    /// What is in flight to each of the two ends, in the order in which it was sent.
+    signals: [VecDeque<Signal>; 2],
+}
+
+/// All connections of a run.
+#[derive(Debug)]
+pub struct Connections {
+    fate: Fate,
+    latency: Micros,
+    jitter: Micros,
+    all: Vec<Connection>,
+    /// Faults by which a member cannot be dialled.
+    undialled: Vec<u32>,
+    /// Faults by which the connections of a member carry one way only.
+    one_way: Vec<u32>,
+    /// The links on which a firewall refuses connections, each with its fault.
+    rejected: Vec<(u32, (usize, usize))>,
+}
+
+impl Connections {
+    /// None yet.
+    #[must_use]
+    pub fn new(settings: &Settings) -> Self {
+        let members = settings.machines();
+        let mut undialled = vec![0; members];
+        if let Some(member) = (settings.undialled as usize).checked_sub(1) {
+            undialled[member] = 1;
+        }
+        Self {
+            fate: Fate::new(settings.seed, "connection"),
+            latency: settings.latency,
+            jitter: settings.jitter,
+            all: Vec::new(),
+            undialled,
+            one_way: vec![0; members],
+            rejected: Vec::new(),
+        }
+    }
+
+    /// A member dials another one.
+    pub fn dial(&mut self, dialler: EndOwner, to: usize) -> End {
+        let ConnectionId::Dialled(attempt) = dialler.id else {
+            panic!("{dialler:?} does not dial")
+        };
+        let fate = self.fate.of(dialler.host as u64).of(to as u64).of(dialler.boot).of(attempt);
+        let (owners, hosts) = ([Some(dialler), None], [dialler.host, to]);
+        let (muted, unanswered) = ([false; 2], false);
+        let signals = Default::default();
+        self.all.push(Connection { fate, owners, hosts, muted, unanswered, sent: 0, signals });
+        End { connection: self.all.len() - 1, side: 0 }
+    }
+
+    /// The other side accepts it. If one of the two members has the fault of one-way connections,
+    /// it carries one way only.
+    pub fn accept(&mut self, end: End, owner: EndOwner) {
+        self.all[end.connection].owners[end.side] = Some(owner);
+        if self.all[end.connection].hosts.iter().any(|host| self.one_way[*host] > 0) {
+            self.mute_one_side(end.connection);
+        }
+    }
+
+    /// The answer to a greeting is lost.
+    pub fn mark_unanswered(&mut self, end: End) {
+        self.all[end.connection].unanswered = true;
+    }
+
+    /// Whether the dialler cannot know that it was accepted.
+    #[must_use]
+    pub fn is_unanswered(&self, end: End) -> bool {
+        self.all[end.connection].unanswered
+    }
+
+    /// Whether a member can be dialled at all.
+    #[must_use]
+    pub fn can_be_dialled(&self, host: usize) -> bool {
+        self.undialled[host] == 0
+    }
+
+    /// Begins or ends a fault by which nobody can dial a member.
+    pub fn set_undialable(&mut self, host: usize, on: bool) {
+        self.undialled[host] = if on { self.undialled[host] + 1 } else { self.undialled[host] - 1 };
+    }
+
+    /// Begins or ends a fault by which the open connections of a member, and those that are made
+    /// meanwhile, carry one way only. They stay so when the fault is over. Returns how many were
+    /// open.
+    pub fn set_one_way(&mut self, host: usize, on: bool) -> u64 {
+        self.one_way[host] = if on { self.one_way[host] + 1 } else { self.one_way[host] - 1 };
+        let met = if on { self.open_to(host) } else { Vec::new() };
+        met.iter().for_each(|connection| self.mute_one_side(*connection));
+        met.len() as u64
+    }
+
+    /// The address of a member has changed: nothing arrives over its open connections any more, and
+    /// nobody is told.
+    pub fn mute_all(&mut self, host: usize) {
+        for connection in self.open_to(host) {
+            self.all[connection].muted = [true; 2];
+        }
+    }
+
+    /// Begins a fault that refuses connections on these links. Returns the ends of the established
+    /// connections, which the caller must reset.
+    pub(crate) fn begin_rejecting(&mut self, fault: u32, links: &[(usize, usize)]) -> Vec<End> {
+        self.rejected.extend(links.iter().map(|link| (fault, *link)));
+        let is_hit = |connection: &usize| {
+            let Connection { hosts: [from, to], owners, .. } = self.all[*connection];
+            owners.iter().all(Option::is_some) && self.is_rejected(from, to)
+        };
+        let ends = |connection| [0, 1].map(|side| End { connection, side });
+        (0..self.all.len()).filter(is_hit).flat_map(ends).collect()
+    }
+
+    pub(crate) fn end_rejecting(&mut self, fault: u32) {
+        self.rejected.retain(|(id, _)| *id != fault);
+    }
+
+    pub(crate) fn is_rejected(&self, from: usize, to: usize) -> bool {
+        self.rejected.iter().any(|(_, link)| [(from, to), (to, from)].contains(link))
+    }
+
+    /// The process that has an end, unless it has closed it.
+    #[must_use]
+    pub fn owner(&self, end: End) -> Option<EndOwner> {
+        self.all[end.connection].owners[end.side]
+    }
+
+    /// The member at an end.
+    #[must_use]
+    pub fn host(&self, end: End) -> usize {
+        self.all[end.connection].hosts[end.side]
+    }
+
+    /// An end is closed.
+    pub fn drop_end(&mut self, end: End) {
+        self.all[end.connection].owners[end.side] = None;
+    }
+
+    /// The open ends of a process.
+    #[must_use]
+    pub fn ends_of(&self, host: usize, boot: u64) -> Vec<End> {
+        let held =
+            |owner: &Option<EndOwner>| owner.is_some_and(|it| (it.host, it.boot) == (host, boot));
+        let ends = |(connection, each): (usize, &Connection)| {
+            let side = each.owners.iter().position(held)?;
+            Some(End { connection, side })
+        };
+        self.all.iter().enumerate().filter_map(ends).collect()
+    }
+
+    /// Whether what is sent at an end arrives at the other one.
+    #[must_use]
+    pub fn carries(&self, end: End) -> bool {
+        !self.all[end.connection].muted[end.side]
+    }
+
+    /// How long the next signal takes.
+    pub fn next_latency(&mut self, end: End) -> Micros {
+        let connection = &mut self.all[end.connection];
+        connection.sent += 1;
+        self.latency + connection.fate.named("way").of(connection.sent).below(self.jitter + 1)
+    }
+
+    /// Puts a signal for an end in flight.
+    pub fn put(&mut self, end: End, signal: Signal) {
+        self.all[end.connection].signals[end.side].push_back(signal);
+    }
+
+    /// The oldest signal that is in flight to an end arrives.
+    pub fn take(&mut self, end: End) -> Option<Signal> {
+        self.all[end.connection].signals[end.side].pop_front()
+    }
+
+    fn open_to(&self, host: usize) -> Vec<usize> {
+        let open = |each: &Connection| {
+            each.hosts.contains(&host) && each.owners.iter().any(Option::is_some)
+        };
+        (0..self.all.len()).filter(|at| open(&self.all[*at])).collect()
+    }
+
+    fn mute_one_side(&mut self, member: usize) {
+        let connection = &mut self.all[member];
+        if connection.muted == [false; 2] {
+            connection.muted[connection.fate.named("one way").below(2) as usize] = true;
+        }
+    }
+}
+
+impl End {
+    /// The end on the other side.
+    #[must_use]
+    pub const fn other(self) -> Self {
+        Self { connection: self.connection, side: 1 - self.side }
+    }
+}

@@ -1,0 +1,369 @@
+//! The links between members, which can lose, repeat, delay and reorder messages, and can be cut.
+//!
+//! ```text
+//!   envelope --encode, decode--> cut? lost? how late? twice? --> in flight --> inbox
+//!                                 ^ decided by link, kind, term, index and copy (`base/fate.rs`)
+//! ```
+//! What happens to a message does not depend on when it is sent, but on what it says: its link, its
+//! kind, its term, the index or round that it is about, and how many messages there were that are
+//! equal in all that. Each fault decides on its own, too. So if a fault or a message is taken out
+//! of a plan, all others are treated as before. Without faults a link keeps the order of messages,
+//! as a TCP connection does. With a `bandwidth`, each also waits until those before it have left.
+//!
+//! Invariants:
+//! - N1. What happens to a message depends on the seed, its identity and the faults on its link.
+//!   Only a `bandwidth` makes its time depend on other messages.
+//! - N2. What arrives is what was sent, after it was encoded and decoded.
+//!
+//! Not here: who is cut from whom, and when (`faults/mod.rs`); single connections
+//! (`connections.rs`).
+
+pub mod connections;
+
+use std::num::NonZeroU64;
+
+use quorate_core::raft::{Envelope, Message};
+
+use crate::base::counters::{Counter, Counters};
+use crate::base::fast_map::FastMap;
+use crate::base::fate::Fate;
+use crate::base::ids::index_of;
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::plan::types::{FaultKind, Settings};
+
+use connections::{Connections, End};
+
+/// A message in flight.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MessageId(u32);
+
+/// A fault that disturbs messages, on the links of one member or on all.
+#[derive(Clone, Copy, Debug)]
+struct LinkFault {
+    fault: u32,
+    member: Option<usize>,
+    kind: Kind,
+    rate: u32,
+    by: Micros,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Kind {
+    Loss,
+    Duplicate,
+    Reorder,
+    Delay,
+}
+
+/// What the faults do to one message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct Disturbance {
+    lost: bool,
+    /// Added to its latency; later messages of the link wait for it.
+    delay: Micros,
+    /// Added to its latency; later messages of the link overtake it.
+    overtaken_for: Option<Micros>,
+    /// A second copy arrives so much later.
+    repeated_after: Option<Micros>,
+}
+
+/// A message that is to be sent.
+pub struct Outgoing {
+    /// What it says.
+    pub envelope: Envelope,
+    /// The length of its [`encoded`] form.
+    pub size: usize,
+    /// The end of the connection that it is sent from, in plans with connections.
+    pub over: Option<End>,
+}
+
+struct InFlight {
+    from: usize,
+    to: usize,
+    /// The end of the connection that it was sent from, in plans with connections.
+    over: Option<End>,
+    /// None if a cut has dropped it.
+    envelope: Option<Envelope>,
+    sent: Micros,
+}
+
+/// The bytes that a real link would carry. They decode to the same message (N2).
+#[must_use]
+pub fn encoded(envelope: &Envelope) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(64);
+    envelope.encode(&mut bytes);
+    let decoded = Envelope::decode(&bytes).ok();
+    assert_eq!(decoded.as_ref(), Some(envelope), "another message would arrive");
+    bytes
+}
+
+/// The links of one cluster. Members are counted from 0 here.
+pub struct Network {
+    /// Who has dialled whom, in plans with connections.
+    pub connections: Connections,
+    fate: Fate,
+    members: usize,
+    latency: Micros,
+    jitter: Micros,
+    /// Bytes in a second, and until when each link is busy with what it was given.
+    bandwidth: Option<NonZeroU64>,
+    busy: Vec<Micros>,
+    /// How many cuts are in force, by link.
+    cuts: Vec<u32>,
+    link_faults: Vec<LinkFault>,
+    /// How many messages there were of each identity.
+    copies: FastMap<u64, u32>,
+    /// When the last message that keeps the order arrives, by link.
+    last_arrivals: Vec<Micros>,
+    in_flight: Vec<Option<InFlight>>,
+    free: Vec<u32>,
+}
+
+impl Network {
+    /// Links without faults.
+    #[must_use]
+    pub fn new(settings: &Settings) -> Self {
+        let members = settings.machines();
+        Self {
+            connections: Connections::new(settings),
+            fate: Fate::new(settings.seed, "link"),
+            members,
+            latency: settings.latency,
+            jitter: settings.jitter,
+            bandwidth: NonZeroU64::new(settings.bandwidth),
+            busy: vec![0; members * members],
+            cuts: vec![0; members * members],
+            link_faults: Vec::new(),
+            copies: FastMap::default(),
+            last_arrivals: vec![0; members * members],
+            in_flight: Vec::new(),
+            free: Vec::new(),
+        }
+    }
+
+    /// Sends a message. `schedule` is called for each arrival, of which there may be none or two.
+    pub fn send(
+        &mut self,
+        now: Micros,
+        Outgoing { envelope, size, over }: Outgoing,
+        counters: &mut Counters,
+        schedule: &mut impl FnMut(Micros, MessageId),
+    ) {
+        let (from, to) = (index_of(envelope.from), index_of(envelope.to));
+        let fate = self.next_fate(&envelope);
+        counters.count(Counter::Sent);
+        if self.cuts[self.link(from, to)] > 0 {
+            return counters.count(Counter::CutOff);
+        }
+        if over.is_some_and(|end| !self.connections.carries(end)) {
+            return counters.count(Counter::Muted);
+        }
+        let disturbance = self.disturbance(fate, from, to);
+        if disturbance.lost {
+            return counters.count(Counter::Lost);
+        }
+        let link = self.link(from, to);
+        let left = self.departure(now, link, size);
+        let at = self.arrival(left, fate, link, disturbance, counters);
+        let copy = disturbance.repeated_after.map(|later| (later, envelope.clone()));
+        let message = |envelope| InFlight { from, to, over, envelope: Some(envelope), sent: now };
+        schedule(at, self.put_in_flight(message(envelope)));
+        if let Some((later, envelope)) = copy {
+            counters.count(Counter::Duplicated);
+            schedule(at + later, self.put_in_flight(message(envelope)));
+        }
+    }
+
+    /// A message arrives, at this end of a connection in plans that have them. Also tells when it was sent. None if a
+    /// cut has dropped it.
+    pub fn arrive(&mut self, id: MessageId) -> Option<(Envelope, Option<End>, Micros)> {
+        let message = self.in_flight[id.0 as usize].take().expect("a message arrives once");
+        self.free.push(id.0);
+        Some((message.envelope?, message.over.map(End::other), message.sent))
+    }
+
+    /// Whether the link from one member to another one is cut.
+    #[must_use]
+    pub fn is_cut(&self, from: usize, to: usize) -> bool {
+        self.cuts[self.link(from, to)] > 0
+    }
+
+    /// Cuts links, or ends such a cut.
+    pub fn cut(&mut self, links: &[(usize, usize)], on: bool) {
+        for &(from, to) in links {
+            let link = self.link(from, to);
+            self.cuts[link] = if on { self.cuts[link] + 1 } else { self.cuts[link] - 1 };
+        }
+    }
+
+    /// Whether two members reach each other, both ways.
+    #[must_use]
+    pub fn is_open(&self, from: usize, to: usize) -> bool {
+        self.cuts[self.link(from, to)] == 0 && self.cuts[self.link(to, from)] == 0
+    }
+
+    /// Drops all messages in flight on these links. Returns how many there were.
+    pub fn drop_in_flight(&mut self, links: &[(usize, usize)]) -> u64 {
+        let mut taken = 0;
+        for message in self.in_flight.iter_mut().flatten() {
+            if links.contains(&(message.from, message.to)) && message.envelope.take().is_some() {
+                taken += 1;
+            }
+        }
+        taken
+    }
+
+    /// Begins to disturb the messages of one member, or of all if `member` is none. Returns whether
+    /// this is a fault that disturbs messages.
+    pub fn begin_fault(&mut self, fault: u32, what: &FaultKind, member: Option<usize>) -> bool {
+        let (kind, rate, by) = match *what {
+            FaultKind::Loss(_, rate) => (Kind::Loss, rate, 0),
+            FaultKind::Duplicate(_, rate) => (Kind::Duplicate, rate, 0),
+            FaultKind::Reorder(_, rate, by) => (Kind::Reorder, rate, by),
+            FaultKind::Delay(_, rate, by) => (Kind::Delay, rate, by),
+            FaultKind::Crash(_)
+            | FaultKind::PowerLoss(_)
+            | FaultKind::Stop(_)
+            | FaultKind::Strangers(_)
+            | FaultKind::Pause(_)
+            | FaultKind::Stall(..)
+            | FaultKind::SlowDisk(..)
+            | FaultKind::FailingDisk(_)
+            | FaultKind::FullDisk(_)
+            | FaultKind::Wipe(_)
+            | FaultKind::LoseStore(_)
+            | FaultKind::OldCopy(_)
+            | FaultKind::Rot(..)
+            | FaultKind::Isolate { .. }
+            | FaultKind::Cut(..)
+            | FaultKind::Undialled(_)
+            | FaultKind::Moved(_)
+            | FaultKind::OneWay(_)
+            | FaultKind::Drift(..)
+            | FaultKind::Jump(..)
+            | FaultKind::Members(..) => return false,
+        };
+        self.link_faults.push(LinkFault { fault, member, kind, rate, by });
+        true
+    }
+
+    /// Ends such a fault.
+    pub fn end_fault(&mut self, fault: u32) {
+        self.link_faults.retain(|each| each.fault != fault);
+    }
+
+    /// Ends all cuts and all other faults.
+    pub fn heal(&mut self) {
+        self.cuts.fill(0);
+        self.link_faults.clear();
+    }
+
+    fn link(&self, from: usize, to: usize) -> usize {
+        from * self.members + to
+    }
+
+    fn next_fate(&mut self, envelope: &Envelope) -> Fate {
+        let fate = identity(self.fate, envelope);
+        let copy = self.copies.entry(fate.number()).or_insert(0);
+        *copy += 1;
+        fate.of(u64::from(*copy))
+    }
+
+    fn disturbance(&self, fate: Fate, from: usize, to: usize) -> Disturbance {
+        let mut disturbance = Disturbance::default();
+        for each in &self.link_faults {
+            let here = each.member.is_none_or(|member| member == from || member == to);
+            let roll = fate.named("weather").of(u64::from(each.fault));
+            if !here || !roll.happens(each.rate) {
+                continue;
+            }
+            let by = roll.named("by").below(each.by + 1);
+            match each.kind {
+                Kind::Loss => disturbance.lost = true,
+                Kind::Duplicate => {
+                    disturbance.repeated_after = Some(roll.named("by").below(20 * MILLI));
+                }
+                Kind::Reorder => disturbance.overtaken_for = Some(by),
+                Kind::Delay => disturbance.delay += by,
+            }
+        }
+        disturbance
+    }
+
+    /// When the last byte of a message leaves.
+    fn departure(&mut self, now: Micros, link: usize, bytes: usize) -> Micros {
+        let Some(bandwidth) = self.bandwidth else { return now };
+        self.busy[link] = self.busy[link].max(now) + bytes as u64 * SECOND / bandwidth;
+        self.busy[link]
+    }
+
+    fn arrival(
+        &mut self,
+        now: Micros,
+        fate: Fate,
+        link: usize,
+        disturbance: Disturbance,
+        counters: &mut Counters,
+    ) -> Micros {
+        let latency = self.latency + fate.named("way").below(self.jitter + 1);
+        counters.add(Counter::Delayed, u64::from(disturbance.delay > 0));
+        let in_order = (now + latency + disturbance.delay).max(self.last_arrivals[link] + 1);
+        if let Some(longer) = disturbance.overtaken_for {
+            counters.count(Counter::Reordered);
+            return in_order + longer;
+        }
+        self.last_arrivals[link] = in_order;
+        in_order
+    }
+
+    fn put_in_flight(&mut self, message: InFlight) -> MessageId {
+        if let Some(place) = self.free.pop() {
+            self.in_flight[place as usize] = Some(message);
+            return MessageId(place);
+        }
+        self.in_flight.push(Some(message));
+        MessageId(self.in_flight.len() as u32 - 1)
+    }
+}
+
+/// The identity of a message, which does not depend on what else happens in the run.
+fn identity(fate: Fate, envelope: &Envelope) -> Fate {
+    let (first, second) = match &envelope.message {
+        Message::RequestPreVote { last } | Message::RequestVote { last } => {
+            (last.index.0, last.term.0)
+        }
+        Message::PreVote { granted, term } => (term.0, u64::from(*granted)),
+        Message::Vote { granted } => (0, u64::from(*granted)),
+        Message::Append { prev, entries, .. } => (prev.index.0, entries.len() as u64),
+        Message::AppendAccepted { matched } => (matched.0, 0),
+        Message::AppendRejected { prev, hint } => (prev.0, hint.index.0),
+        Message::Heartbeat { round, .. } => (*round, 0),
+        Message::HeartbeatEcho { round } => (*round, 0),
+        Message::Forward { command } | Message::Returned { command, .. } => {
+            let id = quorate_core::request::requester_of(command);
+            (id.map_or(0, |id| id.boot), id.map_or(0, |id| id.n))
+        }
+        Message::AskReadIndex { boot, round } => (*boot, *round),
+        Message::ReadIndex { boot, round, .. } => (*boot, *round),
+        Message::AskLeases { boot, questions } => {
+            (*boot, questions.first().map_or(0, |question| question.n))
+        }
+        Message::TellLeases { boot, answers, .. } => {
+            (*boot, answers.first().map_or(0, |answer| answer.n))
+        }
+        Message::Snapshot { outgoing, chunk } | Message::State { outgoing, chunk } => {
+            (outgoing.0, chunk.offset)
+        }
+        Message::SnapshotKept { outgoing, end } | Message::StateKept { outgoing, end } => {
+            (outgoing.0, *end)
+        }
+        Message::AskState { from } => (from.0, 0),
+        Message::SnapshotRefused { outgoing } => (outgoing.0, 0),
+        Message::TimeoutNow => (0, 0),
+    };
+    let link = fate.of(envelope.from.0 << 8 | envelope.to.0);
+    link.named(envelope.message.kind()).of(envelope.term.0).of(first).of(second)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,156 @@
+//! What watches, leases and locks guarantee, each guarantee with its invariant.
+//!
+//! ```text
+//!   every watch --> fourteen guarantees          every lease --> K3, K4, K5, with clocks as fast
+//!                                                                as the plan's faults make them
+//! ```
+
+use quorate_checks::explain::{AnyFinding, Finding};
+use quorate_checks::history::{History, Micros};
+use quorate_checks::lease::{self, Bounds};
+use quorate_checks::lock;
+use quorate_checks::watch::{self, Guarantee};
+
+use crate::base::counters::{Counter, Counters};
+use crate::base::time::MILLI;
+use crate::base::violation::{Invariant, Violation};
+use crate::plan::types::{FaultKind, Plan};
+
+/// How long a healthy cluster may take to end a lease after its time.
+const SLACK: u64 = 10_000 * MILLI;
+/// Clocks are read in whole ticks, so a time can be off by this much.
+const STEP: u64 = 20 * MILLI;
+/// Millionths in a thousandth.
+const THOUSANDTH: u64 = 1000;
+
+/// An invariant that does not hold, and what shows it.
+type Broken = (Invariant, AnyFinding);
+
+/// Checks all guarantees of watches.
+pub fn watches(history: &History, counters: &mut Counters) -> Result<(), Violation> {
+    let seen = check_watches(history).map_err(violation)?;
+    counters.add(Counter::EventsConfirmed, seen.confirmed as u64);
+    counters.add(Counter::EventsRequired, seen.required as u64);
+    counters.add(Counter::BirthsChecked, seen.creations as u64);
+    counters.add(Counter::PairsBefore, seen.prev_kvs as u64);
+    Ok(())
+}
+
+/// Checks all guarantees of leases.
+pub fn leases(history: &History, plan: &Plan, counters: &mut Counters) -> Result<(), Violation> {
+    let seen = check_leases(history, plan).map_err(violation)?;
+    counters.add(Counter::LeaseEndsTimed, seen.deaths as u64);
+    counters.add(Counter::RenewalsChecked, seen.renewals as u64);
+    counters.add(Counter::LeaseReads, seen.reads as u64);
+    counters.add(Counter::LeaseRemovals, seen.removals as u64);
+    Ok(())
+}
+
+/// Checks all guarantees of locks.
+pub fn locks(history: &History, counters: &mut Counters) -> Result<(), Violation> {
+    let seen = check_locks(history).map_err(violation)?;
+    counters.add(Counter::FencedWrites, seen.fenced as u64);
+    Ok(())
+}
+
+/// The first guarantee that does not hold.
+pub fn broken(history: &History, plan: &Plan) -> Option<Broken> {
+    let leases = || check_leases(history, plan).err();
+    check_watches(history).err().or_else(leases).or_else(|| check_locks(history).err())
+}
+
+fn check_watches(history: &History) -> Result<watch::Counters, Broken> {
+    watch::check(history)
+        .map_err(|fault| (guarantee(fault.guarantee), Finding::Watch(fault).into()))
+}
+
+fn check_leases(history: &History, plan: &Plan) -> Result<lease::Counters, Broken> {
+    let bounds = bounds(plan);
+    let told =
+        |fault: Box<lease::Fault>| (lease_rule(fault.rule), Finding::Lease(fault, bounds).into());
+    lease::check(history, bounds).map_err(told)
+}
+
+fn check_locks(history: &History) -> Result<lock::Counters, Broken> {
+    lock::check(history).map_err(|fault| (lock_rule(fault.rule), AnyFinding::Lock(fault)))
+}
+
+fn violation((invariant, finding): Broken) -> Violation {
+    Violation { invariant, what: finding.to_string() }
+}
+
+/// How early a lease may end: by as much as some clock is fast or jumps ahead. Clocks that are slow
+/// or stand still only let it live longer.
+fn bounds(plan: &Plan) -> Bounds {
+    let (mut fastest, mut ahead) = (0, 0);
+    for fault in &plan.faults {
+        match fault.what {
+            FaultKind::Drift(_, ppm) => fastest = fastest.max(ppm),
+            FaultKind::Jump(_, by) => ahead += by.max(0),
+            FaultKind::Crash(_)
+            | FaultKind::PowerLoss(_)
+            | FaultKind::Stop(_)
+            | FaultKind::Strangers(_)
+            | FaultKind::Pause(_)
+            | FaultKind::Stall(..)
+            | FaultKind::SlowDisk(..)
+            | FaultKind::FailingDisk(_)
+            | FaultKind::FullDisk(_)
+            | FaultKind::Wipe(_)
+            | FaultKind::LoseStore(_)
+            | FaultKind::OldCopy(_)
+            | FaultKind::Rot(..)
+            | FaultKind::Isolate { .. }
+            | FaultKind::Cut(..)
+            | FaultKind::Loss(..)
+            | FaultKind::Duplicate(..)
+            | FaultKind::Reorder(..)
+            | FaultKind::Delay(..)
+            | FaultKind::Undialled(_)
+            | FaultKind::Moved(_)
+            | FaultKind::OneWay(_)
+            | FaultKind::Members(..) => {}
+        }
+    }
+    let fast = u64::try_from(fastest).unwrap_or(0).div_ceil(THOUSANDTH);
+    let step = Micros(STEP + u64::try_from(ahead).unwrap_or(0));
+    Bounds { fast, slow: 0, step, end: Micros(SLACK) }
+}
+
+fn guarantee(broken: Guarantee) -> Invariant {
+    match broken {
+        Guarantee::Created => Invariant::WatchCreated,
+        Guarantee::Filter => Invariant::WatchFilter,
+        Guarantee::Ordered => Invariant::WatchOrdered,
+        Guarantee::Unique => Invariant::WatchUnique,
+        Guarantee::Atomic => Invariant::WatchAtomic,
+        Guarantee::Bookmarkable => Invariant::WatchBookmarkable,
+        Guarantee::Resumable => Invariant::WatchResumable,
+        Guarantee::Reliable => Invariant::WatchReliable,
+        Guarantee::IsCreate => Invariant::WatchIsCreate,
+        Guarantee::PrevKv => Invariant::WatchPrevKv,
+        Guarantee::Content => Invariant::WatchContent,
+        Guarantee::Fragment => Invariant::WatchFragment,
+        Guarantee::Cancel => Invariant::WatchCancel,
+        Guarantee::Compaction => Invariant::WatchCompaction,
+    }
+}
+
+fn lease_rule(broken: lease::Rule) -> Invariant {
+    match broken {
+        lease::Rule::EndedEarly => Invariant::LeaseLives,
+        lease::Rule::RenewedDead => Invariant::LeaseStaysDead,
+        lease::Rule::Overdue => Invariant::LeaseEnds,
+        lease::Rule::KeyLeft => Invariant::LeaseTakesKeys,
+        lease::Rule::KeyTaken => Invariant::LeaseSparesKeys,
+    }
+}
+
+fn lock_rule(broken: lock::Rule) -> Invariant {
+    match broken {
+        lock::Rule::OneHolder => Invariant::OneHolder,
+        lock::Rule::Fenced => Invariant::Fenced,
+        // Rules may be added there; the simulator has an invariant for each.
+        other => unreachable!("no invariant for {other}"),
+    }
+}

@@ -1,0 +1,125 @@
+//! Judges at the end of a run whether what the clients saw is linearizable.
+//!
+//! ```text
+//!   history --> guided judge --holds--> every tenth seed: a second judge
+//!                 |
+//!                 +--gave up--> history with the outcomes that the log knows --> guided judge
+//! ```
+//! The guided judge uses the revisions in the answers and checks every run. The second one is the
+//! plain search of Wing, Gong and Lowe. It knows nothing of revisions and is slow, so it may come
+//! to no result.
+//!
+//! Watches, leases and locks are judged first: if one of them is broken, their own checks explain it
+//! best.
+//!
+//! Not here: what watches, leases and locks guarantee (`invariants/history/guarantees.rs`), the judges
+//! (`jepsen-like-checks/`), the outcomes that the log knows (`cluster/call_outcomes.rs`).
+
+mod guarantees;
+
+use quorate_checks::explain::{AnyFinding, Explanation, Finding, explain_any};
+use quorate_checks::history::{History, Operation, Record};
+use quorate_checks::linearizable::{Budget, Verdict, guided, wgl};
+use quorate_checks::revision::{endpoints, sessions};
+
+use crate::base::counters::{Counter, Counters};
+use crate::base::violation::{Invariant, Violation};
+use crate::plan::types::Plan;
+
+/// What the guided judge may spend on a history.
+const BUDGET: Budget = Budget { steps: 1_000_000, states: 20_000 };
+/// One in so many seeds is judged by the second judge,
+const SECOND_OPINION: u64 = 10;
+/// which may spend this much.
+const SECOND_BUDGET: Budget = Budget { steps: 100_000, states: 20_000 };
+
+/// The history of a run.
+pub fn history(records: Vec<Record>) -> Result<History, Violation> {
+    History::of(records).or_else(|(place, why)| {
+        Violation::of(Invariant::Linearizability, format!("malformed record, {place}: {why}"))
+    })
+}
+
+/// Judges what clients saw. `reveal` fills in the outcomes that the log knows.
+pub fn judge(
+    history: &History,
+    plan: &Plan,
+    counters: &mut Counters,
+    reveal: impl FnOnce(&[Operation]) -> Vec<Operation>,
+) -> Result<(), Violation> {
+    guarantees::watches(history, counters)?;
+    guarantees::leases(history, plan, counters)?;
+    guarantees::locks(history, counters)?;
+    match first(history) {
+        Verdict::Linearizable(_) => {}
+        verdict @ Verdict::Illegal(_) => return broken(verdict.to_string()),
+        Verdict::Unknown(_) => {
+            counters.count(Counter::Revealed);
+            match first(&with_log_outcomes(history, reveal)?) {
+                Verdict::Linearizable(_) => {}
+                verdict @ (Verdict::Illegal(_) | Verdict::Unknown(_)) => {
+                    return broken(format!("with the outcomes from the Raft log: {verdict}"));
+                }
+            }
+        }
+    }
+    if plan.settings.seed.is_multiple_of(SECOND_OPINION) {
+        return second(history, counters);
+    }
+    Ok(())
+}
+
+/// Explains why a history breaks an invariant. None if the history does not show it, or only with
+/// the outcomes that the log knows.
+#[must_use]
+pub fn explain(
+    history: &History,
+    plan: &Plan,
+    broken: Invariant,
+) -> Option<Explanation<AnyFinding>> {
+    let (found, finding) = guarantees::broken(history, plan).or_else(|| order(history))?;
+    (found == broken).then(|| explain_any(history, &finding))
+}
+
+fn order(history: &History) -> Option<(Invariant, AnyFinding)> {
+    match first(history) {
+        Verdict::Illegal(rejection) => {
+            Some((Invariant::Linearizability, Finding::Order(rejection).into()))
+        }
+        Verdict::Linearizable(_) | Verdict::Unknown(_) => None,
+    }
+}
+
+/// The history with the outcomes that the log knows.
+fn with_log_outcomes(
+    history: &History,
+    reveal: impl FnOnce(&[Operation]) -> Vec<Operation>,
+) -> Result<History, Violation> {
+    let operations = reveal(history.operations()).into_iter().map(Record::Operation);
+    let mut records = history.clone().into_records();
+    records.retain(|record| !matches!(record, Record::Operation(_)));
+    self::history(operations.chain(records).collect())
+}
+
+fn first(history: &History) -> Verdict {
+    // Each process of a member is an endpoint of its own: after a restart its store may be older.
+    match sessions(history).and_then(|_| endpoints(history)) {
+        Ok(_) => guided::judge(history, BUDGET),
+        Err(rejection) => Verdict::Illegal(rejection),
+    }
+}
+
+fn second(history: &History, counters: &mut Counters) -> Result<(), Violation> {
+    match wgl::judge(history, SECOND_BUDGET) {
+        Verdict::Illegal(rejection) => {
+            return broken(format!("the second checker reports: {rejection}"));
+        }
+        Verdict::Linearizable(_) => counters.count(Counter::SecondOpinions),
+        Verdict::Unknown(_) => {}
+    }
+    Ok(())
+}
+
+fn broken(what: String) -> Result<(), Violation> {
+    Violation::of(Invariant::Linearizability, what)
+}

@@ -1,0 +1,196 @@
+//! Disturbs one member of a stable cluster. Clients of the other members must not notice.
+//!
+//! | Stage | Disturbance | Expectation |
+//! |---|---|---|
+//! | `Unheard` | A follower is partitioned from the leader only | It wins no election |
+//! | `Leading` | Leadership is transferred to it | It leads, and no write is lost |
+//! | `Chosen` | The target of a transfer is partitioned | Waiting calls complete |
+//! | `Back` | The partition heals | The target follows |
+//! | `Lost` | The leader loses power (`disturbance 2`) | Forwarded calls complete |
+//! | `Muted` | Messages to the leader are dropped (3, and 5 with mixed calls) | They are resent |
+//! | `Unheeded` | The target of a transfer cannot send (4) | All adopt its term later |
+//! | `Found` | The disturbance ends | The member follows |
+//!
+//! No client writes during `Unheard`, so that the follower's log is long enough to win. With
+//! `disturbance 1` nothing follows `Back`: a later term would propose lost writes again and hide
+//! them.
+
+use quorate_core::member::Input;
+use quorate_core::request::Request as Wish;
+use quorate_core::store::Store;
+use quorate_core::types::Index;
+
+use crate::base::counters::Counter;
+use crate::base::ids::id;
+use crate::base::time::{MILLI, Micros, TICK};
+use crate::base::violation::{Invariant, Violation};
+use crate::cluster::checker::Checker;
+use crate::cluster::event::Event;
+use crate::cluster::hooks::Hooks;
+use crate::cluster::timeline::{self, Disturbance, STAGE, Stage};
+use crate::cluster::{Cluster, Name, links, process};
+use crate::faults::partitions::links_around;
+use crate::plan::types::{Actor, Direction};
+use crate::workloads::Workloads;
+
+/// Long enough to lose what clients ask for, and too short for anybody to notice otherwise.
+const MOMENT: Micros = 20 * MILLI;
+
+/// Whether a follower is to be disturbed.
+pub fn has_disturbance(cluster: &Cluster) -> bool {
+    let running = cluster.hosts.iter().filter(|host| !host.retired).count();
+    cluster.plan.settings.disturbance > 0 && running > cluster.hosts.len() / 2 + 1
+}
+
+/// Takes the next step once the present one has lasted long enough.
+pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut dyn Checker) {
+    let Some(leader) = cluster.leader() else { return };
+    let Some(Disturbance { follower, stage, until, disk }) = cluster.timeline.disturbance else {
+        if cluster.is_stable() {
+            begin_disturbance(cluster, leader);
+        }
+        return;
+    };
+    if cluster.now < until {
+        return;
+    }
+    let (next, whom) = match stage {
+        Stage::Unheard => {
+            cluster.network.cut(&[(leader, follower), (follower, leader)], false);
+            timeline::expect_transfer(cluster);
+            ask_to_lead(cluster, leader, follower);
+            (Stage::Leading(could_lead(cluster, leader, follower)), follower)
+        }
+        Stage::Leading(could_lead) => {
+            if let Some(last) = could_lead.filter(|_| !is_overtaxed(cluster, disk)) {
+                check_leads(cluster, leader, follower, last);
+            }
+            let Some(next) = cluster.follower_of(leader) else { return };
+            cluster.network.cut(&links_around(cluster.hosts.len(), &[next], Direction::Both), true);
+            cluster.report(checker.on_calls_excused(cluster, next));
+            ask_to_lead(cluster, leader, next);
+            (Stage::Chosen, next)
+        }
+        Stage::Chosen => {
+            let around = links_around(cluster.hosts.len(), &[follower], Direction::Both);
+            cluster.network.cut(&around, false);
+            (Stage::Back, follower)
+        }
+        Stage::Back if matches!(cluster.plan.settings.disturbance, 3 | 5) => {
+            cluster.network.cut(&links_around(cluster.hosts.len(), &[leader], Direction::In), true);
+            (Stage::Muted, leader)
+        }
+        Stage::Back if cluster.plan.settings.disturbance == 2 => {
+            timeline::expect_transfer(cluster);
+            cluster.timeline.transfer_at = Some(cluster.now);
+            cluster.report(checker.on_calls_excused(cluster, leader));
+            process::crash(cluster, &mut Hooks::new(workloads, checker), leader, true);
+            (Stage::Lost, leader)
+        }
+        Stage::Back if cluster.plan.settings.disturbance == 4 => {
+            let Some(next) = cluster.follower_of(leader) else { return };
+            cluster.network.cut(&links_around(cluster.hosts.len(), &[next], Direction::Out), true);
+            timeline::expect_transfer(cluster);
+            cluster.report(checker.on_calls_excused(cluster, next));
+            ask_to_lead(cluster, leader, next);
+            (Stage::Unheeded, next)
+        }
+        Stage::Unheeded => {
+            let around = links_around(cluster.hosts.len(), &[follower], Direction::Out);
+            cluster.network.cut(&around, false);
+            timeline::expect_transfer(cluster);
+            cluster.timeline.transfer_at = Some(cluster.now);
+            (Stage::Found, follower)
+        }
+        Stage::Lost => {
+            cluster.schedule_at(cluster.now, Event::Start { host: follower });
+            (Stage::Found, follower)
+        }
+        Stage::Muted => {
+            let around = links_around(cluster.hosts.len(), &[follower], Direction::In);
+            cluster.network.cut(&around, false);
+            (Stage::Found, follower)
+        }
+        Stage::Back | Stage::Found => {
+            cluster.out.count(Counter::Disturbances);
+            (Stage::Over, follower)
+        }
+        Stage::Over => return,
+    };
+    enter_stage(cluster, whom, next);
+    if matches!(
+        next,
+        Stage::Leading(_) | Stage::Chosen | Stage::Lost | Stage::Muted | Stage::Unheeded
+    ) {
+        // A hand-over is given up after an election timeout (thesis §3.10).
+        let election = cluster.plan.settings.election;
+        let delay = if next == Stage::Muted { MOMENT } else { election };
+        cluster.timeline.delayed_until = Some(cluster.now + delay);
+        workloads.clients.resume_probers(cluster);
+    }
+}
+
+/// The last entry of a member that could lead soon: it votes, its connections work, and the leader has
+/// all entries that it lacks.
+fn could_lead(cluster: &Cluster, leader: usize, asked: usize) -> Option<Index> {
+    let votes = |store: &Store| store.configuration().counts(id(asked));
+    let last = cluster.hosts[asked].view()?.last.index;
+    let is_able =
+        cluster.hosts[leader].store().is_some_and(votes) && has_after(cluster, leader, last);
+    (is_able && !links::has_dead_route(cluster, asked)).then_some(last)
+}
+
+/// Whether a member still has all entries after this one.
+fn has_after(cluster: &Cluster, member: usize, last: Index) -> bool {
+    cluster.hosts[member].view().is_some_and(|view| view.base.index <= last)
+}
+
+/// Whoever hears everybody, could lead and was asked to does so, unless the leader has forgotten meanwhile
+/// what the other one lacked.
+fn check_leads(cluster: &mut Cluster, leader: usize, asked: usize, last: Index) {
+    if leader != asked && has_after(cluster, leader, last) {
+        let what =
+            format!("leadership was transferred to {}, but {} leads", Name(asked), Name(leader));
+        cluster.fail(Violation { invariant: Invariant::HandoverHappens, what });
+    }
+}
+
+/// Whether a disk was so slow that nobody could lead in time with it: a leader gives a hand-over up after
+/// an election timeout (thesis §3.10), and a candidate's own vote is durable before it asks for others.
+fn is_overtaxed(cluster: &Cluster, disk: Micros) -> bool {
+    let settings = &cluster.plan.settings;
+    // What it lacked, and its vote.
+    let usual = 2 * 2 * (settings.disk_write + settings.disk_sync);
+    // What it lacked, its receipt, the word to campaign, and the request for votes.
+    let messages = 4 * (settings.latency + settings.jitter + 2 * settings.service);
+    disk > usual && settings.heartbeat + 2 * TICK + messages + disk > settings.election
+}
+
+fn begin_disturbance(cluster: &mut Cluster, leader: usize) {
+    let Some(follower) = cluster.follower_of(leader) else { return };
+    cluster.network.cut(&[(leader, follower), (follower, leader)], true);
+    enter_stage(cluster, follower, Stage::Unheard);
+}
+
+fn enter_stage(cluster: &mut Cluster, follower: usize, stage: Stage) {
+    cluster.log(format_args!("{} is disturbed: {stage:?}", Name(follower)));
+    let lasts = if stage == Stage::Muted { MOMENT } else { STAGE * cluster.plan.settings.election };
+    let until = cluster.now + lasts;
+    cluster.timeline.disturbance = Some(Disturbance { follower, stage, until, disk: 0 });
+}
+
+/// Asks the leader to let another member lead.
+pub fn ask_to_lead(cluster: &mut Cluster, leader: usize, successor: usize) {
+    let Some(running) = cluster.hosts[leader].running() else { return };
+    let (wish, target) = (running.waiters.id(), id(successor));
+    running.inbox.push(Input::Request(wish, Wish::MoveLeader(target)));
+    cluster.timeline.transfer_at = Some(cluster.now);
+    cluster.wake(leader, Actor::Consensus);
+}
+
+/// Whether it is over, and the cluster has settled again.
+pub fn is_undisturbed(cluster: &Cluster, workloads: &Workloads) -> bool {
+    cluster.timeline.disturbance.is_some_and(|it| it.stage == Stage::Over)
+        && workloads.clients.are_content()
+        && cluster.is_stable()
+}

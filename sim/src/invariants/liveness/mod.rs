@@ -1,0 +1,278 @@
+//! Drives a run after its faults have ended, and requires the cluster to make progress.
+//!
+//! A cluster that never responds violates no safety property. So the run passes through each
+//! [`Phase`], and each phase has a deadline. Unlike an invariant, this module acts on the cluster.
+
+mod catch_up;
+mod disturbance;
+mod leaks;
+mod spare_segments;
+
+use quorate_core::types::Seconds;
+
+use self::catch_up::{CATCH_UP, CatchUp};
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::base::violation::{Invariant, Violation};
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::event::Event;
+use crate::cluster::host::Host;
+use crate::cluster::timeline::{self, Phase};
+use crate::cluster::{Cluster, lifecycle, links, membership, releases};
+use crate::workloads::clients::driver::LONG_LEASE;
+use crate::workloads::{Workloads, alarms, operator};
+
+/// The time between two checks of the progress.
+const CHECK_EVERY: Micros = 10 * MILLI;
+/// Each step takes at most so many election timeouts,
+const ELECTIONS: u64 = 20;
+/// plus this: a member gives up a request after 5 s and two election timeouts.
+const EXTRA: Micros = 8 * SECOND;
+/// The time between two changes of leader while the long lease is to expire,
+const LEADER_CHANGE: Micros = 5 * SECOND;
+/// and how many changes that may take: under each leader at least half of this time counts.
+const LEADER_CHANGES: u64 = 5;
+/// Leases with a longer TTL may outlive the run.
+const LONG_TTL: Seconds = Seconds(10);
+/// How long it may take until all other leases have expired: their TTL and what a new leader adds.
+const LEASE_EXPIRY: Micros = 12 * SECOND;
+
+/// The state of the scenarios that follow the faults.
+#[derive(Debug, Default)]
+pub struct Liveness {
+    /// When leadership is next transferred.
+    next_leader_change: Option<Micros>,
+    catch_up: Option<CatchUp>,
+}
+
+impl Liveness {
+    /// Checks the progress of the cluster, and advances through the phases.
+    pub fn inspect(
+        &mut self,
+        cluster: &mut Cluster,
+        workloads: &mut Workloads,
+        checker: &mut dyn Checker,
+    ) -> Check {
+        let deadline = match cluster.timeline.phase {
+            Phase::Safety => {
+                cluster.timeline.phase = Phase::Leader(deadline(cluster));
+                None
+            }
+            Phase::Leader(deadline)
+            | Phase::Pending(deadline)
+            | Phase::Probing(deadline)
+            | Phase::Disturbed(deadline)
+            | Phase::CatchingUp(deadline)
+            | Phase::Lapsing(deadline)
+            | Phase::Watching(deadline, _)
+            | Phase::Settling(deadline) => Some(deadline),
+        };
+        while self.is_done(cluster, workloads, cluster.timeline.phase) {
+            if matches!(cluster.timeline.phase, Phase::Settling(_)) {
+                check_progress(cluster, workloads)?;
+                return compare_stores(cluster, checker);
+            }
+            self.enter_next_phase(cluster, workloads);
+        }
+        let late =
+            matches!(cluster.timeline.phase, Phase::Leader(_)) && links::must_be_connected(cluster);
+        if late && !links::are_connected(cluster) {
+            let what = format!("members are not connected in time: {}", situation(cluster,));
+            return Violation::of(Invariant::Liveness, what);
+        }
+        if deadline.is_some_and(|deadline| cluster.now > deadline) {
+            let mut what = format!("{} in time: {}", cluster.timeline.phase, situation(cluster,));
+            if let Phase::Watching(_, newest) = cluster.timeline.phase {
+                if workloads.clients.streams.have_seen(newest) {
+                    let what = "an election observer never learns the final leader".to_owned();
+                    return Violation::of(Invariant::TrueLeader, what);
+                }
+                what.extend(
+                    workloads.clients.streams.laggard(newest).map(|late| format!("; {late}")),
+                );
+            }
+            let (phase, left) = (cluster.timeline.phase, leaks::leftover(cluster, workloads));
+            if let (Phase::Settling(_), Some(left)) = (phase, left) {
+                return Violation::of(Invariant::NothingKept, format!("{left}; {what}"));
+            }
+            let unlisted = lifecycle::unlisted(cluster);
+            if !unlisted.is_empty() {
+                what = format!("{what}; URLs not published: {}", unlisted.join(", "));
+            }
+            return Violation::of(cluster.timeline.phase.invariant(), what);
+        }
+        if let Some(leader) = cluster.leader() {
+            alarms::disarm_alarm(cluster, leader);
+            operator::cancel_downgrade(cluster, leader);
+        }
+        timeline::update_stability(cluster);
+        match cluster.timeline.phase {
+            Phase::Disturbed(_) => disturbance::disturb(cluster, workloads, checker),
+            Phase::Watching(_, newest) => workloads.clients.streams.hurry_streams(cluster, newest),
+            Phase::Lapsing(_) => self.change_leader(cluster),
+            Phase::CatchingUp(_) => self.follow_catch_up(cluster),
+            Phase::Safety
+            | Phase::Leader(_)
+            | Phase::Pending(_)
+            | Phase::Probing(_)
+            | Phase::Settling(_) => {}
+        }
+        cluster.schedule_after(CHECK_EVERY, Event::Inspect);
+        Ok(())
+    }
+
+    fn is_done(&mut self, cluster: &mut Cluster, workloads: &mut Workloads, phase: Phase) -> bool {
+        match phase {
+            Phase::Safety => false,
+            Phase::Leader(_) => cluster.agrees_on_leader() && links::are_connected(cluster),
+            Phase::Pending(_) => {
+                workloads.clients.are_idle()
+                    && workloads.locks.are_idle()
+                    && lifecycle::unlisted(cluster).is_empty()
+                    && membership::members_are_settled(cluster)
+                    && releases::version_is_settled(cluster)
+            }
+            Phase::Probing(_) => workloads.clients.are_content(),
+            Phase::Disturbed(_) => disturbance::is_undisturbed(cluster, workloads),
+            Phase::CatchingUp(_) => self.has_caught_up(cluster),
+            Phase::Lapsing(_) => have_lapsed(cluster),
+            Phase::Watching(_, newest) => {
+                workloads.clients.streams.have_seen(newest)
+                    && workloads.locks.observers.know_the_last()
+            }
+            Phase::Settling(_) => {
+                is_settled(cluster) && leaks::leftover(cluster, workloads).is_none()
+            }
+        }
+    }
+
+    fn enter_next_phase(&mut self, cluster: &mut Cluster, workloads: &mut Workloads) {
+        let deadline = deadline(cluster);
+        let is_probed = matches!(cluster.timeline.phase, Phase::Probing(_));
+        let is_disturbed = is_probed && disturbance::has_disturbance(cluster);
+        let catches_up = is_probed && !is_disturbed && self.begin_catch_up(cluster, workloads);
+        cluster.timeline.phase = match cluster.timeline.phase {
+            Phase::Safety => Phase::Leader(deadline),
+            Phase::Leader(_) => {
+                cluster.timeline.healthy_since = Some(cluster.now);
+                cluster.timeline.revision_then = Some(cluster.newest_revision());
+                Phase::Pending(deadline)
+            }
+            Phase::Pending(_) => {
+                self.next_leader_change = Some(cluster.now + LEADER_CHANGE);
+                workloads.clients.open_probers(cluster);
+                Phase::Probing(deadline)
+            }
+            Phase::Probing(_) if is_disturbed => Phase::Disturbed(deadline + CATCH_UP),
+            Phase::Probing(_) if catches_up => Phase::CatchingUp(deadline + CATCH_UP),
+            Phase::Probing(_) | Phase::Disturbed(_) | Phase::CatchingUp(_) => {
+                (self.catch_up, cluster.timeline.lagging) = (None, None);
+                let long = cluster.plan.settings.long_lease > 0;
+                Phase::Lapsing(
+                    deadline + LEASE_EXPIRY + if long { LEADER_CHANGES * LEADER_CHANGE } else { 0 },
+                )
+            }
+            Phase::Lapsing(_) => Phase::Watching(deadline, cluster.newest_revision()),
+            Phase::Watching(..) | Phase::Settling(_) => Phase::Settling(deadline),
+        };
+        cluster.log(format_args!("phase {}", cluster.timeline.phase.name()));
+    }
+
+    /// Moves leadership every so often: a long lease must expire all the same (LE-14).
+    fn change_leader(&mut self, cluster: &mut Cluster) {
+        let due = self.next_leader_change.is_some_and(|until| cluster.now >= until);
+        if cluster.plan.settings.long_lease == 0 || !due {
+            return;
+        }
+        self.next_leader_change = Some(cluster.now + LEADER_CHANGE);
+        let Some(leader) = cluster.leader() else { return };
+        let Some(successor) = cluster.follower_of(leader) else { return };
+        timeline::expect_transfer(cluster);
+        disturbance::ask_to_lead(cluster, leader, successor);
+    }
+}
+
+fn deadline(cluster: &Cluster) -> Micros {
+    let settings = &cluster.plan.settings;
+    cluster.now + ELECTIONS * settings.election + settings.patience + EXTRA
+}
+
+/// Whether all leases that should have expired are gone.
+fn have_lapsed(cluster: &Cluster) -> bool {
+    let stores = cluster.in_service().filter_map(|host| host.store());
+    let mut leases = stores.flat_map(|store| store.leases());
+    leases.all(|(id, span)| span.ttl > LONG_TTL && id != LONG_LEASE)
+}
+
+/// Whether every member has applied the whole log, and has no request left to answer.
+fn is_settled(cluster: &Cluster) -> bool {
+    let Some(view) = cluster.leader().and_then(|member| cluster.hosts[member].view()) else {
+        return false;
+    };
+    let all = view.last.index;
+    let settled = |host: &Host| {
+        host.store().is_some_and(|store| store.applied().index == all)
+            && host.view().is_some_and(|view| view.pending == 0)
+            && host.waiting() == 0
+    };
+    view.commit == all && cluster.in_service().all(settled)
+}
+
+/// Watchers that want it have heard of their progress, if the cluster was healthy for long enough: an interval
+/// may pass because there was an event in it.
+fn check_progress(cluster: &Cluster, workloads: &Workloads) -> Check {
+    let since = cluster.now.saturating_sub(3 * cluster.plan.settings.progress + SECOND / 10);
+    if cluster.timeline.healthy_since.is_none_or(|healthy| healthy > since) {
+        return Ok(());
+    }
+    // Before its start is reached, a watcher is told nothing; nor while it or its stream is behind.
+    let kept_up =
+        |member: &usize| cluster.hosts[*member].hub_behind_at().is_none_or(|at| at < since);
+    let members: Vec<usize> = (0..cluster.hosts.len()).filter(kept_up).collect();
+    match workloads.clients.streams.neglected(
+        &members,
+        cluster.timeline.revision_then.unwrap_or(0),
+        since,
+    ) {
+        Some(what) => {
+            Violation::of(Invariant::WatchProgress, format!("no progress notification for {what}"))
+        }
+        None => Ok(()),
+    }
+}
+
+fn compare_stores(cluster: &mut Cluster, checker: &mut dyn Checker) -> Check {
+    let hashes: Vec<(u64, u64)> = cluster
+        .hosts
+        .iter()
+        .filter_map(|host| host.store())
+        .map(|store| (store.state_hash(), store.full_hash()))
+        .collect();
+    cluster.log(format_args!("equal? {hashes:016x?}"));
+    if hashes.windows(2).any(|pair| pair[0] != pair[1]) {
+        let what = format!("the final rolling and full hashes differ: {hashes:016x?}");
+        return Violation::of(Invariant::ReplicaEquality, what);
+    }
+    checker.on_settled(cluster)?;
+    cluster.out.verdict = Some(Ok(()));
+    Ok(())
+}
+
+fn situation(cluster: &Cluster) -> String {
+    let show = |(member, host): (usize, &Host)| match host.view() {
+        None => format!("n{} is not running", member + 1),
+        Some(view) => {
+            let leader = view.leader.map_or_else(|| "-".to_owned(), |id| id.to_string());
+            let role = view.role;
+            format!(
+                "n{} {role} term={} leader={leader} last={} commit={} applied={} waiting={}",
+                member + 1,
+                view.term,
+                view.last,
+                view.commit,
+                view.applied,
+                view.pending
+            )
+        }
+    };
+    cluster.hosts.iter().enumerate().map(show).collect::<Vec<_>>().join("; ")
+}

@@ -1,0 +1,84 @@
+//! The committed log, which is one for all members: what may be added to it, and by whom.
+//!
+//! Not here: what members apply of it (`invariants/raft/mod.rs`).
+
+use quorate_core::types::{Index, NodeId, Term};
+
+use super::{Check, Oracle, Turn, index_of};
+use crate::base::spec;
+use crate::base::violation::{Invariant, Violation};
+use crate::cluster::log_model::EntryDigest;
+
+/// One entry of the committed log.
+#[derive(Clone, Copy, Debug)]
+pub struct Committed {
+    pub digest: EntryDigest,
+    /// The term in which it was committed.
+    pub by: Term,
+}
+
+impl Oracle {
+    pub(super) fn on_commit(&mut self, member: usize, turn: &Turn) -> Check {
+        let commit = turn.after.commit;
+        if turn.led() {
+            self.check_commit_rule(member, commit, turn.after.term)?;
+        }
+        let first =
+            turn.before.commit.next().0.max(self.members[member].requested.base.index.0 + 1);
+        for index in (first..=commit.0).map(Index) {
+            let Some(digest) = self.members[member].requested.at(index) else {
+                let what = format!("n{} commits {index}, which is not in its log", member + 1);
+                return Violation::of(Invariant::AppliedIsCommitted, what);
+            };
+            self.commit(member, index, digest, turn)?;
+        }
+        Ok(())
+    }
+
+    fn check_commit_rule(&self, member: usize, commit: Index, term: Term) -> Check {
+        let own = self.members[member].requested.term_at(commit);
+        if own != Some(term) {
+            let own = own.unwrap_or_default();
+            let what = format!(
+                "n{} leads term {term} and commits entry {commit}@{own} of an older term",
+                member + 1
+            );
+            return Violation::of(Invariant::CommitRule, what);
+        }
+        Ok(())
+    }
+
+    fn commit(&mut self, member: usize, index: Index, digest: EntryDigest, turn: &Turn) -> Check {
+        if let Some(known) = self.committed.get(index.0 as usize - 1) {
+            if known.digest == digest {
+                return Ok(());
+            }
+            let what = format!(
+                "n{} commits {index}@{} where {index}@{} was committed",
+                member + 1,
+                digest.term,
+                known.digest.term
+            );
+            return Violation::of(Invariant::StateMachineSafety, what);
+        }
+        self.committed.push(Committed { digest, by: turn.after.term });
+        self.check_quorum(member, (index, digest.term), turn)?;
+        self.voters.commit(index, digest.term)
+    }
+
+    /// An entry that is committed for the first time must be durable on a quorum at that moment. A leader
+    /// may have changed who counts since, in the same turn.
+    fn check_quorum(&self, member: usize, (index, term): (Index, Term), turn: &Turn) -> Check {
+        let holds = |voter: NodeId| self.members[index_of(voter)].held(index, term);
+        let (log, last) = (&self.members[member], turn.before.last.index);
+        let counts = self.voters.in_force(log, &self.committed);
+        let counted = self.voters.in_force_at(log, &self.committed, last);
+        if spec::is_quorum(counts, holds) || spec::is_quorum(counted, holds) {
+            return Ok(());
+        }
+        let holders: Vec<NodeId> = counts.all().filter(|voter| holds(*voter)).collect();
+        let what =
+            format!("entry {index}@{term} is committed, but durable only on {holders:?}; {counts}");
+        Violation::of(Invariant::Durability, what)
+    }
+}

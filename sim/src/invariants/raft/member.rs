@@ -1,0 +1,333 @@
+//! The model of one member: what it has asked to be written, and what of that is durable.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quorate_core::raft::{Entry, Envelope, Message, View};
+use quorate_core::types::{HardState, Index, LogId, NodeId, Term};
+
+use super::{Check, Turn};
+use crate::base::violation::{Invariant, Violation};
+use crate::cluster::log_model::{LogModel, LogWrite};
+
+/// What the oracle knows of a member. It survives a crash, as the disk does.
+#[derive(Debug)]
+pub struct MemberModel {
+    member: usize,
+    /// The log after all writes that were asked for.
+    pub requested: LogModel,
+    /// The log after all writes that are durable.
+    pub durable: LogModel,
+    /// What was durable and is lost, each time. The member did count in earlier quorums.
+    lost: Vec<LogModel>,
+    /// The last entry that it knows to have acknowledged, while its mended log has not come so far.
+    owed: Option<LogId>,
+    /// Writes that were asked for and are not durable yet.
+    pending: VecDeque<LogWrite>,
+    /// Durable votes.
+    votes: BTreeMap<Term, NodeId>,
+    applied: Index,
+    revision: i64,
+}
+
+impl MemberModel {
+    pub fn new(member: usize, founded: LogModel) -> Self {
+        Self {
+            member,
+            requested: founded.clone(),
+            durable: founded,
+            lost: Vec::new(),
+            owed: None,
+            pending: VecDeque::new(),
+            votes: BTreeMap::new(),
+            applied: Index(0),
+            revision: 0,
+        }
+    }
+
+    pub fn durable_vote(&self, term: Term) -> Option<NodeId> {
+        self.votes.get(&term).copied()
+    }
+
+    /// The last entry that it has acknowledged and lost, until the log has come as far again.
+    pub fn owed(&self) -> Option<LogId> {
+        self.owed
+    }
+
+    /// What a restart has read.
+    pub fn on_start(&mut self, back: LogModel, promised: Option<LogId>) -> Check {
+        self.check_start(&back, promised)?;
+        self.pending.clear();
+        self.note_vote(back.hard);
+        (self.requested, self.durable) = (back.clone(), back);
+        (self.applied, self.revision) = (Index(0), 0);
+        self.settle_owed();
+        Ok(())
+    }
+
+    /// A restart must find all that was durable, and perhaps some of the pending writes, in order. And it
+    /// must know what the member has acknowledged and lost (`promised`), until that is there again.
+    pub fn check_start(&self, back: &LogModel, promised: Option<LogId>) -> Check {
+        if !self.comes_to(|state| state.matches_recovered(back)) {
+            let what = format!(
+                "{} restarted with {} up to entry {}, but {} up to entry {} was durable",
+                self.name(),
+                back.hard,
+                back.last(),
+                self.durable.hard,
+                self.durable.last()
+            );
+            return Violation::of(Invariant::Durability, what);
+        }
+        self.check_owed(back, promised)
+    }
+
+    /// A member must know what it has acknowledged and lost until it is there again, however often its log is
+    /// damaged meanwhile.
+    fn check_owed(&self, back: &LogModel, promised: Option<LogId>) -> Check {
+        let knows = |owed| {
+            back.last_id().is_as_recent_as(owed)
+                || promised.is_some_and(|promised| promised.is_as_recent_as(owed))
+        };
+        match self.owed.filter(|owed| !knows(*owed)) {
+            Some(owed) => {
+                let (name, last) = (self.name(), back.last_id());
+                let what = format!(
+                    "{name} restarted with entries up to {last} and loss marker {promised:?}, but \
+                     had acknowledged {owed}"
+                );
+                Violation::of(Invariant::Durability, what)
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// A damaged log was mended.
+    pub fn on_mended(&mut self, back: LogModel, promised: Option<LogId>) -> Check {
+        self.check_mended(&back, promised)?;
+        self.note_vote(back.hard); // It may not have been synced before.
+        self.on_loss(back);
+        self.owed = promised;
+        Ok(())
+    }
+
+    /// A mended log must be the rest of what was durable, or tell how far that had come and be of a later
+    /// term, so that nobody relies on what is gone. What an earlier damage has taken is gone already.
+    pub fn check_mended(&self, back: &LogModel, promised: Option<LogId>) -> Check {
+        let last = self.durable.last_id();
+        let tells = |promised: LogId| {
+            promised.is_as_recent_as(last) && back.hard.term > self.durable.hard.term
+        };
+        let kept = promised.is_some_and(tells) || self.comes_to(|state| state.ends_with(back));
+        if kept {
+            return self.check_owed(back, promised);
+        }
+        let what = format!(
+            "{} repaired its WAL to {} up to entry {} with loss marker {promised:?}, but {} up to \
+             {last} was durable",
+            self.name(),
+            back.hard,
+            back.last(),
+            self.durable.hard,
+        );
+        Violation::of(Invariant::Durability, what)
+    }
+
+    /// Whether this holds of all that was durable, with none or some of the pending writes, in order.
+    fn comes_to(&self, is_it: impl Fn(&LogModel) -> bool) -> bool {
+        let mut state = self.durable.clone();
+        let mut writes = self.pending.iter();
+        while !is_it(&state) {
+            let Some(write) = writes.next() else { return false };
+            state.apply(write);
+        }
+        true
+    }
+
+    /// The disk was lost or replaced. Earlier votes are not forgotten here.
+    pub fn on_loss(&mut self, back: LogModel) {
+        self.pending.clear();
+        self.owed = None;
+        self.lost.push(self.durable.clone());
+        (self.requested, self.durable) = (back.clone(), back);
+        (self.applied, self.revision) = (Index(0), 0);
+    }
+
+    /// Whether this entry is durable, or was so on the disk that is lost.
+    pub fn held(&self, index: Index, term: Term) -> bool {
+        self.lost.iter().chain([&self.durable]).any(|log_model| log_model.covers(index, term))
+    }
+
+    /// Whether the leader of a term may know it to hold entries: it does, or has lost them under that leader.
+    pub fn holds_any(&self, term: Term) -> bool {
+        let lost = self.lost.iter().filter(|log_model| log_model.hard.term >= term);
+        lost.chain([&self.durable]).any(|log_model| log_model.last() > Index(0))
+    }
+
+    /// The term of the entry before those of a write. The same write may let the log begin again
+    /// after a snapshot, and then this is the last entry of the snapshot.
+    pub fn term_before(&self, change: &LogWrite) -> Option<Term> {
+        let before = Index(change.first.0.checked_sub(1)?);
+        let base = change.discard.filter(|discard| discard.index == before);
+        base.map(|base| base.term).or_else(|| self.requested.term_at(before))
+    }
+
+    pub fn on_write(&mut self, change: LogWrite) -> usize {
+        let replaced = self.requested.apply(&change);
+        self.pending.push_back(change);
+        replaced
+    }
+
+    pub fn on_receipt(&mut self, number: u64, disk: bool) -> Check {
+        if !disk {
+            let what = format!("{} confirms write w{number} before fsync", self.name());
+            return Violation::of(Invariant::Durability, what);
+        }
+        while let Some(change) = self.pending.pop_front_if(|change| change.number <= number) {
+            self.durable.apply(&change);
+            self.note_vote(change.hard);
+        }
+        self.settle_owed();
+        Ok(())
+    }
+
+    /// The log may have come as far again as it was before it was damaged.
+    fn settle_owed(&mut self) {
+        let last = self.durable.last_id();
+        self.owed.take_if(|owed| last.is_as_recent_as(*owed));
+    }
+
+    fn note_vote(&mut self, hard: HardState) {
+        if let Some(vote) = hard.vote {
+            self.votes.insert(hard.term, vote);
+        }
+    }
+
+    /// What a message promises must be durable when it is sent.
+    pub fn on_send(&self, envelope: &Envelope) -> Check {
+        let term = envelope.term;
+        let kept = match &envelope.message {
+            Message::Vote { granted: true } => self.cannot_vote_otherwise(term, envelope.to),
+            Message::RequestVote { .. } => self.cannot_vote_otherwise(term, envelope.from),
+            Message::AppendAccepted { matched } => self.holds(*matched, term),
+            Message::Vote { granted: false }
+            | Message::RequestPreVote { .. }
+            | Message::PreVote { .. }
+            | Message::Append { .. }
+            | Message::AppendRejected { .. }
+            | Message::Heartbeat { .. }
+            | Message::HeartbeatEcho { .. }
+            | Message::Forward { .. }
+            | Message::Returned { .. }
+            | Message::AskReadIndex { .. }
+            | Message::ReadIndex { .. }
+            | Message::AskLeases { .. }
+            | Message::TellLeases { .. }
+            | Message::Snapshot { .. }
+            | Message::SnapshotKept { .. }
+            | Message::SnapshotRefused { .. }
+            | Message::AskState { .. }
+            | Message::State { .. }
+            | Message::StateKept { .. }
+            | Message::TimeoutNow => true,
+        };
+        if kept {
+            return Ok(());
+        }
+        let (hard, last) = (self.durable.hard, self.durable.last());
+        let what = format!("{envelope} is sent, but only {hard} up to entry {last} is durable");
+        Violation::of(Invariant::Durability, what)
+    }
+
+    /// Whether it cannot vote for another candidate in `term`, even after a restart: its vote is
+    /// durable, or a later term is.
+    pub fn cannot_vote_otherwise(&self, term: Term, whom: NodeId) -> bool {
+        match self.durable_vote(term) {
+            Some(vote) => vote == whom,
+            None => self.durable.hard.term > term,
+        }
+    }
+
+    /// Whether an acknowledgement is true: the entries up to `matched` are durable. If the log has
+    /// been written in a later term since, those entries may be replaced, and it is only checked
+    /// that the term of the acknowledgement is durable.
+    fn holds(&self, matched: Index, term: Term) -> bool {
+        if self.requested.hard.term > term {
+            return self.durable.hard.term >= term;
+        }
+        let (durable, requested) = (&self.durable, &self.requested);
+        let held = if matched < requested.base.index {
+            matched <= durable.last() // It is to be discarded, but was durable, and still is.
+        } else {
+            matched <= durable.base.index || durable.term_at(matched) == requested.term_at(matched)
+        };
+        durable.hard.term >= term && held
+    }
+
+    pub fn on_turn(&mut self, turn: &Turn) -> Check {
+        let Turn { before, after } = turn;
+        let revoted =
+            after.term == before.term && before.vote.is_some() && after.vote != before.vote;
+        if after.term < before.term || after.commit < before.commit || revoted {
+            let what = format!("{}: {} became {}", self.name(), show(before), show(after));
+            return Violation::of(Invariant::NoRegress, what);
+        }
+        let believed = self.requested.term_at(after.durable).unwrap_or_default();
+        // If these entries are to be discarded, only the length of the durable log can be checked.
+        let discarded = after.durable < self.requested.base.index;
+        let held = if discarded {
+            after.durable <= self.durable.last()
+        } else {
+            self.durable.covers(after.durable, believed)
+        };
+        if !held {
+            let (name, durable) = (self.name(), self.durable.last());
+            let what = format!(
+                "{name} treats entry {} as durable, but its disk has {durable}",
+                after.durable
+            );
+            return Violation::of(Invariant::Durability, what);
+        }
+        if after.applied > after.commit {
+            let what = format!("{}: {}", self.name(), show(after));
+            return Violation::of(Invariant::AppliedIsCommitted, what);
+        }
+        Ok(())
+    }
+
+    pub fn on_apply(&mut self, entry: &Entry) -> Check {
+        if self.applied != Index(0) && entry.index != self.applied.next() {
+            let what = format!("{} applies {entry} after {}", self.name(), self.applied);
+            return Violation::of(Invariant::AppliedIsCommitted, what);
+        }
+        self.applied = entry.index;
+        Ok(())
+    }
+
+    pub fn on_install(&mut self, index: Index) -> Check {
+        if index <= self.applied {
+            let what = format!("{} installs {index} after {}", self.name(), self.applied);
+            return Violation::of(Invariant::AppliedIsCommitted, what);
+        }
+        self.applied = index;
+        Ok(())
+    }
+
+    pub fn on_revision(&mut self, revision: i64) -> Check {
+        if revision < self.revision {
+            let what = format!("{}: revision {} became {revision}", self.name(), self.revision);
+            return Violation::of(Invariant::RevisionMonotonicity, what);
+        }
+        self.revision = revision;
+        Ok(())
+    }
+
+    fn name(&self) -> String {
+        format!("n{}", self.member + 1)
+    }
+}
+
+fn show(view: &View) -> String {
+    let View { term, commit, applied, .. } = view;
+    let vote = view.vote.map_or_else(|| "-".to_owned(), |vote| vote.to_string());
+    format!("term={term} vote={vote} commit={commit} applied={applied}")
+}

@@ -1,0 +1,380 @@
+//! Checks the invariants of Raft and of replication, after every event of a run.
+//!
+//! ```text
+//!   writes asked for --> requested --receipt--> durable      two models of the log per member
+//!   commit moves ------> the committed log, one for all: index -> term, content, who committed it
+//!   entries applied ---> compared with it;  the hashes of all stores compared at equal index
+//! ```
+//! The oracle sees all members at once, and only from outside: what they ask their drivers to
+//! write, to send and to apply. It never looks at what a member believes of another one. Each check
+//! costs a look-up or two, so that every event can be checked.
+//!
+//! Not here: the states of stores (`invariants/raft/states.rs`), what clients saw (`invariants/history/mod.rs`), progress after the
+//! faults (`invariants/liveness/mod.rs`).
+
+mod commit;
+mod contact;
+mod member;
+mod states;
+#[cfg(test)]
+mod tests;
+mod voters;
+mod votes;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::quorum::Configuration;
+use quorate_core::raft::{Entry, Envelope};
+use quorate_core::request::requester_of;
+use quorate_core::types::{HardState, Index, LogId, NodeId, RequestId, Term, Ticks};
+use quorate_core::wal::Write;
+
+use crate::base::fast_map::FastMap;
+use crate::base::ids::index_of;
+use crate::base::spec;
+use crate::base::violation::{Invariant, Violation};
+use crate::cluster::log_model::{EntryDigest, LogModel, LogWrite};
+use crate::cluster::raft_model::{RaftModel, State, Turn};
+use commit::Committed;
+use contact::Contact;
+use member::MemberModel;
+use states::States;
+use voters::Voters;
+// For the search of all states.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) use voters::overlap;
+
+type Check = Result<(), Violation>;
+
+/// The models of all members, and what they have in common.
+#[derive(Debug)]
+pub struct Oracle {
+    members: Vec<MemberModel>,
+    contacts: Vec<Contact>,
+    voters: Voters,
+    leaders: BTreeMap<Term, usize>,
+    /// By index and term: the hash of the entry, and the term of the entry before it.
+    entries: FastMap<(u64, u64), (u64, Term)>,
+    /// The entry of index `n` is at `n - 1`.
+    committed: Vec<Committed>,
+    states: States,
+    /// Where each request was applied.
+    requests: FastMap<RequestId, Index>,
+    candidacies: votes::Candidacies,
+}
+
+impl Oracle {
+    /// Begins with members whose logs hold only the founding entry, and with further `machines` whose
+    /// logs are empty.
+    #[must_use]
+    pub fn new((members, machines): (usize, usize), hard: HardState, founding: &Entry) -> Self {
+        let log_model = LogModel::new(hard, LogId::default(), std::slice::from_ref(founding));
+        let digest = EntryDigest::of(founding);
+        let model = |member| if member < members { log_model.clone() } else { LogModel::default() };
+        let mut voters = Voters::default();
+        voters.note(founding);
+        let founded = voters.commit(founding.index, founding.term);
+        assert!(founded.is_ok(), "nobody counted before");
+        Self {
+            members: (0..machines).map(|member| MemberModel::new(member, model(member))).collect(),
+            contacts: (0..machines).map(|_| Contact::default()).collect(),
+            voters,
+            leaders: BTreeMap::new(),
+            entries: FastMap::from_iter([((1, founding.term.0), (digest.hash, Term(0)))]),
+            committed: vec![Committed { digest, by: founding.term }],
+            states: States::default(),
+            requests: FastMap::default(),
+            candidacies: votes::Candidacies::default(),
+        }
+    }
+
+    /// A snapshot that replaces a log or a store must end with a committed entry.
+    fn check_snapshot(&self, member: usize, snapshot: LogId) -> Check {
+        let known = self.committed.get(snapshot.index.0 as usize - 1);
+        if known.is_some_and(|committed| committed.digest.term == snapshot.term) {
+            return Ok(());
+        }
+        let what = format!("n{} installs snapshot {snapshot}, which is not committed", member + 1);
+        Violation::of(Invariant::StateMachineSafety, what)
+    }
+
+    fn check_once(&mut self, n: usize, entry: &Entry) -> Check {
+        let Some(id) = requester_of(&entry.command) else { return Ok(()) };
+        let place = *self.requests.entry(id).or_insert(entry.index);
+        if place != entry.index {
+            let what = format!("n{n} applies {entry}, which repeats the request of entry {place}");
+            return Violation::of(Invariant::AppliedOnce, what);
+        }
+        Ok(())
+    }
+
+    /// Log matching, by induction: it is enough that entries of equal index and term are equal, and
+    /// follow entries of equal term.
+    fn match_log(
+        &mut self,
+        member: usize,
+        index: u64,
+        digest: EntryDigest,
+        prev: Option<Term>,
+    ) -> Check {
+        let Some(prev) = prev else {
+            let what = format!("n{}: entry {index}@{} has no predecessor", member + 1, digest.term);
+            return Violation::of(Invariant::LogMatching, what);
+        };
+        let known = *self.entries.entry((index, digest.term.0)).or_insert((digest.hash, prev));
+        if known == (digest.hash, prev) {
+            return Ok(());
+        }
+        let content = if known.0 == digest.hash { "equal" } else { "other" };
+        let what = format!(
+            "n{}: entry {index}@{} follows term {prev}; elsewhere it follows term {} with {content} \
+             content",
+            member + 1,
+            digest.term,
+            known.1
+        );
+        Violation::of(Invariant::LogMatching, what)
+    }
+
+    fn on_election(&mut self, member: usize, term: Term, commit: Index) -> Check {
+        let n = member + 1;
+        let leader = *self.leaders.entry(term).or_insert(member);
+        if leader != member {
+            let what = format!("n{n} leads term {term}, and so does n{}", leader + 1);
+            return Violation::of(Invariant::ElectionSafety, what);
+        }
+        let id = NodeId(n as u64);
+        if self.members[member].durable_vote(term) != Some(id) {
+            let what = format!("n{n} leads term {term} before its own vote is durable");
+            return Violation::of(Invariant::Durability, what);
+        }
+        let votes = |voter: NodeId| self.members[index_of(voter)].cannot_vote_otherwise(term, id);
+        let counts = self.voters.in_force(&self.members[member], &self.committed);
+        if !spec::is_quorum(counts, votes) {
+            let votes: Vec<NodeId> = counts.all().filter(|voter| votes(*voter)).collect();
+            let what = format!("n{n} leads term {term} with the votes of {votes:?}; {counts}");
+            return Violation::of(Invariant::ElectionSafety, what);
+        }
+        // While its own removal is not committed, it may be the only one who can win (thesis §4.2.2).
+        let member_model = &self.members[member];
+        if !spec::is_voter(counts, id)
+            && self.voters.is_settled(member_model, &self.committed, commit)
+        {
+            let what = format!("n{n} leads term {term}, but is not a voter in {counts}");
+            return Violation::of(Invariant::Membership, what);
+        }
+        let earlier = self.committed.partition_point(|entry| entry.by < term);
+        let Some(last) = earlier.checked_sub(1) else { return Ok(()) };
+        let (index, entry) = (Index(earlier as u64), self.committed[last]);
+        if !self.members[member].requested.covers(index, entry.digest.term) {
+            let what = format!(
+                "n{n} leads term {term} without entry {index}@{}, committed in term {}",
+                entry.digest.term, entry.by
+            );
+            return Violation::of(Invariant::LeaderCompleteness, what);
+        }
+        Ok(())
+    }
+
+    /// Whoever is to count must have started, and hold the log as it was when it was added.
+    fn check_voters(&mut self, write: &Write) -> Check {
+        for entry in &write.entries {
+            // Who counted before may have lost its data since.
+            let before = self.voters.last_committed().clone();
+            let Some(counts) = self.voters.note(entry) else { continue };
+            let mut new = counts.all().filter(|node| !spec::is_voter(&before, *node));
+            let missing = new.find(|node| !self.members[index_of(*node)].holds_any(entry.term));
+            if let Some(node) = missing {
+                let what = format!("{entry} makes n{node} a voter before it has any entries");
+                return Violation::of(Invariant::Membership, what);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl RaftModel for Oracle {
+    fn log(&self, member: usize) -> &LogModel {
+        &self.members[member].requested
+    }
+
+    fn committed(&self) -> u64 {
+        self.committed.len() as u64
+    }
+
+    fn voters_changed(&self) -> u64 {
+        self.voters.changes - 1 // The first ones were there from the beginning.
+    }
+
+    fn voter_sets(&self) -> Vec<&BTreeSet<NodeId>> {
+        self.voters.sets(Index(self.committed())).collect()
+    }
+
+    fn has_one_voter(&self) -> bool {
+        self.voters.is_one()
+    }
+
+    fn terms_led(&self) -> u64 {
+        self.leaders.len() as u64
+    }
+
+    fn on_start(&mut self, member: usize, back: LogModel, promised: Option<LogId>) -> Check {
+        self.members[member].on_start(back, promised)
+    }
+
+    fn check_disk(
+        &self,
+        member: usize,
+        back: &LogModel,
+        promised: Option<LogId>,
+        mended: bool,
+    ) -> Check {
+        let member = &self.members[member];
+        if mended {
+            member.check_mended(back, promised)
+        } else {
+            member.check_start(back, promised)
+        }
+    }
+
+    fn on_loss(&mut self, member: usize, back: LogModel) {
+        self.members[member].on_loss(back);
+    }
+
+    fn on_mended(&mut self, member: usize, back: LogModel, promised: Option<LogId>) -> Check {
+        self.members[member].on_mended(back, promised)
+    }
+
+    fn has_promised(&self, member: usize) -> bool {
+        self.members[member].durable.hard.term > Term(1)
+    }
+
+    fn has_durable_term(&self, member: usize) -> bool {
+        let member = &self.members[member];
+        member.durable.hard == member.requested.hard
+    }
+
+    fn configuration_of(&self, member: usize) -> &Configuration {
+        self.voters.in_force(&self.members[member], &self.committed)
+    }
+
+    fn on_write(&mut self, member: usize, write: &Write, turn: &Turn) -> Result<usize, Violation> {
+        let change = LogWrite::of(write);
+        let mut before = self.members[member].term_before(&change);
+        for (index, digest) in (change.first.0..).zip(&change.entries) {
+            self.match_log(member, index, *digest, before)?;
+            before = Some(digest.term);
+        }
+        self.check_voters(write)?;
+        voters::check_author(member, write, turn)?;
+        if let Some(discard) = write.discard {
+            self.check_snapshot(member, discard)?;
+        }
+        let replaced = self.members[member].on_write(change);
+        if turn.led() && replaced > 0 {
+            let what = format!(
+                "n{} leads term {} and replaced its own entries: {write}",
+                member + 1,
+                turn.after.term
+            );
+            return Violation::of(Invariant::LeaderAppendOnly, what);
+        }
+        Ok(replaced)
+    }
+
+    fn on_receipt(&mut self, member: usize, number: u64, disk: bool) -> Check {
+        self.members[member].on_receipt(number, disk)
+    }
+
+    fn on_send(&mut self, member: usize, envelope: &Envelope) -> Check {
+        self.members[member].on_send(envelope)?;
+        self.candidacies.on_send(envelope, self.members[member].owed())
+    }
+
+    fn on_turn(&mut self, member: usize, turn: &Turn) -> Check {
+        self.members[member].on_turn(turn)?;
+        if turn.was_elected() {
+            self.on_election(member, turn.after.term, turn.after.commit)?;
+        }
+        if turn.after.commit > turn.before.commit {
+            self.on_commit(member, turn)?;
+        }
+        Ok(())
+    }
+
+    fn on_heard(&mut self, member: usize, senders: &mut dyn Iterator<Item = NodeId>) {
+        self.contacts[member].hear(senders);
+    }
+
+    fn on_contact(&mut self, member: usize, turn: &Turn, ticked: bool, election: Ticks) -> Check {
+        let contact = &mut self.contacts[member];
+        if !turn.led() {
+            contact.begin();
+        } else if ticked {
+            let counts = self.voters.in_force(&self.members[member], &self.committed);
+            let id = NodeId(member as u64 + 1);
+            if contact.tick(counts)
+                && counts.is_joint()
+                && let next = Configuration::of(counts.voters.iter().copied())
+                && !contact.has_heard(&next, id, Ticks(2 * election.0 + 1))
+            {
+                let what =
+                    format!("n{id} starts a change to {next} without an active quorum of it");
+                return Violation::of(Invariant::Membership, what);
+            }
+            if !contact.has_quorum(id, Ticks(2 * election.0)) {
+                let (n, term) = (member + 1, turn.after.term);
+                let what = format!(
+                    "n{n} still leads term {term} two election timeouts after losing its quorum"
+                );
+                return Violation::of(Invariant::LeaderIsHeard, what);
+            }
+            let [log, store] = contact.standstill(&turn.after);
+            if log.max(store.saturating_sub(Ticks::from_millis(3000).0)) > 3 * election.0 + 1 {
+                let n = member + 1;
+                let what = format!(
+                    "n{n} still leads; its WAL has stalled for {log} ticks, its store for \
+                         {store}"
+                );
+                return Violation::of(Invariant::LeaderKeepsUp, what);
+            }
+        }
+        Ok(())
+    }
+
+    fn on_install(&mut self, member: usize, snapshot: LogId) -> Check {
+        self.check_snapshot(member, snapshot)?;
+        self.members[member].on_install(snapshot.index)
+    }
+
+    fn on_apply(&mut self, member: usize, entry: &Entry) -> Check {
+        let n = member + 1;
+        self.members[member].on_apply(entry)?;
+        self.check_once(n, entry)?;
+        match self.committed.get(entry.index.0 as usize - 1) {
+            None => {
+                let what = format!("n{n} applies {entry}, which is not committed");
+                Violation::of(Invariant::AppliedIsCommitted, what)
+            }
+            Some(committed) if committed.digest != EntryDigest::of(entry) => {
+                let right = committed.digest.term;
+                let what = format!("n{n} applies {entry} where term {right} was committed");
+                Violation::of(Invariant::StateMachineSafety, what)
+            }
+            Some(_) => Ok(()),
+        }
+    }
+
+    fn on_state(&mut self, member: usize, index: Index, state: State) -> Check {
+        self.members[member].on_revision(state.revision)?;
+        self.states.on_state(member, index, state)
+    }
+
+    fn on_load(&mut self, member: usize, index: Index, state: State) -> Check {
+        self.states.on_load(member, index, state)
+    }
+
+    fn check_load(&self, member: usize, index: Index, state: State) -> Check {
+        self.states.check_load(member, index, state)
+    }
+}

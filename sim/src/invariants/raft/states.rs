@@ -1,0 +1,54 @@
+//! Stores that have applied the same entries are equal.
+
+use quorate_core::types::Index;
+
+use super::Check;
+use crate::base::fast_map::FastMap;
+use crate::base::violation::{Invariant, Violation};
+use crate::cluster::raft_model::State;
+
+/// The states of all stores, by the last entry that was applied.
+#[derive(Debug, Default)]
+pub struct States(FastMap<u64, State>);
+
+impl States {
+    /// A store has applied up to `index`.
+    pub fn on_state(&mut self, member: usize, index: Index, state: State) -> Check {
+        let known = *self.0.entry(index.0).or_insert(state);
+        check_equal(member, index, (state, known), Invariant::ReplicaEquality)
+    }
+
+    /// A store was loaded from its durable copy or from a snapshot. It must be equal to every other
+    /// store at that index.
+    pub fn on_load(&mut self, member: usize, index: Index, state: State) -> Check {
+        self.check_load(member, index, state)?;
+        self.0.entry(index.0).or_insert(state);
+        Ok(())
+    }
+
+    /// Whether a store that would be loaded is equal to every other store at that index. Above all its
+    /// revision must be: otherwise a revision could be used twice.
+    pub fn check_load(&self, member: usize, index: Index, state: State) -> Check {
+        let known = self.0.get(&index.0).copied().unwrap_or(state);
+        let breaks = if known.revision == state.revision {
+            Invariant::ReplicaEquality
+        } else {
+            Invariant::RevisionMonotonicity
+        };
+        check_equal(member, index, (state, known), breaks)
+    }
+}
+
+fn check_equal(
+    member: usize,
+    index: Index,
+    (state, known): (State, State),
+    breaks: Invariant,
+) -> Check {
+    if known == state {
+        return Ok(());
+    }
+    let n = member + 1;
+    let what = format!("n{n} at entry {index}: {state}; another member, or its log, had {known}");
+    Violation::of(breaks, what)
+}

@@ -1,0 +1,400 @@
+//! Every check must be able to fail: each test builds a small cluster that breaks one invariant.
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_core::api::etcdserverpb::{Member, PutRequest};
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::{Command, Voters as Changed};
+use quorate_core::quorum::Configuration;
+use quorate_core::raft::Message;
+use quorate_core::request::{MAX_REQUEST_BYTES, Request, found, put};
+use quorate_core::types::LeaseCounts;
+
+use quorate_core::raft::{RoleKind, View};
+
+use super::*;
+
+/// Three members, a machine in reserve, and the last write of each.
+struct Cluster(Oracle, [u64; 4]);
+
+impl Cluster {
+    fn new() -> Self {
+        let hard = HardState { term: Term(1), vote: None };
+        Self(Oracle::new((3, 4), hard, &founding()), [0; 4])
+    }
+
+    /// A member asks for a write, and it becomes durable.
+    fn write(&mut self, member: usize, term: u64, vote: u64, entries: &[Entry]) -> Check {
+        self.ask(member, term, vote, entries)?;
+        self.0.on_receipt(member, self.1[member], true)
+    }
+
+    fn ask(&mut self, member: usize, term: u64, vote: u64, entries: &[Entry]) -> Check {
+        self.1[member] += 1;
+        let vote = (vote > 0).then_some(NodeId(vote));
+        let hard = HardState { term: Term(term), vote };
+        let write =
+            Write { number: self.1[member], hard, entries: entries.to_vec(), discard: None };
+        self.0.on_write(member, &write, &still(term, RoleKind::Follower, 1)).map(drop)
+    }
+
+    /// A member and the next one vote for it, and it leads.
+    fn elect(&mut self, member: usize, term: u64) -> Check {
+        for voter in [member, (member + 1) % 3] {
+            self.write(voter, term, member as u64 + 1, &[])?;
+        }
+        self.lead(member, term)
+    }
+
+    fn lead(&mut self, member: usize, term: u64) -> Check {
+        self.lead_knowing(member, term, 1)
+    }
+
+    /// The same for one that knows that entries up to `commit` are committed.
+    fn lead_knowing(&mut self, member: usize, term: u64, commit: u64) -> Check {
+        let turn = Turn {
+            before: view(term, RoleKind::Candidate, commit),
+            after: view(term, RoleKind::Leader, commit),
+        };
+        self.0.on_turn(member, &turn)
+    }
+
+    fn commit(&mut self, member: usize, term: u64, role: RoleKind, commit: u64) -> Check {
+        let turn = Turn { before: view(term, role, 1), after: view(term, role, commit) };
+        self.0.on_turn(member, &turn)
+    }
+}
+
+fn founding() -> Entry {
+    let members = (1..=3).map(|id| Member { id, ..Member::default() });
+    Entry { index: Index(1), term: Term(1), command: found(members.collect()) }
+}
+
+fn view(term: u64, role: RoleKind, commit: u64) -> View {
+    View {
+        term: Term(term),
+        vote: None,
+        role,
+        leader: None,
+        alone: false,
+        is_stalled: false,
+        commit: Index(commit),
+        applied: Index(0),
+        base: LogId::default(),
+        last: LogId::default(),
+        durable: Index(0),
+        pending: 0,
+        leases: LeaseCounts::default(),
+    }
+}
+
+fn still(term: u64, role: RoleKind, commit: u64) -> Turn {
+    Turn { before: view(term, role, commit), after: view(term, role, commit) }
+}
+
+fn entry(index: u64, term: u64, command: &str) -> Entry {
+    let command = Bytes::from(command.to_owned());
+    Entry { index: Index(index), term: Term(term), command }
+}
+
+fn breaks<T: std::fmt::Debug>(check: Result<T, Violation>, invariant: Invariant) {
+    assert_eq!(check.expect_err("something is wrong").invariant, invariant);
+}
+
+#[test]
+fn two_leaders_of_a_term() {
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.elect(0, 2), Ok(()));
+    breaks(cluster.elect(1, 2), Invariant::ElectionSafety);
+}
+
+#[test]
+fn a_leader_whose_own_vote_is_not_durable() {
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.ask(0, 2, 1, &[]), Ok(()));
+    breaks(cluster.lead(0, 2), Invariant::Durability);
+}
+
+#[test]
+fn a_leader_that_only_it_has_voted_for() {
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.write(0, 2, 1, &[]), Ok(()));
+    assert_eq!(cluster.ask(1, 2, 1, &[]), Ok(())); // A vote that is not durable is none.
+    breaks(cluster.lead(0, 2), Invariant::ElectionSafety);
+}
+
+#[test]
+fn one_place_in_the_log_with_two_contents_or_two_pasts() {
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.write(0, 2, 1, &[entry(2, 2, "a"), entry(3, 2, "b")]), Ok(()));
+    breaks(cluster.write(1, 2, 1, &[entry(2, 2, "c")]), Invariant::LogMatching);
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.write(0, 2, 1, &[entry(2, 2, "a"), entry(3, 2, "b")]), Ok(()));
+    assert_eq!(cluster.write(1, 1, 0, &[entry(2, 1, "x")]), Ok(()));
+    breaks(cluster.write(1, 2, 1, &[entry(3, 2, "b")]), Invariant::LogMatching);
+}
+
+#[test]
+fn a_log_that_begins_anew_behind_a_snapshot_with_an_entry_in_the_same_write() {
+    let log = [entry(2, 2, "a"), entry(3, 2, "b"), entry(4, 2, "c")];
+    let behind = |term| {
+        let mut cluster = Cluster::new();
+        for member in [0, 1] {
+            assert_eq!(cluster.write(member, 2, 1, &log), Ok(()));
+        }
+        assert_eq!(cluster.commit(0, 2, RoleKind::Leader, 3), Ok(()));
+        let hard = HardState { term: Term(2), vote: None };
+        let discard = Some(LogId { index: Index(3), term: Term(term) });
+        let write = Write { number: 1, hard, entries: vec![log[2].clone()], discard };
+        cluster.0.on_write(2, &write, &still(2, RoleKind::Follower, 1))
+    };
+    assert_eq!(behind(2), Ok(0));
+    breaks(behind(1), Invariant::LogMatching);
+    let mut cluster = Cluster::new();
+    breaks(cluster.write(2, 2, 0, &log[2..]), Invariant::LogMatching); // Behind a gap.
+}
+
+#[test]
+fn a_leader_that_replaces_its_own_entries() {
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.write(0, 2, 1, &[entry(2, 2, "a")]), Ok(()));
+    let hard = HardState { term: Term(2), vote: Some(NodeId(1)) };
+    let entries = vec![entry(2, 2, "a")];
+    let write = Write { number: 9, hard, entries, discard: None };
+    let led = still(2, RoleKind::Leader, 1);
+    breaks(cluster.0.on_write(0, &write, &led), Invariant::LeaderAppendOnly);
+}
+
+#[test]
+fn commits_that_do_not_hold() {
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.write(0, 2, 1, &[entry(2, 1, "old"), entry(3, 2, "new")]), Ok(()));
+    breaks(cluster.commit(0, 2, RoleKind::Leader, 2), Invariant::CommitRule);
+    breaks(cluster.commit(0, 2, RoleKind::Leader, 3), Invariant::Durability);
+    breaks(cluster.commit(1, 2, RoleKind::Follower, 2), Invariant::AppliedIsCommitted);
+}
+
+#[test]
+fn a_commit_and_an_application_of_something_else() {
+    let mut cluster = Cluster::new();
+    for member in [0, 1] {
+        assert_eq!(cluster.write(member, 2, 1, &[entry(2, 2, "a")]), Ok(()));
+    }
+    assert_eq!(cluster.commit(0, 2, RoleKind::Leader, 2), Ok(()));
+    assert_eq!(cluster.write(2, 3, 0, &[entry(2, 1, "z")]), Ok(()));
+    breaks(cluster.commit(2, 3, RoleKind::Follower, 2), Invariant::StateMachineSafety);
+    breaks(cluster.0.on_apply(2, &entry(2, 1, "z")), Invariant::StateMachineSafety);
+    breaks(cluster.0.on_apply(1, &entry(3, 2, "b")), Invariant::AppliedIsCommitted);
+    breaks(cluster.0.on_apply(1, &entry(2, 2, "a")), Invariant::AppliedIsCommitted);
+}
+
+#[test]
+fn a_later_leader_without_a_committed_entry() {
+    let mut cluster = Cluster::new();
+    for member in [0, 1] {
+        assert_eq!(cluster.write(member, 2, 1, &[entry(2, 2, "a")]), Ok(()));
+    }
+    assert_eq!(cluster.commit(0, 2, RoleKind::Leader, 2), Ok(()));
+    assert_eq!(cluster.elect(1, 3), Ok(()));
+    breaks(cluster.elect(2, 4), Invariant::LeaderCompleteness);
+}
+
+#[test]
+fn terms_commits_and_votes_that_go_back() {
+    let mut cluster = Cluster::new();
+    let role = RoleKind::Follower;
+    let back = |before, after| Turn { before, after };
+    let commit = back(view(2, role, 3), view(2, role, 2));
+    breaks(cluster.0.on_turn(0, &commit), Invariant::NoRegress);
+    breaks(cluster.0.on_turn(0, &back(view(2, role, 1), view(1, role, 1))), Invariant::NoRegress);
+    let voted = |id| View { vote: Some(NodeId(id)), ..view(2, role, 1) };
+    breaks(cluster.0.on_turn(0, &back(voted(1), voted(2))), Invariant::NoRegress);
+    let ahead = View { applied: Index(2), ..view(2, role, 1) };
+    breaks(cluster.0.on_turn(0, &back(ahead, ahead)), Invariant::AppliedIsCommitted);
+    let believes = View { durable: Index(7), ..view(2, role, 1) };
+    breaks(cluster.0.on_turn(0, &back(believes, believes)), Invariant::Durability);
+}
+
+#[test]
+fn a_request_applied_twice() {
+    let mut cluster = Cluster::new();
+    let id = RequestId { member: NodeId(1), boot: 1, n: 1 };
+    let ask = PutRequest { key: Bytes::from("k"), ..PutRequest::default() };
+    let Ok(Request::Propose(command)) = put(id, ask, MAX_REQUEST_BYTES) else { panic!("a put") };
+    let twice = [2, 3].map(|index| Entry { command: command.clone(), ..entry(index, 2, "") });
+    for member in [0, 1] {
+        assert_eq!(cluster.write(member, 2, 1, &twice), Ok(()));
+    }
+    assert_eq!(cluster.commit(0, 2, RoleKind::Leader, 3), Ok(()));
+    assert_eq!(cluster.0.on_apply(0, &twice[0]), Ok(()));
+    breaks(cluster.0.on_apply(0, &twice[1]), Invariant::AppliedOnce);
+}
+
+#[test]
+fn states_and_revisions_that_differ() {
+    let state = |hash, revision, mark| State { hash, revision, compact_revision: mark, kv: None };
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.0.on_state(0, Index(5), state(77, 3, 1)), Ok(()));
+    breaks(cluster.0.on_state(1, Index(5), state(78, 3, 1)), Invariant::ReplicaEquality);
+    breaks(cluster.0.on_state(1, Index(5), state(77, 3, 2)), Invariant::ReplicaEquality);
+    breaks(cluster.0.on_state(0, Index(6), state(79, 2, 1)), Invariant::RevisionMonotonicity);
+    assert_eq!(cluster.0.on_load(0, Index(5), state(77, 3, 1)), Ok(()));
+    breaks(cluster.0.on_load(0, Index(5), state(70, 3, 1)), Invariant::ReplicaEquality);
+    breaks(cluster.0.on_load(0, Index(5), state(77, 2, 1)), Invariant::RevisionMonotonicity);
+}
+
+#[test]
+fn a_restart_may_find_more_than_was_durable_and_nothing_else() {
+    let founded = |entries: &[Entry]| {
+        let hard = HardState { term: Term(2), vote: None };
+        let all: Vec<Entry> = [founding()].iter().chain(entries).cloned().collect();
+        LogModel::new(hard, LogId::default(), &all)
+    };
+    let prepared = || {
+        let mut cluster = Cluster::new();
+        assert_eq!(cluster.write(0, 2, 0, &[entry(2, 2, "a")]), Ok(()));
+        assert_eq!(cluster.ask(0, 2, 0, &[entry(3, 2, "b")]), Ok(()));
+        cluster
+    };
+    let (a, b) = (entry(2, 2, "a"), entry(3, 2, "b"));
+    assert_eq!(prepared().0.on_start(0, founded(std::slice::from_ref(&a)), None), Ok(()));
+    assert_eq!(prepared().0.on_start(0, founded(&[a.clone(), b]), None), Ok(()));
+    breaks(prepared().0.on_start(0, founded(&[]), None), Invariant::Durability);
+    let torn = founded(&[a, entry(3, 2, "half of b")]);
+    breaks(prepared().0.on_start(0, torn, None), Invariant::Durability);
+}
+
+#[test]
+fn a_member_that_has_lost_entries_must_not_forget_that() {
+    let log = |term, entries: &[Entry]| {
+        let hard = HardState { term: Term(term), vote: None };
+        let all: Vec<Entry> = [founding()].iter().chain(entries).cloned().collect();
+        LogModel::new(hard, LogId::default(), &all)
+    };
+    let last = LogId { index: Index(3), term: Term(2) };
+    let (a, b) = (entry(2, 2, "a"), entry(3, 2, "b"));
+    let mended = || {
+        let mut cluster = Cluster::new();
+        assert_eq!(cluster.write(0, 2, 0, &[a.clone(), b.clone()]), Ok(()));
+        assert_eq!(cluster.0.on_mended(0, log(3, &[]), Some(last)), Ok(()));
+        cluster
+    };
+    assert_eq!(mended().0.on_start(0, log(3, &[]), Some(last)), Ok(()));
+    breaks(mended().0.on_start(0, log(3, &[]), None), Invariant::Durability);
+    breaks(mended().0.check_disk(0, &log(3, &[]), None, false), Invariant::Durability);
+    breaks(mended().0.on_mended(0, log(3, &[]), None), Invariant::Durability);
+    assert_eq!(mended().0.on_mended(0, log(4, &[]), Some(last)), Ok(()), "damaged again");
+    let mut cluster = mended();
+    assert_eq!(cluster.write(0, 3, 0, &[a.clone(), b.clone()]), Ok(()), "they are there again");
+    assert_eq!(cluster.0.on_start(0, log(3, &[a.clone(), b.clone()]), None), Ok(()));
+}
+
+#[test]
+fn promises_that_are_not_durable() {
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.ask(1, 2, 1, &[entry(2, 2, "a")]), Ok(()));
+    let tell = |message| Envelope { from: NodeId(2), to: NodeId(1), term: Term(2), message };
+    let vote = tell(Message::Vote { granted: true });
+    let accepted = tell(Message::AppendAccepted { matched: Index(2) });
+    breaks(cluster.0.on_send(1, &vote), Invariant::Durability);
+    let hard = HardState { term: Term(2), vote: Some(NodeId(1)) };
+    let kept = LogModel::new(hard, LogId::default(), &[founding(), entry(2, 2, "a")]);
+    let mut mended = Cluster::new();
+    assert_eq!(mended.ask(1, 2, 1, &[entry(2, 2, "a")]), Ok(()));
+    assert_eq!(mended.0.on_mended(1, kept, None), Ok(()), "it was written, and not synced");
+    assert_eq!(mended.0.on_send(1, &vote), Ok(()), "it is durable by being mended");
+    breaks(cluster.0.on_send(1, &accepted), Invariant::Durability);
+    breaks(cluster.0.on_receipt(1, 1, false), Invariant::Durability);
+    assert_eq!(cluster.0.on_receipt(1, 1, true), Ok(()));
+    assert_eq!(cluster.0.on_send(1, &vote), Ok(()));
+    assert_eq!(cluster.0.on_send(1, &accepted), Ok(()));
+    let other = Envelope { to: NodeId(3), ..vote };
+    breaks(cluster.0.on_send(1, &other), Invariant::Durability);
+}
+
+/// An entry that changes who counts.
+fn change(index: u64, term: u64, voters: &[u64], outgoing: &[u64]) -> Entry {
+    let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
+    let next = Configuration { voters: ids(voters), outgoing: ids(outgoing) };
+    let action = Some(Action::Voters(Changed::from(&next)));
+    let command = Command { action, ..Command::default() }.encode_to_vec().into();
+    Entry { index: Index(index), term: Term(term), command }
+}
+
+#[test]
+fn successive_voters_share_a_quorum() {
+    for (voters, outgoing, is_safe) in [
+        (&[1, 2][..], &[1, 2, 3][..], true),
+        (&[1, 2], &[], true), // One less: any two of three and both of two share one.
+        (&[1], &[], false),   // Two less.
+        (&[1], &[1, 2, 3], true),
+    ] {
+        let mut cluster = Cluster::new();
+        let entries = [entry(2, 2, "first"), change(3, 2, voters, outgoing)];
+        cluster.elect(0, 2).unwrap();
+        for member in 0..3 {
+            cluster.write(member, 2, 1, &entries).unwrap();
+        }
+        let committed = cluster.commit(0, 2, RoleKind::Leader, 3);
+        match is_safe {
+            true => committed.unwrap(),
+            false => breaks(committed, Invariant::Membership),
+        }
+    }
+}
+
+#[test]
+fn a_quorum_is_one_of_those_who_counted_at_that_moment() {
+    for (last, is_good) in [(2, true), (3, false)] {
+        let mut cluster = Cluster::new();
+        cluster.elect(0, 2).unwrap();
+        for member in [0, 1] {
+            cluster.write(member, 2, 1, &[entry(2, 2, "a")]).unwrap();
+        }
+        cluster.ask(0, 2, 1, &[change(3, 2, &[3], &[1, 2, 3])]).unwrap();
+        let (leader, index) = (RoleKind::Leader, Index(last));
+        let before = View { last: LogId { index, term: Term(2) }, ..view(2, leader, 1) };
+        let checked = cluster.0.on_turn(0, &Turn { before, after: view(2, leader, 2) });
+        if is_good { checked.unwrap() } else { breaks(checked, Invariant::Durability) }
+    }
+}
+
+#[test]
+fn who_holds_nothing_cannot_count() {
+    let mut cluster = Cluster::new();
+    cluster.elect(0, 2).unwrap();
+    let entries = [entry(2, 2, "first"), change(3, 2, &[1, 2, 3, 4], &[1, 2, 3])];
+    breaks(cluster.write(0, 2, 1, &entries), Invariant::Membership);
+}
+
+#[test]
+fn a_leader_cannot_know_that_who_has_caught_up_with_it_has_lost_its_data() {
+    for (followed, is_good) in [(2, true), (1, false)] {
+        let mut cluster = Cluster::new();
+        cluster.elect(0, 2).unwrap();
+        cluster.write(3, followed, 0, &[founding()]).unwrap();
+        cluster.0.on_loss(3, LogModel::default());
+        let entries = [entry(2, 2, "first"), change(3, 2, &[1, 2, 3, 4], &[1, 2, 3])];
+        let checked = cluster.write(0, 2, 1, &entries);
+        if is_good { checked.unwrap() } else { breaks(checked, Invariant::Membership) }
+    }
+}
+
+/// While nobody can know that its removal is committed, it may be the only one who holds that entry.
+#[test]
+fn who_does_not_count_cannot_lead_once_that_is_settled() {
+    let removed = || {
+        let mut cluster = Cluster::new();
+        let entries = [entry(2, 2, "first"), change(3, 2, &[2, 3], &[])];
+        for member in [0, 1] {
+            cluster.write(member, 2, 0, &entries).unwrap();
+        }
+        cluster.write(0, 3, 1, &[]).unwrap();
+        for voter in [1, 2] {
+            cluster.write(voter, 3, 1, &[]).unwrap();
+        }
+        cluster
+    };
+    assert_eq!(removed().lead_knowing(0, 3, 2), Ok(()));
+    breaks(removed().lead_knowing(0, 3, 3), Invariant::Membership);
+}

@@ -1,0 +1,134 @@
+//! Who counts, as the oracle sees it: from the entries that members write.
+//!
+//! ```text
+//!   index@term of an entry --> the configuration in it       newest one that a member's log holds
+//! ```
+//! Not here: who is to count (core's `member/membership.rs`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::quorum::Configuration;
+use quorate_core::raft::Entry;
+use quorate_core::types::{Index, LogId, NodeId, Term};
+use quorate_core::wal::Write;
+
+use super::{Check, Committed, MemberModel, Turn};
+use crate::base::spec;
+use crate::base::violation::{Invariant, Violation};
+
+/// All configurations that were ever written.
+#[derive(Debug, Default)]
+pub struct Voters {
+    written: BTreeMap<(Index, Term), Configuration>,
+    /// The last one that was committed.
+    committed: Configuration,
+    /// How many were committed.
+    pub changes: u64,
+}
+
+impl Voters {
+    /// A member writes an entry. Returns the configuration in it, if it is a new one.
+    pub fn note(&mut self, entry: &Entry) -> Option<&Configuration> {
+        let LogId { index, term } = entry.id();
+        if self.written.contains_key(&(index, term)) {
+            return None;
+        }
+        let configuration = Configuration::in_command(&entry.command)?;
+        Some(self.written.entry((index, term)).or_insert(configuration))
+    }
+
+    /// The newest configuration in the log of a member.
+    pub fn in_force(&self, member: &MemberModel, committed: &[Committed]) -> &Configuration {
+        self.in_force_at(member, committed, Index(u64::MAX))
+    }
+
+    /// The same when its log went up to `last`.
+    pub fn in_force_at(
+        &self,
+        member: &MemberModel,
+        committed: &[Committed],
+        last: Index,
+    ) -> &Configuration {
+        let newest = self.newest(member, committed, last);
+        newest.map_or(&self.committed, |(_, configuration)| configuration)
+    }
+
+    /// Whether a member knows that the configuration in its log is committed.
+    pub fn is_settled(&self, member: &MemberModel, committed: &[Committed], commit: Index) -> bool {
+        self.newest(member, committed, Index(u64::MAX))
+            .is_none_or(|((index, _), _)| *index <= commit)
+    }
+
+    fn newest(
+        &self,
+        member: &MemberModel,
+        committed: &[Committed],
+        last: Index,
+    ) -> Option<(&(Index, Term), &Configuration)> {
+        let log = &member.requested;
+        let holds = |(index, term): &(Index, Term)| {
+            if *index > log.base.index {
+                return log.term_at(*index) == Some(*term);
+            }
+            let known = committed.get(index.0 as usize - 1);
+            known.is_some_and(|known| known.digest.term == *term)
+        };
+        self.written.range(..=(last, Term(u64::MAX))).rev().find(|(place, _)| holds(place))
+    }
+
+    /// The sets of the configuration that was committed last, and of all that may be next.
+    pub fn sets(&self, committed: Index) -> impl Iterator<Item = &BTreeSet<NodeId>> {
+        let open = self.written.range((committed.next(), Term(0))..).map(|(_, next)| next);
+        let sets = open.chain([&self.committed]).flat_map(|each| [&each.voters, &each.outgoing]);
+        sets.filter(|set| !set.is_empty())
+    }
+
+    /// The configuration that was committed last.
+    pub fn last_committed(&self) -> &Configuration {
+        &self.committed
+    }
+
+    /// Whether there is only one, as of the last configuration that was committed.
+    pub fn is_one(&self) -> bool {
+        self.committed.all().count() == 1
+    }
+
+    /// An entry is committed. If it changes who counts, any quorum of before must share a voter with
+    /// any quorum from now on.
+    pub fn commit(&mut self, index: Index, term: Term) -> Check {
+        let Some(next) = self.written.get(&(index, term)) else { return Ok(()) };
+        let before = std::mem::replace(&mut self.committed, next.clone());
+        self.changes += 1;
+        if before == Configuration::default() || overlap(&before, next) {
+            return Ok(());
+        }
+        let what = format!("{before} is followed by {next}, and their quorums need not overlap");
+        Violation::of(Invariant::Membership, what)
+    }
+}
+
+/// No leader writes a configuration in which it does not count: it hands over first.
+pub fn check_author(member: usize, write: &Write, turn: &Turn) -> Check {
+    let id = NodeId(member as u64 + 1);
+    let own = write.entries.iter().filter(|entry| turn.led() && entry.term == turn.after.term);
+    match own
+        .filter_map(|it| Configuration::in_command(&it.command))
+        .find(|it| !spec::is_voter(it, id))
+    {
+        Some(next) => Violation::of(
+            Invariant::Membership,
+            format!("leader n{id} appends {next}, in which it is not a voter"),
+        ),
+        None => Ok(()),
+    }
+}
+
+/// Whether no quorum of one configuration can do without every quorum of the other one.
+pub fn overlap(one: &Configuration, other: &Configuration) -> bool {
+    let all: Vec<NodeId> = one.all().chain(other.all()).collect();
+    let most = all.iter().map(|node| node.0).max().unwrap_or(0);
+    (0_u32..1 << most).all(|set| {
+        let inside = |node: NodeId| set & 1 << (node.0 - 1) != 0;
+        !(spec::is_quorum(one, inside) && spec::is_quorum(other, |node| !inside(node)))
+    })
+}

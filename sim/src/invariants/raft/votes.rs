@@ -1,0 +1,50 @@
+//! A member that has lost acknowledged entries helps nobody to lead who lacks them, itself least of all.
+//!
+//! ```text
+//!   log  1 2 3 4 . . .    it had acknowledged 7@3:  it asks for no vote,
+//!                                                   and gives its own only for a log as recent as 7@3
+//! ```
+//! Such a vote loses an entry only if it decides the election while the other copies are away, which takes thousands
+//! of runs. So it is judged when it is sent.
+//!
+//! Not here: what a member has acknowledged (`member.rs`), leaders that lack a committed entry (`invariants/raft/mod.rs`).
+
+use std::collections::BTreeMap;
+
+use quorate_core::raft::{Envelope, Message};
+use quorate_core::types::{LogId, NodeId, Term};
+
+use super::Check;
+use crate::base::violation::{Invariant, Violation};
+
+/// The most recent log with which each candidate has asked for votes, in each term.
+#[derive(Debug, Default)]
+pub struct Candidacies(BTreeMap<(NodeId, Term), LogId>);
+
+impl Candidacies {
+    /// A message leaves a member. It lacks entries up to `owed`, if it lacks any.
+    pub fn on_send(&mut self, envelope: &Envelope, owed: Option<LogId>) -> Check {
+        let Envelope { from, to, term, .. } = *envelope;
+        if let Message::RequestVote { last } = envelope.message {
+            let known = self.0.entry((from, term)).or_insert(last);
+            if last.is_as_recent_as(*known) {
+                *known = last;
+            }
+        }
+        let Some(owed) = owed else { return Ok(()) };
+        let asks = matches!(
+            envelope.message,
+            Message::RequestPreVote { .. } | Message::RequestVote { .. }
+        );
+        let lacks = |last: &LogId| !last.is_as_recent_as(owed);
+        let backs = matches!(envelope.message, Message::Vote { granted: true })
+            && self.0.get(&(to, term)).is_some_and(lacks);
+        if !asks && !backs {
+            return Ok(());
+        }
+        let what = format!(
+            "{envelope} is sent to a candidate that lacks {owed}, which n{from} had acknowledged"
+        );
+        Violation::of(Invariant::LeaderCompleteness, what)
+    }
+}

@@ -1,0 +1,74 @@
+//! Logs that are discarded early, and followers that must catch up while others write (`invariants/liveness/catch_up.rs`).
+//!
+//! ```text
+//!   follower in step   a window of entries for each round trip  -->  sets the pace of commits, if the load fills it
+//!   follower behind    the same window                          -->  gains only what the load leaves free
+//! ```
+//! So no protocol catches up through a window that the load fills, and no plan asks for that.
+
+use super::{Draw, Profile};
+use crate::base::time::{SECOND, TICK};
+use crate::plan::types::Settings;
+use crate::plan::types::WRITE_PAUSE;
+
+/// Bytes of a command that is written while a follower catches up, at most.
+const COMMAND: u64 = 50;
+
+impl Draw {
+    /// Either a follower must catch up after all faults, or the log keeps too little for followers that do.
+    pub(super) fn catch_up(&mut self) {
+        if self.profile != Profile::Behind {
+            return;
+        }
+        self.settings.window = self.pick(&[200, 500, 0]);
+        if self.chance(50) {
+            self.settings.catch_up = 1;
+            self.settings.part = self.settings.part.max(300);
+        } else {
+            self.settings.retention = self.pick(&[1, 300, 0]);
+        }
+    }
+
+    /// Widens a window through which a follower could not catch up. All other settings must be drawn.
+    pub(super) fn widen_window(&mut self) {
+        if self.settings.catch_up > 0 && self.settings.window > 0 {
+            self.settings.window = self.settings.window.max(least_window(&self.settings));
+        }
+    }
+}
+
+/// Room for one command more than are written in a round trip.
+fn least_window(settings: &Settings) -> u64 {
+    // A sync may wait for that of a new segment.
+    let round_trip = 2 * settings.latency + settings.jitter + 2 * settings.disk_sync;
+    let by_clients = (settings.members - 1) * SECOND / (WRITE_PAUSE + round_trip);
+    let per_second = SECOND / TICK + by_clients;
+    (per_second * round_trip / SECOND + 1) * COMMAND
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::time::MILLI;
+    use crate::plan::types::Plan;
+    use crate::search::replay::replay;
+
+    /// Its leader appends in each tick, and one append is under way at a time.
+    const BUSY: u64 = 4_675_847_645_047;
+
+    #[test]
+    fn the_least_window_suffices_on_the_slowest_links_and_a_third_of_it_does_not() {
+        let plan = Plan { faults: Vec::new(), ..Plan::draw(BUSY) };
+        let drawn = plan.settings.clone();
+        assert_eq!((drawn.in_flight, drawn.window), (1, least_window(&drawn)));
+        for members in [3, 5] {
+            let (latency, jitter, disk_sync) = (3 * MILLI, 6 * MILLI, 4 * MILLI);
+            let slowest = Settings { members, latency, jitter, disk_sync, ..drawn };
+            let judged =
+                |window| replay(&Plan { settings: Settings { window, ..slowest }, ..plan.clone() });
+            assert_eq!(judged(least_window(&slowest)), Ok(()));
+            let narrow = judged(least_window(&slowest) / 3).unwrap_err();
+            assert!(format!("{narrow:?}").contains("does not catch up"), "{narrow:?}");
+        }
+    }
+}

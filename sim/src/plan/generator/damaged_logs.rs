@@ -1,0 +1,45 @@
+//! Members whose logs are damaged again before they have come as far as they were.
+//!
+//! ```text
+//!   store far behind --> rot: entries are lost that were acknowledged --> the leader brings some back
+//!                        rot again, soon                              --> both promises count
+//! ```
+//! Drawn as fates of their own (`base/fate.rs`), so that they do not change what else a seed draws.
+//!
+//! Not here: damage at any time (`faults.rs`).
+
+use super::Draw;
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, SECOND};
+use crate::plan::types::{FaultKind, Files, Moment, Target, Trigger, Who};
+
+/// How many runs in a million have such faults.
+const RUNS: u32 = 30_000;
+/// The most of them in a run.
+const MOST: u64 = 5;
+
+impl Draw {
+    /// Adds such faults to a few runs.
+    pub(super) fn damaged_logs(&mut self) {
+        let fate = Fate::new(self.settings.seed, "damaged logs");
+        if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
+            return;
+        }
+        // What the store holds is not lost with the log.
+        self.settings.store_every = (1 + fate.named("behind").below(4)) * SECOND;
+        let whom = Target::Member(fate.named("member").below(self.settings.members) as u8 + 1);
+        let mut at = SECOND + fate.named("at").below(2 * SECOND) / MILLI * MILLI;
+        for nth in 0..2 + fate.named("how many").below(MOST - 1) {
+            let fate = fate.of(nth);
+            let lasts = (10 + fate.named("lasts").below(100)) * MILLI;
+            self.add(Trigger::At(at), lasts, FaultKind::Rot(whom, Files::Log));
+            if fate.named("power").below(2) == 0 {
+                // Among what is removed is the file that says what the log had promised.
+                let (who, moment) = (Who::Anyone, Moment::Removes);
+                let when = Trigger::Nth { who, moment, nth: 1, after: at + lasts };
+                self.add(when, 100 * MILLI, FaultKind::PowerLoss(Target::It));
+            }
+            at += lasts + (50 + fate.named("pause").below(600)) * MILLI;
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Data directories that are lost or replaced by an older copy, and clusters that are founded while
+//! clients already send requests.
+//!
+//! ```text
+//!   all lose power --> one member has also lost its data directory
+//!                      it comes back with members that were behind; the leader comes later
+//! ```
+//! All of it is drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed
+//! draws.
+
+use super::Draw;
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::plan::types::{FaultKind, Files, Target, Trigger};
+
+/// How many runs in a million have such faults.
+const RUNS: u32 = 60_000;
+
+impl Draw {
+    /// Adds such faults to a few runs.
+    pub(super) fn directories(&mut self) {
+        let fate = Fate::new(self.settings.seed, "directories");
+        if self.settings.members == 1 || !fate.happens(self.density.of(RUNS)) {
+            return;
+        }
+        self.settings.founding = fate.named("founding").below(2);
+        let (from, until) = (3 * SECOND / 2, self.settings.duration);
+        let at = from + fate.named("at").below(until.saturating_sub(from).max(1)) / MILLI * MILLI;
+        let member = fate.named("member").below(self.settings.members) as u8;
+        if fate.named("copy").happens(400_000) {
+            let lasts = (100 + fate.named("lasts").below(3000)) * MILLI;
+            let whom = Target::Member(member + 1);
+            self.add(Trigger::At(at), lasts, FaultKind::OldCopy(whom));
+            if fate.named("again").happens(500_000) {
+                self.start_alone(at + lasts, whom);
+            }
+            return;
+        }
+        if fate.named("log").happens(200_000) {
+            let rot = FaultKind::Rot(Target::Member(member + 1), Files::WholeLog);
+            return self.add(Trigger::At(at), 300 * MILLI, rot);
+        }
+        if fate.named("power").happens(500_000) {
+            let away = (member + 1) % self.settings.members as u8;
+            self.add(Trigger::At(at), 200 * MILLI, FaultKind::PowerLoss(Target::All));
+            let back = Trigger::At(at + 201 * MILLI);
+            self.add(back, 2 * SECOND, FaultKind::Crash(Target::Member(away + 1)));
+        }
+        self.add(Trigger::At(at + MILLI), 300 * MILLI, FaultKind::Wipe(Target::Member(member + 1)));
+    }
+
+    /// The member is started with the copy several times before it can reach another one.
+    fn start_alone(&mut self, at: Micros, whom: Target) {
+        let cut = Self::cut_off(whom);
+        self.add(Trigger::At(at - MILLI), 600 * MILLI, cut);
+        self.add(Trigger::At(at + 200 * MILLI), 100 * MILLI, FaultKind::Crash(whom));
+    }
+}

@@ -1,0 +1,52 @@
+//! Adds fast failover to the plans that simulate connections, with faults that give followers true
+//! and false evidence of a dead leader.
+//!
+//! The choices have their own fate, so the rest of a seed's plan does not depend on them.
+
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, Micros};
+use crate::plan::types::{Fault, FaultKind, InFlight, Plan, Target, Trigger};
+
+impl Plan {
+    pub(super) fn with_fast_failover(mut self) -> Self {
+        if self.settings.connections == 0 || self.settings.machines() == 1 {
+            return self;
+        }
+        self.settings.connections = 2;
+        let fate = Fate::new(self.settings.seed, "fast failover");
+        let episodes = if self.settings.calm > 0 { 0 } else { fate.below(4) };
+        for fate in (0..episodes).map(|episode| fate.of(episode)) {
+            let at = fate.named("at").below(self.settings.duration / MILLI) * MILLI;
+            if fate.named("kind").below(3) == 0 {
+                self.add_fault(at, span(fate, 1000), FaultKind::Crash(Target::Leader));
+            } else {
+                self.flap(at, fate);
+            }
+        }
+        self
+    }
+
+    /// Repeatedly rejects a link of one member, which is often the leader. Outages may overlap.
+    fn flap(&mut self, mut at: Micros, fate: Fate) {
+        let members = self.settings.machines() as u64;
+        let member = fate.named("member").below(members);
+        for fate in (0..2 + fate.named("flaps").below(5)).map(|flap| fate.of(flap)) {
+            let peer = (member + 1 + fate.named("peer").below(members - 1)) % members;
+            let (member, peer) = (member as u8 + 1, peer as u8 + 1);
+            let cut = FaultKind::Cut(vec![(member, peer), (peer, member)], InFlight::Drops);
+            self.add_fault(at, span(fate, 250), cut);
+            at += span(fate.named("next"), 600);
+        }
+    }
+
+    fn add_fault(&mut self, at: Micros, lasts: Micros, what: FaultKind) {
+        if at < self.settings.duration {
+            let id = self.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(1);
+            self.faults.push(Fault { id, when: Trigger::At(at), lasts, what });
+        }
+    }
+}
+
+fn span(fate: Fate, max_millis: u64) -> Micros {
+    (1 + fate.named("span").below(max_millis)) * MILLI
+}

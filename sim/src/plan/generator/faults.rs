@@ -1,0 +1,378 @@
+//! The faults of a run: which kinds it has, when they begin, and how strong they are.
+//!
+//! Not here: sequences of faults that must meet a certain situation, each in a file of its own.
+
+use super::{Draw, Profile};
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::env::clock::FROZEN;
+use crate::plan::types::{
+    Actor, Direction, Fault, FaultKind, Files, InFlight, Moment, Target, Trigger, Who,
+};
+
+/// A kind of fault that a run may include.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Kind {
+    Crash,
+    PowerLoss,
+    Outage,
+    Pause,
+    Stall,
+    SlowDisk,
+    SlowDisks,
+    FailingDisk,
+    FullDisk,
+    Rot,
+    Restart,
+    Isolate,
+    Split,
+    Blackout,
+    Absence,
+    Loss,
+    Duplicate,
+    Reorder,
+    /// Messages arrive twice, the second time much later.
+    LateDuplicates,
+    Delay,
+    Drift,
+    Freeze,
+    Jump,
+    AimedCrash,
+    AimedPower,
+    AimedCut,
+    AimedPause,
+    AimedStall,
+}
+
+/// Any subset of these kinds can be in a run.
+const SWARM: [Kind; 24] = [
+    Kind::Crash,
+    Kind::PowerLoss,
+    Kind::Outage,
+    Kind::Pause,
+    Kind::Stall,
+    Kind::SlowDisk,
+    Kind::FailingDisk,
+    Kind::FullDisk,
+    Kind::Rot,
+    Kind::Restart,
+    Kind::Isolate,
+    Kind::Split,
+    Kind::Loss,
+    Kind::Duplicate,
+    Kind::Reorder,
+    Kind::Delay,
+    Kind::Drift,
+    Kind::Freeze,
+    Kind::Jump,
+    Kind::AimedCrash,
+    Kind::AimedPower,
+    Kind::AimedCut,
+    Kind::AimedPause,
+    Kind::AimedStall,
+];
+
+/// The actors that may be stalled alone. Stalls of the preallocator are drawn in a file of their
+/// own.
+const ACTORS: [Actor; 8] = [
+    Actor::Consensus,
+    Actor::Log,
+    Actor::Applier,
+    Actor::Sweeper,
+    Actor::Storage,
+    Actor::Router,
+    Actor::Snapshotter,
+    Actor::Hub,
+];
+
+/// Moments that any fault may wait for. The last six are drawn in `store_replacement.rs`,
+/// `membership.rs`, `removed_segments.rs`, `lost_renewals.rs` and `long_stalls.rs`.
+const MOMENTS: &[Moment] = Moment::ALL.split_at(Moment::ALL.len() - 6).0;
+
+impl Draw {
+    pub(super) fn faults(&mut self) {
+        if self.profile == Profile::FigureEight {
+            self.figure_eight();
+        }
+        if self.profile == Profile::Behind && self.settings.members > 3 && self.chance(40) {
+            return self.second_snapshots();
+        }
+        let kinds = self.kinds();
+        let gap = self.pick(&[300, 600, 1200]) * MILLI;
+        let mut at = self.between(200, 1500) * MILLI;
+        while at < self.settings.duration && !kinds.is_empty() {
+            let kind = self.pick(&kinds);
+            self.fault(kind, at);
+            at += self.span(gap / 4, 2 * gap);
+        }
+    }
+
+    /// Which kinds of faults this run has.
+    fn kinds(&mut self) -> Vec<Kind> {
+        let (mut kinds, share) = match self.profile {
+            Profile::Swarm => (Vec::new(), self.pick(&[15, 30, 50])),
+            Profile::Durable => (vec![Kind::AimedPower, Kind::AimedPower, Kind::Outage], 12),
+            Profile::Leaders => {
+                let kinds = [Kind::AimedCut, Kind::AimedCut, Kind::AimedCrash];
+                ([&kinds[..], &[Kind::LateDuplicates, Kind::AimedStall]].concat(), 12)
+            }
+            Profile::Stale => {
+                let kinds = [Kind::Isolate, Kind::AimedCut, Kind::AimedPause, Kind::Drift];
+                ([&kinds[..], &[Kind::Reorder]].concat(), 12)
+            }
+            Profile::FigureEight => (Vec::new(), 6),
+            Profile::Rush => (Vec::new(), 20),
+            Profile::Patient => (vec![Kind::Blackout], 10),
+            Profile::Leases => {
+                let kinds = [Kind::AimedStall, Kind::AimedPause, Kind::Isolate];
+                ([&kinds[..], &[Kind::SlowDisks; 3]].concat(), 8)
+            }
+            Profile::Behind => {
+                let kinds = [
+                    Kind::Absence,
+                    Kind::AimedCrash,
+                    Kind::AimedPower,
+                    Kind::AimedCut,
+                    Kind::AimedStall,
+                ];
+                (kinds.to_vec(), 8)
+            }
+        };
+        kinds.extend(SWARM.into_iter().filter(|_| self.chance(share)));
+        kinds
+    }
+
+    fn fault(&mut self, kind: Kind, at: Micros) {
+        let election = self.settings.election;
+        let short = self.span(election / 4, 2 * election);
+        let long = self.span(election, 6 * election);
+        let whom = self.target();
+        let (when, lasts, what) = match kind {
+            Kind::Crash => (Trigger::At(at), short, FaultKind::Crash(whom)),
+            Kind::PowerLoss => (Trigger::At(at), short, FaultKind::PowerLoss(whom)),
+            Kind::Outage => (Trigger::At(at), short, FaultKind::PowerLoss(Target::All)),
+            Kind::Pause => (Trigger::At(at), long, FaultKind::Pause(whom)),
+            Kind::Stall => (Trigger::At(at), long, FaultKind::Stall(whom, self.pick(&ACTORS))),
+            Kind::SlowDisk => {
+                (Trigger::At(at), long, FaultKind::SlowDisk(whom, self.pick(&[3, 10, 30])))
+            }
+            Kind::SlowDisks => {
+                (Trigger::At(at), long, FaultKind::SlowDisk(Target::All, self.pick(&[10, 30, 100])))
+            }
+            Kind::FailingDisk => (Trigger::At(at), long, FaultKind::FailingDisk(whom)),
+            Kind::FullDisk => (Trigger::At(at), long, FaultKind::FullDisk(whom)),
+            Kind::Rot => (Trigger::At(at), short, FaultKind::Rot(whom, Files::Log)),
+            Kind::Restart => (Trigger::At(at), short, FaultKind::Crash(Target::All)),
+            Kind::Isolate => (Trigger::At(at), long, self.isolate(whom)),
+            Kind::Split => (Trigger::At(at), long, self.split()),
+            Kind::Blackout => (Trigger::At(at), self.between(5, 8) * SECOND, self.isolate(whom)),
+            Kind::Absence => {
+                let whom = Target::Member(self.member());
+                let what = self.pick(&[FaultKind::Crash(whom), FaultKind::PowerLoss(whom)]);
+                let what = if self.chance(50) { what } else { self.isolate(whom) };
+                (Trigger::At(at), self.span(500 * MILLI, 2 * SECOND), what)
+            }
+            Kind::Loss => {
+                self.disturbance(at, 300_000, |target, rate, _| FaultKind::Loss(target, rate))
+            }
+            Kind::Duplicate => {
+                self.disturbance(at, 500_000, |target, rate, _| FaultKind::Duplicate(target, rate))
+            }
+            Kind::Reorder => self.disturbance(at, 500_000, FaultKind::Reorder),
+            Kind::LateDuplicates => {
+                let lasts = self.span(election, 4 * SECOND);
+                self.add(Trigger::At(at), lasts, FaultKind::Duplicate(Target::All, 500_000));
+                let late = self.span(election / 4, 2 * election);
+                (Trigger::At(at), lasts, FaultKind::Reorder(Target::All, 200_000, late))
+            }
+            Kind::Delay => self.disturbance(at, 200_000, FaultKind::Delay),
+            Kind::Drift => {
+                let ppm = 100 * self.either_sign(10, 2_000);
+                (Trigger::At(at), self.span(election, 4 * SECOND), FaultKind::Drift(whom, ppm))
+            }
+            Kind::Freeze => {
+                (Trigger::At(at), self.span(election, 4 * SECOND), FaultKind::Drift(whom, FROZEN))
+            }
+            Kind::Jump => {
+                let by = MILLI as i64 * self.either_sign(20, 10_000);
+                (Trigger::At(at), short, FaultKind::Jump(whom, by))
+            }
+            Kind::AimedCrash => (self.moment(at), short, FaultKind::Crash(Target::It)),
+            Kind::AimedPower => (self.moment(at), short, self.power()),
+            Kind::AimedCut => (self.moment(at), long, self.isolate(Target::It)),
+            Kind::AimedPause => (self.moment(at), long, FaultKind::Pause(Target::It)),
+            Kind::AimedStall => (self.moment(at), long, self.stall()),
+        };
+        self.add(when, lasts, what);
+    }
+
+    pub(super) fn add(&mut self, when: Trigger, lasts: Micros, what: FaultKind) {
+        let id = self.faults.last().map_or(1, |last| last.id + 1);
+        self.faults.push(Fault { id, when, lasts, what });
+    }
+
+    fn target(&mut self) -> Target {
+        let leader = match self.profile {
+            Profile::Swarm | Profile::Durable | Profile::Rush | Profile::Behind => 30,
+            Profile::Leaders
+            | Profile::Stale
+            | Profile::FigureEight
+            | Profile::Leases
+            | Profile::Patient => 75,
+        };
+        if self.chance(leader) { Target::Leader } else { Target::Member(self.member()) }
+    }
+
+    pub(super) fn member(&mut self) -> u8 {
+        self.random.below(self.settings.members) as u8 + 1
+    }
+
+    /// Stalls the actor that matters most for the profile.
+    fn stall(&mut self) -> FaultKind {
+        let actor = match self.profile {
+            Profile::Leases => self.pick(&[Actor::Applier, Actor::Applier, Actor::Log]),
+            Profile::Behind => self.pick(&[Actor::Storage, Actor::Storage, Actor::Snapshotter]),
+            Profile::Swarm
+            | Profile::Durable
+            | Profile::Leaders
+            | Profile::Stale
+            | Profile::FigureEight
+            | Profile::Rush
+            | Profile::Patient => self.pick(&ACTORS),
+        };
+        FaultKind::Stall(Target::It, actor)
+    }
+
+    fn power(&mut self) -> FaultKind {
+        FaultKind::PowerLoss(if self.chance(25) { Target::All } else { Target::It })
+    }
+
+    pub(super) fn isolate(&mut self, target: Target) -> FaultKind {
+        let with = if self.settings.members == 5 { self.pick(&[0, 0, 1]) } else { 0 };
+        let direction =
+            self.pick(&[Direction::Both, Direction::Both, Direction::Out, Direction::In]);
+        FaultKind::Isolate { target, with, direction, in_flight: self.pick(InFlight::ALL) }
+    }
+
+    /// Nobody reaches a member, and it reaches nobody. What was on its way is lost.
+    pub(super) const fn cut_off(target: Target) -> FaultKind {
+        let (direction, in_flight) = (Direction::Both, InFlight::Drops);
+        FaultKind::Isolate { target, with: 0, direction, in_flight }
+    }
+
+    /// Cuts each pair of members with some probability, so that some members can still reach both
+    /// sides of a partition.
+    fn split(&mut self) -> FaultKind {
+        let members = self.settings.members as u8;
+        let share = self.pick(&[25, 50]);
+        let mut links = Vec::new();
+        for from in 1..=members {
+            for to in from + 1..=members {
+                match self.random.below(100) {
+                    roll if roll < share => links.extend([(from, to), (to, from)]),
+                    roll if roll < share + 15 => links.push((from, to)),
+                    _ => {}
+                }
+            }
+        }
+        FaultKind::Cut(links, self.pick(InFlight::ALL))
+    }
+
+    /// A fault that disturbs messages, on all links or on those of one member.
+    fn disturbance(
+        &mut self,
+        at: Micros,
+        most: u32,
+        make: impl Fn(Target, u32, Micros) -> FaultKind,
+    ) -> (Trigger, Micros, FaultKind) {
+        let target = if self.chance(50) { Target::All } else { Target::Member(self.member()) };
+        let rate = self.pick(&[10_000, 50_000, 200_000, 500_000]).min(most);
+        // An answer that is so late may arrive after the next request.
+        let stale = self.profile == Profile::Stale;
+        let by = self.span(MILLI, if stale { 1500 * MILLI } else { self.settings.election });
+        let lasts = self.span(self.settings.election, 4 * SECOND);
+        (Trigger::At(at), lasts, make(target, rate, by))
+    }
+
+    pub(super) fn either_sign(&mut self, low: u64, high: u64) -> i64 {
+        let size = self.between(low, high) as i64;
+        if self.chance(50) { -size } else { size }
+    }
+
+    /// A moment after a time: the first one for rare moments, any of the first ones for frequent
+    /// ones.
+    fn moment(&mut self, after: Micros) -> Trigger {
+        let disk =
+            [Moment::Accepts, Moment::Votes, Moment::Writes, Moment::Operates, Moment::Stores];
+        let lead = [Moment::Appends, Moment::Leads, Moment::Asks, Moment::Accepts, Moment::Votes];
+        let read = [Moment::Asks, Moment::Appends, Moment::Leads];
+        let lease = [Moment::Applies, Moment::Commits, Moment::Appends, Moment::Leads];
+        let snapshot = [
+            Moment::Keeps,
+            Moment::Installs,
+            Moment::Installs,
+            Moment::Operates,
+            Moment::Stores,
+            Moment::Starts,
+        ];
+        let moment = match self.profile {
+            Profile::Swarm | Profile::FigureEight | Profile::Rush | Profile::Patient => {
+                self.pick(MOMENTS)
+            }
+            Profile::Durable => self.pick(&disk),
+            Profile::Leaders => self.pick(&lead),
+            Profile::Stale => self.pick(&read),
+            Profile::Leases => self.pick(&lease),
+            Profile::Behind => self.pick(&snapshot),
+        };
+        let most = match moment {
+            Moment::Leads
+            | Moment::Starts
+            | Moment::Installs
+            | Moment::Compacts
+            | Moment::Replaces
+            | Moment::Opens
+            | Moment::Reconfigures
+            | Moment::Removes
+            | Moment::Completes
+            | Moment::AsksLeases => 1,
+            Moment::Votes => 2,
+            Moment::Keeps => 6,
+            Moment::Asks | Moment::Stores | Moment::Sweeps | Moment::CatchesUp => 4,
+            Moment::Accepts
+            | Moment::Commits
+            | Moment::Appends
+            | Moment::Writes
+            | Moment::Syncs
+            | Moment::Applies => 12,
+            Moment::Operates => 30,
+        };
+        let who = match moment {
+            Moment::Leads | Moment::Appends | Moment::Commits => Who::Leader,
+            Moment::Asks => self.pick(&[Who::Leader, Who::Leader, Who::Anyone]),
+            Moment::Keeps
+            | Moment::Installs
+            | Moment::Replaces
+            | Moment::Opens
+            | Moment::Reconfigures
+            | Moment::Removes
+            | Moment::Completes
+            | Moment::AsksLeases => Who::Anyone,
+            Moment::Accepts
+            | Moment::Votes
+            | Moment::Writes
+            | Moment::Operates
+            | Moment::Syncs
+            | Moment::Applies
+            | Moment::Stores
+            | Moment::Compacts
+            | Moment::Sweeps
+            | Moment::CatchesUp
+            | Moment::Starts => match self.random.below(4) {
+                0 => Who::Leader,
+                1 => Who::Anyone,
+                _ => Who::Member(self.member()),
+            },
+        };
+        Trigger::Nth { who, moment, nth: self.between(1, most) as u32, after }
+    }
+}

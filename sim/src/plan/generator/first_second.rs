@@ -1,0 +1,44 @@
+//! Members that go down while they still found their cluster, or just have.
+//!
+//! ```text
+//!   start --> files of a new directory --> who takes part --> a leader --> clients
+//!      0 ms ------ one fault after the other, each a few milliseconds long --- 1 s
+//! ```
+//! Other faults seldom begin so early. Drawn as fates of its own (`base/fate.rs`), so that it does not
+//! change what else a seed draws.
+//!
+//! Not here: directories that are lost later (`directories.rs`).
+
+use super::Draw;
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, SECOND};
+use crate::plan::types::{FaultKind, Target, Trigger};
+
+/// How many runs in a million have such faults.
+const RUNS: u32 = 30_000;
+/// The most of them in a run.
+const MOST: u64 = 6;
+
+impl Draw {
+    /// Adds such faults to a few runs.
+    pub(super) fn first_second(&mut self) {
+        let fate = Fate::new(self.settings.seed, "first second");
+        if !fate.happens(self.density.of(RUNS)) {
+            return;
+        }
+        self.settings.founding |= fate.named("founding").below(2);
+        for nth in 0..1 + fate.named("how many").below(MOST) {
+            let fate = fate.of(nth);
+            let at = fate.named("at").below(SECOND) / MILLI * MILLI;
+            let lasts = (1 + fate.named("lasts").below(300)) * MILLI;
+            let member = 1 + fate.named("member").below(self.settings.members) as u8;
+            let what = match fate.named("what").below(4) {
+                0 => FaultKind::PowerLoss(Target::All),
+                1 => FaultKind::PowerLoss(Target::Member(member)),
+                2 => FaultKind::Wipe(Target::Member(member)),
+                _ => FaultKind::Crash(Target::Member(member)),
+            };
+            self.add(Trigger::At(at), lasts, what);
+        }
+    }
+}

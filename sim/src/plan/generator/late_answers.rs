@@ -1,0 +1,33 @@
+//! Answers of the leader that come so late that their asker has been started again.
+//!
+//! Each process counts its questions from the beginning, so an answer to the one before it looks like one to its own
+//! question. Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
+//!
+//! Not here: how such answers are kept and sent (`cluster/late_responses.rs`).
+
+use super::Draw;
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, SECOND};
+use crate::plan::types::{FaultKind, Target, Trigger};
+
+/// How many runs in a million have such answers.
+const RUNS: u32 = 100_000;
+
+impl Draw {
+    /// Adds them to some runs, and members that are killed now and then.
+    pub(super) fn late_answers(&mut self) {
+        let fate = Fate::new(self.settings.seed, "late answers");
+        if self.settings.members < 2 || !fate.happens(self.density.of(RUNS)) {
+            return;
+        }
+        self.settings.late_answers = 1;
+        let mut at = SECOND;
+        while at < self.settings.duration {
+            let fate = fate.of(at);
+            let whom = Target::Member(1 + fate.named("member").below(self.settings.members) as u8);
+            let lasts = (1 + fate.named("lasts").below(50)) * MILLI;
+            self.add(Trigger::At(at), lasts, FaultKind::Crash(whom));
+            at += (600 + fate.named("pause").below(1500)) * MILLI;
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! A client watches from a revision that is compacted before the hub has heard of either.
+//!
+//! ```text
+//!   hub      stalled ................................ gets the watch first, then what was applied
+//!   client   put     watch from the next revision     put put     compact     put
+//! ```
+//! The request to watch waits for the hub while the revision that it starts at is written and
+//! compacted. Each step is common, but all of them in a row happened once in 100,000 random runs.
+//!
+//! The requests come from a client of their own, and are drawn as fates of their own (`base/fate.rs`),
+//! so that the rest of the plan does not change.
+
+use super::Draw;
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, Micros};
+use crate::plan::types::{
+    Actor, FaultKind, Keys, Op, Put, PutLease, Request, RevisionRef, Stream, Target, Trigger, Watch,
+};
+
+/// How many plans in a million have it.
+const SHARE: u32 = 30_000;
+/// How long the hubs are stalled.
+const STILL: Micros = 500 * MILLI;
+
+impl Draw {
+    /// Adds it to some plans.
+    pub(super) fn late_compaction(&mut self, ops: &mut Vec<Op>) {
+        let fate = Fate::new(self.settings.seed, "late-news");
+        if !fate.happens(self.density.of(SHARE)) {
+            return;
+        }
+        let at = (500 + fate.named("at").below(1500)) * MILLI;
+        self.add(Trigger::At(at), STILL, FaultKind::Stall(Target::All, Actor::Hub));
+        let client = self.settings.clients as u8;
+        self.settings.clients += 1;
+        let first = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
+        let requests = [
+            put(),
+            Request::Watch(from_the_next()),
+            put(),
+            put(),
+            Request::Compact { at: RevisionRef::Back(0), physical: false },
+            put(),
+        ];
+        ops.extend((first..).zip(requests).map(|(number, request)| {
+            let think = if number == first { at + MILLI } else { MILLI };
+            Op { number, client, think, request }
+        }));
+    }
+}
+
+fn put() -> Request {
+    Request::Put(Put { key: 0, size: Some(8), lease: PutLease::None, prev: false })
+}
+
+fn from_the_next() -> Watch {
+    Watch {
+        stream: Stream(0),
+        keys: Keys::From(0),
+        from: Some(RevisionRef::Ahead(1)),
+        id: None,
+        without: None,
+        prev: false,
+        fragment: false,
+        progress: false,
+    }
+}

@@ -1,0 +1,62 @@
+//! Requests about leases: a few short leases, some of them renewed for a while.
+//!
+//! Leases are about time. So a run is long enough for several of them to expire, and the renewals
+//! that matter come shortly before that.
+
+use super::{Draw, Profile};
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::plan::types::{Lease, Request};
+
+/// The leases that clients share. Any number but 0 is an id.
+const NAMES: [Lease; 5] = [Lease::Id(1), Lease::Id(2), Lease::Id(-3), Lease::Own, Lease::Own];
+/// Ids from here on belong to one client each.
+const FIRST_OF_A_CLIENT: i64 = 100;
+/// Their TTLs, in seconds.
+const TTLS: [i64; 7] = [1, 1, 1, 2, 2, 4, 6];
+
+impl Draw {
+    /// A request about a lease.
+    pub(super) fn lease_request(&mut self) -> Request {
+        let lease = self.lease();
+        // If a run is mostly about leases, fewer of them are revoked, so that some expire.
+        let rare = self.profile == Profile::Leases && self.chance(75);
+        match self.random.below(20) {
+            14..17 if rare => Request::Grant { lease, ttl: self.pick(&TTLS) },
+            0..6 => Request::Grant { lease, ttl: self.pick(&TTLS) },
+            6..11 => {
+                let every = self.span(100 * MILLI, 1100 * MILLI);
+                Request::Keep { lease, every, times: self.between(2, 12) as u32 }
+            }
+            11..14 => Request::KeepAlive(lease),
+            14..17 => Request::Revoke(lease),
+            17..19 => Request::TimeToLive { lease, keys: self.chance(50) },
+            _ => Request::Leases,
+        }
+    }
+
+    /// What a client asks right after a request, with the pauses before it. A lease that was
+    /// revoked may be granted again at once, so that late messages about the old one find the new
+    /// one. And a lease may be left alone until it is about to expire, and then be revoked and
+    /// granted again.
+    pub(super) fn follow_up(&mut self, client: u8, request: &Request) -> Vec<(Micros, Request)> {
+        if let Request::Revoke(lease) = *request
+            && self.chance(60)
+        {
+            return vec![(MILLI, Request::Grant { lease, ttl: self.pick(&TTLS) })];
+        }
+        if matches!(request, Request::TimeToLive { .. }) && self.profile == Profile::Leases {
+            let lease = Lease::Id(FIRST_OF_A_CLIENT + i64::from(client));
+            return vec![
+                (MILLI, Request::Grant { lease, ttl: 1 }),
+                (SECOND + self.span(0, 600 * MILLI), Request::Revoke(lease)),
+                (MILLI, Request::Grant { lease, ttl: 6 }),
+            ];
+        }
+        Vec::new()
+    }
+
+    /// One of the shared leases.
+    pub(super) fn lease(&mut self) -> Lease {
+        if self.profile == Profile::Leases { self.pick(&NAMES[..2]) } else { self.pick(&NAMES) }
+    }
+}

@@ -1,0 +1,21 @@
+//! Clients that leave a member without a leader, instead of waiting there for events.
+//!
+//! Not here: what their members owe them (`invariants/require_leader.rs`).
+
+use super::Draw;
+use crate::base::fate::Fate;
+
+/// In how many plans in a million there are such clients.
+const LED: u32 = 250_000;
+
+impl Draw {
+    /// Lets every second stream of some plans need a leader.
+    pub(super) fn led_streams(&mut self) {
+        let settings = &mut self.settings;
+        // Where every call must succeed, nobody may be refused for want of a leader.
+        let may_refuse = settings.calm + settings.disturbance == 0;
+        if may_refuse && Fate::new(settings.seed, "led streams").happens(LED) {
+            settings.led_streams = 2;
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Leaders that fall while a renewal is under way to them, and stay away for a while.
+//!
+//! ```text
+//!   n2 --renew lease 7--> n1, the leader, is cut off      n2 or n3 leads: who renews lease 7?
+//! ```
+//! Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
+//!
+//! Not here: what becomes of the question (`invariants/lease_requests.rs`).
+
+use super::{Draw, Profile};
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, SECOND};
+use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
+
+/// How many of a million runs of the profile `Leases` have it.
+const RUNS: u32 = 300_000;
+
+impl Draw {
+    /// Lets the leaders of some runs fall at such moments, and for nothing else.
+    pub(super) fn lost_renewals(&mut self) {
+        let fate = Fate::new(self.settings.seed, "lost renewals");
+        if self.profile != Profile::Leases || !fate.happens(self.density.of(RUNS)) {
+            return;
+        }
+        self.faults.clear();
+        let (who, moment, lasts) = (Who::Anyone, Moment::AsksLeases, 3 * SECOND);
+        for nth in 0..self.settings.duration / lasts + 1 {
+            let fate = fate.of(nth);
+            let after = nth * lasts + fate.named("after").below(500) * MILLI;
+            let when = Trigger::Nth { who, moment, nth: 1 + fate.below(4) as u32, after };
+            let what = if fate.named("what").below(2) == 0 {
+                FaultKind::Crash(Target::Leader)
+            } else {
+                Self::cut_off(Target::Leader)
+            };
+            self.add(when, lasts, what);
+        }
+    }
+}

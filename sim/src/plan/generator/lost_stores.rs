@@ -1,0 +1,74 @@
+//! Members whose key space is lost while their log is whole.
+//!
+//! Drawn as fates of their own (`base/fate.rs`), so that they do not change what else a seed draws.
+
+use super::Draw;
+use crate::base::fate::{ALWAYS, Fate};
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
+
+/// How many runs in a million have such faults.
+const RUNS: u32 = 60_000;
+/// In how many of these, in a million, the snapshot is slow instead.
+const SLOW: u32 = 200_000;
+/// The most of them in a run.
+const MOST: u64 = 3;
+
+impl Draw {
+    /// Adds such faults to a few runs. The former release refuses to start without its key space.
+    pub(super) fn lost_stores(&mut self) {
+        let fate = Fate::new(self.settings.seed, "lost stores");
+        let settings = &self.settings;
+        if settings.members == 1 || settings.former > 0 || !fate.happens(self.density.of(RUNS)) {
+            return;
+        }
+        let (members, from) = (settings.members, SECOND / 2);
+        let until = settings.duration.saturating_sub(from).max(1);
+        if fate.named("slow").happens(SLOW) {
+            return self.slow_snapshot(fate);
+        }
+        for nth in 0..=fate.named("how many").below(MOST) {
+            let fate = fate.of(nth);
+            let at = from + fate.named("at").below(until) / MILLI * MILLI;
+            let lasts = (50 + fate.named("lasts").below(2000)) * MILLI;
+            let whom = match fate.named("leader").happens(300_000) {
+                true => Target::Leader,
+                false => Target::Member(fate.named("member").below(members) as u8 + 1),
+            };
+            self.add(Trigger::At(at), lasts, FaultKind::LoseStore(whom));
+            // Two that would ask each other first.
+            if members > 3 && fate.named("both").happens(300_000) {
+                for whom in [1, 2] {
+                    self.add(Trigger::At(at), lasts, FaultKind::LoseStore(Target::Member(whom)));
+                }
+            }
+            if fate.named("helper").happens(500_000) {
+                self.crash_helper(at, fate.named("first"));
+                self.crash_helper(at, fate.named("second"));
+            }
+        }
+    }
+
+    /// A member comes back without its store and behind the leader's log, over links so slow that a snapshot takes
+    /// many election timeouts.
+    fn slow_snapshot(&mut self, fate: Fate) {
+        let settings = &mut self.settings;
+        (settings.discard, settings.tail, settings.part) = (2, 0, 1);
+        let (election, duration) = (settings.election, settings.duration);
+        let whom = Target::Member(fate.named("member").below(settings.members) as u8 + 1);
+        let at = duration / 4 / MILLI * MILLI;
+        self.add(Trigger::At(at), SECOND, FaultKind::LoseStore(whom));
+        let slow = FaultKind::Delay(whom, ALWAYS, election / 3 / MILLI * MILLI);
+        self.add(Trigger::At(at), duration - at, slow);
+    }
+
+    /// While a state arrives, another member crashes: perhaps the one that gives it.
+    fn crash_helper(&mut self, after: Micros, fate: Fate) {
+        let nth = 1 + fate.named("part").below(4) as u32;
+        let when = Trigger::Nth { who: Who::Anyone, moment: Moment::Keeps, nth, after };
+        let whom = fate.named("which").below(self.settings.members) as u8 + 1;
+        let lasts = (10 + fate.named("away").below(500)) * MILLI;
+        self.add(when, lasts, FaultKind::Crash(Target::Member(whom)));
+        self.settings.part = self.settings.part.min(300);
+    }
+}

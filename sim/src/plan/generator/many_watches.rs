@@ -1,0 +1,79 @@
+//! Many watches of small spans on one member, which come and go while their keys change.
+//!
+//! ```text
+//!   k20 ....................................... k60
+//!     [-----)   [---)      [--------------)              about twenty at a time
+//!         [-----------------)    [--)   [-----)          every change is looked up among them
+//! ```
+//! A member finds the watchers of a key in a tree of spans, which must know after each change how far its branches
+//! reach. Watches of everything find every key in any tree.
+//!
+//! All of it is a fate of its own (`base/fate.rs`), so that the rest of the plan does not change.
+//!
+//! Not here: watches at old revisions and slow readers (`watch.rs`).
+
+use super::Draw;
+use crate::base::fate::Fate;
+use crate::base::time::MILLI;
+use crate::plan::types::{Keys, Op, Put, PutLease, Request, Stream, Watch};
+
+/// How many plans in a million have them.
+const SHARE: u32 = 40_000;
+/// The keys that are watched. Hardly anybody else uses them.
+const FIRST: u8 = 20;
+const KEYS: u64 = 40;
+/// So many watches there are before the first one ends.
+const AT_ONCE: usize = 20;
+
+impl Draw {
+    /// Adds many watches to a few plans, and a client that changes their keys.
+    pub(super) fn many_watches(&mut self, ops: &mut Vec<Op>) {
+        let fate = Fate::new(self.settings.seed, "many watches");
+        if !fate.happens(self.density.of(SHARE)) {
+            return;
+        }
+        let watcher = self.settings.clients as u8;
+        self.settings.clients += 2;
+        let first = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
+        let (mut open, mut left) = (Vec::new(), [self.settings.duration; 2]);
+        for number in first.. {
+            let fate = fate.of(u64::from(number - first));
+            let watches = number % 2 == 0;
+            let request = match watches {
+                false => Request::Put(put(fate)),
+                true if open.len() >= AT_ONCE && fate.named("ends").below(2) == 0 => {
+                    let which = fate.named("which").below(open.len() as u64) as usize;
+                    Request::Cancel(open.swap_remove(which))
+                }
+                true => {
+                    open.push(number);
+                    Request::Watch(watch(fate))
+                }
+            };
+            let think = (1 + fate.named("think").below(40)) * MILLI;
+            let Some(rest) = left[usize::from(watches)].checked_sub(think) else { break };
+            left[usize::from(watches)] = rest;
+            ops.push(Op { number, client: watcher + u8::from(!watches), think, request });
+        }
+    }
+}
+
+fn put(fate: Fate) -> Put {
+    let key = FIRST + fate.named("key").below(KEYS) as u8;
+    Put { key, size: Some(8), lease: PutLease::None, prev: false }
+}
+
+fn watch(fate: Fate) -> Watch {
+    let first = fate.named("first").below(KEYS - 1);
+    let end = first + 1 + fate.named("end").below(KEYS - first);
+    Watch {
+        stream: Stream(0),
+        keys: Keys::Span(FIRST + first as u8, FIRST + end as u8),
+        from: None,
+        id: None,
+        without: None,
+        prev: false,
+        fragment: false,
+        progress: false,
+    }
+}

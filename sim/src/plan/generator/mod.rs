@@ -1,0 +1,314 @@
+//! Draws a plan from a seed. Every run leaves most kinds of faults out (swarm testing).
+//!
+//! ```text
+//!   seed --> profile --> settings, faults, operations
+//!
+//!   Swarm         any subset of faults, of any strength
+//!   Durable       power losses while the disk is written, long values
+//!   Leaders       leaders that are cut off right after they appended, or crash
+//!   Stale         leaders that are cut off or paused, with slow clocks, and asked to read
+//!   Rush          many clients at once, so that requests come in batches; sometimes with repeated
+//!                 messages and many changes of leader
+//!   FigureEight   the schedule of figure 8 of the Raft paper, repeatedly
+//!   Behind        members that are away for long, short logs, crashes while a snapshot is sent,
+//!                 stored or installed
+//!   Leases        leases renewed, revoked and granted again, while entries are applied late
+//!   Patient       long partitions, and clients that wait until their member answers
+//! ```
+//! Crashes at random times do not find a missing sync, and leaders that are never deposed serve no
+//! stale read. So many faults wait for a moment of the protocol, and some profiles aim at what has
+//! been weak in real systems. To leave whole kinds of faults out finds more than to have a little
+//! of each.
+//!
+//! Not here: how many rare things a plan has (`generator/density.rs`), which faults (`generator/faults.rs`), what clients
+//! ask (`generator/ops.rs`), clients that take locks (`locks.rs`), how long a run goes on after its faults
+//! (`invariants/liveness/mod.rs`).
+
+mod availability;
+mod catch_up;
+mod connections;
+mod damaged_logs;
+mod damaged_twice;
+mod density;
+mod directories;
+mod failover;
+mod faults;
+mod figure_eight;
+mod first_second;
+mod known_to_removed;
+mod late_answers;
+mod late_compaction;
+mod late_echoes;
+mod lease;
+mod led_streams;
+mod lifecycle;
+mod locks;
+mod long_links;
+mod long_stalls;
+mod lost_renewals;
+mod lost_stores;
+mod many_keys;
+mod many_watches;
+mod membership;
+mod needed_members;
+mod operations;
+mod ops;
+mod preallocator;
+mod regrant;
+mod removed_learners;
+mod removed_segments;
+mod repeated_forwards;
+mod replacements;
+mod second_falls;
+mod second_snapshot;
+mod short_logs;
+mod slow_consumers;
+mod slow_links;
+mod store_replacement;
+mod together;
+mod txn;
+mod users;
+mod watch;
+
+use quorate_core::random::Random;
+
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::plan::types::{Fault, Plan, Settings};
+use density::Density;
+
+/// How many runs in a million have members with the times that they have by default.
+const DEFAULT_TIMES: u32 = 40_000;
+/// The TTL of a lease that must end under several leaders, in seconds.
+const LONG_LEASE: u64 = 12;
+/// Short spans are drawn in steps of this.
+const STEP: Micros = 10;
+
+/// Which kind of weakness a run looks for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Profile {
+    Swarm,
+    Durable,
+    Leaders,
+    Stale,
+    FigureEight,
+    Rush,
+    Behind,
+    Leases,
+    Patient,
+}
+
+impl Profile {
+    /// Each with its share of a hundred seeds, and of a hundred busy plans. Leases and snapshots go wrong
+    /// in the most ways, so these get the most of them.
+    const SHARES: [(Self, u64, u64); 9] = [
+        (Self::Swarm, 28, 10),
+        (Self::Leases, 7, 17),
+        (Self::Behind, 8, 25),
+        (Self::Durable, 17, 8),
+        (Self::Leaders, 13, 8),
+        (Self::Stale, 14, 8),
+        (Self::FigureEight, 4, 8),
+        (Self::Rush, 4, 8),
+        (Self::Patient, 5, 8),
+    ];
+
+    fn draw(random: &mut Random, density: Density) -> Self {
+        let (roll, mut below) = (random.below(100), 0);
+        let drawn = Self::SHARES.into_iter().find(|(_, of_seeds, of_busy)| {
+            below += density.if_busy(of_busy, of_seeds);
+            roll < below
+        });
+        drawn.expect("the shares add up to a hundred").0
+    }
+}
+
+/// A plan that is being drawn.
+struct Draw {
+    density: Density,
+    random: Random,
+    profile: Profile,
+    settings: Settings,
+    faults: Vec<Fault>,
+}
+
+impl Plan {
+    /// The plan that a seed decides.
+    #[must_use]
+    pub fn draw(seed: u64) -> Self {
+        draw(seed, Density::of_seed(seed)).with_fast_failover()
+    }
+
+    /// A plan with many of the things that few plans have. Some seeds draw it by themselves.
+    #[must_use]
+    pub fn dense(seed: u64) -> Self {
+        draw(seed, Density::Dense).with_fast_failover()
+    }
+
+    /// A long plan with many requests, and fewer faults at once than a dense one. The guided search draws these.
+    #[must_use]
+    pub fn busy(seed: u64) -> Self {
+        draw(seed, Density::Busy).with_fast_failover()
+    }
+}
+
+/// The plan of a seed.
+fn draw(seed: u64, density: Density) -> Plan {
+    let mut random = Random::new(seed);
+    let profile = Profile::draw(&mut random, density);
+    let settings = Settings { seed, ..Settings::default() };
+    let mut draw = Draw { density, random, profile, settings, faults: Vec::new() };
+    draw.settings();
+    if let Some(plan) = draw.slow_links().or_else(|| draw.long_links()) {
+        return plan;
+    }
+    draw.faults();
+    let mut ops = draw.ops();
+    draw.catch_up();
+    draw.slow_preallocator();
+    if draw.profile == Profile::Rush && draw.chance(50) {
+        draw.repeat_messages(&mut ops);
+    }
+    draw.late_compaction(&mut ops);
+    draw.regrant(&mut ops);
+    slow_consumers::draw(&mut draw.settings);
+    draw.connections();
+    draw.directories();
+    draw.first_second();
+    draw.lost_stores();
+    draw.lifecycle();
+    draw.crash_during_replacement();
+    draw.many_keys(&mut ops);
+    draw.users(&mut ops);
+    draw.operations();
+    draw.membership();
+    draw.changes_together();
+    draw.late_echoes();
+    draw.damaged_logs();
+    draw.second_falls();
+    draw.short_logs();
+    draw.removed_segments(&mut ops);
+    draw.many_watches(&mut ops);
+    draw.removed_learners();
+    draw.damaged_twice();
+    draw.late_answers();
+    draw.lost_renewals();
+    draw.known_to_removed(&mut ops);
+    draw.needed_member();
+    draw.stalled_store();
+    draw.slow_last_part();
+    draw.availability();
+    draw.led_streams();
+    draw.widen_window();
+    let plan = Plan { settings: draw.settings, faults: draw.faults, ops, ..Plan::default() };
+    plan.with_drawn_lock_clients()
+}
+
+impl Draw {
+    fn settings(&mut self) {
+        let members = match self.profile {
+            Profile::Swarm => self.pick(&[1, 3, 3, 3, 3, 5, 5]),
+            Profile::Durable => self.pick(&[1, 1, 3, 3, 3, 5]),
+            Profile::Leaders => self.pick(&[3, 3, 5, 5, 5]),
+            Profile::Stale
+            | Profile::Rush
+            | Profile::Patient
+            | Profile::Behind
+            | Profile::Leases => self.pick(&[3, 3, 3, 5]),
+            Profile::FigureEight => 3,
+        };
+        let (clients, patience, duration) = match self.profile {
+            Profile::Swarm
+            | Profile::Durable
+            | Profile::Leaders
+            | Profile::Stale
+            | Profile::Behind => (self.between(3, 8), self.between(300, 2000), self.between(6, 10)),
+            Profile::FigureEight => (self.between(3, 8), self.between(300, 1000), 10),
+            // Short patience: what clients gave up is still in progress when they ask again.
+            Profile::Leases => (self.between(5, 10), self.between(40, 400), self.between(4, 6)),
+            Profile::Rush => (self.between(10, 24), self.between(300, 1000), self.between(2, 3)),
+            Profile::Patient => (self.between(3, 8), self.between(6000, 9000), self.between(8, 12)),
+        };
+        let figure_eight = self.profile == Profile::FigureEight;
+        let behind = self.profile == Profile::Behind;
+        let heartbeat = if figure_eight { 20 } else { self.pick(&[20, 30, 50]) } * MILLI;
+        let latency = self.short(100, 3 * MILLI);
+        let seed = self.settings.seed;
+        let checkpoint = self.pick(&[1, 2, 300]) * SECOND;
+        self.settings = Settings {
+            seed,
+            members,
+            duration: duration * self.density.if_busy(2, 1) * SECOND,
+            heartbeat,
+            election: heartbeat * self.between(6, 10),
+            latency,
+            jitter: self.short(0, 2 * latency),
+            service: self.short(10, 100),
+            disk_write: self.short(20, 200),
+            disk_sync: self.short(100, 4 * MILLI),
+            segment: self.pick(&[4, 8, 16, 64]) << 10,
+            discard: if behind { self.pick(&[4, 8]) } else { self.pick(&[8, 32, 128, 1000]) },
+            tail: if behind { self.pick(&[0, 2, 4]) } else { self.pick(&[0, 8, 32, 1000]) },
+            part: if behind { self.pick(&[1, 50, 300]) } else { self.pick(&[200, 1000, 100_000]) },
+            store_every: self.between(5, 100) * MILLI,
+            store_sync: if behind { 100 } else { self.between(100, 1000) } * MILLI,
+            sweep: self.pick(&[1, 3, 10, 1000]),
+            sweep_pause: self.pick(&[1, 5, 10]) * MILLI,
+            page: self.pick(&[1, 2, 5, 100]),
+            checkpoint,
+            long_lease: if checkpoint == SECOND && self.chance(15) { LONG_LEASE } else { 0 },
+            watch_queue: self.pick(&[200, 1000, 10_000]),
+            watch_message: self.pick(&[1, 300, 4000]),
+            watch_fragment: self.pick(&[100, 400, 4000]),
+            watch_fetch: self.pick(&[1, 3, 20]),
+            watch_cohort: self.pick(&[1, 3, 100]),
+            progress: self.between(100, 1000) * MILLI,
+            clients,
+            patience: patience * MILLI,
+            moves: u64::from(self.profile != Profile::Stale && self.chance(60)),
+            small_worlds: 1,
+            ..Settings::default()
+        };
+        if !figure_eight && Fate::new(seed, "default times").happens(DEFAULT_TIMES) {
+            (self.settings.heartbeat, self.settings.election) = (100 * MILLI, SECOND);
+        }
+    }
+
+    /// Client operations per second, of all clients together.
+    fn rate(&self) -> u64 {
+        match self.profile {
+            Profile::Swarm
+            | Profile::Durable
+            | Profile::Leaders
+            | Profile::Stale
+            | Profile::Behind
+            | Profile::FigureEight => self.density.if_busy(50, 20),
+            Profile::Leases => 100,
+            Profile::Rush => 250,
+            Profile::Patient => 10,
+        }
+    }
+
+    /// A span between two, in whole milliseconds, so that plans are easy to read.
+    fn span(&mut self, low: Micros, high: Micros) -> Micros {
+        self.between(low / MILLI, high / MILLI) * MILLI
+    }
+
+    /// A short span, in hundredths of milliseconds.
+    fn short(&mut self, low: Micros, high: Micros) -> Micros {
+        self.between(low / STEP, high / STEP) * STEP
+    }
+
+    /// One of `low..=high`.
+    fn between(&mut self, low: u64, high: u64) -> u64 {
+        low + self.random.below(high.saturating_sub(low) + 1)
+    }
+
+    fn pick<T: Clone>(&mut self, all: &[T]) -> T {
+        all[self.random.below(all.len() as u64) as usize].clone()
+    }
+
+    fn chance(&mut self, percent: u64) -> bool {
+        self.random.below(100) < percent
+    }
+}

@@ -1,0 +1,37 @@
+//! Removals of a member that the quorum needs, because another one is down.
+//!
+//! ```text
+//!   n1  [------ down ------------------]
+//!   n2              remove                  without n1 and n2, n3 could commit nothing
+//! ```
+//! Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
+//!
+//! Not here: what the leader must not do then (`invariants/raft/mod.rs`).
+
+use super::Draw;
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, SECOND};
+use crate::plan::types::{FaultKind, MemberOp, Settings, Target, Trigger};
+
+/// How many of a million runs in which three members change have such a removal.
+const RUNS: u32 = 300_000;
+
+impl Draw {
+    /// Adds one to some runs.
+    pub(super) fn needed_member(&mut self) {
+        let Settings { seed, members, reserve, election, .. } = self.settings;
+        let fate = Fate::new(seed, "needed member");
+        if reserve == 0 || members != 3 || !fate.happens(self.density.of(RUNS)) {
+            return;
+        }
+        let down = fate.named("down").below(members);
+        let [down, removed] = [down, (down + 1) % members].map(|at| Target::Member(at as u8 + 1));
+        let at = SECOND / 4 + fate.named("at").below(1000) * MILLI;
+        self.add(Trigger::At(at), 6 * election, FaultKind::Crash(down));
+        self.add(
+            Trigger::At(at + 4 * election),
+            MILLI,
+            FaultKind::Members(removed, MemberOp::Remove),
+        );
+    }
+}

@@ -1,0 +1,84 @@
+//! Members with little room, members that compact history by themselves, some that compare their keys or
+//! are backed up, some of different releases, and some with keys of API version 2.
+//!
+//! All are fates of their own (`base/fate.rs`), so that they do not change what else a seed draws.
+
+use super::{Draw, Profile};
+use crate::base::fate::Fate;
+use crate::base::time::MILLI;
+use crate::plan::types::VALUE_CACHES;
+
+/// How many plans in a million have a quota.
+const QUOTAS: u32 = 80_000;
+/// And in how many the parts of a process come late now and then.
+const HICCUPS: u32 = 250_000;
+/// And in how many others write between two steps of a read.
+const READ_PAUSES: u32 = 150_000;
+/// And in how many a leader remembers few forwarded requests.
+const FORWARDS: u32 = 100_000;
+/// And in how many only a few entries are on their way to a follower at a time.
+const WINDOWS: u32 = 150_000;
+/// And how many have a retention.
+const RETENTIONS: u32 = 80_000;
+/// And in how many the members are compared.
+const COMPARISONS: u32 = 150_000;
+/// And in how many they are backed up.
+const BACKUPS: u32 = 80_000;
+/// And in how many the members run different releases.
+const VERSIONS: u32 = 80_000;
+/// And in how many there are keys of API version 2.
+const V2_KEYS: u32 = 80_000;
+/// And how many have `oddities 3`. Its deletes keep the keyspace small, which hides other bugs.
+const LATEST_FEATURES: u32 = 150_000;
+
+impl Draw {
+    /// Adds a quota, a retention, comparisons, backups or releases to some plans.
+    pub(super) fn operations(&mut self) {
+        let fate = Fate::new(self.settings.seed, "operations");
+        if fate.named("quota").happens(self.density.of(QUOTAS)) {
+            self.settings.quota = 1000 + fate.named("bytes").below(10_000);
+        }
+        if fate.named("retention").happens(self.density.of_harmless(RETENTIONS)) {
+            self.settings.history_kept = (200 + fate.named("time").below(2000)) * MILLI;
+        }
+        if fate.named("comparison").happens(self.density.of_harmless(COMPARISONS)) {
+            self.settings.comparison = (100 + fate.named("interval").below(2000)) * MILLI;
+        }
+        if fate.named("hiccups").happens(self.density.of_harmless(HICCUPS)) {
+            self.settings.hiccups = [500, 2000, 10_000][fate.named("rate").below(3) as usize];
+        }
+        self.settings.field_reads = [0, 8, 8, 30][fate.named("field reads").below(4) as usize];
+        if fate.named("read pause").happens(self.density.of_harmless(READ_PAUSES)) {
+            self.settings.read_pause = (1 + fate.named("pause").below(15)) * MILLI;
+            self.settings.field_reads = 3;
+        }
+        if fate.named("forwards").happens(self.density.of_harmless(FORWARDS)) {
+            self.settings.forwards = 1 + fate.named("remembered").below(8);
+        }
+        // Where clients ask much, followers could not keep up.
+        let asks_much = matches!(self.profile, Profile::Rush | Profile::Leases);
+        if !asks_much
+            && self.settings.window == 0
+            && fate.named("window").happens(self.density.of_harmless(WINDOWS))
+        {
+            let bytes = fate.named("bytes under way").below(3);
+            self.settings.window = [100, 300, 1000][bytes as usize];
+        }
+        self.settings.oddities = 2 + u64::from(fate.named("features").happens(LATEST_FEATURES));
+        if fate.named("value caches").below(3) == 0 {
+            self.settings.oddities += VALUE_CACHES;
+        }
+        self.settings.backups =
+            fate.named("backups").happens(self.density.of_harmless(BACKUPS)).into();
+        // The first release stops at an entry about versions, or about keys of API version 2.
+        if self.settings.former == 0
+            && fate.named("versions").happens(self.density.of_harmless(VERSIONS))
+        {
+            self.settings.versions = (300 + fate.named("downgrades").below(1500)) * MILLI;
+        }
+        if self.settings.former == 0 {
+            self.settings.v2_keys =
+                fate.named("v2").happens(self.density.of_harmless(V2_KEYS)).into();
+        }
+    }
+}

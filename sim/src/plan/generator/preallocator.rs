@@ -1,0 +1,34 @@
+//! The helper that makes the next log segment is late.
+//!
+//! A log that fills its segments faster than new ones are made must wait. This is rare as long as
+//! the helper is fast, so it is stalled in some runs.
+//!
+//! Not here: what the helper does (`cluster/preallocator.rs`).
+
+use super::Draw;
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, SECOND};
+use crate::plan::types::{Actor, FaultKind, Target, Trigger};
+
+/// How many runs in a million have it.
+const SHARE: u32 = 150_000;
+
+impl Draw {
+    /// Adds the stalls. They are fates of their own, so that they do not change what else a seed
+    /// draws.
+    pub(super) fn slow_preallocator(&mut self) {
+        let fate = Fate::new(self.settings.seed, "preallocator");
+        if !fate.named("slow").happens(self.density.of(SHARE)) {
+            return;
+        }
+        let end = self.settings.duration / MILLI;
+        for n in 0..2 {
+            let fate = fate.of(n);
+            let member = fate.named("member").below(self.settings.members) as u8 + 1;
+            let at = fate.named("at").below(end) * MILLI;
+            let lasts = SECOND / 10 + fate.named("lasts").below(900) * MILLI;
+            let what = FaultKind::Stall(Target::Member(member), Actor::Preallocator);
+            self.add(Trigger::At(at), lasts, what);
+        }
+    }
+}

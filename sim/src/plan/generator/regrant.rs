@@ -1,0 +1,70 @@
+//! A lease is revoked and granted again while the leader is about to expire it.
+//!
+//! ```text
+//!   logs       nothing becomes durable .................................... all of it does
+//!   clients    revoke, put, grant again: all are in the leader's log
+//!   leader                            the first lease expires: its end follows in the log
+//!   clients                                                does the second lease still exist?
+//! ```
+//! The end of the first lease must not end the second one. This happened once in 16,000 random
+//! runs. In other plans the first lease is a long one, and the leader is about to write a checkpoint of it,
+//! which must not shorten the second one.
+//!
+//! The requests come from clients of their own, and are drawn as fates of their own (`base/fate.rs`), so
+//! that the rest of the plan does not change.
+
+use super::Draw;
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::plan::types::{Actor, FaultKind, Lease, Op, Put, PutLease, Request, Target, Trigger};
+
+/// How many plans in a million have it.
+const SHARE: u32 = 30_000;
+/// And in how many it is about a checkpoint.
+const CHECKPOINTS: u32 = 20_000;
+/// How long the logs are stalled. A leader checks its leases more often than that.
+const STILL: Micros = 600 * MILLI;
+
+impl Draw {
+    /// Adds it to some plans. No other client uses these leases.
+    pub(super) fn regrant(&mut self, ops: &mut Vec<Op>) {
+        let fate = Fate::new(self.settings.seed, "regrant");
+        if fate.happens(self.density.of_harmless(SHARE)) {
+            self.grant_again(fate, (Lease::Id(400), 1), ops);
+        }
+        let fate = Fate::new(self.settings.seed, "regrant at a checkpoint");
+        if fate.happens(self.density.of_harmless(CHECKPOINTS)) {
+            self.settings.checkpoint = SECOND;
+            self.grant_again(fate, (Lease::Id(401), 5), ops);
+        }
+    }
+
+    /// The first lease has this TTL, and is revoked a second later.
+    fn grant_again(&mut self, fate: Fate, (lease, ttl): (Lease, i64), ops: &mut Vec<Op>) {
+        let first = (500 + fate.named("at").below(2000)) * MILLI;
+        let again = first + SECOND - 50 * MILLI;
+        self.add(Trigger::At(again - 10 * MILLI), STILL, FaultKind::Stall(Target::All, Actor::Log));
+        let clients = self.settings.clients as u8;
+        let (one, other, writer) = (clients, clients + 1, clients + 2);
+        self.settings.clients += 3;
+        let number = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
+        let grant = |ttl| Request::Grant { lease, ttl };
+        let put = Put { key: 0, size: Some(8), lease: PutLease::None, prev: false };
+        let look = Request::TimeToLive { lease, keys: false };
+        let steps = [
+            (one, first, grant(ttl)),
+            (one, again - first, Request::Revoke(lease)),
+            // Its revision shows which of the two came first.
+            (writer, again + 20 * MILLI, Request::Put(put)),
+            (other, again + 40 * MILLI, grant(6)),
+            (other, 10 * MILLI, look.clone()),
+            (other, 300 * MILLI, look),
+        ];
+        ops.extend((number..).zip(steps).map(|(number, (client, think, request))| Op {
+            number,
+            client,
+            think,
+            request,
+        }));
+    }
+}

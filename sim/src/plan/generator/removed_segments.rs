@@ -1,0 +1,43 @@
+//! Power that goes while several files of the log are removed.
+//!
+//! ```text
+//!   1.wal  2.wal  3.wal  4.wal     the store holds all that is in the first three
+//!     x      x                     power: which of the two removals are on the disk?
+//! ```
+//! Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
+
+use super::Draw;
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, SECOND};
+use crate::plan::types::{FaultKind, Moment, Op, Request, Target, Trigger, Who};
+
+/// How many runs in a million have this.
+const RUNS: u32 = 30_000;
+/// The most such losses of power in a run.
+const MOST: u64 = 6;
+/// Values that fill a file in a few entries.
+const LONG: u32 = 900;
+
+impl Draw {
+    /// Adds it to a few runs.
+    pub(super) fn removed_segments(&mut self, ops: &mut [Op]) {
+        let fate = Fate::new(self.settings.seed, "removed segments");
+        if !fate.happens(self.density.of(RUNS)) {
+            return;
+        }
+        (self.settings.segment, self.settings.discard, self.settings.tail) = (4 << 10, 32, 0);
+        for op in &mut *ops {
+            if let Request::Put(put) = &mut op.request {
+                put.size = Some(LONG);
+            }
+        }
+        for nth in 0..1 + fate.named("how many").below(MOST) {
+            let fate = fate.of(nth);
+            let after = fate.named("after").below(self.settings.duration - SECOND) / MILLI * MILLI;
+            let moment = Moment::Removes;
+            let nth = 1 + fate.named("nth").below(4) as u32;
+            let when = Trigger::Nth { who: Who::Anyone, moment, nth, after };
+            self.add(when, 100 * MILLI, FaultKind::PowerLoss(Target::It));
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! Members that lose power soon after a start, when others have already heard from them.
+//!
+//! ```text
+//!   crash --> start: it says which start this is --> power: does its disk know that it has said so?
+//! ```
+//! Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
+
+use super::Draw;
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, SECOND};
+use crate::plan::types::{FaultKind, Target, Trigger};
+
+/// How many runs in a million have such members.
+const RUNS: u32 = 30_000;
+
+impl Draw {
+    /// Adds them to a few runs.
+    pub(super) fn second_falls(&mut self) {
+        let fate = Fate::new(self.settings.seed, "second falls");
+        if !fate.happens(self.density.of(RUNS)) {
+            return;
+        }
+        let mut at = SECOND / 2;
+        while at < self.settings.duration {
+            let fate = fate.of(at);
+            let whom = Target::Member(1 + fate.named("member").below(self.settings.members) as u8);
+            let lasts = (1 + fate.named("lasts").below(100)) * MILLI;
+            let soon = at + lasts + fate.named("soon").below(60) * MILLI;
+            self.add(Trigger::At(at), lasts, FaultKind::Crash(whom));
+            self.add(Trigger::At(soon), 50 * MILLI, FaultKind::PowerLoss(whom));
+            at = soon + (200 + fate.named("pause").below(1000)) * MILLI;
+        }
+    }
+}

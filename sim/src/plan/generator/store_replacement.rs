@@ -1,0 +1,38 @@
+//! Crashes while a snapshot replaces the durable copy of a store, after any of its steps.
+//!
+//! There are only a few such steps, and faults that wait for other moments hardly ever hit one. All
+//! of it is drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed
+//! draws.
+
+use super::{Draw, Profile};
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, SECOND};
+use crate::plan::types::{FaultKind, Moment, Target, Trigger, Who};
+
+/// How many of the runs of the profile `Behind` have it, in millionths.
+const SHARE: u32 = 600_000;
+/// How many steps it takes to replace a small store.
+const STEPS: u64 = 9;
+
+impl Draw {
+    /// Adds a crash, and perhaps a power loss right after the next start.
+    pub(super) fn crash_during_replacement(&mut self) {
+        let fate = Fate::new(self.settings.seed, "replacement");
+        if self.profile != Profile::Behind || !fate.happens(self.density.of(SHARE)) {
+            return;
+        }
+        let nth = 1 + fate.named("nth").below(STEPS) as u32;
+        let after = SECOND + fate.named("after").below(2000) * MILLI;
+        let when = Trigger::Nth { who: Who::Anyone, moment: Moment::Replaces, nth, after };
+        let lasts = (100 + fate.named("lasts").below(900)) * MILLI;
+        let power = fate.named("power").happens(700_000);
+        let what =
+            if power { FaultKind::PowerLoss(Target::It) } else { FaultKind::Crash(Target::It) };
+        self.add(when, lasts, what);
+        // What the next start reads need not be durable yet.
+        if fate.named("again").happens(500_000) {
+            let opens = Trigger::Nth { who: Who::Anyone, moment: Moment::Opens, nth: 1, after };
+            self.add(opens, lasts, FaultKind::PowerLoss(Target::It));
+        }
+    }
+}

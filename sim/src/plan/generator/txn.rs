@@ -1,0 +1,98 @@
+//! Transactions whose conditions mostly hold, and whose operations are about the same few keys.
+//!
+//! A condition compares with what its client last saw. So it holds if nobody else has changed the
+//! key since, and both cases happen often. A refused transaction tests little, so keys are mostly
+//! not written twice in one: only a twentieth of all transactions may do so.
+
+use super::Draw;
+use super::ops::Workload;
+use crate::plan::types::{Aspect, Compare, Keys, Operand, Relation, Txn, TxnOp};
+
+impl Draw {
+    /// A transaction that nests at most `depth` further ones in each other.
+    pub(super) fn txn(&mut self, workload: &Workload, depth: u32) -> Txn {
+        let compares =
+            (0..self.pick(&[0, 1, 1, 1, 2, 3])).map(|_| self.compare(workload)).collect();
+        let careless = self.chance(5);
+        let success = self.steps(workload, depth, careless);
+        let failure =
+            if self.chance(50) { self.steps(workload, depth, careless) } else { Vec::new() };
+        Txn { compares, success, failure }
+    }
+
+    fn compare(&mut self, workload: &Workload) -> Compare {
+        let aspect = self.pick(Aspect::ALL);
+        let keys =
+            if self.chance(80) { Keys::One(self.key(workload)) } else { self.keys(workload) };
+        let relation = match self.random.below(10) {
+            0..6 => Relation::Equal,
+            6..8 => Relation::NotEqual,
+            8 => Relation::Less,
+            _ => Relation::Greater,
+        };
+        let operand = match self.random.below(10) {
+            0..6 => Operand::Seen(0),
+            6 => Operand::Seen(self.either_sign(1, 2)),
+            7 => Operand::Number(1),
+            _ => Operand::Number(0),
+        };
+        Compare { aspect, keys, relation, operand }
+    }
+
+    fn steps(&mut self, workload: &Workload, depth: u32, careless: bool) -> Vec<TxnOp> {
+        let count = self.pick(&[0, 1, 1, 2, 3, 5]);
+        let mut written: Vec<TxnOp> = Vec::new();
+        for _ in 0..count {
+            let step = self.step(workload, depth);
+            if careless || !written.iter().any(|other| clash(other, &step)) {
+                written.push(step);
+            }
+        }
+        written
+    }
+
+    fn step(&mut self, workload: &Workload, depth: u32) -> TxnOp {
+        match self.random.below(20) {
+            0..9 => TxnOp::Put(self.put(workload)),
+            9..12 => TxnOp::Delete(self.delete(workload)),
+            12..15 if depth > 0 => TxnOp::Txn(self.txn(workload, depth - 1)),
+            12..18 => TxnOp::Range(self.range(workload, false, None)),
+            _ => {
+                let at = self.old();
+                TxnOp::Range(self.range(workload, false, Some(at)))
+            }
+        }
+    }
+}
+
+/// Whether two operations of one list may not stand together: one puts what the other changes.
+fn clash(one: &TxnOp, other: &TxnOp) -> bool {
+    let (mut first, mut second) = (Vec::new(), Vec::new());
+    changes(one, &mut first);
+    changes(other, &mut second);
+    let meet = |(keys, put): &(Keys, bool)| {
+        second.iter().any(|(others, puts)| (*put || *puts) && overlap(*keys, *others))
+    };
+    first.iter().any(meet)
+}
+
+/// The keys that an operation changes, and whether by a put.
+fn changes(step: &TxnOp, into: &mut Vec<(Keys, bool)>) {
+    match step {
+        TxnOp::Put(put) => into.push((Keys::One(put.key), true)),
+        TxnOp::Delete(delete) => into.push((delete.keys, false)),
+        TxnOp::Range(_) => {}
+        TxnOp::Txn(txn) => {
+            txn.success.iter().chain(&txn.failure).for_each(|step| changes(step, into));
+        }
+    }
+}
+
+fn overlap(one: Keys, other: Keys) -> bool {
+    let end = |keys| match keys {
+        Keys::One(key) => u16::from(key) + 1,
+        Keys::Span(_, end) => u16::from(end),
+        Keys::From(_) => u16::MAX,
+    };
+    u16::from(one.first()) < end(other) && u16::from(other.first()) < end(one)
+}

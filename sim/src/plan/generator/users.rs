@@ -1,0 +1,273 @@
+//! Users whose rights change while they write and watch.
+//!
+//! ```text
+//!   administrator   users, roles, permissions; check-users on; then a change every so often
+//!   other clients   what they do in any plan; they log in again now and then, and try what only
+//!                   some of them may do
+//! ```
+//! In some plans one member runs the former release until it is killed for the first time. That
+//! release does not know users, so there can be none before.
+//!
+//! All of it is drawn as fates of its own (`base/fate.rs`), so that the rest of the plan does not change.
+
+use quorate_core::random::Random;
+
+use super::Draw;
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, Micros};
+use crate::plan::types::{
+    Access, Aspect, Compare, Delete, FaultKind, Keys, Lease, Name, Op, Operand, Put, PutLease,
+    Relation, Request, RevisionRef, Stream, Target, Trigger, Txn, TxnOp, UserChange as Change,
+    Watch,
+};
+
+/// How many plans in a million have users.
+const SHARE: u32 = 120_000;
+/// How many of these have a member of the former release.
+const FORMER: u32 = 250_000;
+/// What the roles permit at first, from `r0` on. Between the keys of the last one is a gap.
+const ROLES: [(Access, &[Keys]); 4] = [
+    (Access::Both, &[Keys::From(0)]),
+    (Access::Write, &[Keys::From(0)]),
+    (Access::Read, &[Keys::From(0)]),
+    (Access::Both, &[Keys::One(0), Keys::One(2)]),
+];
+/// How many plans in a million of those with users have leases that these share,
+const LEASES: u32 = 400_000;
+/// with ids from here on.
+const SHARED: i64 = 500;
+/// The stream of the watches that are added here.
+const STREAM: Stream = Stream(9);
+/// Clients with keys above this one would find nothing else to do.
+const KEYS: u64 = 6;
+
+/// The changes of a plan.
+struct Administrator {
+    random: Random,
+    users: u8,
+    steps: Vec<(Micros, Change)>,
+}
+
+impl Draw {
+    /// Adds users to some plans.
+    pub(super) fn users(&mut self, ops: &mut Vec<Op>) {
+        let fate = Fate::new(self.settings.seed, "users");
+        if !fate.happens(self.density.of(SHARE)) {
+            return;
+        }
+        let (administrator, users) = (self.settings.clients as u8, self.settings.clients as u8);
+        self.settings.clients += 1;
+        // If one of its first changes were lost, no right would ever be checked.
+        (self.settings.users, self.settings.new_tokens, self.settings.insists) = (1, 1, 1);
+        let random = Random::new(fate.named("changes").number());
+        let mut changes = Administrator { random, users, steps: Vec::new() };
+        if self.settings.members > 1 && fate.named("former").happens(FORMER) {
+            let former = 1 + fate.named("which").below(self.settings.members);
+            self.settings.former = former;
+            let killed = Trigger::At(400 * MILLI);
+            self.add(killed, 100 * MILLI, FaultKind::Crash(Target::Member(former as u8)));
+            // Refused while that member runs the former release.
+            changes.begin(MILLI);
+            changes.begin(900 * MILLI);
+        } else {
+            changes.begin(MILLI);
+        }
+        let mut left = self.settings.duration;
+        while let Some(rest) = left.checked_sub(200 * MILLI) {
+            let pause = changes.random.below(300) * MILLI;
+            left = rest.saturating_sub(pause);
+            changes.change(pause);
+            changes.try_in_vain(fate.named("in vain").of(left));
+        }
+        let first = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
+        let number = first + more_requests(ops, first, fate.named("more"));
+        ops.extend((number..).zip(changes.steps).map(|(number, (think, change))| Op {
+            number,
+            client: administrator,
+            think,
+            request: Request::Users(change),
+        }));
+        if fate.named("leases").happens(LEASES) {
+            share_leases(ops, fate.named("leases"));
+        }
+    }
+}
+
+/// Lets clients attach keys to leases that others have keys on as well, renew and end these, and ask for their keys
+/// (LE-15).
+fn share_leases(ops: &mut Vec<Op>, fate: Fate) {
+    let mut numbers = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1..;
+    let mut all = Vec::with_capacity(2 * ops.len());
+    for op in ops.drain(..) {
+        let fate = fate.of(u64::from(op.number));
+        let lease = Lease::Id(SHARED + fate.named("lease").below(2).cast_signed());
+        let key = fate.named("key").below(KEYS) as u8;
+        let request = match fate.named("what").below(24) {
+            0 | 1 => Some(Request::Grant { lease, ttl: 4 }),
+            2..6 => {
+                let lease = PutLease::Attach(lease);
+                Some(Request::Put(Put { key, size: Some(8), lease, prev: false }))
+            }
+            6 => Some(Request::Revoke(lease)),
+            7 => Some(Request::KeepAlive(lease)),
+            8 => Some(Request::TimeToLive { lease, keys: true }),
+            _ => None,
+        };
+        let ask = !matches!(op.request, Request::Users(_));
+        if let Some((request, number)) = request.filter(|_| ask).zip(numbers.next()) {
+            all.push(Op { number, client: op.client, think: MILLI, request });
+        }
+        all.push(op);
+    }
+    *ops = all;
+}
+
+/// Lets clients log in every so often, and ask for what some of them may not do. Returns how many
+/// operations that adds.
+fn more_requests(ops: &mut Vec<Op>, first: u32, fate: Fate) -> u32 {
+    let mut number = first;
+    let mut all = Vec::with_capacity(2 * ops.len());
+    for op in ops.drain(..) {
+        let fate = fate.of(u64::from(op.number));
+        let request = match fate.below(12) {
+            0 | 1 => Some(Request::LogIn),
+            2..5 => Some(in_disguise(fate)),
+            _ => None,
+        };
+        if let Some(request) = request {
+            all.push(Op { number, client: op.client, think: MILLI, request });
+            number += 1;
+        }
+        all.push(op);
+    }
+    *ops = all;
+    number - first
+}
+
+/// What a user may perhaps not do: a watch of many keys, or the only thing in a transaction, or in a
+/// nested one.
+fn in_disguise(fate: Fate) -> Request {
+    let key = fate.named("key").below(KEYS) as u8;
+    if fate.named("watch").below(4) == 0 {
+        return Request::Watch(Watch {
+            stream: STREAM,
+            keys: Keys::From(key),
+            from: Some(RevisionRef::Back(0)),
+            id: None,
+            without: None,
+            prev: false,
+            fragment: false,
+            progress: false,
+        });
+    }
+    let prev = fate.named("prev").below(2) == 0;
+    let inside = match fate.named("what").below(3) {
+        0 => TxnOp::Delete(Delete { keys: Keys::One(key), prev }),
+        _ => TxnOp::Put(Put { key, size: Some(8), lease: PutLease::None, prev }),
+    };
+    let alone = |operation| Txn { success: vec![operation], ..Txn::default() };
+    Request::Txn(match fate.named("how").below(3) {
+        0 => alone(inside),
+        1 => alone(TxnOp::Txn(alone(inside))),
+        _ => {
+            let (aspect, relation) = (Aspect::Version, Relation::NotEqual);
+            let (keys, operand) = (Keys::One(key), Operand::Number(-1));
+            Txn { compares: vec![Compare { aspect, keys, relation, operand }], ..alone(inside) }
+        }
+    })
+}
+
+impl Administrator {
+    /// Users with rights, and then they count.
+    fn begin(&mut self, pause: Micros) {
+        let mut pause = pause;
+        let mut add = |change| {
+            self.steps.push((std::mem::replace(&mut pause, MILLI), change));
+        };
+        add(Change::AddUser(Name::Root));
+        add(Change::Give(Name::Root, Name::Root));
+        for (role, (access, ranges)) in (0..).zip(ROLES) {
+            add(Change::AddRole(Name::Number(role)));
+            for keys in ranges {
+                add(Change::Allow(Name::Number(role), access, *keys));
+            }
+        }
+        for user in 0..self.users {
+            add(Change::AddUser(Name::Number(user)));
+            add(Change::Give(Name::Number(user), Name::Number(user % ROLES.len() as u8)));
+        }
+        add(Change::Check(true));
+    }
+
+    fn change(&mut self, pause: Micros) {
+        let (user, role) = (self.user(), self.role());
+        let changes = match self.random.below(20) {
+            0..6 => vec![self.allow()],
+            6..10 => vec![Change::Forbid(role, self.keys())],
+            // What is forbidden here was surely allowed.
+            10 => vec![Change::Forbid(Name::Number(0), Keys::From(0))],
+            11 => vec![Change::Allow(Name::Number(0), Access::Both, Keys::From(0))],
+            12..14 => vec![Change::Give(user, role)],
+            14..16 => vec![Change::Take(user, role)],
+            16 => vec![Change::NewPassword(user)],
+            17 => vec![Change::DeleteUser(user), Change::AddUser(user), Change::Give(user, role)],
+            18 => vec![Change::DeleteRole(role), Change::AddRole(role)],
+            _ => vec![Change::Check(false), Change::Check(true)],
+        };
+        for (place, change) in changes.into_iter().enumerate() {
+            self.steps.push((if place == 0 { 200 * MILLI + pause } else { MILLI }, change));
+        }
+    }
+
+    /// Sometimes tries what is mostly refused, or changes nothing.
+    fn try_in_vain(&mut self, fate: Fate) {
+        let (root, user, role) = (Name::Root, Name::Number(0), Name::Number(0));
+        let on = Change::Check(true);
+        let changes = match fate.below(20) {
+            0 => vec![Change::AddUser(user), Change::AddRole(role), Change::AddRole(root)],
+            1 => vec![Change::DeleteUser(root), Change::DeleteRole(root), Change::Take(root, root)],
+            2 => vec![
+                Change::Give(user, Name::Number(9)),
+                Change::Give(user, root),
+                Change::Take(user, root),
+            ],
+            3 => vec![Change::Give(root, root), Change::Take(user, root), on],
+            // Without root, nobody can see to it that users are checked.
+            4 => vec![
+                Change::Check(false),
+                Change::Take(root, root),
+                on,
+                Change::DeleteUser(root),
+                on,
+                Change::AddUser(root),
+                Change::Give(root, root),
+                on,
+            ],
+            _ => return,
+        };
+        self.steps.extend(changes.into_iter().map(|change| (MILLI, change)));
+    }
+
+    fn allow(&mut self) -> Change {
+        let access = Access::ALL[self.random.below(3) as usize];
+        Change::Allow(self.role(), access, self.keys())
+    }
+
+    /// Few ranges, so that many permissions are taken away again.
+    fn keys(&mut self) -> Keys {
+        let first = self.random.below(KEYS) as u8;
+        match self.random.below(4) {
+            0 | 1 => Keys::One(first),
+            2 => Keys::Span(first, first + 2),
+            _ => Keys::From(first),
+        }
+    }
+
+    fn user(&mut self) -> Name {
+        Name::Number(self.random.below(u64::from(self.users)) as u8)
+    }
+
+    fn role(&mut self) -> Name {
+        Name::Number(self.random.below(ROLES.len() as u64) as u8)
+    }
+}

@@ -1,0 +1,3 @@
+//! Presents a run to a person.
+
+pub mod page;

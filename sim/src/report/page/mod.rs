@@ -1,0 +1,189 @@
+//! A run as an HTML page: lanes for members and clients, messages, terms, faults, calls, the
+//! verdict.
+//!
+//! ```text
+//!   plan, trace lines, outcome --> page data --> page.html + style + scripts --> one HTML file
+//!
+//!   faults     |    [isolate leader]
+//!   n1 #### term 2 leads ####\ down |~~ term 3 ~~      arrows: messages
+//!   n2 ~~~~~~~~~~~~~~~~~~~~~~~\~~~~~~### term 3 ###    bars: calls and their outcomes
+//!   c0    [put k1 ok r2]   [range k1 ?.....
+//! ```
+//! The page is made from the lines of the trace, the same ones that a person reads. So it costs
+//! nothing if nobody wants a page, it does not change the run, and new kinds of messages and faults
+//! are shown without a change here.
+//!
+//! Invariants:
+//! - G1. A page refers to no other file and no address: it can be opened anywhere.
+//! - G2. No text of a run can end the script element that the data are in.
+//!
+//! Not here: reading lines (`report/page/lines.rs`), who led when (`report/page/timeline.rs`). In the browser,
+//! `data.js` reads the data, `layout.js` gives everything a colour and a place, `drawing.js` draws,
+//! and `controls.js` handles mouse and keys.
+
+mod lines;
+mod timeline;
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use serde_json::{Value, json};
+
+use lines::Events;
+
+use crate::base::time::Micros;
+use crate::base::trace::Reader;
+use crate::base::violation::Violation;
+use crate::plan::types::Plan;
+use crate::run::Outcome;
+
+/// Longer texts of keys and values are cut.
+const LONGEST: usize = 48;
+const PAGE: &str = include_str!("page.html");
+const STYLE: &str = include_str!("style.css");
+/// In the order in which they run.
+const SCRIPTS: [&str; 4] = [
+    include_str!("data.js"),
+    include_str!("layout.js"),
+    include_str!("drawing.js"),
+    include_str!("controls.js"),
+];
+
+/// Keeps the lines of a run.
+#[derive(Clone, Debug, Default)]
+pub struct Recorder(Arc<Mutex<Vec<String>>>);
+
+impl Recorder {
+    /// The reader for the run. Each line is also handed to `other`.
+    #[must_use]
+    pub fn reader(&self, mut other: Option<Reader>) -> Reader {
+        let lines = Arc::clone(&self.0);
+        Box::new(move |line| {
+            lines.lock().unwrap_or_else(PoisonError::into_inner).push(line.to_owned());
+            if let Some(other) = &mut other {
+                other(line);
+            }
+        })
+    }
+
+    /// Takes the lines out.
+    #[must_use]
+    pub fn take(&self) -> Vec<String> {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The page of the run that was recorded. `origin` says how to run it again.
+    #[must_use]
+    pub fn page(&self, plan: &Plan, origin: &str, outcome: &Outcome) -> String {
+        let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let data = page_data(plan, origin, outcome, &lines).to_string();
+        // G2: JSON needs no angle bracket.
+        let data = data.replace('<', "\\u003c");
+        // The data come last, so that nothing is replaced inside of them.
+        PAGE.replace("@STYLE@\n", STYLE)
+            .replace("@SCRIPT@\n", &SCRIPTS.concat())
+            .replace("@ORIGIN@", &escaped(origin))
+            .replace("@STORY@", &data)
+    }
+}
+
+/// All that the page shows. Times are in microseconds. Lanes count from 0, members first.
+fn page_data(plan: &Plan, origin: &str, outcome: &Outcome, lines: &[String]) -> Value {
+    let mut story = Story::new(plan);
+    lines.iter().for_each(|line| story.add(line));
+    let about = json!({
+        "origin": origin,
+        "plan": plan.to_string(),
+        "members": plan.settings.machines(),
+        "clients": plan.settings.clients,
+        "end": outcome.simulated,
+    });
+    let parts = [about, judgement(plan, outcome), story.news(outcome.simulated)];
+    let parts = parts.into_iter().filter_map(|part| part.as_object().cloned());
+    Value::Object(parts.flatten().collect())
+}
+
+/// What the judges say of a run, and the operations that they have seen.
+#[must_use]
+pub fn judgement(plan: &Plan, outcome: &Outcome) -> Value {
+    json!({
+        "verdict": outcome.verdict.as_ref().err().map(verdict),
+        "explanation": outcome.explanation(plan).map(|explanation| explanation.to_string()),
+        "ops": operations(outcome),
+    })
+}
+
+/// What happened, for a page that grows while the run goes on.
+#[derive(Debug)]
+pub struct Story {
+    events: Events,
+    members: usize,
+    told: usize,
+}
+
+impl Story {
+    /// The story of a run that begins.
+    #[must_use]
+    pub fn new(plan: &Plan) -> Self {
+        Self { events: Events::default(), members: plan.settings.machines(), told: 0 }
+    }
+
+    /// One more line of the trace.
+    pub fn add(&mut self, line: &str) {
+        self.events.add(line, self.members);
+    }
+
+    /// The events since the last call, and what follows from all of them up to this time.
+    pub fn news(&mut self, now: Micros) -> Value {
+        let Events { kinds, rows, .. } = &self.events;
+        let news = json!({
+            "kinds": kinds,
+            "events": rows[self.told..],
+            "spans": timeline::spans(&self.events, self.members, now),
+            "faults": timeline::faults(&self.events, now),
+        });
+        self.told = rows.len();
+        news
+    }
+}
+
+fn verdict(violation: &Violation) -> Value {
+    json!({
+        "invariant": violation.invariant.name(),
+        "what": violation.what,
+        "ops": lines::numbers_after(&violation.what, "operation "),
+        "members": lines::numbers_after(&violation.what, "n"),
+    })
+}
+
+/// The operations of the clients, as the history has them.
+fn operations(outcome: &Outcome) -> Vec<Value> {
+    let mut text = Vec::new();
+    if let Some(history) = &outcome.history {
+        let written = history.write(&mut text);
+        written.expect("memory takes whatever is written");
+    }
+    let text = String::from_utf8(text).expect("JSON is UTF-8");
+    let records = text.lines().map(serde_json::from_str::<Value>);
+    let records = records.map(|record| record.expect("the writer writes JSON"));
+    records.filter(|record| record.get("op").is_some()).map(cut).collect()
+}
+
+/// The same value with long texts cut.
+fn cut(value: Value) -> Value {
+    match value {
+        Value::String(text) if text.chars().count() > LONGEST => {
+            // Leading padding would hide which operation wrote a value.
+            let short: String = text.trim_start_matches('.').chars().take(LONGEST).collect();
+            Value::String(short + "…")
+        }
+        Value::Array(all) => Value::Array(all.into_iter().map(cut).collect()),
+        Value::Object(all) => {
+            Value::Object(all.into_iter().map(|(name, value)| (name, cut(value))).collect())
+        }
+        Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null => value,
+    }
+}
+
+fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+}

@@ -1,0 +1,52 @@
+//! The result of a run.
+
+use std::fmt;
+
+use quorate_checks::explain::{AnyFinding, Explanation};
+use quorate_checks::history::History;
+
+use crate::base::counters::Counters;
+use crate::base::time::Micros;
+use crate::base::violation::Violation;
+use crate::cluster::fields::Fields;
+use crate::invariants::history;
+use crate::plan::types::Plan;
+
+impl Outcome {
+    /// Explains the violation, if what the clients saw shows it.
+    #[must_use]
+    pub fn explanation(&self, plan: &Plan) -> Option<Explanation<AnyFinding>> {
+        let broken = self.verdict.as_ref().err()?.invariant;
+        history::explain(self.history.as_ref()?, plan, broken)
+    }
+}
+
+/// The result of a run.
+#[derive(Clone, Debug)]
+pub struct Outcome {
+    /// Whether everything held.
+    pub verdict: Result<(), Violation>,
+    /// What the clients saw.
+    pub history: Option<History>,
+    /// How often things happened.
+    pub counters: Counters,
+    /// Stands for every event of the run.
+    pub hash: u64,
+    /// How many events were recorded.
+    pub lines: u64,
+    /// How long the run was in virtual time.
+    pub simulated: Micros,
+    /// The fields of the API's requests that it has set.
+    pub fields: Fields,
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.counters)?;
+        match &self.verdict {
+            Ok(()) => writeln!(f, "verdict: everything held")?,
+            Err(violation) => writeln!(f, "verdict: VIOLATION of {violation}")?,
+        }
+        write!(f, "hash: {:016x}", self.hash)
+    }
+}

@@ -1,0 +1,139 @@
+//! The model worlds and the startup plan that a seed runs in addition to its cluster.
+//!
+//! In a cluster, a rare bug in one component must coincide with a fault and with a client that
+//! notices it. A model world (`core/testkit`) drives that component alone, and compares it with a
+//! reference model after each step. Each seed runs half of the worlds.
+//!
+//! A world depends only on the seed. The cluster's plan and events are unrelated to its failure, so
+//! a replay shows the world's own steps, and there is no plan to shrink.
+
+use std::sync::mpsc;
+
+use quorate_core::planted::Bug;
+use quorate_testkit::narration::{NEW_RUN, with_reader};
+use quorate_testkit::worlds::{ALL, World};
+
+use crate::base::trace::Reader;
+use crate::base::violation::{Invariant, Violation};
+use crate::base::{panics, watchdog};
+use crate::plan::types::Plan;
+use crate::run::has_small_worlds;
+use crate::run::startup::StartupPlan;
+
+/// A simulation that is independent of the cluster.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum SmallWorld {
+    /// A model world.
+    Model(World),
+    /// The startup plan.
+    Startup,
+}
+
+/// The first small world that fails for a seed.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct WorldFailure {
+    /// The world.
+    pub world: SmallWorld,
+    /// The verdict of the seed.
+    pub violation: Violation,
+    /// The steps that led to the failure.
+    pub steps: Vec<String>,
+}
+
+/// Runs the model worlds of a seed, and its startup plan.
+pub fn try_small_worlds(seed: u64) -> Result<(), Violation> {
+    SmallWorld::of_seed(seed).try_for_each(|world| world.run(seed, None))
+}
+
+impl SmallWorld {
+    fn of_seed(seed: u64) -> impl Iterator<Item = Self> {
+        ALL.into_iter().skip((seed % 2) as usize).step_by(2).map(Self::Model).chain([Self::Startup])
+    }
+
+    /// The name in reports and in `run --world`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Model((name, _)) => name,
+            Self::Startup => "startup plan",
+        }
+    }
+
+    /// Every small world.
+    pub fn all() -> impl Iterator<Item = Self> {
+        ALL.into_iter().map(Self::Model).chain([Self::Startup])
+    }
+
+    /// Runs the world. A reader receives each step as it happens.
+    ///
+    /// # Errors
+    /// A check of the world fails.
+    pub fn run(self, seed: u64, mut reader: Option<Reader>) -> Result<(), Violation> {
+        let result = match self {
+            Self::Model((_, world)) => panics::catch(|| match reader {
+                Some(reader) => with_reader(reader, || world(seed)),
+                None => world(seed),
+            }),
+            Self::Startup => {
+                let plan = StartupPlan::draw(seed);
+                if let Some(reader) = &mut reader {
+                    plan.to_string().lines().for_each(reader);
+                }
+                plan.run(reader).map_err(|it| format!("{it}\n  shrink: make startup SEED={seed}"))
+            }
+        };
+        result.or_else(|it| Violation::of(Invariant::SmallWorlds, format!("{}: {it}", self.name())))
+    }
+}
+
+impl WorldFailure {
+    /// Replays the first failing small world among those that a run of `plan` includes.
+    #[must_use]
+    pub fn of_plan(plan: &Plan, planted: Option<Bug>) -> Option<Self> {
+        let seed = has_small_worlds(plan, planted).then_some(plan.settings.seed)?;
+        Self::find(SmallWorld::of_seed(seed), seed)
+    }
+
+    /// Replays the first of `worlds` that fails.
+    pub fn find(worlds: impl IntoIterator<Item = SmallWorld>, seed: u64) -> Option<Self> {
+        let (world, violation) = worlds.into_iter().find_map(|world| {
+            let name = world.name();
+            let _guard = watchdog::watch(move |violation| {
+                format!("{name}: {violation}\n  replay: make sim SEED={seed} WORLD='{name}'")
+            });
+            Some((world, world.run(seed, None).err()?))
+        })?;
+        let (sender, steps) = mpsc::channel();
+        let replayed =
+            world.run(seed, Some(Box::new(move |step| _ = sender.send(step.to_owned()))));
+        assert_eq!(replayed.as_ref(), Err(&violation), "the world is not deterministic");
+        let mut steps: Vec<String> = steps.try_iter().collect();
+        // Earlier runs of the world passed, and share no state with the last one.
+        steps.drain(..steps.iter().rposition(|step| step.starts_with(NEW_RUN)).unwrap_or(0));
+        Some(Self { world, violation, steps })
+    }
+
+    /// An HTML page with the verdict, the `command` that reproduces it, and the steps.
+    #[must_use]
+    pub fn page(&self, command: &str) -> String {
+        let [name, command, verdict, steps] =
+            [self.world.name(), command, &self.violation.what, &self.steps.join("\n")]
+                .map(|text| text.replace('&', "&amp;").replace('<', "&lt;"));
+        format!(
+            r##"<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<title>Failure in a small world: {name}</title>
+<style>body {{ font-family: sans-serif }} pre {{ white-space: pre-wrap }} b {{ color: #b00 }}</style>
+<h1>Failure in a small world: {name}</h1>
+<pre><b>{verdict}</b></pre>
+<p>Reproduce it with <code>{command}</code>. <a href="#failure">Go to the last step</a>.</p>
+<pre>{steps}
+<b id="failure">{verdict}</b></pre>
+</html>
+"##
+        )
+    }
+}

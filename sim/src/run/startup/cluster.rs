@@ -1,0 +1,198 @@
+//! The machines and the network between them, one tick at a time.
+//!
+//! Messages travel only between processes that have completed a handshake (`connections.rs`).
+
+use std::collections::BTreeSet;
+use std::{fmt, mem};
+
+use bytes::Bytes;
+use quorate_core::link::ConnectionId;
+use quorate_core::member::Input;
+use quorate_core::startup::{self, AdmissionState, JoinReply, RunningCluster};
+use quorate_core::types::{NodeId, Ticks};
+use quorate_core::wal::Identity;
+
+use super::connections;
+use super::machine::{Machine, Process, Role};
+use super::member::Member;
+use super::plan::{MACHINES, StartupPlan};
+use crate::base::time::{Micros, TICK};
+use crate::base::trace::{Reader, Trace};
+use crate::base::violation::{Invariant, Violation};
+use crate::env::data_directory::DataDirectory;
+
+pub(super) type Check = Result<(), Violation>;
+
+pub(super) struct Cluster {
+    /// The machines that have peer URLs, followed by one for a running copy of each.
+    pub machines: Vec<Machine>,
+    /// The keys whose puts current members have acknowledged.
+    pub acknowledged: Vec<Bytes>,
+    /// The processes that lost power without closing their connections.
+    pub silent: BTreeSet<u64>,
+    /// The machine whose peer URL leads to its copy.
+    pub redirected: Option<usize>,
+    /// The number of connections so far.
+    pub accepted: u64,
+    pub now: Micros,
+    pub probes: bool,
+    pub old_handshake: bool,
+    trace: Trace,
+}
+
+impl Cluster {
+    pub fn new(plan: &StartupPlan, reader: Option<Reader>) -> Self {
+        Self {
+            machines: (0..2 * MACHINES).map(|index| Machine::new(index, plan.seed)).collect(),
+            acknowledged: Vec::new(),
+            silent: BTreeSet::new(),
+            redirected: None,
+            accepted: 0,
+            now: 0,
+            probes: !plan.no_probe && !plan.old_handshake,
+            old_handshake: plan.old_handshake,
+            trace: Trace::new(reader),
+        }
+    }
+
+    pub fn log(&mut self, line: fmt::Arguments<'_>) {
+        self.trace.event(self.now, line);
+    }
+
+    pub fn pass(&mut self, ticks: u64) -> Check {
+        for _ in 0..ticks {
+            self.now += TICK;
+            for at in 0..self.machines.len() {
+                self.continue_startup(at);
+                self.ask_to_join(at);
+                connections::tick(self, at);
+                self.run_member(at);
+                self.check(at)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the process at `from` has dialed the one at `to`, and the connection still works.
+    pub fn has_dialed(&self, from: usize, to: usize) -> bool {
+        let both = self.machines[from].member().zip(self.reachable(from, to));
+        both.is_some_and(|(from, to)| {
+            let mut open = from.connections.iter();
+            open.any(|((_, id), it)| matches!(id, ConnectionId::Dialled(_)) && it.boot == to.boot)
+        })
+    }
+
+    /// Cuts the power of a member and restarts it. Its peers see no connection close.
+    pub fn power_cut(&mut self, at: usize) {
+        let machine = &mut self.machines[at];
+        self.silent.extend(machine.member().map(|member| member.boot));
+        machine.lose_power();
+        machine.start(Role::Member);
+    }
+
+    pub fn reachable(&self, from: usize, to: usize) -> Option<&Member> {
+        let is_open =
+            from != to && !self.machines[from].partitioned && !self.machines[to].partitioned;
+        self.machines[to].member().filter(|_| is_open)
+    }
+
+    pub fn pair(&mut self, from: usize, to: usize) -> Option<(&mut Member, &mut Member)> {
+        self.reachable(from, to)?;
+        let [from, to] = self.machines.get_disjoint_mut([from, to]).ok()?;
+        from.member_mut().zip(to.member_mut())
+    }
+
+    fn continue_startup(&mut self, at: usize) {
+        if !matches!(self.machines[at].process, Process::Starting(_)) {
+            return;
+        }
+        let peers = self.machines[at].flags.initial.iter().filter_map(|to| self.reachable(at, *to));
+        let reports: Vec<RunningCluster> =
+            peers.filter_map(|it| RunningCluster::of(it.identity.cluster, &it.store)).collect();
+        self.machines[at].continue_startup(&reports, &mut |line| {
+            self.trace.event(self.now, format_args!("n{} {line}", at + 1));
+        });
+    }
+
+    fn ask_to_join(&mut self, at: usize) {
+        let Some(member) = self.machines[at].member_mut() else { return };
+        for peer in member.admission.step(startup::Input::Tick(Ticks(1))) {
+            let input = match self.join_request(at, peer) {
+                Some(reply) => startup::Input::Answered(peer, reply),
+                None => startup::Input::Unreached(peer),
+            };
+            self.machines[at].member_mut().map(|member| member.admission.step(input));
+        }
+        self.persist(at);
+    }
+
+    fn join_request(&mut self, at: usize, peer: NodeId) -> Option<JoinReply> {
+        let to = self.machines[at].member()?.peers.get(&peer)?.machine;
+        let probes = self.probes;
+        let (ours, theirs) = self.pair(at, to)?;
+        if theirs.identity != (Identity { member: peer, ..ours.identity }) {
+            return None;
+        }
+        let (from, term) = (ours.admission.introduce(), theirs.consensus.view().term);
+        if probes {
+            theirs
+                .admission
+                .screen_join_request(&from, &theirs.store, &mut theirs.processes)
+                .ok()?;
+        }
+        let reply = theirs.admission.on_join_request(&from, &theirs.store, term);
+        let is_valid = matches!(reply, JoinReply::Refused(_))
+            || ours.admission.on_join_response(&theirs.admission.introduce()).is_ok();
+        self.persist(to);
+        is_valid.then_some(reply)
+    }
+
+    /// Writes the identity file, and ends a process that was rejected.
+    pub fn persist(&mut self, at: usize) {
+        let machine = &mut self.machines[at];
+        let Process::Running(member) = &mut machine.process else { return };
+        member.admission.take_writes().iter().for_each(|op| machine.data.identity.execute(op));
+        let AdmissionState::Rejected(rejection) = member.admission.state() else { return };
+        if member.admission.is_disposable() {
+            machine.data = DataDirectory::default();
+        }
+        machine.process = Process::Rejected(rejection);
+        self.log(format_args!("n{} is rejected: {}", at + 1, rejection.reason.name()));
+    }
+
+    fn run_member(&mut self, at: usize) {
+        let machine = &mut self.machines[at];
+        let Process::Running(member) = &mut machine.process else { return };
+        member.tick(&mut machine.data);
+        for envelope in mem::take(&mut member.outbox) {
+            let to = connections::route(self, at, envelope.to);
+            if let Some(member) = to.and_then(|to| self.machines[to].member_mut()) {
+                member.inbox.push(Input::Receive(envelope));
+            }
+        }
+    }
+
+    fn check(&mut self, at: usize) -> Check {
+        let (machine, n) = (&mut self.machines[at], at + 1);
+        let keys =
+            machine.member_mut().map(|it| mem::take(&mut it.acknowledged)).unwrap_or_default();
+        match (machine.role, &machine.process) {
+            (Role::Member, Process::Rejected(rejection)) => {
+                let what = format!("n{n} has the latest data but exits: {rejection:?}");
+                Violation::of(Invariant::MemberMustStart, what)
+            }
+            (Role::Member, Process::Failed(error)) => {
+                Violation::of(Invariant::MemberMustStart, format!("n{n} does not start: {error}"))
+            }
+            (Role::Member, _) => {
+                self.acknowledged.extend(keys);
+                Ok(())
+            }
+            (Role::Stale, _) if !keys.is_empty() => {
+                let what = format!("split brain: n{n} is stale, and acknowledges a write");
+                Violation::of(Invariant::ElectionSafety, what)
+            }
+            (Role::Stale | Role::Outsider, _) => Ok(()),
+        }
+    }
+}

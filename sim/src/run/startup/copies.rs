@@ -1,0 +1,65 @@
+//! Runs copies of members beside their originals, as when a cluster is cloned for staging.
+//!
+//! The originals stay reachable, because peers cannot protect a stopped or partitioned member.
+
+use quorate_core::link::ConnectionId;
+use quorate_core::random::Random;
+
+use super::cluster::{Check, Cluster};
+use super::connections::cut;
+use super::machine::{Flags, Role};
+use super::plan::MACHINES;
+use crate::env::data_directory::DataDirectory;
+
+/// Ticks in which every process dials its peers at least twice.
+const ROUND: u64 = 35;
+/// Ticks after which a silent process would have timed out.
+const LONG_ROUND: u64 = 350;
+
+/// Second processes for some members.
+pub(super) struct RunningCopies {
+    /// The machine of each original, and the directory of its copy.
+    pub directories: Vec<(usize, DataDirectory)>,
+    /// The members without a copy.
+    pub others: Vec<usize>,
+    pub force: bool,
+    /// The member whose peer URL leads to its copy, so that only its own connections work.
+    pub redirected: Option<usize>,
+}
+
+impl RunningCopies {
+    /// Starts the copies, disturbs the cluster, and stops them again.
+    pub fn run(&self, cluster: &mut Cluster, random: &mut Random) -> Check {
+        for (at, data) in &self.directories {
+            let flags = Flags { force: self.force, ..cluster.machines[*at].flags.clone() };
+            let copy = &mut cluster.machines[at + MACHINES];
+            (copy.index, copy.data, copy.flags) = (*at, data.clone(), flags);
+            copy.start(Role::Outsider);
+        }
+        cluster.redirected = self.redirected;
+        if let Some(original) = self.redirected.and_then(|at| cluster.machines[at].member_mut()) {
+            cut(original, |id| matches!(id, ConnectionId::Accepted(_)));
+        }
+        cluster.pass(ROUND)?;
+        for _ in 0..random.below(3) {
+            self.disturb(cluster, random);
+            cluster.pass(if random.below(8) == 0 { LONG_ROUND } else { ROUND })?;
+        }
+        cluster.redirected = None;
+        self.directories.iter().for_each(|(at, _)| cluster.machines[at + MACHINES].kill());
+        Ok(())
+    }
+
+    fn disturb(&self, cluster: &mut Cluster, random: &mut Random) {
+        let (at, _) = self.directories[random.below(self.directories.len() as u64) as usize];
+        let other = self.others.get(random.below(self.others.len().max(1) as u64) as usize);
+        match (random.below(4), other, self.redirected) {
+            (0, Some(other), None) => cluster.machines[*other].start(Role::Member),
+            (1, Some(other), None) => cluster.power_cut(*other),
+            (2, _, None) => {
+                cut(cluster.machines[at].member_mut().expect("the original runs"), |_| true);
+            }
+            _ => cluster.machines[at + MACHINES].start(Role::Outsider),
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! A machine: its flags, its data directory, and a process that runs the startup planner.
+
+use std::fmt;
+
+use quorate_core::api::etcdserverpb::Member as Listed;
+use quorate_core::startup::{
+    Area, Incarnation, Operation, Options, Planner, Rejection, RunningCluster, StartError, Step,
+};
+use quorate_core::types::{ClusterId, NodeId};
+use quorate_core::version::Release;
+use quorate_core::wal::{FileOp, Identity, Layout};
+
+use super::member::Member;
+use super::plan::Interruption;
+use crate::base::fate::Fate;
+use crate::base::ids::id;
+use crate::env::data_directory::{DataDirectory, Reading};
+
+pub(super) const LAYOUT: Layout = Layout { segment_size: 8192, planted: None };
+
+#[derive(Clone, Default)]
+pub(super) struct Flags {
+    /// `--initial-cluster`, as machines.
+    pub initial: Vec<usize>,
+    /// `--initial-cluster-state=existing`.
+    pub existing: bool,
+    /// `--force-new-cluster`.
+    pub force: bool,
+}
+
+/// What the operator knows about a machine's directory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// It belongs to a current member, which must not exit, and whose writes must last.
+    Member,
+    /// It is stale, and must acknowledge no write.
+    Stale,
+    /// Nothing is promised about it.
+    Outsider,
+}
+
+pub(super) enum Process {
+    Down,
+    Starting(Box<Planner>),
+    Running(Box<Member>),
+    Rejected(Rejection),
+    Failed(StartError),
+}
+
+pub(super) struct Machine {
+    pub index: usize,
+    pub flags: Flags,
+    pub data: DataDirectory,
+    pub process: Process,
+    pub role: Role,
+    pub partitioned: bool,
+    pub interruption: Option<(Interruption, u64)>,
+    /// Changes with each start.
+    fate: Fate,
+}
+
+/// The entry for a machine in a member list.
+pub(super) fn listed(machine: usize, id: NodeId) -> Listed {
+    Listed { id: id.0, peer_ur_ls: vec![format!("sim://{machine}")], ..Listed::default() }
+}
+
+pub(super) fn machine_of(member: &Listed) -> usize {
+    let machine = member.peer_ur_ls[0].strip_prefix("sim://").and_then(|it| it.parse().ok());
+    machine.expect("all URLs come from `listed`")
+}
+
+impl Flags {
+    /// The flags that bootstrap a cluster on the first `count` machines.
+    pub fn bootstrap(count: usize) -> Self {
+        Self { initial: (0..count).collect(), ..Self::default() }
+    }
+
+    /// As in the server, equal flags give equal IDs.
+    pub fn identity(&self, machine: usize) -> Identity {
+        let cluster = ClusterId(self.initial.iter().map(|machine| 1 << machine).sum());
+        Identity { cluster, member: id(machine) }
+    }
+
+    pub fn members(&self) -> Vec<Listed> {
+        let named = |at: &usize| Listed { name: id(*at).to_string(), ..listed(*at, id(*at)) };
+        self.initial.iter().map(named).collect()
+    }
+}
+
+impl Machine {
+    pub fn new(index: usize, seed: u64) -> Self {
+        Self {
+            index,
+            flags: Flags::default(),
+            data: DataDirectory::default(),
+            process: Process::Down,
+            role: Role::Outsider,
+            partitioned: false,
+            interruption: None,
+            fate: Fate::new(seed, "machine").of(index as u64),
+        }
+    }
+
+    pub fn member(&self) -> Option<&Member> {
+        if let Process::Running(member) = &self.process { Some(member) } else { None }
+    }
+
+    pub fn member_mut(&mut self) -> Option<&mut Member> {
+        if let Process::Running(member) = &mut self.process { Some(member) } else { None }
+    }
+
+    /// Starts a new process, after killing the current one.
+    pub fn start(&mut self, role: Role) {
+        self.kill();
+        (self.role, self.fate) = (role, self.fate.named("start"));
+        let mut options = Options::new(LAYOUT, Release::FIRST);
+        options.joins_existing = self.flags.existing;
+        options.names_peers = self.flags.initial != [self.index];
+        options.force_new_cluster = self.flags.force;
+        let incarnation = Incarnation(self.fate.named("directory").number());
+        let planner = Planner::new(options, incarnation, self.fate.number());
+        self.process = Process::Starting(Box::new(planner));
+    }
+
+    pub fn kill(&mut self) {
+        self.process = Process::Down;
+        self.data.store.crash(self.fate, false);
+    }
+
+    pub fn lose_power(&mut self) {
+        self.process = Process::Down;
+        for area in [Area::Member, Area::Wal, Area::Snapshots] {
+            self.data.disk_mut(area).lose_power(self.fate.of(area as u64));
+        }
+        self.data.store.crash(self.fate, true);
+    }
+
+    /// Runs the planner as far as it gets. `reports` come from the peers in `--initial-cluster`.
+    pub fn continue_startup(
+        &mut self,
+        reports: &[RunningCluster],
+        log: &mut impl FnMut(fmt::Arguments<'_>),
+    ) {
+        let index = self.index;
+        let is_advertised = |member: &Listed| machine_of(member) == index;
+        while let Process::Starting(planner) = &mut self.process {
+            let mut dir = Reading { data: &self.data, recent: None, cache: None };
+            match planner.step(&mut dir, is_advertised) {
+                Ok(Step::Execute(operations)) => self.execute(operations, log),
+                Ok(Step::Bootstrap) => {
+                    planner.bootstrap(self.flags.identity(index), self.flags.members());
+                }
+                Ok(Step::FindCluster { own, .. }) => {
+                    let found =
+                        reports.iter().find_map(|it| Some((it.identify(own, is_advertised)?, it)));
+                    let Some((identity, cluster)) = found else { return };
+                    planner.cluster_found(identity, cluster.clone());
+                }
+                Ok(Step::Start(started)) => {
+                    let member = Member::new(*started, self.fate.number().max(1));
+                    log(format_args!(
+                        "starts as member {}: {:?}",
+                        member.identity.member,
+                        member.admission.state()
+                    ));
+                    self.process = Process::Running(Box::new(member));
+                }
+                Err(error) => {
+                    log(format_args!("does not start: {error}"));
+                    self.process = Process::Failed(error);
+                }
+            }
+        }
+    }
+
+    fn execute(&mut self, operations: Vec<Operation>, log: &mut impl FnMut(fmt::Arguments<'_>)) {
+        for operation in operations {
+            if let Operation::Report(notice) = &operation {
+                log(format_args!("reports: {notice}"));
+            } else if let Some(kind) = self.interrupts(&operation) {
+                log(format_args!("is interrupted: {}", kind.word()));
+                if let Operation::Wal(op) = &operation {
+                    self.data.log.interrupt(op, self.fate);
+                }
+                if kind == Interruption::PowerLoss {
+                    self.lose_power();
+                }
+                return self.start(self.role);
+            }
+            self.data.execute(operation);
+        }
+    }
+
+    fn interrupts(&mut self, operation: &Operation) -> Option<Interruption> {
+        let (kind, left) = self.interruption?;
+        let cost = if kind == Interruption::DiskFull { bytes_needed(operation) } else { 1 };
+        self.interruption = left.checked_sub(cost).map(|left| (kind, left));
+        self.interruption.is_none().then_some(kind)
+    }
+}
+
+/// A rough size: what matters is which operations can fail.
+fn bytes_needed(operation: &Operation) -> u64 {
+    const METADATA: u64 = 64;
+    match operation {
+        Operation::Wal(FileOp::Create { size, .. })
+        | Operation::File(_, FileOp::Create { size, .. }) => METADATA + size,
+        Operation::WriteBackend(rows) => METADATA * rows.len() as u64,
+        Operation::OpenBackend | Operation::SyncBackend | Operation::InstallSnapshot(..) => {
+            METADATA
+        }
+        Operation::Wal(_)
+        | Operation::File(..)
+        | Operation::ClearBackend
+        | Operation::Report(_) => 0,
+    }
+}

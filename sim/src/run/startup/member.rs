@@ -1,0 +1,216 @@
+//! A running member. Its disk is instantaneous, but its backend lags behind its WAL.
+
+use std::collections::BTreeMap;
+use std::mem;
+
+use bytes::Bytes;
+use quorate_core::actors::{self, Consensus, Round};
+use quorate_core::api::etcdserverpb::{Member as Listed, PutRequest};
+use quorate_core::api::wire::Publish;
+use quorate_core::api::wire::command::Action;
+use quorate_core::link::{ConnectionId, Link};
+use quorate_core::member::{Config, FORWARDS, Input};
+use quorate_core::raft::{Envelope, RETENTION_BYTES, WINDOW_BYTES};
+use quorate_core::request::{self, Answer, RequestLimits};
+use quorate_core::snap::{Order, SnapshotFiles, SnapshotRoom};
+use quorate_core::snapshotter::Snapshotter;
+use quorate_core::startup::{Admission, AdmissionState, Operation, PeerProcesses, Started};
+use quorate_core::store::{Image, Store};
+use quorate_core::types::{NodeId, RequestId, Seconds, Ticks};
+use quorate_core::wal::{Identity, Wal};
+
+use super::machine::machine_of;
+use crate::env::data_directory::DataDirectory;
+
+/// Ticks between two writes to the backend.
+pub(super) const BACKEND_LAG: u64 = 50;
+
+pub(super) struct Member {
+    pub identity: Identity,
+    /// Unique among all processes of a run.
+    pub boot: u64,
+    pub admission: Admission,
+    pub processes: PeerProcesses,
+    pub connections: BTreeMap<(NodeId, ConnectionId), Remote>,
+    pub consensus: Consensus,
+    pub store: Store,
+    pub peers: BTreeMap<NodeId, Peer>,
+    pub inbox: Vec<Input>,
+    pub outbox: Vec<Envelope>,
+    /// The keys whose puts were acknowledged since the cluster last took them.
+    pub acknowledged: Vec<Bytes>,
+    wal: Wal,
+    image: Image,
+    snapshotter: Snapshotter,
+    requests: u64,
+    puts: BTreeMap<RequestId, Bytes>,
+    age: u64,
+}
+
+/// A peer that the member dials.
+pub(super) struct Peer {
+    pub machine: usize,
+    pub link: Link,
+}
+
+/// The other end of a connection.
+#[derive(Clone, Copy)]
+pub(super) struct Remote {
+    pub machine: usize,
+    pub boot: u64,
+    /// Its ID for the connection.
+    pub id: ConnectionId,
+}
+
+impl Member {
+    pub fn new(mut started: Started, boot: u64) -> Self {
+        let identity = started.wal.identity;
+        let admission = Admission::new(&started, None);
+        let processes = PeerProcesses::new(&started);
+        let config = Config {
+            id: identity.member,
+            cluster: identity.cluster,
+            boot,
+            heartbeat: Ticks(5),
+            election: Ticks(20),
+            discard_batch: 16,
+            lease_checkpoint: Ticks::from_millis(300_000),
+            kept_tail: 4,
+            window: WINDOW_BYTES,
+            retention: RETENTION_BYTES,
+            forwards: FORWARDS,
+            seed: boot,
+            planted: None,
+        };
+        let sources = started.keyspace_sources();
+        let consensus = actors::start(config, &mut started.wal, &started.store, sources);
+        let mut member = Self {
+            identity,
+            boot,
+            admission,
+            processes,
+            connections: BTreeMap::new(),
+            consensus: Consensus::new(consensus.expect("the planner checked WAL and backend")),
+            store: started.store,
+            peers: BTreeMap::new(),
+            inbox: Vec::new(),
+            outbox: Vec::new(),
+            acknowledged: Vec::new(),
+            wal: started.wal.wal,
+            image: Image::new(None),
+            snapshotter: Snapshotter::new(identity, 4096, SnapshotFiles::default(), None),
+            requests: 0,
+            puts: BTreeMap::new(),
+            age: 0,
+        };
+        member.follow(&started.members);
+        member
+    }
+
+    pub fn has_leader(&self) -> bool {
+        self.consensus.view().leader.is_some()
+    }
+
+    pub fn propose(&mut self, action: Action) -> RequestId {
+        self.requests += 1;
+        let id = RequestId { member: self.identity.member, boot: self.boot, n: self.requests };
+        let request = request::command(id.into(), action, Seconds(1), RequestLimits::USUAL);
+        self.inbox.push(Input::Request(id, request.expect("the request is valid")));
+        id
+    }
+
+    /// Lets one tick pass.
+    pub fn tick(&mut self, data: &mut DataDirectory) {
+        self.age += 1;
+        if self.admission.state() == AdmissionState::Admitted {
+            self.inbox.push(Input::Tick(Ticks(1)));
+        }
+        // The first put is sent at once, to be acknowledged at the earliest possible moment.
+        if self.age == 1 || (self.age.is_multiple_of(20) && self.has_leader()) {
+            self.send_requests();
+        }
+        if self.age.is_multiple_of(BACKEND_LAG) {
+            for batch in self.image.take(&self.store) {
+                data.store.write(batch.rows);
+                data.store.sync();
+                self.inbox.push(Input::Stored(batch.applied.index));
+            }
+        }
+        while !self.inbox.is_empty() {
+            let round = self.consensus.drain(mem::take(&mut self.inbox));
+            self.execute(round, data);
+        }
+    }
+
+    fn send_requests(&mut self) {
+        let id = self.identity.member;
+        if !self.store.has_published(id) {
+            let client_urls = vec![format!("client://{id}")];
+            self.propose(Action::Publish(Publish { id: id.0, name: id.to_string(), client_urls }));
+        }
+        let key = Bytes::from(format!("{:x}/{}", self.boot, self.age));
+        let put = self.propose(Action::Put(PutRequest { key: key.clone(), ..Default::default() }));
+        self.puts.insert(put, key);
+    }
+
+    fn execute(&mut self, round: Round, data: &mut DataDirectory) {
+        self.outbox.extend(round.sends);
+        if !round.writes.is_empty() {
+            let mut ops = Vec::new();
+            let unsynced = self.wal.plan(&round.writes, &mut ops);
+            ops.iter().for_each(|op| data.log.execute(op));
+            self.inbox.push(Input::Persisted(unsynced.synced()));
+        }
+        let mut members_changed = round.install.is_some();
+        if let Some(snapshot) = round.install {
+            let (_, applied) =
+                actors::install(&mut self.store, self.snapshotter.take_ready(snapshot));
+            self.image.clear();
+            data.execute(Operation::InstallSnapshot(self.identity.cluster, snapshot));
+            self.inbox.extend([applied, Input::Installed(snapshot)]);
+        }
+        if !round.apply.is_empty() {
+            let effects = self.store.apply(&round.apply);
+            members_changed |= effects.members;
+            self.image.push(effects.rows);
+            self.image.note(&round.apply);
+            let done = effects.answers.iter().filter(|it| matches!(it.1, Answer::Applied(Ok(_))));
+            self.acknowledged.extend(done.filter_map(|(id, _)| self.puts.remove(id)));
+            self.inbox.push(Input::Applied { id: self.store.applied(), facts: effects.facts });
+        }
+        if members_changed {
+            let members = self.store.members().to_vec();
+            self.follow(&members);
+        }
+        round.orders.into_iter().for_each(|order| self.execute_order(order, data));
+    }
+
+    fn execute_order(&mut self, order: Order, data: &mut DataDirectory) {
+        let mut ops = Vec::new();
+        match order {
+            Order::Capture { outgoing, offset, .. } => {
+                self.inbox.extend(self.snapshotter.capture(&self.store, outgoing, offset));
+            }
+            Order::Release { outgoing, .. } => self.snapshotter.release(outgoing),
+            Order::Keep(piece) => {
+                let (unkept, _) = self.snapshotter.keep(&piece, SnapshotRoom::ENDLESS, &mut ops);
+                self.inbox.push(unkept.done());
+            }
+            Order::Forget(snapshot) => self.snapshotter.forget(snapshot, &mut ops),
+        }
+        ops.iter().for_each(|op| data.snapshots.execute(op));
+    }
+
+    /// Dials these members from now on, and no removed ones.
+    fn follow(&mut self, members: &[Listed]) {
+        for listed in members.iter().filter(|listed| listed.id != self.identity.member.0) {
+            self.peers.entry(NodeId(listed.id)).or_insert_with(|| Peer {
+                machine: machine_of(listed),
+                link: Link::new(1, None).with_prompt_redial(),
+            });
+        }
+        for (peer, _) in self.peers.extract_if(.., |peer, _| self.store.has_removed(*peer)) {
+            self.processes.remove(peer);
+        }
+    }
+}

@@ -1,0 +1,298 @@
+//! A whole run, as one value that handles one event at a time.
+//!
+//! ```text
+//!   engine --event--> World --+--> workloads --requests--+
+//!                             +--> faults ---------------+--> cluster --observations--> invariants
+//!                             +--> liveness -------------+
+//! ```
+//! The world decides *what* happens. Each turn may schedule further events, and the engine decides
+//! *when* they happen. So the same world runs on a plain event queue and on an asynchronous runtime
+//! with virtual time. A turn depends only on the world, the event and the given time.
+
+mod look;
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use quorate_checks::history::{self, Healthy, History, Operation, Record};
+use quorate_core::planted::Bug;
+
+use crate::base::counters::{Counter, Counters};
+use crate::base::panics::panic_message;
+use crate::base::time::{Micros, SECOND};
+use crate::base::trace::Reader;
+use crate::base::violation::{Invariant, Violation};
+use crate::base::watchdog;
+use crate::cluster::checker::{Check, Checker};
+use crate::cluster::hooks::Hooks;
+use crate::cluster::timeline::Phase;
+use crate::cluster::{
+    Cluster, admission, boot, consensus, corruption_check, links, passwords, process, router,
+};
+use crate::faults::Faults;
+use crate::invariants;
+use crate::invariants::liveness::Liveness;
+use crate::invariants::raft::Oracle;
+use crate::plan::types::{Moment, Plan};
+use crate::run::Outcome;
+use crate::workloads::{self, Workloads};
+
+pub use crate::cluster::event::{Event, Location, ProcessChange};
+pub use crate::cluster::fields::Fields;
+pub use crate::cluster::reply::Reply;
+pub use look::{ElectionTimer, Look, RaftState};
+
+/// How long a run may take after its faults, in virtual time.
+const GRACE: Micros = 120 * SECOND;
+
+/// A cluster, and everything that drives and checks it.
+pub struct World {
+    cluster: Cluster,
+    faults: Faults,
+    workloads: Workloads,
+    liveness: Liveness,
+    invariants: Box<dyn Checker + Send>,
+}
+
+impl World {
+    /// The cluster of a plan, before its first event.
+    #[must_use]
+    pub fn new(plan: Plan, planted: Option<Bug>, reader: Option<Reader>) -> Self {
+        let _ = planted;
+        let mut invariants = Box::new(invariants::all(plan.settings.machines()));
+        let mut cluster = Cluster::new(plan, Oracle::new, reader);
+        admission::start_all(&mut cluster, invariants.as_mut());
+        let faults = Faults::new(&cluster.plan);
+        crate::faults::schedule_faults(&mut cluster);
+        let workloads = Workloads::start(&mut cluster);
+        cluster.schedule_at(cluster.plan.settings.duration, Event::Inspect);
+        Self { cluster, faults, workloads, liveness: Liveness::default(), invariants }
+    }
+
+    /// Handles an event.
+    pub fn turn(&mut self, now: Micros, event: Event) {
+        if self.is_over() {
+            return;
+        }
+        watchdog::step();
+        self.cluster.now = now.max(self.cluster.now);
+        let result = catch_unwind(AssertUnwindSafe(|| self.dispatch(event)));
+        self.cluster.report(result.unwrap_or_else(|panic| Err(assertion(panic.as_ref()))));
+        if self.cluster.now > self.cluster.plan.settings.duration + GRACE {
+            let what = format!("the run has not ended {GRACE} us after the faults");
+            self.cluster.fail(Violation { invariant: Invariant::Liveness, what });
+        }
+    }
+
+    fn dispatch(&mut self, event: Event) -> Check {
+        let Self { cluster, faults, workloads, liveness, invariants } = self;
+        let checker = invariants.as_mut();
+        let hooks = &mut Hooks { callers: workloads, checker, injector: Some(faults) };
+        match event {
+            Event::Start { host } => boot::start(cluster, hooks, host)?,
+            Event::Stopped { host, boot }
+            | Event::PageTaken { host, boot, .. }
+            | Event::PasswordChecked { host, boot, .. }
+                if !cluster.is_alive(host, boot) => {}
+            Event::Stopped { host, .. } => process::crash(cluster, hooks, host, false),
+            Event::PageTaken { host, number, .. } => {
+                router::page_taken(cluster, hooks, host, number);
+            }
+            Event::PasswordChecked { host, attempt, .. } => {
+                passwords::password_checked(cluster, hooks, host, attempt);
+            }
+            Event::Turn { host, boot, actor } => cluster.run_actor(hooks, host, boot, actor)?,
+            Event::Tick { host, boot, timer } => {
+                consensus::tick(cluster, hooks, host, boot, timer)?;
+            }
+            Event::Deliver(message) => consensus::deliver(cluster, hooks, message),
+            Event::Signal(end) => links::on_signal(cluster, hooks, end),
+            Event::JoinTick { host, boot } => {
+                admission::pass_time_to_newcomer(cluster, hooks, host, boot)?;
+            }
+            Event::JoinQuestion(request) => admission::on_join_question(cluster, hooks, request),
+            Event::JoinAnswer(request, response) => {
+                admission::on_join_answer(cluster, hooks, request, response)?;
+            }
+            Event::HashQuestion(request) => corruption_check::on_hash_question(cluster, request),
+            Event::HashAnswer(request, hash) => {
+                corruption_check::on_hash_answer(cluster, request, hash.map(|hash| *hash));
+            }
+
+            Event::Ask { client } => workloads.clients.ask(cluster, client),
+            Event::CallArrives { client, number } => {
+                if let Some(member) = workloads.arrive(cluster, checker, client, number) {
+                    faults.trigger(
+                        cluster,
+                        &mut Hooks::new(workloads, checker),
+                        member,
+                        Moment::Asks,
+                    );
+                }
+            }
+            Event::Reply { client, number } => {
+                workloads.clients.take_reply(cluster, client, number);
+            }
+            Event::GiveUp { client, number } => workloads.clients.give_up(cluster, client, number),
+            Event::OpenStream { client, stream } => {
+                let clients = &mut workloads.clients;
+                clients.streams.open_stream(cluster, &mut clients.list, client, stream);
+            }
+            Event::ReadStream { client, stream } => {
+                workloads.clients.streams.read_stream(cluster, client, stream);
+            }
+            Event::ReadKeepAlive { client } => workloads.clients.keepers.read_keeper(
+                cluster,
+                &mut workloads.clients.record,
+                client,
+            ),
+            Event::LockClient { client } => workloads.locks.lock_client(cluster, client),
+            Event::LockPatienceOver { call }
+                if workloads.locks.waits_for_the_last(cluster, call) => {}
+            Event::LockPatienceOver { call } => workloads.locks.lock_patience_over(cluster, call),
+            Event::LockClientGone { call } => workloads.locks.lock_client_gone(cluster, call),
+            Event::ObserveElection { observer } => {
+                workloads.locks.observe_election(cluster, observer);
+            }
+
+            Event::FaultBegins { index } => {
+                faults.begin_fault(cluster, &mut Hooks::new(workloads, checker), index, None);
+            }
+            Event::FaultEnds { index } => {
+                faults.end_fault(cluster, &mut Hooks::new(workloads, checker), index);
+            }
+            Event::Inspect => {
+                if cluster.timeline.phase == Phase::Safety {
+                    cluster.log(format_args!("heal"));
+                    faults.end_all_faults(cluster, &mut Hooks::new(workloads, checker));
+                }
+                liveness.inspect(cluster, workloads, checker)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The events that were scheduled since the last call.
+    pub fn take_scheduled(&mut self) -> impl Iterator<Item = (Micros, Event)> + '_ {
+        self.cluster.out.scheduled.drain(..)
+    }
+
+    /// Processes that were killed or started since the last call.
+    pub fn take_changes(&mut self) -> impl Iterator<Item = ProcessChange> + '_ {
+        self.cluster.out.changes.drain(..)
+    }
+
+    /// Whether there is a verdict.
+    #[must_use]
+    pub fn is_over(&self) -> bool {
+        self.cluster.out.verdict.is_some()
+    }
+
+    /// How many members there are.
+    #[must_use]
+    pub fn members(&self) -> usize {
+        self.cluster.hosts.len()
+    }
+
+    /// How many clients there are, including those that check the cluster after the faults.
+    #[must_use]
+    pub fn client_count(&self) -> usize {
+        workloads::client_count(&self.cluster)
+    }
+
+    /// The time of the last event.
+    #[must_use]
+    pub fn now(&self) -> Micros {
+        self.cluster.now
+    }
+
+    /// How often things have happened. The [`Outcome`] also includes what the checkers counted.
+    #[must_use]
+    pub fn counters(&self) -> &Counters {
+        &self.cluster.out.counters
+    }
+
+    /// The current state of a member.
+    #[must_use]
+    pub fn look(&self, member: usize) -> Look {
+        look::look(&self.cluster, member)
+    }
+
+    /// Returns a member's votes, log and replication progress.
+    #[must_use]
+    pub fn raft_state(&self, member: usize) -> RaftState {
+        look::raft_state(&self.cluster, member)
+    }
+
+    /// Returns a member's election timer, unless the member is down or the leader.
+    #[must_use]
+    pub fn election_timer(&self, member: usize) -> Option<ElectionTimer> {
+        look::election_timer(&self.cluster, member)
+    }
+
+    /// Ends the run. If no invariant was violated, checks the history of the clients.
+    #[must_use]
+    pub fn close(self) -> Outcome {
+        let Self { mut cluster, workloads, mut invariants, .. } = self;
+        let verdict = cluster.out.verdict.take().unwrap_or_else(|| {
+            let what = "the run stalled: no event is scheduled".to_owned();
+            Violation::of(Invariant::Liveness, what)
+        });
+        let verdict =
+            verdict.and_then(|()| workloads.locks.observers.judge(&cluster.ledger.applied));
+        let history = take_history(&mut cluster, workloads);
+        let verdict = verdict
+            .and_then(|()| check_history(&mut cluster, history.as_ref().map_err(Clone::clone)?))
+            .and_then(|()| invariants.on_close(&cluster));
+        if let Err(violation) = &verdict {
+            cluster.log(format_args!("violation of {violation}"));
+        }
+        let Cluster { hosts, raft_model, out, now, .. } = cluster;
+        let mut counters = out.counters;
+        counters.merge(&out.tallies.into_inner());
+        counters.add(Counter::Committed, raft_model.committed());
+        counters.add(Counter::VotersChanged, raft_model.voters_changed());
+        let newest = hosts.iter().filter_map(|host| host.view()).map(|view| view.term.0).max();
+        let leaderless = newest.unwrap_or(1).saturating_sub(1 + raft_model.terms_led());
+        counters.add(Counter::LeaderlessTerms, leaderless);
+        Outcome {
+            history: history.ok(),
+            verdict,
+            counters,
+            hash: out.trace.hash(),
+            lines: out.trace.lines(),
+            simulated: now,
+            fields: out.fields,
+        }
+    }
+
+    /// Like [`Self::close`], for a run that has not finished: liveness is not required.
+    #[must_use]
+    pub fn close_early(mut self) -> Outcome {
+        self.cluster.out.verdict.get_or_insert(Ok(()));
+        self.close()
+    }
+}
+
+/// Combines the records of the workloads and the cluster.
+fn take_history(cluster: &mut Cluster, mut workloads: Workloads) -> Result<History, Violation> {
+    let mut records = workloads.clients.close();
+    records.extend(cluster.ledger.applied.close());
+    records.extend(cluster.ledger.compactions.drain(..).map(Record::Operation));
+    if let Some(from) = cluster.timeline.healthy_since.map(history::Micros) {
+        records.push(Record::Healthy(Healthy { from, until: history::Micros(cluster.now) }));
+    }
+    records.extend(workloads.locks.record.into_iter().map(Record::Operation));
+    Ok(invariants::history::history(records)?.with_locks(workloads.locks.clients.held))
+}
+
+fn check_history(cluster: &mut Cluster, history: &History) -> Check {
+    let reveal = |record: &[Operation]| cluster.ledger.outcomes.reveal(record, cluster.now);
+    let check =
+        || invariants::history::judge(history, &cluster.plan, &mut cluster.out.counters, reveal);
+    catch_unwind(AssertUnwindSafe(check)).unwrap_or_else(|panic| Err(assertion(panic.as_ref())))
+}
+
+fn assertion(panic: &(dyn Any + Send)) -> Violation {
+    Violation { invariant: Invariant::Assertion, what: panic_message(panic) }
+}

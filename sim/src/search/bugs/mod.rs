@@ -1,0 +1,155 @@
+//! Puts known bugs back into the core, one at a time, and counts the seeds that it takes to find
+//! each.
+//!
+//! A simulator that finds no bug proves nothing. So each planted bug must be found within a number
+//! of seeds, by an invariant that is about it, and the same seeds must all hold without it. The
+//! plan that has found it is then shrunk, to see how much of it a person would have to read.
+//!
+//! A hunt that begins with a recorded seed shows that the bug is found, but not how soon.
+//!
+//! Not here: the bugs themselves (`sim/bugs`), what each breaks (`search/bugs/expected.rs`), the
+//! recorded seeds (`search/bugs/seeds.rs`).
+
+mod expected;
+mod seeds;
+
+use std::fmt;
+use std::ops::Range;
+
+use quorate_core::planted::Bug;
+
+use crate::plan::types::Plan;
+use crate::search::shrink::{self, Budget, Shrunk, Size};
+use crate::search::sweep::{Failure, Sweep};
+
+pub use expected::expected;
+pub use seeds::Seeds;
+
+/// Whether this build has planted bugs.
+#[must_use]
+pub const fn is_planted() -> bool {
+    cfg!(planted)
+}
+
+/// The error if it has none.
+pub const NOT_PLANTED: &str =
+    "this build contains no planted bugs: use `make bugs`, or add BUG=name to the make command";
+
+/// The search for one bug.
+#[derive(Clone, Debug)]
+pub struct Hunt {
+    /// Which bug.
+    pub bug: Bug,
+    /// The recorded seed that it began with.
+    pub recorded: Option<u64>,
+    /// The first run that found it.
+    pub caught: Option<Failure>,
+    /// How many seeds it took, or how many were run without finding it.
+    pub seeds: u64,
+    /// What is left of the plan that has found it.
+    pub shrunk: Option<Shrunk>,
+}
+
+/// The first line of a table of hunts. A number like `#7` is not how many seeds it took, but the recorded
+/// one that finds the bug still.
+pub const HEAD: &str =
+    "bug                                      seeds faults    ops seconds  invariant";
+
+/// Looks for one bug: first with the seed that is recorded for it, if there is one, and only if that
+/// does not find it any more with all seeds of a sweep. `each` is called after every run.
+///
+/// # Panics
+/// If this build holds no bugs.
+pub fn hunt(bug: Bug, recorded: Option<u64>, all: &Sweep, each: &(impl Fn() + Sync)) -> Hunt {
+    assert!(is_planted(), "{NOT_PLANTED}");
+    let search = |seeds: Range<u64>| {
+        let first = seeds.start;
+        let sweep = Sweep { seeds, planted: Some(bug), enough: 1, ..all.clone() };
+        let tally = sweep.run(each);
+        let caught = tally.failures.into_iter().next();
+        let seeds = caught.as_ref().map_or(tally.runs, |failure| failure.seed - first + 1);
+        Hunt { bug, recorded, caught, seeds, shrunk: None }
+    };
+    if let Some(again) = recorded.map(|seed| search(seed..seed + 1)).filter(Hunt::is_good) {
+        return again;
+    }
+    let mut hunt = search(all.seeds.clone());
+    while let Some(astray) = hunt.caught.as_ref().filter(|_| !hunt.is_good()) {
+        let next = search(astray.seed + 1..all.seeds.end);
+        if next.caught.is_none() {
+            break;
+        }
+        hunt = Hunt { seeds: hunt.seeds + next.seeds, ..next };
+    }
+    hunt
+}
+
+impl Hunt {
+    /// Whether the bug was found, by an invariant that is about it.
+    #[must_use]
+    pub fn is_good(&self) -> bool {
+        let speaks = |failure: &Failure| expected(self.bug).contains(&failure.violation.invariant);
+        self.caught.as_ref().is_some_and(speaks)
+    }
+
+    /// Whether the recorded seed was enough.
+    #[must_use]
+    pub fn is_repeated(&self) -> bool {
+        let seed = self.caught.as_ref().map(|failure| failure.seed);
+        self.is_good() && self.recorded == seed
+    }
+
+    /// Shrinks the plan that has found the bug, on the raw engine.
+    pub fn shrink(&mut self, budget: Budget, each: &mut dyn FnMut(u64, Size)) {
+        let Some(failure) = &self.caught else { return };
+        let plan = Plan::of(failure.seed, failure.planted);
+        self.shrunk = shrink::shrink(plan, Some(self.bug), budget, each);
+    }
+}
+
+/// The medians over all shrunk plans: faults, operations, and seconds that shrinking took.
+#[must_use]
+pub fn medians(hunts: &[Hunt]) -> Option<(usize, usize, f64)> {
+    let shrunk = || hunts.iter().filter_map(|hunt| hunt.shrunk.as_ref());
+    let faults = median(shrunk().map(|shrunk| shrunk.plan.faults.len()).collect())?;
+    let ops = median(shrunk().map(|shrunk| shrunk.plan.ops.len()).collect())?;
+    let took = median(shrunk().map(|shrunk| shrunk.took).collect())?;
+    Some((faults, ops, took.as_secs_f64()))
+}
+
+/// The median; of two in the middle the greater one.
+pub(crate) fn median<T: Ord + Copy>(mut all: Vec<T>) -> Option<T> {
+    all.sort_unstable();
+    all.get(all.len() / 2).copied()
+}
+
+impl fmt::Display for Hunt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let word = match &self.caught {
+            None => "MISSED",
+            Some(_) if self.is_good() => "caught",
+            Some(_) => "ASTRAY",
+        };
+        let seeds = match self.recorded.filter(|_| self.is_repeated()) {
+            Some(seed) => format!("#{seed}"),
+            None => self.seeds.to_string(),
+        };
+        write!(f, "{:<32}{word:<8}{seeds:>7} ", self.bug.name())?;
+        match &self.shrunk {
+            None => write!(f, "{:>6} {:>6} {:>7}", "-", "-", "-")?,
+            Some(Shrunk { plan, took, .. }) => {
+                let (faults, ops, seconds) =
+                    (plan.faults.len(), plan.ops.len(), took.as_secs_f64());
+                write!(f, "{faults:>6} {ops:>6} {seconds:>7.1}")?;
+            }
+        }
+        match &self.caught {
+            None => f.write_str("  -")?,
+            Some(failure) => write!(f, "  {}", failure.violation.invariant)?,
+        }
+        match self.recorded.filter(|_| !self.is_repeated()) {
+            None => Ok(()),
+            Some(seed) => write!(f, " (recorded seed {seed} no longer finds it)"),
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! New plans from kept ones: chance is drawn anew, and a few faults and requests are changed.
+//!
+//! ```text
+//!   fault 9 at 4322ms for 743ms crash 2   moved next to another fault, repeated, left out, for another time,
+//!                                         or: when anyone installs nth 1 after 4322ms
+//! ```
+//! A plan that breaks an invariant often does so again with other lost messages and torn disks, and so a plan
+//! that reached something rare is worth more than one run.
+//!
+//! Invariants:
+//! - V1. A varied plan reads back from its text, and a run can rely on it.
+
+use quorate_core::random::Random;
+
+use crate::base::time::{MILLI, Micros};
+use crate::plan::types::{Fault, Moment, Plan, Request, Trigger, Who};
+
+/// The most things that are changed at once.
+const MOST: u64 = 4;
+/// How near a fault is moved to another one.
+const NEAR: Micros = 20 * MILLI;
+
+/// Varies a plan, with this seed.
+#[must_use]
+pub fn vary(mut plan: Plan, seed: u64, random: &mut Random) -> Plan {
+    plan.settings.seed = seed;
+    // Members of a former release count on the crash that ends it.
+    if plan.settings.former + plan.settings.older == 0 {
+        for _ in 0..random.below(MOST + 1) {
+            match random.below(4) {
+                0 => change_request(&mut plan, random),
+                _ => change_fault(&mut plan, random),
+            }
+        }
+    }
+    plan
+}
+
+fn change_fault(plan: &mut Plan, random: &mut Random) {
+    let Some(place) = any(plan.faults.len(), random) else { return };
+    let near = any(plan.faults.len(), random).map_or(0, |other| begin(&plan.faults[other]));
+    let time = match random.below(2) {
+        0 => random.below(plan.settings.duration / MILLI + 1) * MILLI,
+        _ => near + random.below(NEAR / MILLI) * MILLI,
+    };
+    let next = plan.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(1);
+    let fault = &mut plan.faults[place];
+    match random.below(5) {
+        0 => drop(plan.faults.remove(place)),
+        1 => fault.lasts = random.below(2 * fault.lasts / MILLI + 2) * MILLI,
+        2 => *begin_mut(&mut fault.when) = time,
+        3 => fault.when = moment(begin(fault), random),
+        _ => {
+            let mut again = Fault { id: next, ..fault.clone() };
+            *begin_mut(&mut again.when) = time;
+            plan.faults.push(again);
+        }
+    }
+}
+
+/// One of the first times that something happens after this time.
+fn moment(after: Micros, random: &mut Random) -> Trigger {
+    let who = if random.below(2) == 0 { Who::Anyone } else { Who::Leader };
+    let moment = Moment::ALL[random.below(Moment::ALL.len() as u64) as usize];
+    let most = 1 << random.below(4);
+    Trigger::Nth { who, moment, nth: 1 + random.below(most) as u32, after }
+}
+
+/// Lets a client ask at another time, or ask something else that the plan has.
+fn change_request(plan: &mut Plan, random: &mut Random) {
+    let (one, other) = (any(plan.ops.len(), random), any(plan.ops.len(), random));
+    let Some((one, other)) = one.zip(other) else { return };
+    let is_users = |place: usize| matches!(plan.ops[place].request, Request::Users(_));
+    // Only the administrator changes users, and does so in an order.
+    if random.below(2) == 0 || is_users(one) || is_users(other) {
+        plan.ops[one].think = random.below(500) * MILLI;
+    } else {
+        plan.ops[one].request = plan.ops[other].request.clone();
+    }
+}
+
+fn any(count: usize, random: &mut Random) -> Option<usize> {
+    (count > 0).then(|| random.below(count as u64) as usize)
+}
+
+fn begin(fault: &Fault) -> Micros {
+    match fault.when {
+        Trigger::At(at) | Trigger::Nth { after: at, .. } => at,
+    }
+}
+
+fn begin_mut(when: &mut Trigger) -> &mut Micros {
+    match when {
+        Trigger::At(at) | Trigger::Nth { after: at, .. } => at,
+    }
+}

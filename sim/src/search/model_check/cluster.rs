@@ -1,0 +1,222 @@
+//! A cluster in numbers, and everything that can happen to it next.
+//!
+//! Two things are done at once, which leaves out some orders of events:
+//! - Pre-votes are asked for and given with the timeout that they follow. Any of the others may be out of
+//!   reach at that moment.
+//! - Once no member may crash any more, all writes are durable at once. So slow disks are tried only
+//!   while a crash is left.
+//!
+//! A new leader's first heartbeat is lost: its first append says the same.
+
+use quorate_core::types::NodeId;
+
+use super::Bounds;
+use super::past::match_logs;
+use super::table::{Cause, Kind, Number, Sent, Step, Table};
+use super::wire::{Arrival, Wire};
+use crate::base::violation::Violation;
+
+/// A set of members, as bits.
+type Reach = u8;
+
+/// All members, the messages under way, and what may still happen.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Cluster {
+    /// The state of each member.
+    pub nodes: Vec<Number>,
+    wire: Wire,
+    left: Budget,
+    /// What has happened so far (`past.rs`).
+    past: Number,
+}
+
+/// How often something may happen.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, clap::Args)]
+pub struct Budget {
+    /// Maximum number of election timeouts. Each may start a new term.
+    #[arg(long, default_value_t = 2)]
+    pub timeouts: u8,
+    /// Maximum number of leader timeouts. Each sends heartbeats and checks for a quorum.
+    #[arg(long, default_value_t = 0)]
+    pub heartbeats: u8,
+    /// Maximum number of linearizable reads, at any member.
+    #[arg(long, default_value_t = 0)]
+    pub reads: u8,
+    /// Maximum number of Raft log compactions, after which a lagging follower needs a snapshot.
+    #[arg(long, default_value_t = 0)]
+    pub discards: u8,
+    /// Maximum number of puts.
+    #[arg(long, default_value_t = 0)]
+    pub puts: u8,
+    /// Maximum number of members to remove, starting with the last one.
+    #[arg(long, default_value_t = 1)]
+    pub removals: u8,
+    /// Maximum number of members to add.
+    #[arg(long, default_value_t = 0)]
+    pub additions: u8,
+    /// Maximum number of crashes and restarts. A crash loses writes that were not fsynced.
+    #[arg(long, default_value_t = 1)]
+    pub crashes: u8,
+    /// Maximum number of messages lost before a later one arrives on the same link.
+    #[arg(long, default_value_t = 0)]
+    pub lost: u8,
+    /// Maximum number of reordered messages.
+    #[arg(long, default_value_t = 0)]
+    pub early: u8,
+    /// Maximum number of duplicated messages.
+    #[arg(long, default_value_t = 0)]
+    pub repeated: u8,
+}
+
+/// Something that can happen next.
+#[derive(Clone, Copy, Debug)]
+pub struct Action {
+    /// To which member.
+    pub node: usize,
+    /// What.
+    pub cause: Cause,
+    /// Who answers its request for pre-votes.
+    pub reach: Reach,
+    /// The place of its message.
+    message: Option<(usize, Arrival)>,
+    left: Budget,
+}
+
+impl Cluster {
+    /// A cluster to which nothing has happened.
+    pub fn new(nodes: Vec<Number>, left: Budget, past: Number) -> Self {
+        Self { nodes, wire: Wire::default(), left, past }
+    }
+
+    /// Everything that can happen next.
+    pub fn actions(&self, table: &Table, bounds: &Bounds) -> Vec<Action> {
+        let mut all = Vec::with_capacity(32);
+        self.arrivals(table, &mut all);
+        for node in 0..self.nodes.len() {
+            self.events(node, table, bounds, &mut all);
+        }
+        all
+    }
+
+    fn arrivals(&self, table: &Table, all: &mut Vec<Action>) {
+        for (at, number, before) in self.wire.messages(table) {
+            let mut may = |arrival, left| {
+                let (node, cause) = (table.sent(number).to, Cause::Receive(number));
+                let message = Some((at, arrival));
+                all.push(Action { node, cause, reach: Reach::MAX, message, left });
+            };
+            if let Some(lost) = self.left.lost.checked_sub(before) {
+                let left = Budget { lost, ..self.left };
+                may(Arrival::InOrder, left);
+                if let Some(repeated) = left.repeated.checked_sub(1) {
+                    may(Arrival::Repeated, Budget { repeated, ..left });
+                }
+            }
+            if let Some(early) = self.left.early.checked_sub(1).filter(|_| before > 0) {
+                may(Arrival::Early, Budget { early, ..self.left });
+            }
+        }
+    }
+
+    fn events(&self, node: usize, table: &Table, bounds: &Bounds, all: &mut Vec<Action>) {
+        let (left, known) = (self.left, table.known(self.nodes[node]));
+        let mut may = |cause, reach, left| {
+            all.push(Action { node, cause, reach, message: None, left });
+        };
+        if known.is_writing {
+            may(Cause::Persist, Reach::MAX, left);
+        }
+        if let Some(crashes) = left.crashes.checked_sub(1) {
+            may(Cause::Crash, Reach::MAX, Budget { crashes, ..left });
+        }
+        if let Some(reads) = left.reads.checked_sub(1).filter(|_| !known.is_reading) {
+            may(Cause::Read, Reach::MAX, Budget { reads, ..left });
+        }
+        if let Some(discards) = left.discards.checked_sub(1).filter(|_| known.base < known.applied)
+        {
+            may(Cause::Store, Reach::MAX, Budget { discards, ..left });
+        }
+        if !known.leads() {
+            if let Some(timeouts) =
+                left.timeouts.checked_sub(1).filter(|_| !self.is_double(node, bounds))
+            {
+                let others = (0..1 << self.nodes.len()).filter(|reach| reach & 1 << node == 0);
+                others.for_each(|reach| may(Cause::Timeout, reach, Budget { timeouts, ..left }));
+            }
+            return;
+        }
+        if let Some(heartbeats) = left.heartbeats.checked_sub(1) {
+            may(Cause::Timeout, Reach::MAX, Budget { heartbeats, ..left });
+        }
+        if let Some(puts) = left.puts.checked_sub(1) {
+            may(Cause::Put, Reach::MAX, Budget { puts, ..left });
+        }
+        if let Some(removals) = left.removals.checked_sub(1) {
+            let last = NodeId(u64::from(bounds.members - bounds.budget.removals + left.removals));
+            may(Cause::Remove(last), Reach::MAX, Budget { removals, ..left });
+        }
+        if let Some(additions) = left.additions.checked_sub(1) {
+            let next = NodeId(u64::from(bounds.members + bounds.budget.additions - additions));
+            may(Cause::Add(next), Reach::MAX, Budget { additions, ..left });
+        }
+    }
+
+    /// Members that are neither added nor removed differ by their names only. So of these it is the first
+    /// one that begins. (A leader that hands over prefers the last of several equals: that is left out.)
+    fn is_double(&self, node: usize, bounds: &Bounds) -> bool {
+        let stay = usize::from(bounds.members - bounds.budget.removals);
+        self.left.timeouts == bounds.budget.timeouts && (1..stay).contains(&node)
+    }
+
+    /// What comes of an action.
+    pub fn after(&self, action: &Action, table: &mut Table) -> Result<Self, Violation> {
+        let mut after = Self { left: action.left, ..self.clone() };
+        if let Some((at, arrival)) = action.message {
+            after.wire.take(at, arrival, table);
+        }
+        after.step(action.node, action.cause, action.reach, table)?;
+        for node in 0..after.nodes.len() {
+            while after.left.crashes == 0 && table.known(after.nodes[node]).is_writing {
+                after.step(node, Cause::Persist, Reach::MAX, table)?;
+            }
+        }
+        after.wire.forget(&after.nodes, table);
+        Ok(after)
+    }
+
+    fn step(
+        &mut self,
+        node: usize,
+        cause: Cause,
+        reach: Reach,
+        table: &mut Table,
+    ) -> Result<(), Violation> {
+        let before = self.nodes[node];
+        let Step { next, sends, shown } = table.step(before, cause)?;
+        if next != before || shown.is_some() {
+            self.nodes[node] = next;
+            self.past = table.learn(self.past, node, (before, next), shown)?;
+            let (now, was) = (table.known(next), table.known(before));
+            for other in self.nodes.iter().filter(|other| now.log != was.log && **other != next) {
+                match_logs(&now.log, &table.known(*other).log)?;
+            }
+        }
+        for number in sends.iter().copied() {
+            let Sent { to, kind, .. } = table.sent(number);
+            match kind {
+                Kind::PreVote if reach & 1 << to == 0 => {}
+                Kind::PreVote => self.step(to, Cause::Receive(number), Reach::MAX, table)?,
+                Kind::Heartbeat if cause != Cause::Timeout => {}
+                Kind::Heartbeat
+                | Kind::ForCandidate
+                | Kind::ForLeader
+                | Kind::ForReader
+                | Kind::Refusal
+                | Kind::Other => {
+                    self.wire.put(number, table);
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,356 @@
+//! One member on an abstract disk: the shipped [`Member`], its store, and what a restart reads back.
+//!
+//! ```text
+//!   event --> Member --> writes ---- persist: the oldest one ----> disk --receipt--> Member
+//!                    --> messages                                   |
+//!                    --> entries --> Store --> Member               +--crash--> another Member
+//!                    <-> snapshots
+//! ```
+//! Committed entries are applied at once. The store is durable only when an event says so, and then the
+//! log may begin behind it. A member that restarts applies the rest of its log again.
+//!
+//! A snapshot is one chunk: the entries that led to it. Whoever gets it has it on disk at once, and applies
+//! them to an empty store. So each disk knows the whole log, also what the member has forgotten of it.
+//!
+//! Not here: which event comes next (`cluster.rs`).
+
+use std::collections::VecDeque;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use quorate_core::api::etcdserverpb::{self, PutRequest};
+use quorate_core::api::wire::MemberChange;
+use quorate_core::api::wire::command::Action;
+use quorate_core::api::wire::member_change::Change;
+use quorate_core::member::{Config, FORWARDS, Input, Member, Output};
+use quorate_core::planted::Bug;
+use quorate_core::raft::{
+    self, Entry, Envelope, Message, RETENTION_BYTES, Start, View, WINDOW_BYTES,
+};
+use quorate_core::request::{self, Request, RequestLimits};
+use quorate_core::snap::{Chunk, Kept, Order, Piece};
+use quorate_core::store::Store;
+use quorate_core::types::{
+    ClusterId, HardState, Index, LogId, NodeId, RequestId, Seconds, Term, Ticks,
+};
+use quorate_core::wal::{self, Found, Identity, Layout, Receipt, Wal, Write};
+
+use crate::env::disk::Disk;
+
+/// Something that happens to a member.
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// A message arrives.
+    Receive(Envelope),
+    /// An election timeout passes. A leader's heartbeat is due, too.
+    Timeout,
+    /// Its oldest write is durable.
+    Persist,
+    /// Its process ends, with all writes that are not durable, and starts again.
+    Crash,
+    /// Its store's durable copy is synced, so that its log may forget what is in there.
+    Store,
+    /// A client wants to read what is there now.
+    Read,
+    /// A client puts a key.
+    Put,
+    /// A client adds a member.
+    Add(NodeId),
+    /// A client removes one.
+    Remove(NodeId),
+}
+
+/// What an event leads to outside of the member.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Effects {
+    /// The messages that leave.
+    pub sends: Vec<Envelope>,
+    /// How many entries the store had applied when the client read.
+    pub shown: Option<u64>,
+}
+
+/// A member, and what its disk holds.
+#[derive(Clone, Debug)]
+pub struct Node {
+    config: Config,
+    member: Member,
+    requests: u64,
+    /// The read that waits.
+    read: Option<RequestId>,
+    store: Arc<Store>,
+    disk: Durable,
+    writes: VecDeque<Write>,
+    /// The received snapshot.
+    snapshot: Vec<Entry>,
+    /// What its disk holds after each crash, if that lies.
+    lie: Option<Durable>,
+}
+
+/// What a restart reads back.
+#[derive(Clone, Debug, Default)]
+struct Durable {
+    hard: HardState,
+    /// All entries since the first one.
+    log: Vec<Entry>,
+    /// So many of them are no longer in the log.
+    base: usize,
+    /// So many are in the store's durable copy.
+    stored: usize,
+}
+
+impl Node {
+    /// A member of a cluster that these found together. Whoever is not among them has an empty disk. A
+    /// lying one holds after a crash what it holds here.
+    pub fn new(id: NodeId, founders: &[NodeId], lies: bool, planted: Option<Bug>) -> Self {
+        let config = Config {
+            id,
+            cluster: ClusterId(1),
+            boot: 0,
+            heartbeat: Ticks(1),
+            election: Ticks(1), // No timeout is random: a tick is one.
+            discard_batch: 1,
+            lease_checkpoint: Ticks(u64::MAX),
+            kept_tail: 0, // But only what the store holds durably is discarded.
+            window: WINDOW_BYTES,
+            retention: RETENTION_BYTES,
+            forwards: FORWARDS,
+            seed: 0,
+            planted,
+        };
+        let members =
+            founders.iter().map(|id| etcdserverpb::Member { id: id.0, ..Default::default() });
+        let command = request::found(members.collect());
+        let founding = Entry { index: Index(1), term: Term(1), command };
+        let hard = HardState { term: Term(1), vote: None };
+        let founded = Durable { hard, log: vec![founding], ..Durable::default() };
+        let disk = if founders.contains(&id) { founded } else { Durable::default() };
+        Self::start(config, disk.clone(), lies.then_some(disk))
+    }
+
+    fn start(mut config: Config, disk: Durable, lie: Option<Durable>) -> Self {
+        config.boot += 1;
+        let mut store = Store::with_planted(config.planted, config.id);
+        store.apply(&disk.log[..disk.stored]);
+        let start = Start {
+            hard: disk.hard,
+            base: disk.base(),
+            entries: disk.log[disk.base..].to_vec(),
+            applied: store.applied(),
+            configuration: store.configuration().clone(),
+            promised: None,
+            lost_store: None,
+        };
+        let mut member = Member::new(config, start);
+        member.handle(Input::Applied { id: store.applied(), facts: store.facts() });
+        let store = Arc::new(store);
+        let (requests, read, writes, snapshot) = (0, None, VecDeque::new(), Vec::new());
+        Self { config, member, requests, read, store, disk, writes, snapshot, lie }
+    }
+
+    /// Has something happen.
+    pub fn step(&mut self, event: Event) -> Effects {
+        match event {
+            Event::Receive(envelope) => self.member.handle(Input::Receive(envelope)),
+            Event::Timeout => self.member.handle(Input::Tick(Ticks(1))),
+            Event::Persist => {
+                if let Some(write) = self.writes.pop_front() {
+                    self.disk.put(&write, &self.snapshot);
+                    self.member.handle(Input::Persisted(receipt(write.number)));
+                }
+            }
+            Event::Crash => {
+                let disk = self.lie.as_ref().unwrap_or(&self.disk).clone();
+                *self = Self::start(self.config, disk, self.lie.take());
+            }
+            Event::Store => {
+                let applied = self.store.applied().index;
+                self.disk.stored = applied.0 as usize;
+                self.member.handle(Input::Stored(applied));
+            }
+            Event::Read => {
+                let id = self.next_request();
+                self.read = Some(id);
+                self.member.handle(Input::Request(id, Request::Read));
+            }
+            Event::Put => {
+                let key = Bytes::from_static(b"k");
+                self.request(Action::Put(PutRequest { key, ..PutRequest::default() }));
+            }
+            Event::Add(id) => {
+                let name = id.to_string(); // It has started.
+                let peer_ur_ls = vec![name.clone()];
+                let member =
+                    etcdserverpb::Member { id: id.0, name, peer_ur_ls, ..Default::default() };
+                self.change(Change::Add(member));
+            }
+            Event::Remove(id) => self.change(Change::Remove(id.0)),
+        }
+        self.flush()
+    }
+
+    fn change(&mut self, change: Change) {
+        let change = Some(change);
+        self.request(Action::MemberChange(MemberChange { change, ..MemberChange::default() }));
+    }
+
+    fn next_request(&mut self) -> RequestId {
+        self.requests += 1;
+        RequestId { member: self.config.id, boot: self.config.boot, n: self.requests }
+    }
+
+    fn request(&mut self, action: Action) {
+        let id = self.next_request();
+        let request = request::command(id.into(), action, Seconds(1), RequestLimits::USUAL);
+        self.member.handle(Input::Request(id, request.expect("a sound request")));
+    }
+
+    fn flush(&mut self) -> Effects {
+        let (mut outputs, mut effects) = (Vec::new(), Effects::default());
+        self.member.flush(&mut outputs);
+        while !outputs.is_empty() {
+            let mut inputs = Vec::new();
+            for output in outputs.drain(..) {
+                match output {
+                    Output::Raft(output) => self.obey(output, &mut effects, &mut inputs),
+                    Output::Readable(_) => {
+                        self.read = None;
+                        effects.shown = Some(self.store.applied().index.0);
+                    }
+                    Output::Reply(id, _) => self.read = self.read.filter(|read| *read != id),
+                    Output::Lease(..) | Output::Moved(_) => {}
+                }
+            }
+            if !inputs.is_empty() {
+                inputs.into_iter().for_each(|input| self.member.handle(input));
+                self.member.flush(&mut outputs);
+            }
+        }
+        effects
+    }
+
+    fn obey(&mut self, output: raft::Output, effects: &mut Effects, inputs: &mut Vec<Input>) {
+        match output {
+            raft::Output::Persist(write) => self.writes.push_back(write),
+            raft::Output::Send(envelope) => effects.sends.push(envelope),
+            raft::Output::Apply(group) => {
+                let store = Arc::make_mut(&mut self.store);
+                let facts = store.apply(&group.entries).facts;
+                inputs.push(Input::Applied { id: store.applied(), facts });
+            }
+            raft::Output::Snapshot(Order::Capture { outgoing, .. }) => {
+                let snapshot = self.store.applied();
+                let entries = &self.disk.log[..snapshot.index.0 as usize];
+                let (offset, bytes, last) = (0, to_bytes(entries), true);
+                let total = bytes.len() as u64;
+                let chunk = Chunk { snapshot, offset, bytes, last, total };
+                inputs.push(Input::Captured { outgoing, chunk });
+            }
+            raft::Output::Snapshot(Order::Keep(Piece { incoming, chunk, .. })) => {
+                self.snapshot = from_bytes(&chunk.bytes);
+                let configuration = self.restored().configuration().clone();
+                inputs.push(Input::Kept { incoming, kept: Kept::Whole(configuration) });
+            }
+            raft::Output::Install(snapshot) => {
+                let store = self.restored();
+                inputs.push(Input::Applied { id: store.applied(), facts: store.facts() });
+                inputs.push(Input::Installed(snapshot));
+                self.store = Arc::new(store);
+            }
+            raft::Output::Snapshot(Order::Release { .. } | Order::Forget(_)) => {}
+        }
+    }
+
+    /// The store that the received snapshot holds.
+    fn restored(&self) -> Store {
+        let mut store = Store::with_planted(self.config.planted, self.config.id);
+        store.apply(&self.snapshot);
+        store
+    }
+
+    /// What the member tells of its state.
+    pub fn view(&self) -> View {
+        self.member.view()
+    }
+
+    /// Whether it waits for its disk.
+    pub fn is_writing(&self) -> bool {
+        !self.writes.is_empty()
+    }
+
+    /// Whether a client waits for it to read.
+    pub fn is_reading(&self) -> bool {
+        self.read.is_some()
+    }
+
+    /// All entries since the first one, durable or not.
+    pub fn log(&self) -> Vec<Entry> {
+        let mut disk = self.disk.clone();
+        self.writes.iter().for_each(|write| disk.put(write, &self.snapshot));
+        disk.log
+    }
+}
+
+impl Durable {
+    /// A write is durable. Its entries replace what is in their place, and all behind it.
+    fn put(&mut self, write: &Write, snapshot: &[Entry]) {
+        self.hard = write.hard;
+        if let Some(mark) = write.discard.filter(|mark| mark.index > self.base().index) {
+            let base = mark.index.0 as usize;
+            if self.log.get(base - 1).is_none_or(|entry| entry.term != mark.term) {
+                // The log begins anew behind a snapshot, which a restart would install.
+                self.log = snapshot.to_vec();
+                self.stored = base;
+            }
+            self.base = base;
+        }
+        if let Some(first) = write.entries.first() {
+            self.log.truncate(first.index.0 as usize - 1);
+            self.log.extend(write.entries.iter().cloned());
+        }
+    }
+
+    /// The entry before the first one in the log.
+    fn base(&self) -> LogId {
+        self.log[..self.base].last().map_or(LogId::default(), Entry::id)
+    }
+}
+
+/// Entries as the bytes of a chunk, in the form in which a leader sends them.
+fn to_bytes(entries: &[Entry]) -> Bytes {
+    let (prev, commit, quiet) = (LogId::default(), Index(0), false);
+    let message = Message::Append { prev, entries: entries.to_vec(), commit, quiet };
+    let term = entries.last().map_or(Term(1), |last| last.term);
+    let envelope = Envelope { from: NodeId(1), to: NodeId(1), term, message };
+    let mut bytes = Vec::new();
+    envelope.encode(&mut bytes);
+    bytes.into()
+}
+
+fn from_bytes(bytes: &[u8]) -> Vec<Entry> {
+    match Envelope::decode(bytes).map(|envelope| envelope.message) {
+        Ok(Message::Append { entries, .. }) => entries,
+        other => panic!("no entries: {other:?}"),
+    }
+}
+
+/// The receipt for a write. Only a planner of a log makes receipts, and all of a number are equal: so
+/// these are from a log that holds nothing else.
+fn receipt(number: u64) -> Receipt {
+    static RECEIPTS: OnceLock<Vec<Receipt>> = OnceLock::new();
+    let receipts = RECEIPTS.get_or_init(|| {
+        let layout = Layout { segment_size: 1 << 16, planted: None };
+        let identity = Identity { cluster: ClusterId(1), member: NodeId(1) };
+        let (mut disk, mut plan) = (Disk::default(), Vec::new());
+        Wal::create_empty(identity, layout, &mut plan);
+        plan.drain(..).for_each(|operation| disk.execute(&operation));
+        let Ok(Found::Log(mut found)) = wal::recover(&disk, layout) else { panic!("no log") };
+        let write = |number| Write {
+            number,
+            hard: HardState::default(),
+            entries: Vec::new(),
+            discard: None,
+        };
+        (1..=100).map(|number| found.wal.plan(&[write(number)], &mut plan).synced()).collect()
+    });
+    receipts[number as usize - 1]
+}

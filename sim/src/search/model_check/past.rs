@@ -1,0 +1,110 @@
+//! What has happened and must not be undone: the invariants that span members.
+//!
+//! - One leader per term (Raft paper, figure 3).
+//! - Each later leader has every committed entry, and nobody commits another one in its place.
+//! - Two logs that share an entry share all before it.
+//! - Who reads sees the effects of all entries that anybody knew to be committed when the read began.
+//!
+//! Not here: that the quorums of successive configurations share a voter, which each log shows by itself
+//! (`table.rs`), and what members assert.
+
+use super::MOST_MEMBERS;
+use super::table::{Known, LogEntry, Number};
+use crate::base::violation::{Invariant, Violation};
+
+/// Terms, at most.
+const TERMS: usize = 16;
+
+/// The leaders and the committed log of a run so far.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Past {
+    /// Who has led each term, counted from 1; 0 for nobody.
+    leaders: [u8; TERMS],
+    /// Each entry, and the term in which it was committed.
+    committed: Vec<(Number, u64)>,
+    /// How many entries the read that waits at each member must see.
+    reads: [u8; MOST_MEMBERS as usize],
+}
+
+impl Past {
+    /// Whether what a member does is one for the past: it wins an election, knows of more entries that are
+    /// committed, or begins or ends a read.
+    pub fn is_made(before: &Known, now: &Known, shown: Option<u64>) -> bool {
+        Self::is_won(before, now)
+            || now.commit > before.commit
+            || now.is_reading != before.is_reading
+            || shown.is_some()
+    }
+
+    fn is_won(before: &Known, now: &Known) -> bool {
+        now.leads() && !(before.leads() && before.term == now.term)
+    }
+
+    /// Notes such a change, and checks it.
+    pub fn learn(
+        &mut self,
+        node: usize,
+        before: &Known,
+        now: &Known,
+        shown: Option<u64>,
+    ) -> Result<(), Violation> {
+        if Self::is_won(before, now) {
+            self.on_election(node, now)?;
+        }
+        let due = if before.is_reading { self.reads[node] } else { self.committed.len() as u8 };
+        self.reads[node] = if now.is_reading { due } else { 0 };
+        if let Some(shown) = shown.filter(|shown| *shown < due.into()) {
+            let n = node + 1;
+            let what = format!(
+                "a client of n{n} reads at entry {shown}, although {due} was already committed"
+            );
+            return Violation::of(Invariant::Linearizability, what);
+        }
+        self.on_commit(node, now)
+    }
+
+    fn on_election(&mut self, node: usize, now: &Known) -> Result<(), Violation> {
+        let (n, term) = (node + 1, now.term);
+        let leader = &mut self.leaders[term as usize];
+        if *leader != 0 && usize::from(*leader) != n {
+            let what = format!("n{n} leads term {term}, and so did n{leader}");
+            return Violation::of(Invariant::ElectionSafety, what);
+        }
+        *leader = n as u8;
+        let mut earlier = self.committed.iter().enumerate().filter(|(_, (_, by))| *by < term);
+        let lacks = |at: usize, entry| now.log.get(at).is_none_or(|own| own.number != entry);
+        if let Some((at, (_, by))) = earlier.find(|(at, (entry, _))| lacks(*at, *entry)) {
+            let index = at + 1;
+            let what =
+                format!("n{n} leads term {term} without entry {index}, committed in term {by}");
+            return Violation::of(Invariant::LeaderCompleteness, what);
+        }
+        Ok(())
+    }
+
+    fn on_commit(&mut self, node: usize, now: &Known) -> Result<(), Violation> {
+        for (at, entry) in now.log[..now.commit].iter().enumerate() {
+            match self.committed.get(at) {
+                None => self.committed.push((entry.number, now.term)),
+                Some((known, _)) if *known == entry.number => {}
+                Some((_, by)) => {
+                    let (n, index, term) = (node + 1, at + 1, entry.term);
+                    let what = format!(
+                        "n{n} commits {index}@{term}; another entry was committed there in term {by}"
+                    );
+                    return Violation::of(Invariant::StateMachineSafety, what);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// If two logs have an entry of one index and term, all up to there is the same.
+pub fn match_logs(one: &[LogEntry], other: &[LogEntry]) -> Result<(), Violation> {
+    let last = one.iter().zip(other).rposition(|(one, other)| one.term == other.term);
+    let Some(last) = last.filter(|last| one[..=*last] != other[..=*last]) else { return Ok(()) };
+    let what =
+        format!("two logs contain {}@{}, but differ up to that entry", last + 1, one[last].term);
+    Violation::of(Invariant::LogMatching, what)
+}

@@ -1,0 +1,239 @@
+//! Shrinks a failing plan: takes out whatever the failure does not need.
+//!
+//! ```text
+//!   +--> members --> faults --> clients, operations --> time --> settings --> words --+
+//!   |    each candidate is run: if the same invariant still fails, it is the plan     |
+//!   |    from here on                                                                 |
+//!   +---------------- again, until a round has changed nothing -----------------------+
+//! ```
+//! This works because random decisions do not depend on each other (`base/fate.rs`). Without one fault
+//! or operation, the same things happen to all others, and mostly the failure is still there. When
+//! an operation is taken out, the later ones of its client keep their times, too.
+//!
+//! Invariants:
+//! - S1. The result breaks the same invariant as the plan. If it is an assertion, it is the same
+//!   assertion, because nearly any nonsense breaks some assertion.
+//! - S2. With a planted bug: without that bug, the result holds.
+//! - S3. The same plan and the same number of runs give the same result, unless the time limit ends
+//!   them.
+//!
+//! Not here: taking groups out (`base/ddmin.rs`), what is taken out (`search/shrink/parts.rs`,
+//! `search/shrink/time.rs`, `search/shrink/words.rs`), what a replay of the result must reach (`search/replay.rs`).
+
+mod parts;
+mod time;
+mod words;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use quorate_core::planted::Bug;
+
+use crate::base::fate::fold;
+use crate::base::time::{Micros, SECOND};
+use crate::base::violation::{Invariant, Violation};
+use crate::plan::types::Plan;
+use crate::run::Outcome;
+use crate::run::{Engine, simulate_cluster};
+use crate::search::replay;
+use crate::search::watch_plan;
+
+/// What shrinking may cost.
+#[derive(Clone, Copy, Debug)]
+pub struct Budget {
+    /// How many candidates are run.
+    pub runs: u64,
+    /// How long it takes, in real time.
+    pub time: Duration,
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self { runs: 20_000, time: Duration::from_secs(10) }
+    }
+}
+
+/// The size of a plan.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Size {
+    /// Faults.
+    pub faults: usize,
+    /// Operations of clients.
+    pub ops: usize,
+    /// Members of the cluster.
+    pub members: u64,
+    /// Clients.
+    pub clients: u64,
+    /// How long the faults last.
+    pub duration: Micros,
+}
+
+impl Size {
+    /// The size of this plan.
+    #[must_use]
+    pub fn of(plan: &Plan) -> Self {
+        let settings = &plan.settings;
+        Self {
+            faults: plan.faults.len(),
+            ops: plan.ops.len(),
+            members: settings.members,
+            clients: settings.clients,
+            duration: settings.duration,
+        }
+    }
+}
+
+impl fmt::Display for Size {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { faults, ops, members, clients, duration } = *self;
+        let parts = [
+            (faults as u64, "fault"),
+            (ops as u64, "operation"),
+            (members, "member"),
+            (clients, "client"),
+        ];
+        for (count, what) in parts {
+            write!(f, "{count} {what}{}, ", if count == 1 { "" } else { "s" })?;
+        }
+        write!(f, "{} s", duration as f64 / SECOND as f64)
+    }
+}
+
+/// What is left of a failing plan.
+#[derive(Clone, Debug)]
+pub struct Shrunk {
+    /// The plan, including what a replay must reach.
+    pub plan: Plan,
+    /// What does not hold in it. None if something else than a failure was shrunk.
+    pub violation: Option<Violation>,
+    /// The size of the plan before.
+    pub before: Size,
+    /// How many candidates were run.
+    pub runs: u64,
+    /// How long it took, in real time.
+    pub took: Duration,
+    /// Whether nothing more can be taken out. Otherwise the budget is spent.
+    pub complete: bool,
+}
+
+/// Called for every candidate, with the number of runs so far and the size of the present plan.
+pub type Each<'a> = &'a mut dyn FnMut(u64, Size);
+
+/// Shrinks a plan whose cluster fails on the raw engine. Returns `None` if the cluster passes.
+///
+/// The small worlds are not run: their failures do not depend on the plan.
+pub fn shrink(plan: Plan, planted: Option<Bug>, budget: Budget, each: Each<'_>) -> Option<Shrunk> {
+    let raw = |plan: &Plan, planted| {
+        let _guard = watch_plan(plan, planted);
+        simulate_cluster(plan.clone(), Engine::Raw, planted, None)
+    };
+    let violation = raw(&plan, planted).verdict.err()?;
+    let mut fails = |candidate: &Plan| {
+        let outcome = raw(candidate, planted);
+        let same = outcome.verdict.as_ref().is_err_and(|found| is_same(&violation, found));
+        // S2: a plan that also fails without the bug shows nothing about it.
+        let told = same && (planted.is_none() || raw(candidate, None).verdict.is_ok());
+        told.then_some(outcome)
+    };
+    let (mut shrunk, outcome) = shrink_while(plan, budget, &mut fails, each)?;
+    shrunk.plan.expect = replay::expectation(&shrunk.plan, planted, &outcome);
+    shrunk.violation = outcome.verdict.err();
+    Some(shrunk)
+}
+
+/// Shrinks a plan. `keeps` runs a candidate, and returns its outcome if the candidate may replace
+/// the plan. Also returns the outcome of the result. None if `keeps` refuses the plan itself.
+pub fn shrink_while(
+    plan: Plan,
+    budget: Budget,
+    keeps: &mut dyn FnMut(&Plan) -> Option<Outcome>,
+    each: Each<'_>,
+) -> Option<(Shrunk, Outcome)> {
+    let start = Instant::now();
+    let before = Size::of(&plan);
+    let outcome = keeps(&plan)?;
+    let tried = BTreeSet::new();
+    let mut shrinker =
+        Shrinker { plan, outcome, keeps, tried, runs: 0, accepted: 0, budget, start, each };
+    shrinker.rounds();
+    let complete = !shrinker.is_spent();
+    let Shrinker { plan, outcome, runs, .. } = shrinker;
+    let shrunk = Shrunk { plan, violation: None, before, runs, took: start.elapsed(), complete };
+    Some((shrunk, outcome))
+}
+
+/// The smallest plan so far, and what was spent to find it.
+struct Shrinker<'a> {
+    plan: Plan,
+    /// The outcome of `plan`.
+    outcome: Outcome,
+    keeps: &'a mut dyn FnMut(&Plan) -> Option<Outcome>,
+    /// Candidates that were run, by the hash of their text.
+    tried: BTreeSet<u64>,
+    runs: u64,
+    accepted: u64,
+    budget: Budget,
+    start: Instant,
+    each: Each<'a>,
+}
+
+impl Shrinker<'_> {
+    fn rounds(&mut self) {
+        // First what makes runs long, so that the rest is faster.
+        let steps: [fn(&mut Self); 10] = [
+            Self::drop_unasked,
+            Self::drop_members,
+            Self::drop_faults,
+            Self::drop_clients,
+            Self::drop_lock_clients,
+            Self::drop_ops,
+            Self::renumber_clients,
+            Self::shorten,
+            Self::simplify_settings,
+            Self::simplify_words,
+        ];
+        loop {
+            let accepted = self.accepted;
+            for step in steps {
+                // Only to make the candidates of a long plan takes minutes.
+                if self.is_spent() {
+                    return;
+                }
+                step(self);
+            }
+            if self.accepted == accepted {
+                return;
+            }
+        }
+    }
+
+    /// Runs a candidate, if it can be run. It replaces the plan if it still fails. Returns whether it
+    /// did.
+    fn attempt(&mut self, candidate: Plan) -> bool {
+        if self.is_spent() || candidate == self.plan {
+            return false;
+        }
+        let fresh = self.tried.insert(fold(candidate.to_string().as_bytes()));
+        if !fresh || candidate.check().is_err() {
+            return false;
+        }
+        self.runs += 1;
+        (self.each)(self.runs, Size::of(&self.plan));
+        let Some(outcome) = (self.keeps)(&candidate) else { return false };
+        self.accepted += 1;
+        (self.plan, self.outcome) = (candidate, outcome);
+        true
+    }
+
+    fn is_spent(&self) -> bool {
+        self.runs >= self.budget.runs || self.start.elapsed() >= self.budget.time
+    }
+}
+
+/// Whether two failures are the same (S1).
+fn is_same(one: &Violation, other: &Violation) -> bool {
+    let letters = |text: &str| text.chars().filter(|c| c.is_alphabetic()).collect::<String>();
+    one.invariant == other.invariant
+        && (one.invariant != Invariant::Assertion || letters(&one.what) == letters(&other.what))
+}

@@ -1,0 +1,149 @@
+//! Takes out faults, clients, operations and members.
+//!
+//! Not here: when things happen (`time.rs`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Shrinker;
+use crate::base::ddmin::ddmin;
+use crate::base::time::{MILLI, Micros};
+use crate::plan::types::{Op, Plan, Settings};
+
+impl Shrinker<'_> {
+    /// Operations that were never sent before the run failed, and the time after the failure.
+    pub(super) fn drop_unasked(&mut self) {
+        let asked = self.asked();
+        let mut candidate = self.plan.clone();
+        candidate.ops.retain(|op| asked.contains_key(&op.number));
+        let end = self.outcome.simulated.next_multiple_of(MILLI);
+        candidate.settings.duration = candidate.settings.duration.min(end);
+        self.attempt(candidate);
+    }
+
+    pub(super) fn drop_faults(&mut self) {
+        let ids = self.plan.faults.iter().map(|fault| fault.id).collect();
+        ddmin(ids, |kept| {
+            let mut candidate = self.plan.clone();
+            candidate.faults.retain(|fault| kept.contains(&fault.id));
+            self.attempt(candidate)
+        });
+    }
+
+    /// Clients with all their operations.
+    pub(super) fn drop_clients(&mut self) {
+        let clients: BTreeSet<u8> = self.plan.ops.iter().map(|op| op.client).collect();
+        ddmin(clients.into_iter().collect(), |kept| {
+            let candidate = self.with_ops(|op| kept.contains(&op.client));
+            self.attempt(candidate)
+        });
+    }
+
+    /// Looks for the smallest number of clients that take locks, and of those that observe them.
+    pub(super) fn drop_lock_clients(&mut self) {
+        let settings: [fn(&mut Settings) -> &mut u64; 2] =
+            [|all| &mut all.lock_clients, |all| &mut all.observers];
+        for setting in settings {
+            for clients in 0..*setting(&mut self.plan.settings) {
+                let mut candidate = self.plan.clone();
+                *setting(&mut candidate.settings) = clients;
+                if self.attempt(candidate) {
+                    break;
+                }
+            }
+        }
+    }
+
+    pub(super) fn drop_ops(&mut self) {
+        let numbers = self.plan.ops.iter().map(|op| op.number).collect();
+        ddmin(numbers, |kept| {
+            let candidate = self.with_ops(|op| kept.contains(&op.number));
+            self.attempt(candidate)
+        });
+    }
+
+    /// Looks for the smallest number of members with which the run still fails.
+    pub(super) fn drop_members(&mut self) {
+        for members in 1..self.plan.settings.members {
+            let mut candidate = self.plan.clone();
+            candidate.settings.members = members;
+            if candidate.settings.undialled > members {
+                candidate.settings.undialled = 0;
+            }
+            if self.attempt(candidate) {
+                return;
+            }
+        }
+    }
+
+    /// Gives the clients that are left the lowest numbers: first so that each stays connected to
+    /// its member, then without regard to that.
+    pub(super) fn renumber_clients(&mut self) {
+        let members = self.plan.settings.members;
+        let last = self.plan.ops.iter().map(|op| u64::from(op.client)).max();
+        let mut candidate = self.plan.clone();
+        candidate.settings.clients = last.map_or(1, |last| last + 1);
+        self.attempt(candidate);
+        for classes in [members, 1] {
+            let candidate = self.renumbered(classes);
+            self.attempt(candidate);
+        }
+    }
+
+    /// Each client gets the lowest free number that is equal to its own modulo `classes`.
+    fn renumbered(&self, classes: u64) -> Plan {
+        let mut candidate = self.plan.clone();
+        let old: BTreeSet<u8> = candidate.ops.iter().map(|op| op.client).collect();
+        let mut new: BTreeMap<u8, u8> = BTreeMap::new();
+        for client in old {
+            let class = (u64::from(client) % classes) as u8;
+            let peers = new.keys().filter(|other| u64::from(**other) % classes == u64::from(class));
+            let place = class + peers.count() as u8 * classes as u8;
+            new.insert(client, place);
+        }
+        for op in &mut candidate.ops {
+            op.client = new[&op.client];
+        }
+        candidate.settings.clients = new.values().max().map_or(1, |last| u64::from(*last) + 1);
+        candidate
+    }
+
+    /// The plan with some of its operations. They are sent at the same times as before: a client
+    /// pauses for as long as the operations took that are left out.
+    fn with_ops(&self, kept: impl Fn(&Op) -> bool) -> Plan {
+        let spans = self.spans();
+        let mut candidate = self.plan.clone();
+        let mut gaps: BTreeMap<u8, Micros> = BTreeMap::new();
+        candidate.ops.retain_mut(|op| {
+            let gap = gaps.remove(&op.client).unwrap_or_default() + op.think;
+            let kept = kept(op);
+            if kept {
+                op.think = gap;
+            } else {
+                gaps.insert(op.client, gap + spans.get(&op.number).copied().unwrap_or_default());
+            }
+            kept
+        });
+        candidate
+    }
+
+    /// How long each operation took until its client could go on.
+    fn spans(&self) -> BTreeMap<u32, Micros> {
+        let asked = self.asked();
+        let mut last: BTreeMap<u8, (u32, Micros)> = BTreeMap::new();
+        let mut spans = BTreeMap::new();
+        for op in &self.plan.ops {
+            let Some(at) = asked.get(&op.number).copied() else { continue };
+            if let Some((number, before)) = last.insert(op.client, (op.number, at)) {
+                spans.insert(number, at.saturating_sub(before).saturating_sub(op.think));
+            }
+        }
+        spans
+    }
+
+    /// When each operation of the plan was sent.
+    pub(super) fn asked(&self) -> BTreeMap<u32, Micros> {
+        let record = self.outcome.history.iter().flat_map(|history| history.operations());
+        let known = |number: u64| u32::try_from(number).ok();
+        record.filter_map(|op| Some((known(op.number.0)?, op.invoked.0))).collect()
+    }
+}
