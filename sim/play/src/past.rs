@@ -33,7 +33,7 @@ impl Past {
     pub fn new(plan: &Plan) -> Self {
         Self {
             members: plan.settings.members as usize,
-            unfenced: plan.settings.unfenced > 0,
+            unfenced: plan.settings.unfenced_writes,
             ..Self::default()
         }
     }

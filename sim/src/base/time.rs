@@ -1,6 +1,7 @@
 //! Virtual time.
 
 use std::fmt;
+use std::str::FromStr;
 
 /// Microseconds, of the virtual time or of one clock.
 pub type Micros = u64;
@@ -22,5 +23,17 @@ impl fmt::Display for Span {
             span if span % MILLI == 0 => write!(f, "{}ms", span / MILLI),
             span => write!(f, "{span}us"),
         }
+    }
+}
+
+impl FromStr for Span {
+    type Err = String;
+
+    fn from_str(word: &str) -> Result<Self, String> {
+        let parse = |(suffix, unit): (&str, Micros)| {
+            word.strip_suffix(suffix)?.parse::<Micros>().ok()?.checked_mul(unit).map(Self)
+        };
+        let span = [("s", SECOND), ("ms", MILLI), ("us", 1)].into_iter().find_map(parse);
+        span.ok_or_else(|| format!("\"{word}\" is not a whole number of s, ms or us"))
     }
 }

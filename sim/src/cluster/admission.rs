@@ -57,7 +57,7 @@ pub fn start_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
 
 /// When a machine is started for the first time.
 fn first_start(cluster: &Cluster, member: usize) -> Micros {
-    if cluster.plan.settings.founding == 0 {
+    if !cluster.plan.settings.bootstrap {
         return 0;
     }
     cluster.fate("first start").of(member as u64).below(FIRST_STARTS)
@@ -65,7 +65,7 @@ fn first_start(cluster: &Cluster, member: usize) -> Micros {
 
 /// If the cluster was founded before the run, every member knows all others from the beginning.
 fn introduce_all(cluster: &mut Cluster, checker: &mut dyn Checker) {
-    if cluster.plan.settings.founding > 0 {
+    if cluster.plan.settings.bootstrap {
         return;
     }
     let members = cluster.plan.settings.members as usize;
@@ -103,7 +103,7 @@ pub fn begin_admission(
     mut started: Box<Started>,
 ) -> Check {
     let settings = &cluster.plan.settings;
-    let was_introduced = settings.founding == 0 && member < settings.members as usize;
+    let was_introduced = !settings.bootstrap && member < settings.members as usize;
     if was_introduced && !cluster.hosts[member].data_lost && !started.roster.has_joined() {
         started.roster.join();
         save(cluster, hooks.checker, member, &started.roster);

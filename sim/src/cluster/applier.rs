@@ -95,7 +95,7 @@ fn apply_one(
     member: usize,
     entry: &Entry,
 ) -> Result<Option<Effects>, Violation> {
-    let takes_steps = cluster.plan.settings.has_value_caches();
+    let takes_steps = cluster.plan.settings.value_cache;
     if !takes_steps {
         cluster.raft_model.on_apply(member, entry)?;
     }
@@ -204,7 +204,7 @@ fn pass_effects(
         hooks.checker.on_apply_wakeup(cluster, member)?;
         cluster.wake(member, Actor::Consensus);
     }
-    cluster.wake_after(member, Actor::Storage, cluster.plan.settings.store_every);
+    cluster.wake_after(member, Actor::Storage, cluster.plan.settings.backend_batch_interval);
     sweeper::wake_sweeper(cluster, member);
     if version {
         releases::end_if_too_early(cluster, hooks, member);
@@ -215,8 +215,11 @@ fn pass_effects(
 /// Writes one batch to the durable copy; if there is none, makes new ones or syncs.
 pub fn run_storage(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let settings = &cluster.plan.settings;
-    let (every, sync_every, span) =
-        (settings.store_every, settings.store_sync, settings.disk_write);
+    let (every, sync_every, span) = (
+        settings.backend_batch_interval,
+        settings.backend_sync_interval,
+        settings.disk_write_latency,
+    );
     let host = &mut cluster.hosts[member];
     let Some(running) = host.running() else { return };
     if running.snapshots.refills() {

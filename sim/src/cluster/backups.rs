@@ -44,7 +44,7 @@ impl Content {
 
 /// Takes the next step of a member's backup, or begins one.
 pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
-    if cluster.plan.settings.backups == 0 {
+    if !cluster.plan.settings.backups {
         return;
     }
     // While there is a backup, no history is removed. At the end all of it must be.

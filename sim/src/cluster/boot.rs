@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use quorate_core::actors::{self, Connections, Consensus, INBOX_BYTES, Inbox};
-use quorate_core::member::{Config, FORWARDS, Input};
-use quorate_core::raft::{Bounds, RETENTION_BYTES, WINDOW_BYTES};
+use quorate_core::actors::{self, Connections, Consensus, Inbox};
+use quorate_core::member::{Config, Input};
+use quorate_core::raft::Bounds;
 use quorate_core::request::RequestLimits;
 use quorate_core::router::{Limits, Waiters};
 use quorate_core::snap::SnapshotFiles;
@@ -163,7 +163,8 @@ fn assemble(
     let (boot, lease_floor) = (config.boot, config.lease_floor());
     let LogId { index: applied, .. } = store.applied();
     let (revision, mark) = (store.revision(), store.compact_revision());
-    let hub = (watch_hub::hub_settings(cluster, member), cluster.plan.settings.hub_messages);
+    let hub =
+        (watch_hub::hub_settings(cluster, member), cluster.plan.settings.watch_responses_per_step);
     let hub = HubActor::new(hub, watch_hub::backlog(cluster), revision, mark);
     let removed = store.removed();
     let mut held = Held::default();
@@ -173,28 +174,28 @@ fn assemble(
     let limits = Limits {
         lease_floor,
         requests: RequestLimits::USUAL,
-        page: cluster.plan.settings.page as usize,
+        page: cluster.plan.settings.range_step_keys as usize,
     };
     let mut waiters = Waiters::new(id(member), boot, router::wait_limits(cluster, member));
     let first = waiters.catch_up();
     if let Some(Input::Request(id, _)) = &first {
         cluster.report(hooks.checker.on_read_index_request(cluster, member, *id));
     }
-    let inbox = Inputs::new(first, cluster.plan.settings.crowd);
+    let inbox = Inputs::new(first, cluster.plan.settings.batching_threshold);
     let consensus = Consensus::new(consensus);
     Ok(Running {
         view: consensus.view(),
         consensus,
         inbox,
-        received: Inbox::new(setting_or(cluster.plan.settings.inbox, INBOX_BYTES), None),
+        received: Inbox::new(cluster.plan.settings.peer_inbox_bytes as usize, None),
         arrivals: Vec::new(),
         ticker: Ticker::new(cluster.hosts[member].clock.local(cluster.now)),
         peer_links: links::new_peer_links(cluster, member),
         silent: Connections::of_members(SILENT_CONNECTIONS, None),
-        lifecycle: Lifecycle::new(cluster.plan.settings.publishes > 0),
+        lifecycle: Lifecycle::new(cluster.plan.settings.publish_attributes),
         compactor: compactor::new(cluster),
         comparison: comparison(
-            cluster.plan.settings.comparison,
+            cluster.plan.settings.corrupt_check_interval,
             cluster.plan.settings.members as usize,
         ),
         backup: None,
@@ -219,7 +220,7 @@ fn assemble(
         snapshots: Snapshots::new(
             values::cache(cluster, member),
             member,
-            cluster.plan.settings.part as usize,
+            cluster.plan.settings.snapshot_chunk_bytes as usize,
             SnapshotFiles::default(),
         ),
         hub,
@@ -241,14 +242,14 @@ fn config(cluster: &Cluster, member: usize) -> Config {
         id: id(member),
         cluster: CLUSTER,
         boot,
-        heartbeat: Ticks((settings.heartbeat / TICK).max(1)),
+        heartbeat: Ticks((settings.heartbeat_interval / TICK).max(1)),
         election: cluster.election_timeout(),
-        discard_batch: settings.discard,
-        lease_checkpoint: Ticks((settings.checkpoint / TICK).max(1)),
-        kept_tail: settings.tail,
-        window: setting_or(settings.window, WINDOW_BYTES),
-        retention: setting_or(settings.retention, RETENTION_BYTES),
-        forwards: setting_or(settings.forwards, FORWARDS),
+        discard_batch: settings.snapshot_count,
+        lease_checkpoint: Ticks((settings.lease_checkpoint_interval / TICK).max(1)),
+        kept_tail: settings.snapshot_catchup_entries,
+        window: settings.max_inflight_bytes as usize,
+        retention: settings.catchup_bytes as usize,
+        forwards: settings.forward_dedup_window as usize,
         seed: cluster.fate("member").of(member as u64).of(boot).number(),
         planted: None,
     }
@@ -257,18 +258,13 @@ fn config(cluster: &Cluster, member: usize) -> Config {
 fn bounds(cluster: &Cluster) -> Bounds {
     let settings = &cluster.plan.settings;
     Bounds {
-        applying: setting_or(settings.applying, Bounds::REAL.applying as usize) as u64,
-        in_flight: setting_or(settings.in_flight, Bounds::REAL.in_flight),
-        unapplied: setting_or(settings.unapplied, Bounds::REAL.unapplied as usize) as u64,
-        chunks: setting_or(settings.parts_in_flight, Bounds::REAL.chunks),
-        repeats: setting_or(settings.repeats, Bounds::REAL.repeats as usize) as u64,
-        loaded: setting_or(settings.loaded, Bounds::REAL.loaded as usize) as u64,
+        applying: settings.max_applying_entries,
+        in_flight: settings.max_inflight_appends as usize,
+        unapplied: settings.max_unapplied_bytes,
+        chunks: settings.max_inflight_chunks as usize,
+        repeats: settings.max_chunk_timeouts,
+        loaded: settings.cached_entries,
     }
-}
-
-/// A setting of the plan, or the value of a real member if it is 0.
-pub fn setting_or(setting: u64, real: usize) -> usize {
-    if setting == 0 { real } else { setting as usize }
 }
 
 pub fn must_start<T>(member: usize, why: &dyn std::fmt::Display) -> Result<T, Violation> {

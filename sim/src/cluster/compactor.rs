@@ -26,7 +26,7 @@ pub const KEPT: i64 = 20;
 
 /// The compactor of a new process, if the plan has a retention.
 pub fn new(cluster: &Cluster) -> Option<AutoCompaction> {
-    let ticks = Ticks(cluster.plan.settings.history_kept / TICK);
+    let ticks = Ticks(cluster.plan.settings.auto_compaction_retention / TICK);
     let kept = if keeps_revisions(cluster) {
         Retention::Revisions(KEPT, ticks)
     } else {
@@ -37,7 +37,7 @@ pub fn new(cluster: &Cluster) -> Option<AutoCompaction> {
 
 /// Whether members count the revisions that they keep, and not their time.
 pub fn keeps_revisions(cluster: &Cluster) -> bool {
-    cluster.plan.settings.oddity_level() > 0 && cluster.fate("retention").below(3) == 0
+    cluster.plan.settings.revision_retention && cluster.fate("retention").below(3) == 0
 }
 
 /// Passes an input to a member's compactor, and does what it asks for.

@@ -118,7 +118,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     watch_hub::tick(cluster, member, ticks);
     if ticks > 0 {
         links::tick(cluster, hooks, member, ticks);
-        if cluster.plan.settings.oddity_level() > 0 && cluster.is_learner(member) {
+        if cluster.plan.settings.learner_reads && cluster.is_learner(member) {
             hooks.callers.on_learner_tick(cluster, member);
         }
     }

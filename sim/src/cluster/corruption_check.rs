@@ -40,7 +40,7 @@ impl SentQuestion {
 
 /// Time has passed for a member.
 pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
-    if cluster.plan.settings.comparison == 0 {
+    if cluster.plan.settings.corrupt_check_interval == 0 {
         return;
     }
     let leads = cluster.hosts[member].leads();

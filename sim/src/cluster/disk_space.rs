@@ -40,14 +40,14 @@ impl FileSystem {
 
 /// The quota, while it applies.
 pub fn quota(cluster: &Cluster) -> Option<u64> {
-    Some(cluster.plan.settings.quota)
-        .filter(|quota| *quota > 0 && cluster.timeline.phase == Phase::Safety)
+    Some(cluster.plan.settings.quota_bytes)
+        .filter(|_| cluster.plan.settings.has_alarms() && cluster.timeline.phase == Phase::Safety)
 }
 
 /// The data disk and the WAL disk of a member, at this moment.
 pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
     let run = cluster.fate("disk space");
-    let fills = cluster.plan.settings.has_extended_oddities() && run.happens(RUNS);
+    let fills = cluster.plan.settings.nearly_full_disks && run.happens(RUNS);
     ["data", "wal"].map(|name| {
         let disk = run.named(name).of(member as u64);
         let (size, reserve) = DISKS[disk.below(DISKS.len() as u64) as usize];

@@ -27,7 +27,7 @@ pub struct LateResponses(BTreeMap<(usize, Topic), (u64, Envelope, usize)>);
 /// In plans with late answers: keeps an answer, and sends those again that the asker's former process got
 /// to the same question.
 pub fn on_send(cluster: &mut Cluster, member: usize, envelope: &Envelope, size: usize) {
-    if cluster.plan.settings.late_answers == 0 || cluster.timeline.phase != Phase::Safety {
+    if !cluster.plan.settings.late_responses || cluster.timeline.phase != Phase::Safety {
         return;
     }
     if let Some((_, topic)) = answer(&envelope.message) {

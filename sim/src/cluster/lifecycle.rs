@@ -154,7 +154,7 @@ pub fn unlisted(cluster: &Cluster) -> Vec<String> {
     };
     let all = || (0..cluster.hosts.len()).filter(in_service);
     let unlisted = |member: &usize| !all().all(|by| listed(*member, by));
-    if cluster.plan.settings.publishes == 0 {
+    if !cluster.plan.settings.publish_attributes {
         return Vec::new();
     }
     all().filter(unlisted).map(|member| Name(member).to_string()).collect()

@@ -56,11 +56,11 @@ pub enum Route {
 
 /// The connections of a process that starts, by peer.
 pub fn new_peer_links(cluster: &Cluster, member: usize) -> BTreeMap<usize, PeerLink> {
-    if cluster.plan.settings.connections == 0 {
+    if !cluster.plan.settings.peer_connections {
         return BTreeMap::new();
     }
     let peer_link = || PeerLink {
-        link: Link::new(1 + cluster.plan.settings.dead_addresses as usize, None)
+        link: Link::new(1 + cluster.plan.settings.dead_peer_urls as usize, None)
             .with_prompt_redial(),
         open: BTreeMap::new(),
         accepted: 0,
@@ -85,14 +85,14 @@ pub fn readdress(
     let Some(peer_link) = peer_link(cluster, member, peer) else { return };
     let before = peer_link.urls.replace(urls.to_vec());
     if before.is_some_and(|before| before != urls) {
-        let addresses = 1 + cluster.plan.settings.dead_addresses as usize;
+        let addresses = 1 + cluster.plan.settings.dead_peer_urls as usize;
         step_link(cluster, hooks, member, peer, Input::Addresses(addresses));
     }
 }
 
 /// How a message to a member leaves.
 pub fn route(cluster: &mut Cluster, member: usize, to: usize) -> Route {
-    if cluster.plan.settings.connections == 0 {
+    if !cluster.plan.settings.peer_connections {
         return Route::Any;
     }
     let Some(end) = peer_link(cluster, member, to).and_then(|peer_link| peer_link.route) else {
@@ -132,7 +132,7 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64)
         running.log_ins.order.tick(Ticks(ticks));
     }
     passwords::check_passwords(cluster, member);
-    let peers = if cluster.plan.settings.connections == 0 { 0 } else { cluster.hosts.len() };
+    let peers = if !cluster.plan.settings.peer_connections { 0 } else { cluster.hosts.len() };
     for peer in 0..peers {
         step_link(cluster, hooks, member, peer, Input::Tick(Ticks(ticks)));
     }
@@ -180,7 +180,7 @@ pub fn on_signal(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
             Input::Dialled(attempt, TWO_WAY)
         }
         Signal::Failed(REFUSED)
-            if cluster.plan.settings.has_fast_failover() && !cluster.is_former(host) =>
+            if cluster.plan.settings.fast_failover && !cluster.is_former(host) =>
         {
             forget_end(cluster, end);
             return on_refused(cluster, hooks, host, peer, attempt);
@@ -233,7 +233,7 @@ pub fn are_connected(cluster: &Cluster) -> bool {
                 .peer_links()
                 .is_some_and(|peer_links| peer_links[&peer].link.is_reached())
     };
-    cluster.plan.settings.connections == 0
+    !cluster.plan.settings.peer_connections
         || (0..cluster.hosts.len()).filter(in_service).all(|member| {
             (0..cluster.hosts.len())
                 .filter(in_service)
@@ -334,7 +334,7 @@ fn dial(
     if !cluster.network.connections.can_be_dialled(peer) {
         cluster.out.count(Counter::Undialled);
         schedule_signal(cluster, end, Signal::Failed("the name has no address"), MILLI);
-    } else if (address as u64) < cluster.plan.settings.dead_addresses {
+    } else if (address as u64) < cluster.plan.settings.dead_peer_urls {
         cluster.out.count(Counter::DeadDialled);
         schedule_signal(cluster, end, Signal::Failed(REFUSED), MILLI);
     } else if cluster.network.connections.is_rejected(member, peer) {

@@ -187,7 +187,7 @@ impl Cluster {
 
     /// Lets an actor run after its service time, unless it will run anyway.
     pub fn wake(&mut self, member: usize, actor: Actor) {
-        self.wake_after(member, actor, self.plan.settings.service);
+        self.wake_after(member, actor, self.plan.settings.scheduling_delay);
     }
 
     pub fn wake_after(&mut self, member: usize, actor: Actor, span: Micros) {
@@ -200,7 +200,7 @@ impl Cluster {
     /// How much later than it should an actor takes its next turn: seldom at all, then mostly for less than
     /// a heartbeat, and now and then for longer than an election timeout.
     fn hiccup(&self, member: usize, actor: Actor) -> Micros {
-        let rate = self.plan.settings.hiccups as u32;
+        let rate = self.plan.settings.thread_stall_rate as u32;
         if rate == 0 || self.timeline.phase != Phase::Safety {
             return 0;
         }

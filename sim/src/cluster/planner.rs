@@ -47,7 +47,7 @@ pub fn new_startup(cluster: &Cluster, member: usize) -> Startup {
 /// Runs a startup until it has to wait for the disk or for a peer.
 pub fn continue_startup(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let identity = Identity { cluster: CLUSTER, member: id(member) };
-    let recent = History::recent(values::recent(cluster));
+    let recent = History::recent(cluster.plan.settings.recent_changes);
     let cache = values::cache(cluster, member);
     loop {
         let host = &mut cluster.hosts[member];

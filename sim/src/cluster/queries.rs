@@ -15,11 +15,11 @@ use crate::plan::types::{Fault, FaultKind};
 
 impl Cluster {
     pub fn election_timeout(&self) -> Ticks {
-        Ticks((self.plan.settings.election / TICK).max(1))
+        Ticks((self.plan.settings.election_timeout / TICK).max(1))
     }
 
     pub fn layout(&self) -> Layout {
-        Layout { segment_size: self.plan.settings.segment, planted: None }
+        Layout { segment_size: self.plan.settings.wal_segment_bytes, planted: None }
     }
 
     /// The user behind credentials, by what the log said about tokens.
@@ -35,8 +35,9 @@ impl Cluster {
     /// Whether a member runs the former release, which does not know users.
     pub fn is_former(&self, member: usize) -> bool {
         let (settings, number) = (&self.plan.settings, member as u64 + 1);
-        let older = number <= settings.members && number + settings.older > settings.members;
-        (settings.former == number || older) && self.hosts[member].boots <= 1
+        let older =
+            number <= settings.members && number + settings.old_release_count > settings.members;
+        (settings.old_release_member == number || older) && self.hosts[member].boots <= 1
     }
 
     /// Whether any member does: then there can be no users.
@@ -102,6 +103,6 @@ impl Cluster {
     }
 
     pub fn has_versions(&self) -> bool {
-        self.plan.settings.versions > 0
+        self.plan.settings.downgrade_interval > 0
     }
 }

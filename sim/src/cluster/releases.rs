@@ -57,7 +57,7 @@ pub fn release_of(cluster: &Cluster, member: usize) -> Release {
 
 /// The feature levels of the members that have ever started; none in plans that use only the base.
 pub fn reported_levels(cluster: &Cluster) -> Option<ReportedLevels> {
-    cluster.plan.settings.has_latest_features().then(|| {
+    cluster.plan.settings.feature_levels.then(|| {
         let mut levels = ReportedLevels::default();
         for member in (0..cluster.hosts.len()).filter(|it| cluster.hosts[*it].boots > 0) {
             let is_old = cluster.is_former(member);

@@ -11,7 +11,6 @@ use quorate_core::router::{
 };
 use quorate_core::types::RequestId;
 
-use super::boot::setting_or;
 use super::hooks::Hooks;
 use super::timeline::Phase;
 use super::{Cluster, Name, disk_space, lifecycle, passwords, releases, responses, values};
@@ -107,10 +106,10 @@ impl PendingCall {
 /// How many calls may wait at a member.
 pub fn wait_limits(cluster: &Cluster, member: usize) -> WaitLimits {
     let fate = cluster.fate("room").of(member as u64).of(cluster.hosts[member].boots);
-    let small = fate.below(100) < SMALL_QUEUE_PERCENT && cluster.plan.settings.calm == 0;
+    let small = fate.below(100) < SMALL_QUEUE_PERCENT && cluster.plan.settings.small_request_queues;
     WaitLimits {
         calls: if small { SMALL_QUEUE } else { usize::MAX },
-        bytes: setting_or(cluster.plan.settings.call_bytes, usize::MAX / 2),
+        bytes: cluster.plan.settings.pending_request_bytes as usize,
     }
 }
 
@@ -246,9 +245,9 @@ fn look_at_store(
 fn pause_of_reads(cluster: &Cluster) -> Micros {
     let settings = &cluster.plan.settings;
     if cluster.timeline.phase == Phase::Safety {
-        settings.service.max(settings.read_pause)
+        settings.scheduling_delay.max(settings.range_step_delay)
     } else {
-        settings.service
+        settings.scheduling_delay
     }
 }
 

@@ -165,7 +165,7 @@ fn finish_keeping(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
 fn room_for_snapshot(cluster: &Cluster, member: usize) -> SnapshotRoom {
     let host = &cluster.hosts[member];
     let fate = || cluster.fate("room for snapshot").of(member as u64).of(host.boots);
-    let is_tight = cluster.plan.settings.spoiled > 0
+    let is_tight = cluster.plan.settings.corrupt_chunk_every > 0
         && cluster.timeline.phase == Phase::Safety
         && fate().of(cluster.now).below(8) == 0;
     if (is_tight || !host.full.is_empty()) && fate().below(2) == 0 {
@@ -242,7 +242,7 @@ fn keep_part(
     let lacks_room = matches!(damage, Some(SnapshotRefusal::NoRoom(_)));
     let is_first = piece.chunk.offset == 0;
     snapshots.has_lacked_room = lacks_room || (snapshots.has_lacked_room && !is_first);
-    let is_sound = !snapshots.has_lacked_room && cluster.plan.settings.spoiled == 0;
+    let is_sound = !snapshots.has_lacked_room && cluster.plan.settings.corrupt_chunk_every == 0;
     cluster.out.add(Counter::SnapshotsWithoutRoom, u64::from(lacks_room));
     hooks.checker.on_snapshot_chunk(cluster, member, piece.chunk.offset)?;
     let Some(damage) = damage else { return Ok(()) };
@@ -254,7 +254,7 @@ fn keep_part(
 
 /// Whether a member spoils a part that it sends.
 fn spoils(cluster: &Cluster, member: usize, outgoing: OutgoingId, offset: u64) -> bool {
-    let one_in = cluster.plan.settings.spoiled;
+    let one_in = cluster.plan.settings.corrupt_chunk_every;
     let fate = cluster.fate("spoils").of(member as u64).of(cluster.hosts[member].boots);
     one_in > 0
         && cluster.timeline.phase == Phase::Safety
@@ -263,7 +263,7 @@ fn spoils(cluster: &Cluster, member: usize, outgoing: OutgoingId, offset: u64) -
 
 /// Begins the next operation, which takes some time, or goes on with the next order.
 fn go_on_with_snapshots(cluster: &mut Cluster, member: usize) {
-    let service = cluster.plan.settings.service;
+    let service = cluster.plan.settings.scheduling_delay;
     let Some(running) = cluster.hosts[member].running() else { return };
     let span = match running.snapshots.ops.front().cloned() {
         Some(op) => {
@@ -282,7 +282,7 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     let mut ready = running.snapshots.snapshotter.take_ready(snapshot);
     let history = values::attach(cluster, member, &mut ready);
     let host = &mut cluster.hosts[member];
-    if cluster.plan.settings.has_value_caches() {
+    if cluster.plan.settings.value_cache {
         history.read_snapshot(host.data.snapshot_file(snapshot), ready.revision());
     }
     let Some(running) = host.running() else { return Ok(()) };
@@ -311,7 +311,7 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     watch_hub::reopen_hub(cluster, member);
     sweeper::wake_sweeper(cluster, member);
     cluster.wake(member, Actor::Consensus);
-    cluster.wake_after(member, Actor::Storage, cluster.plan.settings.disk_write);
+    cluster.wake_after(member, Actor::Storage, cluster.plan.settings.disk_write_latency);
     membership::members_changed(cluster, hooks, member);
     hooks.moment(cluster, member, Moment::Installs);
     releases::end_if_too_early(cluster, hooks, member);
@@ -320,7 +320,7 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
 
 /// Takes one step of replacing the durable copy.
 pub fn refill(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
-    let span = cluster.plan.settings.disk_write;
+    let span = cluster.plan.settings.disk_write_latency;
     let host = &mut cluster.hosts[member];
     let Some(boot) = host.boot() else { return };
     let Some(running) = host.running() else { return };

@@ -12,7 +12,7 @@ use crate::plan::types::{Actor, Moment};
 
 /// Lets the sweeper run if there is something to remove.
 pub fn wake_sweeper(cluster: &mut Cluster, member: usize) {
-    let pause = cluster.plan.settings.sweep_pause;
+    let pause = cluster.plan.settings.compaction_sleep_interval;
     let has_work = |store: &Store| store.has_to_sweep() || store.has_to_archive();
     if cluster.hosts[member].store().is_some_and(has_work) {
         cluster.wake_after(member, Actor::Sweeper, pause.max(1));
@@ -20,8 +20,8 @@ pub fn wake_sweeper(cluster: &mut Cluster, member: usize) {
 }
 
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
-    let budget = (cluster.plan.settings.sweep as usize).max(1);
-    let hashes = cluster.plan.settings.has_latest_features();
+    let budget = (cluster.plan.settings.compaction_batch_limit as usize).max(1);
+    let hashes = cluster.plan.settings.compaction_hashes;
     let Some(running) = cluster.hosts[member].running() else { return };
     if running.store.has_to_archive() {
         let visited = running.store.archive(budget);
@@ -53,7 +53,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
             wake_sweeper(cluster, member);
         }
     }
-    cluster.wake_after(member, Actor::Storage, cluster.plan.settings.store_every);
+    cluster.wake_after(member, Actor::Storage, cluster.plan.settings.backend_batch_interval);
     hooks.moment(cluster, member, Moment::Sweeps);
 }
 
@@ -63,6 +63,6 @@ fn allow_for_pause(cluster: &mut Cluster, done: usize) {
     if let Phase::Settling(deadline) = &mut cluster.timeline.phase
         && done > 0
     {
-        *deadline += cluster.plan.settings.sweep_pause;
+        *deadline += cluster.plan.settings.compaction_sleep_interval;
     }
 }

@@ -146,7 +146,7 @@ pub fn note_disk_of_candidate(cluster: &mut Cluster, member: usize, span: Micros
     let is_asked =
         |it: &&mut Disturbance| it.follower == member && matches!(it.stage, Stage::Leading(_));
     let Some(asked) = cluster.timeline.disturbance.as_mut().filter(is_asked) else { return };
-    let given_up = asked.until - (STAGE - 1) * cluster.plan.settings.election;
+    let given_up = asked.until - (STAGE - 1) * cluster.plan.settings.election_timeout;
     if cluster.now < given_up {
         asked.disk += span;
     }
@@ -154,7 +154,7 @@ pub fn note_disk_of_candidate(cluster: &mut Cluster, member: usize, span: Micros
 
 /// Whether a member leads, and has been asked before this time to let one lead that is cut off.
 pub fn transfers_in_vain(cluster: &Cluster, member: usize, at: Micros) -> bool {
-    let began = |it: Disturbance| it.until - STAGE * cluster.plan.settings.election;
+    let began = |it: Disturbance| it.until - STAGE * cluster.plan.settings.election_timeout;
     let is_asked =
         cluster.timeline.disturbance.is_some_and(|it| it.stage == Stage::Chosen && began(it) <= at);
     is_asked && cluster.leader() == Some(member)

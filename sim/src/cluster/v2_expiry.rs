@@ -8,7 +8,6 @@ use quorate_core::router::{Call, Caller, Request};
 use quorate_core::store::{Store, V2Limits};
 
 use super::Cluster;
-use super::boot::setting_or;
 use super::router::CallOrigin;
 use crate::base::time::MILLI;
 use crate::plan::types::{Fault, FaultKind};
@@ -33,10 +32,10 @@ impl V2Ends {
 
 /// Which events members keep for those who wait.
 pub fn v2_limits(cluster: &Cluster) -> V2Limits {
-    let (settings, real) = (&cluster.plan.settings, V2Limits::default());
+    let settings = &cluster.plan.settings;
     V2Limits {
-        events: setting_or(settings.v2_events, real.events),
-        bytes: setting_or(settings.v2_bytes, real.bytes),
+        events: settings.v2_history_events as usize,
+        bytes: settings.v2_history_bytes as usize,
     }
 }
 
@@ -47,7 +46,7 @@ pub fn v2_clock(cluster: &Cluster, member: usize) -> i64 {
 
 /// Time has passed for a member, which may lead and see to the end of keys.
 pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
-    if cluster.plan.settings.v2_keys == 0 {
+    if !cluster.plan.settings.v2_requests {
         return;
     }
     let now = v2_clock(cluster, member);

@@ -14,10 +14,9 @@ use super::timeline::Phase;
 use super::{Cluster, Name, process};
 use crate::base::time::Micros;
 use crate::env::archive::History;
-use crate::plan::types::Actor;
+use crate::plan::types::{Actor, Limit};
 
-/// The number of recent changes that stay in memory, in a plan that has caches but no `recent`.
-const DEFAULT_RECENT: u64 = 100;
+const UNLIMITED: u64 = u32::MAX as u64;
 
 /// The slow loads of one process. They finish at later ticks, in any order.
 #[derive(Debug, Default)]
@@ -26,25 +25,22 @@ pub struct SlowLoads {
     pub hub: Option<Values>,
 }
 
-/// Draws a limit for the current process of `member`, if the plan has caches.
-fn draw<T: Copy>(cluster: &Cluster, member: usize, name: &'static str, all: &[T]) -> Option<T> {
-    cluster.plan.settings.has_value_caches().then(|| {
-        let fate = cluster.fate(name).of(member as u64).of(cluster.hosts[member].boots);
-        all[fate.below(all.len() as u64) as usize]
+/// Returns a limit of the current process of `member`, if the plan has a value cache.
+fn limit(cluster: &Cluster, member: usize, limit: Limit, name: &str, all: &[u64]) -> Option<u64> {
+    cluster.plan.settings.value_cache.then(|| match limit {
+        Limit::Fixed(value) => value,
+        Limit::Random => {
+            let fate = cluster.fate(name).of(member as u64).of(cluster.hosts[member].boots);
+            all[fate.below(all.len() as u64) as usize]
+        }
     })
-}
-
-/// Returns the number of recent changes whose replaced values stay in memory, or 0 for all.
-pub fn recent(cluster: &Cluster) -> u64 {
-    match cluster.plan.settings.recent {
-        0 if cluster.plan.settings.has_value_caches() => DEFAULT_RECENT,
-        changes => changes,
-    }
 }
 
 /// Returns the limits on recent history and on all values.
 pub fn cache(cluster: &Cluster, member: usize) -> Option<(Recent, u64)> {
-    History::recent(recent(cluster)).zip(draw(cluster, member, "cache", &[0, 0, 60, 300, 4000]))
+    let settings = &cluster.plan.settings;
+    let bytes = limit(cluster, member, settings.value_cache_bytes, "cache", &[0, 0, 60, 300, 4000]);
+    History::recent(settings.recent_changes).zip(bytes)
 }
 
 /// Gives a new store its backend and its cache.
@@ -52,37 +48,41 @@ pub fn attach(cluster: &Cluster, member: usize, store: &mut Store) -> Arc<Histor
     if let Some((_, bytes)) = cache(cluster, member) {
         store.limit_cache(bytes);
     }
-    History::of(store, recent(cluster))
+    History::of(store, cluster.plan.settings.recent_changes)
 }
 
 /// Returns the values of a new operation.
 pub fn new(cluster: &Cluster) -> Values {
-    if cluster.plan.settings.has_value_caches() { Values::deferred() } else { Values::default() }
+    if cluster.plan.settings.value_cache { Values::deferred() } else { Values::default() }
 }
 
 /// Returns the values of a new call.
 pub fn of_call(cluster: &Cluster, member: usize) -> Values {
-    match draw(cluster, member, "eager bytes", &[0, 100, u32::MAX, u32::MAX]) {
-        Some(bytes) => Values::deferred().streaming_after(bytes),
+    let bytes = cluster.plan.settings.eager_response_bytes;
+    match limit(cluster, member, bytes, "eager bytes", &[0, 100, UNLIMITED, UNLIMITED]) {
+        Some(bytes) => Values::deferred().streaming_after(bytes as u32),
         None => Values::default(),
     }
 }
 
 pub fn applier(cluster: &Cluster, member: usize) -> Applier {
     let mut applier = Applier::new(new(cluster));
-    applier.budget = draw(cluster, member, "apply step", &[1, 2, 5, 1000]).unwrap_or(usize::MAX);
+    let keys = cluster.plan.settings.apply_step_keys;
+    applier.budget = limit(cluster, member, keys, "apply step", &[1, 2, 5, 1000])
+        .map_or(usize::MAX, |keys| keys as usize);
     applier
 }
 
 /// Returns the bytes that an entry loads for watchers.
 pub fn event_bytes(cluster: &Cluster, member: usize) -> usize {
-    draw(cluster, member, "event bytes", &[1, usize::MAX]).unwrap_or(usize::MAX)
+    let bytes = cluster.plan.settings.event_load_bytes;
+    limit(cluster, member, bytes, "event bytes", &[1, UNLIMITED]).unwrap_or(UNLIMITED) as usize
 }
 
 /// Whether a step or load that starts now is slow. Slowness is a fault, and ends with the others.
 pub fn is_slow(cluster: &Cluster, member: usize) -> bool {
     cluster.timeline.phase == Phase::Safety
-        && cluster.plan.settings.calm == 0
+        && cluster.plan.settings.slow_loads
         && cluster.fate("slow load").of(member as u64).of(cluster.now).below(8) == 0
 }
 

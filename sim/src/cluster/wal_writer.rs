@@ -185,20 +185,20 @@ pub fn latency(cluster: &Cluster, member: usize, disk: &Disk, op: &FileOp) -> Mi
     let slow = host.slow.iter().map(|(_, times)| *times).max().unwrap_or(1);
     let span = match op {
         FileOp::Create { name, .. } | FileOp::Remove { name } => {
-            spread(settings.disk_write, fate.named(name))
+            spread(settings.disk_write_latency, fate.named(name))
         }
-        FileOp::Rename { to, .. } => spread(settings.disk_write, fate.named(to)),
+        FileOp::Rename { to, .. } => spread(settings.disk_write_latency, fate.named(to)),
         FileOp::Write { name, offset, .. } => {
-            spread(settings.disk_write, fate.named(name).of(*offset))
+            spread(settings.disk_write_latency, fate.named(name).of(*offset))
         }
         FileOp::Sync { name } => {
             let fate = fate.named("sync").named(name).of(wrote);
-            sync(settings.disk_sync, fate, fate)
+            sync(settings.fsync_latency, fate, fate)
         }
         FileOp::SyncDir => {
             // Many come after a write to the same place, and must not all be slow.
             let fate = fate.named("sync-dir").of(wrote);
-            sync(settings.disk_sync, fate, fate.named(disk.changed()))
+            sync(settings.fsync_latency, fate, fate.named(disk.changed()))
         }
     };
     (span * slow).max(1)

@@ -6,12 +6,11 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 
-use quorate_core::actors::{BACKLOG_BYTES, Backlog, Dispatch, Load, StoreAccess, Watching};
+use quorate_core::actors::{Backlog, Dispatch, Load, StoreAccess, Watching};
 use quorate_core::store::{Store, Values, Written};
 use quorate_core::types::{Term, Ticks};
 use quorate_core::watch::{Audience, Fetch, Fetched, Hub, Settings, WatchInput};
 
-use super::boot::setting_or;
 use super::checker::Check;
 use super::hooks::Hooks;
 use super::{CLUSTER, Cluster, Name, values};
@@ -88,7 +87,7 @@ impl HubActor {
         compacted: i64,
     ) -> Self {
         let watching = Watching::new(Hub::new(settings, revision, compacted));
-        let watching = if turn > 0 { watching.with_enough(turn as usize) } else { watching };
+        let watching = watching.with_enough(turn as usize);
         Self {
             watching,
             inbox: VecDeque::new(),
@@ -143,16 +142,16 @@ pub fn hub_settings(cluster: &Cluster, member: usize) -> Settings {
     Settings {
         cluster: CLUSTER,
         member: id(member),
-        queue: settings.watch_queue as usize,
-        all_queues: 2 * settings.watch_queue as usize,
-        least_queue: settings.watch_queue as usize / 4,
+        queue: settings.watch_queue_bytes as usize,
+        all_queues: 2 * settings.watch_queue_bytes as usize,
+        least_queue: settings.watch_queue_bytes as usize / 4,
         unread_requests: UNREAD_REQUESTS,
-        message: settings.watch_message as usize,
-        fragment: settings.watch_fragment as usize,
-        fetch: settings.watch_fetch as usize,
-        watchers_per_step: settings.watch_cohort as usize,
-        progress: Ticks((settings.progress / TICK).max(1)),
-        leaderless: Ticks((3 * settings.election / TICK).max(1)),
+        message: settings.watch_response_bytes as usize,
+        fragment: settings.watch_fragment_bytes as usize,
+        fetch: settings.watch_fetch_changes as usize,
+        watchers_per_step: settings.watchers_per_step as usize,
+        progress: Ticks((settings.watch_progress_interval / TICK).max(1)),
+        leaderless: Ticks((3 * settings.election_timeout / TICK).max(1)),
         seed: cluster.fate("hub").of(member as u64).of(cluster.hosts[member].boots).number(),
         planted: None,
     }
@@ -160,7 +159,7 @@ pub fn hub_settings(cluster: &Cluster, member: usize) -> Settings {
 
 /// An empty backlog, with the limit of the plan.
 pub fn backlog(cluster: &Cluster) -> Backlog {
-    Backlog::new(setting_or(cluster.plan.settings.watch_backlog, BACKLOG_BYTES), None)
+    Backlog::new(cluster.plan.settings.watch_backlog_bytes as usize, None)
 }
 
 /// The applier changed the store.
@@ -220,9 +219,9 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
 /// Lets the hub run. In some runs it is slow until the faults are over.
 fn wake_hub(cluster: &mut Cluster, member: usize) {
     let settings = &cluster.plan.settings;
-    let slow = if cluster.timeline.healthy_since.is_none() { settings.hub_turn } else { 0 };
+    let slow = if cluster.timeline.healthy_since.is_none() { settings.watch_hub_delay } else { 0 };
     let time = cluster.now;
-    cluster.wake_after(member, Actor::Hub, slow.max(settings.service));
+    cluster.wake_after(member, Actor::Hub, slow.max(settings.scheduling_delay));
     let early = slow > 0 && cluster.fate("hub begins").of(member as u64).of(time).happens(500_000);
     if early && let Some(running) = cluster.hosts[member].running() {
         running.hub.begin();
@@ -237,7 +236,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     hooks.checker.on_hub_inputs(cluster, member, &inputs)?;
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let hub = &mut running.hub;
-    let defers_loads = cluster.plan.settings.has_value_caches();
+    let defers_loads = cluster.plan.settings.value_cache;
     let store = Weighed { store: &running.store, defers_loads, excess: Cell::default() };
     let dispatch = hub.watching.drain(&mut inputs, &store);
     let taken = offered - inputs.len();

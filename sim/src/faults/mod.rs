@@ -294,7 +294,7 @@ fn apply_fault(
         }
         FaultKind::Isolate { in_flight, .. } | FaultKind::Cut(_, in_flight) => {
             partitions::cut(cluster, links, *in_flight);
-            if cluster.plan.settings.has_fast_failover()
+            if cluster.plan.settings.rejecting_firewalls
                 && matches!(what, FaultKind::Cut(_, InFlight::Drops))
             {
                 links::reject(cluster, id, links);

@@ -75,7 +75,8 @@ impl Checker for Availability {
         number: u32,
         request: &Request,
     ) -> Check {
-        let is_calm = cluster.plan.settings.calm > 0 && cluster.timeline.phase == Phase::Safety;
+        let is_calm =
+            cluster.plan.settings.require_success && cluster.timeline.phase == Phase::Safety;
         if matches!(request, Request::MoveLeader(_)) {
             self.transfer_at = Some(cluster.now);
         } else if is_calm || timeline::writes_undisturbed(cluster, member) {
@@ -164,7 +165,7 @@ impl Checker for Availability {
 /// A hand-over that fails does not hold up questions about leases: no new leader would make up for that time.
 fn check_lease_question(cluster: &Cluster, call: &JudgedCall, new_files: Micros) -> Check {
     let (settings, took) = (&cluster.plan.settings, cluster.now - call.since);
-    let most = settings.election / 2 + 2 * usual_time(settings, true) + new_files;
+    let most = settings.election_timeout / 2 + 2 * usual_time(settings, true) + new_files;
     if call.kind == Some(LEASES)
         && took > most
         && timeline::transfers_in_vain(cluster, call.member, call.since)

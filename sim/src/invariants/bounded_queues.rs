@@ -11,10 +11,13 @@ use crate::cluster::{Cluster, Name};
 /// Measures the queues independently of the core.
 pub struct BoundedQueues;
 
+/// No run queues this many bytes, so a queue with such a limit is not measured.
+const UNREACHED: usize = 64 << 20;
+
 impl Checker for BoundedQueues {
     fn before_enqueue(&mut self, cluster: &Cluster, member: usize) -> Check {
-        let limit = cluster.plan.settings.inbox as usize;
-        let Some(running) = cluster.hosts[member].as_running().filter(|_| limit > 0) else {
+        let limit = cluster.plan.settings.peer_inbox_bytes as usize;
+        let Some(running) = cluster.hosts[member].as_running().filter(|_| limit < UNREACHED) else {
             return Ok(());
         };
         let waiting = bytes(running.inbox.all());
@@ -29,8 +32,8 @@ impl Checker for BoundedQueues {
     }
 
     fn before_publish(&mut self, cluster: &Cluster, member: usize) -> Check {
-        let limit = cluster.plan.settings.watch_backlog as usize;
-        let Some(running) = cluster.hosts[member].as_running().filter(|_| limit > 0) else {
+        let limit = cluster.plan.settings.watch_backlog_bytes as usize;
+        let Some(running) = cluster.hosts[member].as_running().filter(|_| limit < UNREACHED) else {
             return Ok(());
         };
         let changes = running.hub.queued().filter_map(|input| {

@@ -115,7 +115,7 @@ impl Checker for VersionRules {
             let Some(Action::Running(seen)) = command.action else { continue };
             let Ok(Running { earliest, .. }) = Running::try_from(seen) else { continue };
             cluster.out.tally(Counter::VersionsChanged, 1);
-            let trusted = BELIEF + 4 * cluster.plan.settings.election;
+            let trusted = BELIEF + 4 * cluster.plan.settings.election_timeout;
             let wrong = |other: &usize| {
                 let told = cluster.releases.met.get(&(member, *other)).copied();
                 let (own, present) = (cluster.hosts[member].boot(), cluster.hosts[*other].boot());

@@ -10,7 +10,7 @@ use prost::Message as _;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::member::Input;
-use quorate_core::raft::{Envelope, Message, RETENTION_BYTES, RoleKind};
+use quorate_core::raft::{Envelope, Message, RoleKind};
 use quorate_core::request::requester_of;
 use quorate_core::snap::Order;
 use quorate_core::types::{Index, NodeId, Term};
@@ -21,12 +21,12 @@ use crate::base::fate::fold;
 use crate::base::ids::index_of;
 use crate::base::time::{MILLI, Micros, TICK};
 use crate::base::violation::{Invariant, Violation};
-use crate::cluster::boot::setting_or;
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::links::{self, CONNECTED};
 use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name};
+use crate::plan::types::Settings;
 
 /// The same question may be asked so many times,
 const REPEATS: u64 = 4;
@@ -144,7 +144,7 @@ impl Checker for Efficiency {
         turn: &Turn,
         orders: &[Order],
     ) -> Check {
-        let retention = setting_or(cluster.plan.settings.retention, RETENTION_BYTES);
+        let retention = cluster.plan.settings.catchup_bytes as usize;
         let applied = turn.after.applied.0 as usize;
         for order in orders {
             let Order::Capture { to, offset, .. } = *order else { continue };
@@ -165,7 +165,7 @@ impl Checker for Efficiency {
             let grown: usize = sizes.take(applied + 1).skip(before + 1).sum();
             begun.times += u64::from(grown <= retention.max(sent as usize));
             let (times, span) = (begun.times, now - begun.first);
-            if times > SNAPSHOTS + receiver.boots + span / cluster.plan.settings.election {
+            if times > SNAPSHOTS + receiver.boots + span / cluster.plan.settings.election_timeout {
                 let what =
                     format!("{} begins snapshot {times} for {to} in {span} us", Name(member));
                 return Violation::of(Invariant::Thrift, what);
@@ -180,7 +180,7 @@ impl Checker for Efficiency {
         let is_mended =
             cluster.timeline.reconnected_at.is_none_or(|then| cluster.now > then + CONNECTED);
         let settled = links::must_be_connected(cluster) && is_mended && cluster.is_stable();
-        let is_due = settled && cluster.plan.settings.disturbance == 0;
+        let is_due = settled && !cluster.plan.settings.has_availability_check();
         if is_due {
             let (from, to) = (Name(member), Name(peer));
             let what = format!("{from} dials {to} although they are connected");
@@ -194,7 +194,7 @@ impl Checker for Efficiency {
         let Some(peace) = &self.peace else { return Ok(()) };
         let span = cluster.now - peace.since;
         let others = cluster.hosts.len() as u64 - 1;
-        let heartbeat = (cluster.plan.settings.heartbeat / TICK).max(1) * TICK;
+        let heartbeat = (cluster.plan.settings.heartbeat_interval / TICK).max(1) * TICK;
         // Each is answered, and so is each round of a read; entries also bring their commit index.
         let beats = 2 * (span / heartbeat + 1);
         let most = others * (beats + 6 * (work(cluster) - peace.work)) * 3 / 2 + MESSAGES;
@@ -240,7 +240,7 @@ impl Efficiency {
         peace.sent += u64::from(!is_part || !peace.parts.insert(digest));
         let to = &cluster.hosts[index_of(envelope.to)];
         // It still gets the log for two election timeouts, so that it learns of its removal.
-        let farewell = 3 * cluster.plan.settings.election;
+        let farewell = 3 * cluster.plan.settings.election_timeout;
         if to.removed && to.turned_away.is_none_or(|since| since + farewell < cluster.now) {
             let what = format!("{} still sends to a removed member: {envelope}", Name(member));
             return Violation::of(Invariant::Thrift, what);
@@ -266,12 +266,13 @@ impl Efficiency {
         turn: &Turn,
     ) -> Check {
         let Turn { before, after } = turn;
-        let most = cluster.plan.settings.unapplied as usize;
+        let most = cluster.plan.settings.max_unapplied_bytes as usize;
+        let is_unreached = most as u64 >= Settings::DEFAULT.max_unapplied_bytes;
         let follows = [before.role, after.role] == [RoleKind::Follower; 2];
         // Such a leader cannot send a snapshot until it has committed more entries.
         let is_needed = cluster.hosts[member].store_lost
             && self.leader_commit.is_some_and(|commit| commit < before.base.index);
-        if most == 0 || write.entries.is_empty() || !follows || is_needed {
+        if is_unreached || write.entries.is_empty() || !follows || is_needed {
             return Ok(());
         }
         let sizes = self.sizes.get(&member).into_iter().flatten();
@@ -329,7 +330,7 @@ fn budget_of(cluster: &Cluster, message: &Message) -> Option<(u64, Micros)> {
         Message::Forward { .. } | Message::AskLeases { .. } => Some((REPEATS, REPEAT_EVERY)),
         Message::AskReadIndex { .. } => Some((REPEATS + EARLY_REPEATS, REPEAT_EVERY)),
         // A state is asked for again after each election timeout.
-        Message::AskState { .. } => Some((REPEATS, cluster.plan.settings.election / 2)),
+        Message::AskState { .. } => Some((REPEATS, cluster.plan.settings.election_timeout / 2)),
         Message::RequestPreVote { .. }
         | Message::PreVote { .. }
         | Message::RequestVote { .. }

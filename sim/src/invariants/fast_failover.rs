@@ -88,7 +88,7 @@ impl Checker for FastFailover {
     }
 
     fn on_inputs(&mut self, cluster: &Cluster, member: usize, inputs: &[Input]) -> Check {
-        if cluster.plan.settings.has_fast_failover()
+        if cluster.plan.settings.fast_failover
             && let Some(view) = cluster.hosts[member].view()
         {
             self.0[member].observe_term(view.term);
@@ -128,7 +128,7 @@ impl Checker for FastFailover {
         let what = match (turn.after.leader == Some(leader), has_evidence) {
             (false, false) => "abandons its leader without evidence",
             // With several addresses, one refusal is not enough.
-            (true, true) if cluster.plan.settings.dead_addresses == 0 => {
+            (true, true) if cluster.plan.settings.dead_peer_urls == 0 => {
                 "still follows a leader that refused a redial"
             }
             (true, _) | (false, true) => return Ok(()),

@@ -103,10 +103,10 @@ pub fn kind(request: &Request) -> Option<&'static str> {
 
 /// What a call takes while nothing is in its way.
 pub fn usual_time(settings: &Settings, awaits_disks: bool) -> Micros {
-    let step = settings.service.max(settings.read_pause);
+    let step = settings.scheduling_delay.max(settings.range_step_delay);
     let message = settings.latency + settings.jitter / 2 + 2 * step;
     // These are the shortest, and many take twice as long.
-    let write = 2 * (settings.disk_write + settings.disk_sync);
+    let write = 2 * (settings.disk_write_latency + settings.fsync_latency);
     // To a member and its leader, to a quorum and back, once more if another round is under way, and home.
     8 * message + if awaits_disks { 2 * write } else { 0 } + MILLI
 }

@@ -135,7 +135,7 @@ impl Checker for LeaseGrace {
         if effects.facts.is_empty() || cluster.has_wrong_clocks() {
             return Ok(());
         }
-        let times = (cluster.now, cluster.plan.settings.election);
+        let times = (cluster.now, cluster.plan.settings.election_timeout);
         let judged = self.applied(entry.term, &effects.facts, times)?;
         cluster.out.tally(Counter::LeaseGraces, u64::from(judged));
         Ok(())
@@ -146,13 +146,13 @@ impl Checker for LeaseGrace {
 /// grants such leases.
 fn check_shortest(cluster: &Cluster, facts: &[Fact]) -> Check {
     let settings = &cluster.plan.settings;
-    let shortest = (3 * settings.election).div_ceil(2 * SECOND).cast_signed();
+    let shortest = (3 * settings.election_timeout).div_ceil(2 * SECOND).cast_signed();
     let granted = facts.iter().find_map(|fact| match fact {
         Fact::LeaseGranted(id, span) if span.ttl.0 < shortest => Some((id, span.ttl)),
         _ => None,
     });
     match granted {
-        Some((id, ttl)) if settings.former + settings.older == 0 => {
+        Some((id, ttl)) if settings.old_release_member + settings.old_release_count == 0 => {
             let what = format!("lease {id} is granted for {ttl} s; the minimum is {shortest} s");
             Violation::of(Invariant::LeaseGrace, what)
         }

@@ -23,7 +23,7 @@ impl Checker for Rejections {
         told: &CallResult,
     ) -> Check {
         let CallOrigin::InvalidRequest(number) = origin else { return Ok(()) };
-        let has_quota = cluster.plan.settings.quota > 0;
+        let has_quota = cluster.plan.settings.has_alarms();
         let (request, refusal) = invalid::invalid_request(cluster, number);
         match told {
             Err(Failure::Unavailable(_)) => {}

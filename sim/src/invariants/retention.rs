@@ -71,7 +71,7 @@ impl Window {
 
 impl Checker for HistoryRetention {
     fn on_running(&mut self, cluster: &Cluster, member: usize) -> Check {
-        let retention = cluster.plan.settings.history_kept / TICK;
+        let retention = cluster.plan.settings.auto_compaction_retention / TICK;
         let counts = compactor::keeps_revisions(cluster);
         self.windows.insert(member, Window { retention, counts, ..Window::default() });
         Ok(())
@@ -123,7 +123,7 @@ impl Checker for HistoryRetention {
     /// History that was old when the cluster became healthy is gone when that was long ago (KV-30). A
     /// compaction that a fault has left without an answer is waited for like any other call.
     fn on_settled(&mut self, cluster: &Cluster) -> Check {
-        let by_time = Some(cluster.plan.settings.history_kept)
+        let by_time = Some(cluster.plan.settings.auto_compaction_retention)
             .filter(|_| !compactor::keeps_revisions(cluster));
         let (kept, healthy) = (by_time.unwrap_or(0), cluster.timeline.healthy_since);
         let Some((since, revision)) =

@@ -93,7 +93,7 @@ pub fn simulate(
 
 /// Whether a run includes the model worlds. Planted bugs are enabled only in the cluster.
 pub(crate) fn has_small_worlds(plan: &Plan, planted: Option<Bug>) -> bool {
-    plan.settings.small_worlds > 0 && planted.is_none()
+    plan.settings.small_worlds && planted.is_none()
 }
 
 /// Like [`simulate`], but without the model worlds and the startup plan.

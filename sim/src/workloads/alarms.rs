@@ -14,7 +14,7 @@ const EVERY: u64 = 300;
 /// Sometimes raises an alarm next to the call of this number.
 pub fn raise_alarm_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     let fate = cluster.fate("alarm").of(u64::from(number));
-    let is_due = cluster.plan.settings.quota > 0 && cluster.timeline.phase == Phase::Safety;
+    let is_due = cluster.plan.settings.manual_alarms && cluster.timeline.phase == Phase::Safety;
     if !is_due || fate.below(EVERY) > 0 {
         return;
     }

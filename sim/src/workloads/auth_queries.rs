@@ -18,7 +18,7 @@ pub const ROOT: &str = "root";
 
 /// Sometimes asks for users or roles next to the call of this number.
 pub fn look_at_roles_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
-    if cluster.plan.settings.users == 0 {
+    if !cluster.plan.settings.auth {
         return;
     }
     let fate = cluster.fate("roles").of(u64::from(number));

@@ -69,12 +69,12 @@ impl Workloads {
         tokens::log_in_meanwhile(cluster, number, &request);
         if cluster.submit(member, origin, Call { caller, request }) {
             self.clients.connected(client, member, boot.unwrap_or_default());
-            if cluster.plan.settings.only_clients == 0 {
+            if cluster.plan.settings.background_requests {
                 operator::observe_sometimes(cluster, member, number);
                 range_probes::read_fields_sometimes(cluster, checker, member, number);
                 v2::use_v2_sometimes(cluster, member, number);
             }
-            if cluster.plan.settings.oddity_level() > 0 {
+            if cluster.plan.settings.invalid_requests {
                 invalid::send_sometimes(cluster, member, number);
                 auth_queries::look_at_roles_sometimes(cluster, member, number);
                 alarms::raise_alarm_sometimes(cluster, member, number);
@@ -87,7 +87,7 @@ impl Workloads {
 
     /// Sends a downgrade request if the next one is due.
     fn downgrade_if_due(&mut self, cluster: &mut Cluster, member: usize) {
-        let turn = cluster.now / cluster.plan.settings.versions;
+        let turn = cluster.now / cluster.plan.settings.downgrade_interval;
         if cluster.timeline.phase == Phase::Safety && turn > self.downgrades {
             self.downgrades = turn;
             operator::ask_for_downgrade(cluster, member, turn);

@@ -45,7 +45,7 @@ pub fn observe_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
         2 => (client, Request::HashKv(hashed_revision(cluster, member, fate))),
         3 => (client, Request::Members { linearizable: true }),
         4 => (client, Request::Members { linearizable: false }),
-        5 if cluster.plan.settings.quota > 0 => (client, Request::Alarms(0)),
+        5 if cluster.plan.settings.has_alarms() => (client, Request::Alarms(0)),
         5 => (client, Request::Status),
         6 => (Caller::Health, health(true)),
         7 => (Caller::Health, health(false)),
@@ -80,7 +80,7 @@ pub fn read_at_early_learner(cluster: &mut Cluster, member: usize) {
 
 /// The present or an earlier revision.
 fn hashed_revision(cluster: &Cluster, member: usize, fate: Fate) -> i64 {
-    if cluster.plan.settings.has_latest_features() && fate.named("compacted").below(2) == 0 {
+    if cluster.plan.settings.compaction_hashes && fate.named("compacted").below(2) == 0 {
         return cluster.hosts[member].store().map_or(0, |store| store.compact_revision());
     }
     let newest = cluster.hosts[member].store().map_or(0, |store| store.revision());
@@ -100,7 +100,7 @@ pub fn ask_for_downgrade(cluster: &mut Cluster, member: usize, turn: u64) {
         5 => (DowngradeAction::Enable, "3.1".to_owned()),
         _ => (DowngradeAction::Cancel, String::new()),
     };
-    if cluster.plan.settings.oddity_level() > 0
+    if cluster.plan.settings.duplicate_downgrades
         && cluster.fate("downgrade twice").of(turn).below(4) == 0
     {
         call_about_downgrade(cluster, member, action, version.clone());

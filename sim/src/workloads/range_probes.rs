@@ -26,7 +26,7 @@ pub fn read_fields_sometimes(
     number: u32,
 ) {
     let fate = cluster.fate("read-fields").of(u64::from(number));
-    let every = cluster.plan.settings.field_reads;
+    let every = cluster.plan.settings.range_probe_every;
     if every == 0 || fate.below(every) > 0 {
         return;
     }

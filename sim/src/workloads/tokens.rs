@@ -22,7 +22,7 @@ const LOG_INS: u32 = 100_000_000;
 
 /// A client's call was answered. If that was a log-in, somebody reads with its token at all other members.
 pub fn use_new_token(cluster: &mut Cluster, member: usize, call: ClientCall<'_>, reply: &Reply) {
-    if cluster.plan.settings.new_tokens == 0 || !matches!(reply, Reply::Auth(_)) {
+    if !cluster.plan.settings.token_probes || !matches!(reply, Reply::Auth(_)) {
         return;
     }
     let number = call.number;

@@ -18,7 +18,7 @@ const COARSE: i64 = 500;
 /// Sometimes changes a key, reads one, or waits for a change, next to the call of this number.
 pub fn use_v2_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
     let fate = cluster.fate("v2").of(u64::from(number));
-    if cluster.plan.settings.v2_keys == 0 || fate.below(EVERY) > 0 {
+    if !cluster.plan.settings.v2_requests || fate.below(EVERY) > 0 {
         return;
     }
     let (now, index) = (v2_expiry::v2_clock(cluster, member), cluster.ledger.v2_index);

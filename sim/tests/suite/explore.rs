@@ -78,7 +78,7 @@ fn plans_are_not_chosen_for_their_many_faults() {
 #[test]
 fn rare_things_come_together_in_dense_plans() {
     let has_all = |Plan { settings, .. }: &Plan| {
-        settings.users > 0 && settings.reserve > 0 && settings.backups > 0
+        settings.auth && settings.spare_machines > 0 && settings.backups
     };
     let dense: Vec<u64> =
         (0..1000).filter(|seed| Plan::draw(*seed) == Plan::dense(*seed)).collect();

@@ -19,7 +19,7 @@ fn a_paused_holder_writes_unless_he_is_fenced() {
     assert!(shown.contains("  (A) client") && shown.contains("  (B) client"), "{shown}");
 
     let mut fenced = plan;
-    fenced.settings.unfenced = 0;
+    fenced.settings.unfenced_writes = false;
     assert_eq!(simulate(fenced, Engine::Raw, None, None).verdict, Ok(()));
 }
 

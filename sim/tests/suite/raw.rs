@@ -27,12 +27,12 @@ type Has = fn(&Plan) -> bool;
 fn plans_come_to_what_they_are_drawn_for() {
     let copies = |plan: &Plan| {
         let copy = plan.faults.iter().any(|fault| matches!(fault.what, FaultKind::OldCopy(_)));
-        copy && plan.settings.reserve == 0
+        copy && plan.settings.spare_machines == 0
     };
     let aims: [(Counter, Has, usize); 3] = [
-        (Counter::LogIns, |plan| plan.settings.users > 0, 10),
+        (Counter::LogIns, |plan| plan.settings.auth, 10),
         (Counter::CopiesBroughtBack, copies, 5),
-        (Counter::SnapshotsSpoilt, |plan| plan.settings.spoiled > 0, 5),
+        (Counter::SnapshotsSpoilt, |plan| plan.settings.corrupt_chunk_every > 0, 5),
     ];
     for (counter, has, least) in aims {
         let plans = (1..).map(Plan::draw).filter(has).take(20);
@@ -44,7 +44,7 @@ fn plans_come_to_what_they_are_drawn_for() {
 
 #[test]
 fn plans_with_the_latest_features_change_a_key_twice_in_a_revision() {
-    let plans = (1..).map(Plan::draw).filter(|plan| plan.settings.oddities % 4 == 3).take(20);
+    let plans = (1..).map(Plan::draw).filter(|plan| plan.settings.repeated_txn_keys).take(20);
     let repeats = |plan: &Plan| {
         let history = simulate(plan.clone(), Engine::Raw, None, None).history.unwrap();
         history.revealed().iter().any(|revision| {

@@ -44,7 +44,7 @@ fn shrunk(what: Counter) -> Plan {
 /// and operators go on whatever operations are left, so plans have none.
 fn smallest(keeps: &impl Fn(&Plan) -> Option<Outcome>) -> Plan {
     let mut plans: Vec<Plan> = (1..200).map(Plan::draw).collect();
-    plans.retain(|plan| plan.settings.lock_clients == 0 && plan.settings.v2_keys == 0);
+    plans.retain(|plan| plan.settings.lock_clients == 0 && !plan.settings.v2_requests);
     plans.retain(|plan| plan.faults.len() > 6 && plan.ops.len() > 60);
     plans.sort_by_key(|plan| plan.ops.len());
     plans.into_iter().find(|plan| keeps(plan).is_some()).expect("the sweep sees every counter")
@@ -80,8 +80,9 @@ fn a_plan_that_holds_is_not_shrunk() {
 /// Members go first, and with them what a plan says of one of them.
 #[test]
 fn every_candidate_is_a_plan_that_can_be_run() {
-    let last_is_undialled =
-        |plan: &Plan| plan.settings.members > 1 && plan.settings.undialled == plan.settings.members;
+    let last_is_undialled = |plan: &Plan| {
+        plan.settings.members > 1 && plan.settings.undialable_member == plan.settings.members
+    };
     let plan = (1..2000).map(Plan::draw).find(last_is_undialled).expect("seeds draw such plans");
     let mut keeps = |candidate: &Plan| {
         let read = candidate.to_string().parse::<Plan>();

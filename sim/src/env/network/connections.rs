@@ -98,7 +98,7 @@ impl Connections {
     pub fn new(settings: &Settings) -> Self {
         let members = settings.machines();
         let mut undialled = vec![0; members];
-        if let Some(member) = (settings.undialled as usize).checked_sub(1) {
+        if let Some(member) = (settings.undialable_member as usize).checked_sub(1) {
             undialled[member] = 1;
         }
         Self {

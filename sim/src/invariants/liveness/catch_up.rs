@@ -48,7 +48,7 @@ impl Liveness {
         let members = cluster.hosts.len();
         let in_service = cluster.hosts.iter().filter(|host| !host.retired).count();
         let Some(leader) = cluster.leader() else { return false };
-        if cluster.plan.settings.catch_up == 0 || in_service <= members / 2 + 1 {
+        if !cluster.plan.settings.catchup_check || in_service <= members / 2 + 1 {
             return false;
         }
         let Some(laggard) = cluster.follower_of(leader) else { return false };

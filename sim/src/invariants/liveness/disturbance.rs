@@ -6,13 +6,13 @@
 //! | `Leading` | Leadership is transferred to it | It leads, and no write is lost |
 //! | `Chosen` | The target of a transfer is partitioned | Waiting calls complete |
 //! | `Back` | The partition heals | The target follows |
-//! | `Lost` | The leader loses power (`disturbance 2`) | Forwarded calls complete |
-//! | `Muted` | Messages to the leader are dropped (3, and 5 with mixed calls) | They are resent |
-//! | `Unheeded` | The target of a transfer cannot send (4) | All adopt its term later |
+//! | `Lost` | The leader loses power (`leader-power-loss`) | Forwarded calls complete |
+//! | `Muted` | Messages to the leader are dropped (`lost-forwards`) | They are resent |
+//! | `Unheeded` | The target of a transfer cannot send (`mute-transferee`) | All adopt its term later |
 //! | `Found` | The disturbance ends | The member follows |
 //!
 //! No client writes during `Unheard`, so that the follower's log is long enough to win. With
-//! `disturbance 1` nothing follows `Back`: a later term would propose lost writes again and hide
+//! `transfer`, nothing follows `Back`: a later term would propose lost writes again and hide
 //! them.
 
 use quorate_core::member::Input;
@@ -30,6 +30,9 @@ use crate::cluster::hooks::Hooks;
 use crate::cluster::timeline::{self, Disturbance, STAGE, Stage};
 use crate::cluster::{Cluster, Name, links, process};
 use crate::faults::partitions::links_around;
+use crate::plan::types::AvailabilityCheck::{
+    LeaderPowerLoss, LostForwards, LostMixedForwards, MuteTransferee,
+};
 use crate::plan::types::{Actor, Direction};
 use crate::workloads::Workloads;
 
@@ -39,7 +42,7 @@ const MOMENT: Micros = 20 * MILLI;
 /// Whether a follower is to be disturbed.
 pub fn has_disturbance(cluster: &Cluster) -> bool {
     let running = cluster.hosts.iter().filter(|host| !host.retired).count();
-    cluster.plan.settings.disturbance > 0 && running > cluster.hosts.len() / 2 + 1
+    cluster.plan.settings.has_availability_check() && running > cluster.hosts.len() / 2 + 1
 }
 
 /// Takes the next step once the present one has lasted long enough.
@@ -54,6 +57,7 @@ pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut d
     if cluster.now < until {
         return;
     }
+    let check = cluster.plan.settings.availability_check;
     let (next, whom) = match stage {
         Stage::Unheard => {
             cluster.network.cut(&[(leader, follower), (follower, leader)], false);
@@ -76,18 +80,18 @@ pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut d
             cluster.network.cut(&around, false);
             (Stage::Back, follower)
         }
-        Stage::Back if matches!(cluster.plan.settings.disturbance, 3 | 5) => {
+        Stage::Back if matches!(check, LostForwards | LostMixedForwards) => {
             cluster.network.cut(&links_around(cluster.hosts.len(), &[leader], Direction::In), true);
             (Stage::Muted, leader)
         }
-        Stage::Back if cluster.plan.settings.disturbance == 2 => {
+        Stage::Back if check == LeaderPowerLoss => {
             timeline::expect_transfer(cluster);
             cluster.timeline.transfer_at = Some(cluster.now);
             cluster.report(checker.on_calls_excused(cluster, leader));
             process::crash(cluster, &mut Hooks::new(workloads, checker), leader, true);
             (Stage::Lost, leader)
         }
-        Stage::Back if cluster.plan.settings.disturbance == 4 => {
+        Stage::Back if check == MuteTransferee => {
             let Some(next) = cluster.follower_of(leader) else { return };
             cluster.network.cut(&links_around(cluster.hosts.len(), &[next], Direction::Out), true);
             timeline::expect_transfer(cluster);
@@ -123,7 +127,7 @@ pub fn disturb(cluster: &mut Cluster, workloads: &mut Workloads, checker: &mut d
         Stage::Leading(_) | Stage::Chosen | Stage::Lost | Stage::Muted | Stage::Unheeded
     ) {
         // A hand-over is given up after an election timeout (thesis §3.10).
-        let election = cluster.plan.settings.election;
+        let election = cluster.plan.settings.election_timeout;
         let delay = if next == Stage::Muted { MOMENT } else { election };
         cluster.timeline.delayed_until = Some(cluster.now + delay);
         workloads.clients.resume_probers(cluster);
@@ -160,10 +164,11 @@ fn check_leads(cluster: &mut Cluster, leader: usize, asked: usize, last: Index) 
 fn is_overtaxed(cluster: &Cluster, disk: Micros) -> bool {
     let settings = &cluster.plan.settings;
     // What it lacked, and its vote.
-    let usual = 2 * 2 * (settings.disk_write + settings.disk_sync);
+    let usual = 2 * 2 * (settings.disk_write_latency + settings.fsync_latency);
     // What it lacked, its receipt, the word to campaign, and the request for votes.
-    let messages = 4 * (settings.latency + settings.jitter + 2 * settings.service);
-    disk > usual && settings.heartbeat + 2 * TICK + messages + disk > settings.election
+    let messages = 4 * (settings.latency + settings.jitter + 2 * settings.scheduling_delay);
+    disk > usual
+        && settings.heartbeat_interval + 2 * TICK + messages + disk > settings.election_timeout
 }
 
 fn begin_disturbance(cluster: &mut Cluster, leader: usize) {
@@ -174,7 +179,8 @@ fn begin_disturbance(cluster: &mut Cluster, leader: usize) {
 
 fn enter_stage(cluster: &mut Cluster, follower: usize, stage: Stage) {
     cluster.log(format_args!("{} is disturbed: {stage:?}", Name(follower)));
-    let lasts = if stage == Stage::Muted { MOMENT } else { STAGE * cluster.plan.settings.election };
+    let lasts =
+        if stage == Stage::Muted { MOMENT } else { STAGE * cluster.plan.settings.election_timeout };
     let until = cluster.now + lasts;
     cluster.timeline.disturbance = Some(Disturbance { follower, stage, until, disk: 0 });
 }

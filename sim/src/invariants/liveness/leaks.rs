@@ -79,7 +79,10 @@ fn left_over_at(cluster: &Cluster, host: &Host) -> Option<(&'static str, u64)> {
     let view = running.view;
     // Entries that changed nothing may wait for the next ones that do.
     let kept = running.stored.0.saturating_sub(view.base.index.0);
-    if kept >= cluster.plan.settings.tail + cluster.plan.settings.discard.max(1) {
+    if kept
+        >= cluster.plan.settings.snapshot_catchup_entries
+            + cluster.plan.settings.snapshot_count.max(1)
+    {
         return Some(("entries in its log", kept));
     }
     let Ok(snapshots) = host.data.snapshots.list();

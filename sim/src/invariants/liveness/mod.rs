@@ -166,7 +166,7 @@ impl Liveness {
             Phase::Probing(_) if catches_up => Phase::CatchingUp(deadline + CATCH_UP),
             Phase::Probing(_) | Phase::Disturbed(_) | Phase::CatchingUp(_) => {
                 (self.catch_up, cluster.timeline.lagging) = (None, None);
-                let long = cluster.plan.settings.long_lease > 0;
+                let long = cluster.plan.settings.expiry_check_ttl > 0;
                 Phase::Lapsing(
                     deadline + LEASE_EXPIRY + if long { LEADER_CHANGES * LEADER_CHANGE } else { 0 },
                 )
@@ -180,7 +180,7 @@ impl Liveness {
     /// Moves leadership every so often: a long lease must expire all the same (LE-14).
     fn change_leader(&mut self, cluster: &mut Cluster) {
         let due = self.next_leader_change.is_some_and(|until| cluster.now >= until);
-        if cluster.plan.settings.long_lease == 0 || !due {
+        if cluster.plan.settings.expiry_check_ttl == 0 || !due {
             return;
         }
         self.next_leader_change = Some(cluster.now + LEADER_CHANGE);
@@ -193,7 +193,7 @@ impl Liveness {
 
 fn deadline(cluster: &Cluster) -> Micros {
     let settings = &cluster.plan.settings;
-    cluster.now + ELECTIONS * settings.election + settings.patience + EXTRA
+    cluster.now + ELECTIONS * settings.election_timeout + settings.client_timeout + EXTRA
 }
 
 /// Whether all leases that should have expired are gone.
@@ -220,7 +220,8 @@ fn is_settled(cluster: &Cluster) -> bool {
 /// Watchers that want it have heard of their progress, if the cluster was healthy for long enough: an interval
 /// may pass because there was an event in it.
 fn check_progress(cluster: &Cluster, workloads: &Workloads) -> Check {
-    let since = cluster.now.saturating_sub(3 * cluster.plan.settings.progress + SECOND / 10);
+    let since =
+        cluster.now.saturating_sub(3 * cluster.plan.settings.watch_progress_interval + SECOND / 10);
     if cluster.timeline.healthy_since.is_none_or(|healthy| healthy > since) {
         return Ok(());
     }

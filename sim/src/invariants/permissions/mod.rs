@@ -68,9 +68,7 @@ impl Permissions {
 
 impl Checker for Permissions {
     fn before_first_apply(&mut self, cluster: &Cluster, member: usize, command: &Command) -> Check {
-        if let Some(store) =
-            cluster.hosts[member].store().filter(|_| cluster.plan.settings.users > 0)
-        {
+        if let Some(store) = cluster.hosts[member].store().filter(|_| cluster.plan.settings.auth) {
             self.leased = keys_of_leases(store, command);
         }
         Ok(())
@@ -83,7 +81,7 @@ impl Checker for Permissions {
         member: usize,
         applied: &AppliedEntry,
     ) -> Check {
-        if cluster.plan.settings.users == 0 {
+        if !cluster.plan.settings.auth {
             return Ok(());
         }
         let AppliedEntry { entry, command, effects, .. } = *applied;
@@ -142,7 +140,7 @@ impl Checker for Permissions {
         call: ClientCall,
         command: &Bytes,
     ) -> Check {
-        if cluster.plan.settings.users == 0 {
+        if !cluster.plan.settings.auth {
             return Ok(());
         }
         let ClientCall { number, pending: Some((_, credentials)) } = call else { return Ok(()) };
@@ -184,7 +182,7 @@ impl Checker for Permissions {
 
     /// A member answers a read of a client.
     fn on_client_read(&mut self, cluster: &Cluster, member: usize, call: ClientCall) -> Check {
-        let pending = call.pending.filter(|_| cluster.plan.settings.users > 0);
+        let pending = call.pending.filter(|_| cluster.plan.settings.auth);
         let Some((request, credentials)) = pending else { return Ok(()) };
         let login = cluster.login_of(credentials);
         let login = login.as_ref();
@@ -256,7 +254,7 @@ impl Checker for Permissions {
         client: usize,
         told: &WatchResponse,
     ) -> Check {
-        if cluster.plan.settings.users == 0 {
+        if !cluster.plan.settings.auth {
             return Ok(());
         }
         let user = &crate::plan::types::Name::Number(client as u8).user();

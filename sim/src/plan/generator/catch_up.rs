@@ -20,19 +20,21 @@ impl Draw {
         if self.profile != Profile::Behind {
             return;
         }
-        self.settings.window = self.pick(&[200, 500, 0]);
+        self.settings.max_inflight_bytes =
+            self.pick(&[200, 500, Settings::DEFAULT.max_inflight_bytes]);
         if self.chance(50) {
-            self.settings.catch_up = 1;
-            self.settings.part = self.settings.part.max(300);
+            self.settings.catchup_check = true;
+            self.settings.snapshot_chunk_bytes = self.settings.snapshot_chunk_bytes.max(300);
         } else {
-            self.settings.retention = self.pick(&[1, 300, 0]);
+            self.settings.catchup_bytes = self.pick(&[1, 300, Settings::DEFAULT.catchup_bytes]);
         }
     }
 
     /// Widens a window through which a follower could not catch up. All other settings must be drawn.
     pub(super) fn widen_window(&mut self) {
-        if self.settings.catch_up > 0 && self.settings.window > 0 {
-            self.settings.window = self.settings.window.max(least_window(&self.settings));
+        if self.settings.catchup_check {
+            self.settings.max_inflight_bytes =
+                self.settings.max_inflight_bytes.max(least_window(&self.settings));
         }
     }
 }
@@ -40,7 +42,7 @@ impl Draw {
 /// Room for one command more than are written in a round trip.
 fn least_window(settings: &Settings) -> u64 {
     // A sync may wait for that of a new segment.
-    let round_trip = 2 * settings.latency + settings.jitter + 2 * settings.disk_sync;
+    let round_trip = 2 * settings.latency + settings.jitter + 2 * settings.fsync_latency;
     let by_clients = (settings.members - 1) * SECOND / (WRITE_PAUSE + round_trip);
     let per_second = SECOND / TICK + by_clients;
     (per_second * round_trip / SECOND + 1) * COMMAND
@@ -60,12 +62,19 @@ mod tests {
     fn the_least_window_suffices_on_the_slowest_links_and_a_third_of_it_does_not() {
         let plan = Plan { faults: Vec::new(), ..Plan::draw(BUSY) };
         let drawn = plan.settings.clone();
-        assert_eq!((drawn.in_flight, drawn.window), (1, least_window(&drawn)));
+        assert_eq!(
+            (drawn.max_inflight_appends, drawn.max_inflight_bytes),
+            (1, least_window(&drawn))
+        );
         for members in [3, 5] {
             let (latency, jitter, disk_sync) = (3 * MILLI, 6 * MILLI, 4 * MILLI);
-            let slowest = Settings { members, latency, jitter, disk_sync, ..drawn };
-            let judged =
-                |window| replay(&Plan { settings: Settings { window, ..slowest }, ..plan.clone() });
+            let slowest = Settings { members, latency, jitter, fsync_latency: disk_sync, ..drawn };
+            let judged = |window| {
+                replay(&Plan {
+                    settings: Settings { max_inflight_bytes: window, ..slowest },
+                    ..plan.clone()
+                })
+            };
             assert_eq!(judged(least_window(&slowest)), Ok(()));
             let narrow = judged(least_window(&slowest) / 3).unwrap_err();
             assert!(format!("{narrow:?}").contains("does not catch up"), "{narrow:?}");

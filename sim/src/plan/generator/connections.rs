@@ -31,15 +31,15 @@ impl Draw {
         let others = std::mem::replace(&mut self.random, own);
         let share = self.density.if_busy(SHARE / 2, SHARE);
         if self.settings.members > 1 && self.random.below(share) == 0 {
-            self.settings.connections = 1;
+            self.settings.peer_connections = true;
             if self.chance(30) {
-                self.settings.undialled = u64::from(self.member());
+                self.settings.undialable_member = u64::from(self.member());
             }
             for _ in 0..self.between(0, 4) {
                 self.disconnect();
             }
             let fate = Fate::new(self.settings.seed, "dead addresses");
-            self.settings.dead_addresses = fate.happens(DEAD_ADDRESSES).into();
+            self.settings.dead_peer_urls = fate.happens(DEAD_ADDRESSES).into();
         }
         self.random = others;
     }

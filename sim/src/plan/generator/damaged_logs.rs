@@ -26,7 +26,7 @@ impl Draw {
             return;
         }
         // What the store holds is not lost with the log.
-        self.settings.store_every = (1 + fate.named("behind").below(4)) * SECOND;
+        self.settings.backend_batch_interval = (1 + fate.named("behind").below(4)) * SECOND;
         let whom = Target::Member(fate.named("member").below(self.settings.members) as u8 + 1);
         let mut at = SECOND + fate.named("at").below(2 * SECOND) / MILLI * MILLI;
         for nth in 0..2 + fate.named("how many").below(MOST - 1) {

@@ -27,8 +27,8 @@ impl Draw {
             return;
         }
         // What the store holds is not lost with the log. Without any of it the second damage is beyond repair.
-        self.settings.store_every = SECOND;
-        let election = self.settings.election;
+        self.settings.backend_batch_interval = SECOND;
+        let election = self.settings.election_timeout;
         let whom = Target::Member(fate.named("member").below(self.settings.members) as u8 + 1);
         let begin = 1900 * MILLI + fate.named("at").below(500) * MILLI;
         let rot = FaultKind::Rot(whom, Files::Entries);

@@ -23,7 +23,7 @@ impl Draw {
         if self.settings.members == 1 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
-        self.settings.founding = fate.named("founding").below(2);
+        self.settings.bootstrap = fate.named("founding").below(2) == 1;
         let (from, until) = (3 * SECOND / 2, self.settings.duration);
         let at = from + fate.named("at").below(until.saturating_sub(from).max(1)) / MILLI * MILLI;
         let member = fate.named("member").below(self.settings.members) as u8;

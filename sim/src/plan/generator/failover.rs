@@ -9,12 +9,12 @@ use crate::plan::types::{Fault, FaultKind, InFlight, Plan, Target, Trigger};
 
 impl Plan {
     pub(super) fn with_fast_failover(mut self) -> Self {
-        if self.settings.connections == 0 || self.settings.machines() == 1 {
+        if !self.settings.peer_connections || self.settings.machines() == 1 {
             return self;
         }
-        self.settings.connections = 2;
+        (self.settings.fast_failover, self.settings.rejecting_firewalls) = (true, true);
         let fate = Fate::new(self.settings.seed, "fast failover");
-        let episodes = if self.settings.calm > 0 { 0 } else { fate.below(4) };
+        let episodes = if self.settings.require_success { 0 } else { fate.below(4) };
         for fate in (0..episodes).map(|episode| fate.of(episode)) {
             let at = fate.named("at").below(self.settings.duration / MILLI) * MILLI;
             if fate.named("kind").below(3) == 0 {

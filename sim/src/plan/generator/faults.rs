@@ -142,7 +142,7 @@ impl Draw {
     }
 
     fn fault(&mut self, kind: Kind, at: Micros) {
-        let election = self.settings.election;
+        let election = self.settings.election_timeout;
         let short = self.span(election / 4, 2 * election);
         let long = self.span(election, 6 * election);
         let whom = self.target();
@@ -288,8 +288,9 @@ impl Draw {
         let rate = self.pick(&[10_000, 50_000, 200_000, 500_000]).min(most);
         // An answer that is so late may arrive after the next request.
         let stale = self.profile == Profile::Stale;
-        let by = self.span(MILLI, if stale { 1500 * MILLI } else { self.settings.election });
-        let lasts = self.span(self.settings.election, 4 * SECOND);
+        let by =
+            self.span(MILLI, if stale { 1500 * MILLI } else { self.settings.election_timeout });
+        let lasts = self.span(self.settings.election_timeout, 4 * SECOND);
         (Trigger::At(at), lasts, make(target, rate, by))
     }
 

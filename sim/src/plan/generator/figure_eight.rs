@@ -23,15 +23,15 @@ const ROUND: u64 = 15;
 impl Draw {
     /// As many rounds as there is time for.
     pub(super) fn figure_eight(&mut self) {
-        let mut at = 2 * self.settings.election;
-        while at + ROUND * self.settings.election < self.settings.duration {
+        let mut at = 2 * self.settings.election_timeout;
+        while at + ROUND * self.settings.election_timeout < self.settings.duration {
             self.figure_eight_round(at);
-            at += ROUND * self.settings.election;
+            at += ROUND * self.settings.election_timeout;
         }
     }
 
     fn figure_eight_round(&mut self, at: Micros) {
-        let election = self.settings.election;
+        let election = self.settings.election_timeout;
         let back = self.between(5, 8) * election / 2;
         let third = Target::Member(self.member());
         let (slow, gone) = (at + back, 4 * election);

@@ -26,7 +26,7 @@ impl Draw {
         if !fate.happens(self.density.of(RUNS)) {
             return;
         }
-        self.settings.founding |= fate.named("founding").below(2);
+        self.settings.bootstrap |= fate.named("founding").below(2) == 1;
         for nth in 0..1 + fate.named("how many").below(MOST) {
             let fate = fate.of(nth);
             let at = fate.named("at").below(SECOND) / MILLI * MILLI;

@@ -25,10 +25,13 @@ impl Draw {
     pub(super) fn known_to_removed(&mut self, ops: &mut Vec<Op>) {
         let fate = Fate::new(self.settings.seed, "known to the removed");
         let settings = &mut self.settings;
-        if settings.reserve == 0 || settings.older > 0 || !fate.happens(self.density.of(RUNS)) {
+        if settings.spare_machines == 0
+            || settings.old_release_count > 0
+            || !fate.happens(self.density.of(RUNS))
+        {
             return;
         }
-        (settings.members, settings.reserve, settings.undialled) = (4, 1, 0);
+        (settings.members, settings.spare_machines, settings.undialable_member) = (4, 1, 0);
         self.faults.clear();
         let number = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
         let (client, think) = (settings.clients as u8, AT - SECOND / 2);

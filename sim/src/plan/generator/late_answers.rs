@@ -20,7 +20,7 @@ impl Draw {
         if self.settings.members < 2 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
-        self.settings.late_answers = 1;
+        self.settings.late_responses = true;
         let mut at = SECOND;
         while at < self.settings.duration {
             let fate = fate.of(at);

@@ -13,7 +13,7 @@
 use super::{Draw, Profile};
 use crate::base::fate::Fate;
 use crate::base::time::SECOND;
-use crate::plan::types::{Actor, Direction, FaultKind, InFlight, Target, Trigger};
+use crate::plan::types::{Actor, Direction, FaultKind, InFlight, Settings, Target, Trigger};
 
 /// How many of the runs of the profile `Stale` have it, in millionths.
 const SHARE: u32 = 400_000;
@@ -27,7 +27,7 @@ impl Draw {
         if self.profile != Profile::Stale || !fate.happens(self.density.of(SHARE)) {
             return;
         }
-        let election = self.settings.election;
+        let election = self.settings.election_timeout;
         if election >= SECOND {
             return; // A run would take minutes.
         }
@@ -35,7 +35,8 @@ impl Draw {
         self.settings.latency = election / 10;
         self.settings.jitter = self.settings.jitter.min(election / 10);
         // Over such links, a follower that gets little at a time could never keep up with the clients.
-        (self.settings.window, self.settings.in_flight) = (0, 0);
+        self.settings.max_inflight_bytes = Settings::DEFAULT.max_inflight_bytes;
+        self.settings.max_inflight_appends = Settings::DEFAULT.max_inflight_appends;
         let stall = FaultKind::Stall(Target::Leader, Actor::Consensus);
         let mut at = SECOND / 2;
         while at + ROUND * election < self.settings.duration {

@@ -13,9 +13,9 @@ impl Draw {
     pub(super) fn led_streams(&mut self) {
         let settings = &mut self.settings;
         // Where every call must succeed, nobody may be refused for want of a leader.
-        let may_refuse = settings.calm + settings.disturbance == 0;
+        let may_refuse = !settings.require_success && !settings.has_availability_check();
         if may_refuse && Fate::new(settings.seed, "led streams").happens(LED) {
-            settings.led_streams = 2;
+            settings.require_leader_every = 2;
         }
     }
 }

@@ -24,13 +24,13 @@ impl Draw {
     pub(super) fn lifecycle(&mut self) {
         let own = Random::new(Fate::new(self.settings.seed, "presence").number());
         let others = std::mem::replace(&mut self.random, own);
-        self.settings.publishes = u64::from(self.chance(PUBLISH));
+        self.settings.publish_attributes = self.chance(PUBLISH);
         if self.chance(STOPPED) {
             for _ in 0..self.between(1, 3) {
                 self.stop();
             }
         }
-        if self.settings.connections > 0 && self.chance(50) {
+        if self.settings.peer_connections && self.chance(50) {
             self.strangers();
         }
         self.random = others;

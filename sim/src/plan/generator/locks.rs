@@ -27,15 +27,11 @@ impl Plan {
     /// The same plan, to be run with this planted bug: it has lock clients only if the bug is about locks.
     #[must_use]
     pub fn for_hunting(mut self, planted: Option<Bug>) -> Self {
-        if planted.is_some() {
-            // No planted bug needs more, and their recorded seeds were found at this level.
-            self.settings.oddities = self.settings.oddity_level().min(1);
-        }
         match planted {
             None => self,
             Some(bug) if is_about_locks(bug) => self.with_lock_clients(),
             Some(_) => {
-                (self.settings.lock_clients, self.settings.observers) = (0, 0);
+                (self.settings.lock_clients, self.settings.election_observers) = (0, 0);
                 self
             }
         }
@@ -51,11 +47,11 @@ impl Plan {
     /// are users with rights.
     #[must_use]
     pub fn with_lock_clients(mut self) -> Self {
-        if self.settings.users == 0 {
+        if !self.settings.auth {
             let fate = Fate::new(self.settings.seed, "locks");
             self.settings.lock_clients = 2 + fate.named("clients").below(4);
-            self.settings.observers = fate.named("observers").below(4);
-            self.settings.locks_again = fate.named("again").below(2);
+            self.settings.election_observers = fate.named("observers").below(4);
+            self.settings.repeated_lock_requests = fate.named("again").below(2) == 1;
         }
         self
     }

@@ -29,20 +29,20 @@ impl Draw {
         self.settings = Settings {
             members: 3,
             duration: 30 * SECOND,
-            heartbeat: 100 * MILLI,
-            election: SECOND,
+            heartbeat_interval: 100 * MILLI,
+            election_timeout: SECOND,
             latency,
-            discard: 4,
-            tail: 50,
-            part: SIZE.into(),
+            snapshot_count: 4,
+            snapshot_catchup_entries: 50,
+            snapshot_chunk_bytes: SIZE.into(),
             // A client that takes its time for each page could not read so many keys one by one.
-            page: 100,
+            range_step_keys: 100,
             clients: 12,
-            only_clients: 1,
-            moves: 1,
-            patience: 2 * SECOND,
-            long_lease: 0,
-            catch_up: 1,
+            background_requests: false,
+            client_failover: true,
+            client_timeout: 2 * SECOND,
+            expiry_check_ttl: 0,
+            catchup_check: true,
             ..self.settings
         };
         let member = Target::Member(1 + fate.named("member").below(3) as u8);

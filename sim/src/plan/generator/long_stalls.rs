@@ -19,7 +19,7 @@ impl Draw {
     /// Stalls the store of the leader for longer than it may lead so. A lone member leads on, and is stalled for longer
     /// than calls wait.
     pub(super) fn stalled_store(&mut self) {
-        let Settings { members, election, seed, .. } = self.settings;
+        let Settings { members, election_timeout: election, seed, .. } = self.settings;
         let (runs, after, lasts) = match members {
             1 => (LONE_RUNS, 2 * SECOND, 7 * SECOND + 2 * election),
             _ => (RUNS, SECOND, 3 * SECOND + 5 * election),
@@ -39,7 +39,7 @@ impl Draw {
         if fate.happens(self.density.of(RUNS)) {
             let when =
                 Trigger::Nth { who: Who::Anyone, moment: Moment::Completes, nth: 1, after: 0 };
-            let lasts = (1 + fate.named("lasts").below(12)) * self.settings.election;
+            let lasts = (1 + fate.named("lasts").below(12)) * self.settings.election_timeout;
             self.add(when, lasts, FaultKind::Stall(Target::It, Actor::Snapshotter));
         }
     }

@@ -19,7 +19,10 @@ impl Draw {
     pub(super) fn lost_stores(&mut self) {
         let fate = Fate::new(self.settings.seed, "lost stores");
         let settings = &self.settings;
-        if settings.members == 1 || settings.former > 0 || !fate.happens(self.density.of(RUNS)) {
+        if settings.members == 1
+            || settings.old_release_member > 0
+            || !fate.happens(self.density.of(RUNS))
+        {
             return;
         }
         let (members, from) = (settings.members, SECOND / 2);
@@ -53,8 +56,12 @@ impl Draw {
     /// many election timeouts.
     fn slow_snapshot(&mut self, fate: Fate) {
         let settings = &mut self.settings;
-        (settings.discard, settings.tail, settings.part) = (2, 0, 1);
-        let (election, duration) = (settings.election, settings.duration);
+        (
+            settings.snapshot_count,
+            settings.snapshot_catchup_entries,
+            settings.snapshot_chunk_bytes,
+        ) = (2, 0, 1);
+        let (election, duration) = (settings.election_timeout, settings.duration);
         let whom = Target::Member(fate.named("member").below(settings.members) as u8 + 1);
         let at = duration / 4 / MILLI * MILLI;
         self.add(Trigger::At(at), SECOND, FaultKind::LoseStore(whom));
@@ -69,6 +76,6 @@ impl Draw {
         let whom = fate.named("which").below(self.settings.members) as u8 + 1;
         let lasts = (10 + fate.named("away").below(500)) * MILLI;
         self.add(when, lasts, FaultKind::Crash(Target::Member(whom)));
-        self.settings.part = self.settings.part.min(300);
+        self.settings.snapshot_chunk_bytes = self.settings.snapshot_chunk_bytes.min(300);
     }
 }

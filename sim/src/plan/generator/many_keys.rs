@@ -36,9 +36,9 @@ impl Draw {
         // Else a client that reads page by page would still read at the end of the run, and a member that
         // gets a snapshot part by part would still wait for the last one; or the removal of history, change by
         // change, would outlast whoever waits for it.
-        self.settings.page = self.settings.page.max(50);
-        self.settings.sweep = self.settings.sweep.max(100);
-        self.settings.part = self.settings.part.max(2000);
+        self.settings.range_step_keys = self.settings.range_step_keys.max(50);
+        self.settings.compaction_batch_limit = self.settings.compaction_batch_limit.max(100);
+        self.settings.snapshot_chunk_bytes = self.settings.snapshot_chunk_bytes.max(2000);
         let first = ops.iter().map(|op| op.number).max().unwrap_or(0) + 1;
         let mut left = [self.settings.duration; CLIENTS as usize];
         for (number, nth) in (first..).zip((0..CLIENTS).cycle()) {

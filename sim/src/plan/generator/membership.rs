@@ -30,7 +30,10 @@ impl Draw {
         let others = std::mem::replace(&mut self.random, own);
         // While a cluster is founded, there are no changes.
         let share = self.density.of(CHANGED) / (ALWAYS / 100);
-        if self.chance(share.into()) && self.settings.former == 0 && self.settings.founding == 0 {
+        if self.chance(share.into())
+            && self.settings.old_release_member == 0
+            && !self.settings.bootstrap
+        {
             self.change_members();
         }
         self.random = others;
@@ -41,16 +44,17 @@ impl Draw {
             self.settings.members = self.pick(&[1, 2, 3, 3, 3, 4, 5, 7]);
         }
         let members = self.settings.members;
-        self.settings.reserve = self.between(1, (MOST - members).min(4));
+        self.settings.spare_machines = self.between(1, (MOST - members).min(4));
         let settings = &mut self.settings;
-        settings.undialled = settings.undialled.min(members);
+        settings.undialable_member = settings.undialable_member.min(members);
         // Nobody counts before it has published its name.
-        (settings.publishes, settings.catch_up, settings.long_lease) = (1, 0, 0);
+        (settings.publish_attributes, settings.catchup_check, settings.expiry_check_ttl) =
+            (true, false, 0);
         if self.chance(20) {
             self.upgrade_members();
         }
         let first = self.settings.members as u8;
-        for machine in first + 1..=first + self.settings.reserve as u8 {
+        for machine in first + 1..=first + self.settings.spare_machines as u8 {
             let at = self.span(200 * MILLI, self.settings.duration * 3 / 4);
             if self.chance(40) {
                 self.add_learner(at, Target::Member(machine));
@@ -108,12 +112,12 @@ impl Draw {
     /// Some members run the former release at first, and are upgraded one after the other.
     fn upgrade_members(&mut self) {
         let members = self.settings.members;
-        self.settings.older = self.between(1, members);
+        self.settings.old_release_count = self.between(1, members);
         // The former release stops at an entry about versions, or about keys of API version 2.
-        self.settings.versions = 0;
-        self.settings.v2_keys = 0;
+        self.settings.downgrade_interval = 0;
+        self.settings.v2_requests = false;
         let mut at = 300 * MILLI;
-        for member in members - self.settings.older + 1..=members {
+        for member in members - self.settings.old_release_count + 1..=members {
             at += self.span(50 * MILLI, 500 * MILLI);
             let lasts = self.span(20 * MILLI, 200 * MILLI);
             self.add(Trigger::At(at), lasts, FaultKind::Crash(Target::Member(member as u8)));

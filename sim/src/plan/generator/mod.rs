@@ -31,6 +31,7 @@ mod damaged_logs;
 mod damaged_twice;
 mod density;
 mod directories;
+mod extensions;
 mod failover;
 mod faults;
 mod figure_eight;
@@ -73,7 +74,8 @@ mod watch;
 use quorate_core::random::Random;
 
 use crate::base::fate::Fate;
-use crate::base::time::{MILLI, Micros, SECOND};
+use crate::base::time::{MILLI, Micros, SECOND, TICK};
+use crate::plan::text::numbers::Numbers;
 use crate::plan::types::{Fault, Plan, Settings};
 use density::Density;
 
@@ -136,19 +138,19 @@ impl Plan {
     /// The plan that a seed decides.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
-        draw(seed, Density::of_seed(seed)).with_fast_failover()
+        draw(seed, Density::of_seed(seed)).with_variations().with_fast_failover().with_extensions()
     }
 
     /// A plan with many of the things that few plans have. Some seeds draw it by themselves.
     #[must_use]
     pub fn dense(seed: u64) -> Self {
-        draw(seed, Density::Dense).with_fast_failover()
+        draw(seed, Density::Dense).with_variations().with_fast_failover().with_extensions()
     }
 
     /// A long plan with many requests, and fewer faults at once than a dense one. The guided search draws these.
     #[must_use]
     pub fn busy(seed: u64) -> Self {
-        draw(seed, Density::Busy).with_fast_failover()
+        draw(seed, Density::Busy).with_variations().with_fast_failover().with_extensions()
     }
 }
 
@@ -156,7 +158,7 @@ impl Plan {
 fn draw(seed: u64, density: Density) -> Plan {
     let mut random = Random::new(seed);
     let profile = Profile::draw(&mut random, density);
-    let settings = Settings { seed, ..Settings::default() };
+    let settings = Settings { seed, ..Numbers::default().decode() };
     let mut draw = Draw { density, random, profile, settings, faults: Vec::new() };
     draw.settings();
     if let Some(plan) = draw.slow_links().or_else(|| draw.long_links()) {
@@ -204,6 +206,11 @@ fn draw(seed: u64, density: Density) -> Plan {
     plan.with_drawn_lock_clients()
 }
 
+/// Rounds milliseconds down to the resolution of the core.
+const fn whole_ticks(millis: u64) -> Micros {
+    millis * MILLI / TICK * TICK
+}
+
 impl Draw {
     fn settings(&mut self) {
         let members = match self.profile {
@@ -239,38 +246,51 @@ impl Draw {
             seed,
             members,
             duration: duration * self.density.if_busy(2, 1) * SECOND,
-            heartbeat,
-            election: heartbeat * self.between(6, 10),
+            heartbeat_interval: heartbeat,
+            election_timeout: heartbeat * self.between(6, 10),
             latency,
             jitter: self.short(0, 2 * latency),
-            service: self.short(10, 100),
-            disk_write: self.short(20, 200),
-            disk_sync: self.short(100, 4 * MILLI),
-            segment: self.pick(&[4, 8, 16, 64]) << 10,
-            discard: if behind { self.pick(&[4, 8]) } else { self.pick(&[8, 32, 128, 1000]) },
-            tail: if behind { self.pick(&[0, 2, 4]) } else { self.pick(&[0, 8, 32, 1000]) },
-            part: if behind { self.pick(&[1, 50, 300]) } else { self.pick(&[200, 1000, 100_000]) },
-            store_every: self.between(5, 100) * MILLI,
-            store_sync: if behind { 100 } else { self.between(100, 1000) } * MILLI,
-            sweep: self.pick(&[1, 3, 10, 1000]),
-            sweep_pause: self.pick(&[1, 5, 10]) * MILLI,
-            page: self.pick(&[1, 2, 5, 100]),
-            checkpoint,
-            long_lease: if checkpoint == SECOND && self.chance(15) { LONG_LEASE } else { 0 },
-            watch_queue: self.pick(&[200, 1000, 10_000]),
-            watch_message: self.pick(&[1, 300, 4000]),
-            watch_fragment: self.pick(&[100, 400, 4000]),
-            watch_fetch: self.pick(&[1, 3, 20]),
-            watch_cohort: self.pick(&[1, 3, 100]),
-            progress: self.between(100, 1000) * MILLI,
+            scheduling_delay: self.short(10, 100),
+            disk_write_latency: self.short(20, 200),
+            fsync_latency: self.short(100, 4 * MILLI),
+            wal_segment_bytes: self.pick(&[4, 8, 16, 64]) << 10,
+            snapshot_count: if behind {
+                self.pick(&[4, 8])
+            } else {
+                self.pick(&[8, 32, 128, 1000])
+            },
+            snapshot_catchup_entries: if behind {
+                self.pick(&[0, 2, 4])
+            } else {
+                self.pick(&[0, 8, 32, 1000])
+            },
+            snapshot_chunk_bytes: if behind {
+                self.pick(&[1, 50, 300])
+            } else {
+                self.pick(&[200, 1000, 100_000])
+            },
+            backend_batch_interval: self.between(5, 100) * MILLI,
+            backend_sync_interval: if behind { 100 } else { self.between(100, 1000) } * MILLI,
+            compaction_batch_limit: self.pick(&[1, 3, 10, 1000]),
+            compaction_sleep_interval: self.pick(&[1, 5, 10]) * MILLI,
+            range_step_keys: self.pick(&[1, 2, 5, 100]),
+            lease_checkpoint_interval: checkpoint,
+            expiry_check_ttl: if checkpoint == SECOND && self.chance(15) { LONG_LEASE } else { 0 },
+            watch_queue_bytes: self.pick(&[200, 1000, 10_000]),
+            watch_response_bytes: self.pick(&[1, 300, 4000]),
+            watch_fragment_bytes: self.pick(&[100, 400, 4000]),
+            watch_fetch_changes: self.pick(&[1, 3, 20]),
+            watchers_per_step: self.pick(&[1, 3, 100]),
+            watch_progress_interval: whole_ticks(self.between(100, 1000)),
             clients,
-            patience: patience * MILLI,
-            moves: u64::from(self.profile != Profile::Stale && self.chance(60)),
-            small_worlds: 1,
-            ..Settings::default()
+            client_timeout: patience * MILLI,
+            client_failover: self.profile != Profile::Stale && self.chance(60),
+            small_worlds: true,
+            ..Numbers::default().decode()
         };
         if !figure_eight && Fate::new(seed, "default times").happens(DEFAULT_TIMES) {
-            (self.settings.heartbeat, self.settings.election) = (100 * MILLI, SECOND);
+            (self.settings.heartbeat_interval, self.settings.election_timeout) =
+                (100 * MILLI, SECOND);
         }
     }
 

@@ -19,7 +19,8 @@ const RUNS: u32 = 300_000;
 impl Draw {
     /// Adds one to some runs.
     pub(super) fn needed_member(&mut self) {
-        let Settings { seed, members, reserve, election, .. } = self.settings;
+        let Settings { seed, members, spare_machines: reserve, election_timeout: election, .. } =
+            self.settings;
         let fate = Fate::new(seed, "needed member");
         if reserve == 0 || members != 3 || !fate.happens(self.density.of(RUNS)) {
             return;

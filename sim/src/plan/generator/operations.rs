@@ -3,10 +3,10 @@
 //!
 //! All are fates of their own (`base/fate.rs`), so that they do not change what else a seed draws.
 
-use super::{Draw, Profile};
+use super::{Draw, Profile, whole_ticks};
 use crate::base::fate::Fate;
 use crate::base::time::MILLI;
-use crate::plan::types::VALUE_CACHES;
+use crate::plan::types::{Plan, Settings};
 
 /// How many plans in a million have a quota.
 const QUOTAS: u32 = 80_000;
@@ -28,7 +28,7 @@ const BACKUPS: u32 = 80_000;
 const VERSIONS: u32 = 80_000;
 /// And in how many there are keys of API version 2.
 const V2_KEYS: u32 = 80_000;
-/// And how many have `oddities 3`. Its deletes keep the keyspace small, which hides other bugs.
+/// And how many have feature levels and repeated keys. Their deletes keep the keyspace small, which hides other bugs.
 const LATEST_FEATURES: u32 = 150_000;
 
 impl Draw {
@@ -36,49 +36,72 @@ impl Draw {
     pub(super) fn operations(&mut self) {
         let fate = Fate::new(self.settings.seed, "operations");
         if fate.named("quota").happens(self.density.of(QUOTAS)) {
-            self.settings.quota = 1000 + fate.named("bytes").below(10_000);
+            self.settings.quota_bytes = 1000 + fate.named("bytes").below(10_000);
+            self.settings.manual_alarms = true;
         }
         if fate.named("retention").happens(self.density.of_harmless(RETENTIONS)) {
-            self.settings.history_kept = (200 + fate.named("time").below(2000)) * MILLI;
+            self.settings.auto_compaction_retention =
+                whole_ticks(200 + fate.named("time").below(2000));
         }
         if fate.named("comparison").happens(self.density.of_harmless(COMPARISONS)) {
-            self.settings.comparison = (100 + fate.named("interval").below(2000)) * MILLI;
+            self.settings.corrupt_check_interval =
+                whole_ticks(100 + fate.named("interval").below(2000));
         }
         if fate.named("hiccups").happens(self.density.of_harmless(HICCUPS)) {
-            self.settings.hiccups = [500, 2000, 10_000][fate.named("rate").below(3) as usize];
+            self.settings.thread_stall_rate =
+                [500, 2000, 10_000][fate.named("rate").below(3) as usize];
         }
-        self.settings.field_reads = [0, 8, 8, 30][fate.named("field reads").below(4) as usize];
+        self.settings.range_probe_every =
+            [0, 8, 8, 30][fate.named("field reads").below(4) as usize];
         if fate.named("read pause").happens(self.density.of_harmless(READ_PAUSES)) {
-            self.settings.read_pause = (1 + fate.named("pause").below(15)) * MILLI;
-            self.settings.field_reads = 3;
+            self.settings.range_step_delay = (1 + fate.named("pause").below(15)) * MILLI;
+            self.settings.range_probe_every = 3;
         }
         if fate.named("forwards").happens(self.density.of_harmless(FORWARDS)) {
-            self.settings.forwards = 1 + fate.named("remembered").below(8);
+            self.settings.forward_dedup_window = 1 + fate.named("remembered").below(8);
         }
         // Where clients ask much, followers could not keep up.
         let asks_much = matches!(self.profile, Profile::Rush | Profile::Leases);
         if !asks_much
-            && self.settings.window == 0
+            && self.settings.max_inflight_bytes == Settings::DEFAULT.max_inflight_bytes
             && fate.named("window").happens(self.density.of_harmless(WINDOWS))
         {
             let bytes = fate.named("bytes under way").below(3);
-            self.settings.window = [100, 300, 1000][bytes as usize];
+            self.settings.max_inflight_bytes = [100, 300, 1000][bytes as usize];
         }
-        self.settings.oddities = 2 + u64::from(fate.named("features").happens(LATEST_FEATURES));
-        if fate.named("value caches").below(3) == 0 {
-            self.settings.oddities += VALUE_CACHES;
-        }
-        self.settings.backups =
-            fate.named("backups").happens(self.density.of_harmless(BACKUPS)).into();
+        let settings = &mut self.settings;
+        (settings.invalid_requests, settings.learner_reads) = (true, true);
+        (settings.revision_retention, settings.duplicate_downgrades) = (true, true);
+        self.settings.backups = fate.named("backups").happens(self.density.of_harmless(BACKUPS));
         // The first release stops at an entry about versions, or about keys of API version 2.
-        if self.settings.former == 0
+        if self.settings.old_release_member == 0
             && fate.named("versions").happens(self.density.of_harmless(VERSIONS))
         {
-            self.settings.versions = (300 + fate.named("downgrades").below(1500)) * MILLI;
+            self.settings.downgrade_interval = (300 + fate.named("downgrades").below(1500)) * MILLI;
         }
-        if self.settings.former == 0 {
-            self.settings.v2_keys =
-                fate.named("v2").happens(self.density.of_harmless(V2_KEYS)).into();
+        if self.settings.old_release_member == 0 {
+            self.settings.v2_requests = fate.named("v2").happens(self.density.of_harmless(V2_KEYS));
         }
+    }
+}
+
+impl Plan {
+    /// Adds unusual values, feature levels and tiny caches, unless the plan has only plain puts.
+    pub(super) fn with_variations(mut self) -> Self {
+        let settings = &mut self.settings;
+        if !settings.background_requests {
+            return self;
+        }
+        let fate = Fate::new(settings.seed, "operations");
+        (settings.common_value_prefixes, settings.mixed_read_txns) = (true, true);
+        settings.nearly_full_disks = true;
+        if fate.named("features").happens(LATEST_FEATURES) {
+            (settings.feature_levels, settings.repeated_txn_keys) = (true, true);
+            settings.compaction_hashes = true;
+        }
+        if fate.named("value caches").below(3) == 0 {
+            settings.use_tiny_caches();
+        }
+        self
     }
 }

@@ -34,7 +34,7 @@ impl Draw {
         }
         let fate = Fate::new(self.settings.seed, "regrant at a checkpoint");
         if fate.happens(self.density.of_harmless(CHECKPOINTS)) {
-            self.settings.checkpoint = SECOND;
+            self.settings.lease_checkpoint_interval = SECOND;
             self.grant_again(fate, (Lease::Id(401), 5), ops);
         }
     }

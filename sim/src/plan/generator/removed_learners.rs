@@ -31,16 +31,16 @@ impl Draw {
         let fate = Fate::new(self.settings.seed, "removed learners");
         let first = self.settings.machines();
         let many = MOST.min(MACHINES.saturating_sub(first));
-        if self.settings.reserve == 0 || many == 0 || !fate.happens(self.density.of(RUNS)) {
+        if self.settings.spare_machines == 0 || many == 0 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
-        self.settings.reserve += many as u64;
-        self.settings.applying = 1;
+        self.settings.spare_machines += many as u64;
+        self.settings.max_applying_entries = 1;
         // The first release stops at an entry about versions.
-        if self.settings.former + self.settings.older == 0
+        if self.settings.old_release_member + self.settings.old_release_count == 0
             && fate.named("versions").happens(VERSIONS)
         {
-            self.settings.versions = SECOND;
+            self.settings.downgrade_interval = SECOND;
         }
         for machine in first + 1..=first + many {
             let fate = fate.of(machine as u64);

@@ -25,7 +25,11 @@ impl Draw {
         if !fate.happens(self.density.of(RUNS)) {
             return;
         }
-        (self.settings.segment, self.settings.discard, self.settings.tail) = (4 << 10, 32, 0);
+        (
+            self.settings.wal_segment_bytes,
+            self.settings.snapshot_count,
+            self.settings.snapshot_catchup_entries,
+        ) = (4 << 10, 32, 0);
         for op in &mut *ops {
             if let Request::Put(put) = &mut op.request {
                 put.size = Some(LONG);

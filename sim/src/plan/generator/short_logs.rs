@@ -25,12 +25,12 @@ impl Draw {
         if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
-        (self.settings.discard, self.settings.tail) = (2, 0);
+        (self.settings.snapshot_count, self.settings.snapshot_catchup_entries) = (2, 0);
         // Nobody can catch up under load if the log outgrows each snapshot (retention R2).
-        if self.settings.catch_up == 0 {
-            self.settings.retention = 1;
+        if !self.settings.catchup_check {
+            self.settings.catchup_bytes = 1;
         }
-        let election = self.settings.election;
+        let election = self.settings.election_timeout;
         let mut at = SECOND;
         while at < self.settings.duration {
             let fate = fate.of(at);

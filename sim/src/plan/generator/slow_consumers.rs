@@ -16,25 +16,31 @@ const SPOILED: u32 = 100_000;
 pub(super) fn draw(settings: &mut Settings) {
     let fate = Fate::new(settings.seed, "waiting");
     let pick = |name: &str, all: &[u64]| all[fate.named(name).below(all.len() as u64) as usize];
-    settings.watch_backlog = pick("backlog", &[0, 0, 300, 1000, 5000]);
-    settings.keeper_pace = pick("keepers", &[0, 0, 1, 200, 900]) * MILLI;
-    settings.inbox = pick("inbox", &[0, 0, 0, 2000, 10_000]);
-    settings.call_bytes = pick("calls", &[0, 0, 0, 0, 0, 0, 0, 0, 0, 1200]);
-    settings.crowd = pick("crowd", &[0, 0, 0, 1, 4]);
-    settings.hub_turn = pick("hub", &[0, 0, 0, 2, 20, 100]) * MILLI;
-    settings.hub_messages = pick("messages", &[0, 0, 1, 3, 30]);
-    settings.v2_events = pick("events of version 2", &[0, 0, 1, 5, 50]);
-    settings.v2_bytes = pick("bytes of version 2", &[0, 0, 100, 2000]);
-    settings.in_flight = pick("in flight", &[0, 0, 0, 1, 3]);
-    settings.applying = pick("applying", &[0, 0, 0, 1, 5, 50]);
-    settings.parts_in_flight = pick("parts in flight", &[0, 0, 0, 1, 3]);
-    settings.unapplied = pick("unapplied", &[0, 0, 0, 0, 0, 0, 300, 3000]);
-    settings.repeats = pick("repeats", &[0, 0, 0, 2, 5]);
-    settings.loaded = pick("loaded", &[0, 0, 0, 1, 10]);
-    settings.recent = pick("recent", &[0, 1, 2, 10, 40]);
+    // Picking 0 keeps the default.
+    let lower = |limit: &mut u64, name: &str, all: &[u64]| match pick(name, all) {
+        0 => {}
+        value => *limit = value,
+    };
+    lower(&mut settings.watch_backlog_bytes, "backlog", &[0, 0, 300, 1000, 5000]);
+    settings.keep_alive_read_delay = pick("keepers", &[0, 0, 1, 200, 900]) * MILLI;
+    lower(&mut settings.peer_inbox_bytes, "inbox", &[0, 0, 0, 2000, 10_000]);
+    lower(&mut settings.pending_request_bytes, "calls", &[0, 0, 0, 0, 0, 0, 0, 0, 0, 1200]);
+    settings.batching_threshold = pick("crowd", &[0, 0, 0, 1, 4]);
+    settings.watch_hub_delay = pick("hub", &[0, 0, 0, 2, 20, 100]) * MILLI;
+    lower(&mut settings.watch_responses_per_step, "messages", &[0, 0, 1, 3, 30]);
+    lower(&mut settings.v2_history_events, "events of version 2", &[0, 0, 1, 5, 50]);
+    lower(&mut settings.v2_history_bytes, "bytes of version 2", &[0, 0, 100, 2000]);
+    lower(&mut settings.max_inflight_appends, "in flight", &[0, 0, 0, 1, 3]);
+    lower(&mut settings.max_applying_entries, "applying", &[0, 0, 0, 1, 5, 50]);
+    lower(&mut settings.max_inflight_chunks, "parts in flight", &[0, 0, 0, 1, 3]);
+    lower(&mut settings.max_unapplied_bytes, "unapplied", &[0, 0, 0, 0, 0, 0, 300, 3000]);
+    lower(&mut settings.max_chunk_timeouts, "repeats", &[0, 0, 0, 2, 5]);
+    lower(&mut settings.cached_entries, "loaded", &[0, 0, 0, 1, 10]);
+    settings.recent_changes = pick("recent", &[0, 1, 2, 10, 40]);
     if fate.named("spoils").happens(SPOILED) {
-        settings.spoiled = pick("spoiled", &[1, 1, 2, 5]);
+        settings.corrupt_chunk_every = pick("spoiled", &[1, 1, 2, 5]);
         // Else hardly anybody needs a snapshot.
-        (settings.discard, settings.tail) = (settings.discard.min(4), settings.tail.min(2));
+        (settings.snapshot_count, settings.snapshot_catchup_entries) =
+            (settings.snapshot_count.min(4), settings.snapshot_catchup_entries.min(2));
     }
 }

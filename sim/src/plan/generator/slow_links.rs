@@ -27,7 +27,7 @@ impl Draw {
         if !fate.happens(SHARE) {
             return None;
         }
-        let election = self.settings.election;
+        let election = self.settings.election_timeout;
         let takes = election * (55 + fate.named("percent").below(25)) / 100;
         let is_calm = fate.named("calm").below(2) == 0;
         let kept = if is_calm { 1000 } else { 1 };
@@ -35,16 +35,17 @@ impl Draw {
             members: 3,
             duration: 6 * u64::from(PUTS) * election,
             bandwidth: u64::from(SIZE) * SECOND / takes,
-            calm: u64::from(is_calm),
-            discard: kept,
-            tail: kept,
-            part: 1000,
-            store_sync: election,
+            require_success: is_calm,
+            small_request_queues: !is_calm,
+            snapshot_count: kept,
+            snapshot_catchup_entries: kept,
+            snapshot_chunk_bytes: 1000,
+            backend_sync_interval: election,
             clients: 1,
-            only_clients: 1,
-            moves: 1,
-            patience: 10 * SECOND,
-            long_lease: 0,
+            background_requests: false,
+            client_failover: true,
+            client_timeout: 10 * SECOND,
+            expiry_check_ttl: 0,
             ..self.settings
         };
         if !is_calm {
@@ -61,7 +62,7 @@ impl Draw {
         let ops = (0..keys).map(|key| Op {
             number: u32::from(key) + 1,
             client: key % clients,
-            think: if key < clients { 5 * self.settings.election } else { think },
+            think: if key < clients { 5 * self.settings.election_timeout } else { think },
             request: Request::Put(Put {
                 key,
                 size: Some(size),

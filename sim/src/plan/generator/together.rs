@@ -26,15 +26,18 @@ impl Draw {
     /// Adds such changes to some runs.
     pub(super) fn changes_together(&mut self) {
         let fate = Fate::new(self.settings.seed, "together");
-        if self.settings.reserve == 0 || !fate.happens(self.density.of(RUNS)) {
+        if self.settings.spare_machines == 0 || !fate.happens(self.density.of(RUNS)) {
             return;
         }
         let settings = &mut self.settings;
-        if settings.members > 2 && settings.older == 0 && fate.named("pair").happens(PAIRS) {
+        if settings.members > 2
+            && settings.old_release_count == 0
+            && fate.named("pair").happens(PAIRS)
+        {
             // The machines stay the same.
-            settings.reserve += settings.members - 2;
+            settings.spare_machines += settings.members - 2;
             settings.members = 2;
-            settings.undialled = settings.undialled.min(2);
+            settings.undialable_member = settings.undialable_member.min(2);
         }
         let (mut at, mut changes) = (SECOND / 2, Vec::new());
         for round in 0..2 + fate.named("rounds").below(3) {

@@ -58,12 +58,13 @@ impl Draw {
         let (administrator, users) = (self.settings.clients as u8, self.settings.clients as u8);
         self.settings.clients += 1;
         // If one of its first changes were lost, no right would ever be checked.
-        (self.settings.users, self.settings.new_tokens, self.settings.insists) = (1, 1, 1);
+        (self.settings.auth, self.settings.token_probes, self.settings.retry_auth_changes) =
+            (true, true, true);
         let random = Random::new(fate.named("changes").number());
         let mut changes = Administrator { random, users, steps: Vec::new() };
         if self.settings.members > 1 && fate.named("former").happens(FORMER) {
             let former = 1 + fate.named("which").below(self.settings.members);
-            self.settings.former = former;
+            self.settings.old_release_member = former;
             let killed = Trigger::At(400 * MILLI);
             self.add(killed, 100 * MILLI, FaultKind::Crash(Target::Member(former as u8)));
             // Refused while that member runs the former release.

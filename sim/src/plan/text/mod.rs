@@ -4,17 +4,19 @@
 //! them.
 
 mod expect;
+pub(crate) mod numbers;
 mod op;
 mod users;
 
 use std::fmt;
 use std::str::{FromStr, SplitWhitespace};
 
+use self::numbers::Numbers;
+use crate::base::time::Micros;
 use crate::base::time::Span;
-use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{
     Actor, Direction, Fault, FaultKind, Files, InFlight, MemberOp, Moment, Op, Plan, Settings,
-    Target, Trigger, Unit, VERSION, Who,
+    Target, Trigger, VERSION, Who,
 };
 
 /// Why a text is not a plan.
@@ -37,11 +39,8 @@ pub(super) type Read<T> = Result<T, String>;
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "quorate plan {VERSION}")?;
-        for (name, unit, value) in self.settings.each() {
-            match unit {
-                Unit::Number => writeln!(f, "{name} {value}")?,
-                Unit::Span => writeln!(f, "{name} {}", Span(value))?,
-            }
+        for setting in self.settings.differences(&Settings::DEFAULT) {
+            writeln!(f, "{} {}", setting.keyword(), (setting.print)(&self.settings))?;
         }
         self.faults.iter().try_for_each(|fault| writeln!(f, "{fault}"))?;
         self.ops.iter().try_for_each(|op| writeln!(f, "{op}"))?;
@@ -53,7 +52,7 @@ impl FromStr for Plan {
     type Err = PlanError;
 
     fn from_str(text: &str) -> Result<Self, PlanError> {
-        let mut plan = Self::default();
+        let (mut plan, mut numbers) = (Self::default(), Numbers::default());
         let mut lines = text.lines().enumerate().filter_map(|(at, line)| {
             let line = line.split('#').next().unwrap_or_default().trim();
             (!line.is_empty()).then_some((at + 1, line))
@@ -68,7 +67,11 @@ impl FromStr for Plan {
             return Err(PlanError(why));
         }
         for (at, line) in lines {
-            plan.read_line(line).map_err(|why| PlanError(format!("line {at}: {why}: {line}")))?;
+            plan.read_line(line, (head != Some("3")).then_some(&mut numbers))
+                .map_err(|why| PlanError(format!("line {at}: {why}: {line}")))?;
+        }
+        if head != Some("3") {
+            plan.settings = numbers.decode();
         }
         plan.check().map_err(PlanError)?;
         Ok(plan)
@@ -76,13 +79,16 @@ impl FromStr for Plan {
 }
 
 impl Plan {
-    fn read_line(&mut self, line: &str) -> Read<()> {
+    fn read_line(&mut self, line: &str, numbers: Option<&mut Numbers>) -> Read<()> {
         let mut words = Words(line.split_whitespace());
         match words.word()? {
             "fault" => self.faults.push(Fault::read(&mut words)?),
             "op" => self.ops.push(Op::read(&mut words)?),
             "expect" => self.expect.read(&mut words)?,
-            name => self.settings.read(name, &mut words)?,
+            name => match numbers {
+                Some(numbers) => numbers.read(name, &mut words)?,
+                None => self.settings.read(name, &mut words)?,
+            },
         }
         words.end()
     }
@@ -90,23 +96,16 @@ impl Plan {
     /// Checks what a run relies on.
     pub(crate) fn check(&self) -> Read<()> {
         let settings = &self.settings;
-        let positive =
-            ["members", "clients", "page", "segment", "heartbeat", "election", "store-sync"];
-        for (name, _, value) in settings.each() {
-            if positive.contains(&name) && value == 0 {
-                return Err(format!("{name} is missing or 0"));
-            }
-        }
         if settings.machines() > 9 || settings.members > 7 {
             return Err("the maximum is 7 members, or 9 including the reserve".to_owned());
         }
-        if settings.clients > 32 || !settings.segment.is_multiple_of(512) {
+        if settings.clients > 32 || !settings.wal_segment_bytes.is_multiple_of(512) {
             return Err(
                 "the maximum is 32 clients, and segment must be a multiple of the sector size"
                     .to_owned(),
             );
         }
-        if settings.undialled > settings.members {
+        if settings.undialable_member > settings.members {
             return Err("the undialable member is not in this cluster".to_owned());
         }
         let without_client = |op: &&Op| u64::from(op.client) >= settings.clients;
@@ -118,12 +117,8 @@ impl Plan {
 
 impl Settings {
     fn read(&mut self, name: &str, words: &mut Words<'_>) -> Read<()> {
-        let (value, unit) = self.value_mut(name).ok_or("unknown setting")?;
-        *value = match unit {
-            Unit::Number => words.number()?,
-            Unit::Span => words.span()?,
-        };
-        Ok(())
+        let setting = Self::ALL.iter().find(|it| it.keyword() == name).ok_or("unknown setting")?;
+        (setting.parse)(self, words.word()?)
     }
 }
 
@@ -346,15 +341,7 @@ impl<'a> Words<'a> {
     }
 
     fn span(&mut self) -> Read<Micros> {
-        let word = self.word()?;
-        let digits = word.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
-        let unit = match &word[digits.len()..] {
-            "s" => SECOND,
-            "ms" => MILLI,
-            "us" => 1,
-            _ => return Err(format!("\"{word}\" is not a duration in s, ms or us")),
-        };
-        number::<u64>(digits)?.checked_mul(unit).ok_or_else(|| format!("\"{word}\" is too long"))
+        self.word()?.parse().map(|Span(span)| span)
     }
 
     fn links(&mut self) -> Read<Vec<(u8, u8)>> {

@@ -1,5 +1,6 @@
 //! The parts of a plan: settings, faults, client operations and expectations.
 
+pub(crate) mod domain;
 mod expect;
 mod op;
 mod settings;
@@ -10,23 +11,22 @@ pub use op::{
     Aspect, Compare, Delete, Filter, Keys, Lease, Only, Op, Operand, Put, PutLease, Range,
     Relation, Request, RevisionRef, Stream, Txn, TxnOp, Watch,
 };
-pub use settings::Settings;
-pub(crate) use settings::{Unit, VALUE_CACHES};
+pub use settings::{AvailabilityCheck, Limit, Settings};
 pub use users::{Access, Name, UserChange};
 
 use crate::base::time::{MILLI, Micros};
 
 /// The version of the format.
-pub const VERSION: u32 = 2;
+pub const VERSION: u32 = 3;
 
 /// The time between an answer and the next put of the same client.
 pub(crate) const WRITE_PAUSE: Micros = 20 * MILLI;
 
 macro_rules! words {
-    ($(#[doc = $doc:literal])+ $name:ident {
+    ($(#[$meta:meta])+ $name:ident {
         $($(#[doc = $each:literal])+ $variant:ident = $word:literal,)+
     }) => {
-        $(#[doc = $doc])+
+        $(#[$meta])+
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum $name {
             $($(#[doc = $each])+ $variant,)+

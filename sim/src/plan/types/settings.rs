@@ -1,258 +1,357 @@
-//! The numbers of a run: sizes, speeds, and what there is besides the clients.
+//! The settings of a plan.
 //!
-//! Each is a line of a plan. One that a stored plan lacks is 0, which leaves the run as it was.
-//!
-//! Not here: which values a seed draws (`generator/mod.rs`).
+//! One entry below declares a field, its keyword in format 3, its default and its valid values.
+//! Defaults are part of that format: they are those of server 0.4.0, and never change. So the
+//! default of a new setting must leave existing plans as they are.
+
+use super::domain::{
+    ANY, COUNT, Domain, Drawn, Number, OneOf, POSITIVE, POSITIVE_TIME, Sectors, Switch, TICKS,
+    TICKS_OR_NEVER, TIME,
+};
+use super::words;
+use crate::base::time::{MILLI, Micros, SECOND};
+
+/// Describes one field of [`Settings`], for code that treats all of them alike.
+pub(crate) struct Setting {
+    field: &'static str,
+    /// Its heading, description and valid values in the reference page.
+    #[cfg(test)]
+    pub reference: (&'static str, &'static str, fn() -> String),
+    pub print: fn(&Settings) -> String,
+    pub parse: fn(&mut Settings, &str) -> Result<(), String>,
+    pub is_equal: fn(&Settings, &Settings) -> bool,
+    pub reset: fn(&mut Settings),
+}
+
+impl Setting {
+    pub fn keyword(&self) -> String {
+        self.field.replace('_', "-")
+    }
+}
 
 macro_rules! settings {
-    ($($(#[doc = $doc:literal])+ $field:ident $name:literal $unit:ident,)+) => {
-        /// The numbers of a run that are neither faults nor operations.
-        #[derive(Clone, PartialEq, Eq, Debug, Default)]
+    ($($heading:literal {
+        $($(#[doc = $doc:literal])+ $field:ident: $type:ty = $default:expr, $domain:expr;)+
+    })+) => {
+        /// Everything in a plan that is neither a fault nor an operation.
+        #[derive(Clone, PartialEq, Eq, Debug)]
+        #[non_exhaustive]
         pub struct Settings {
-            $($(#[doc = $doc])+ pub $field: u64,)+
+            $($($(#[doc = $doc])+ pub $field: $type,)+)+
         }
 
         impl Settings {
-            /// Each setting: its name, its unit, its value.
-            pub(crate) fn each(&self) -> Vec<(&'static str, Unit, u64)> {
-                vec![$(($name, Unit::$unit, self.$field),)+]
-            }
+            /// The settings of a plan in format 3 that names none.
+            pub const DEFAULT: Self = Self { $($($field: $default,)+)+ };
 
-            /// The value of the setting of this name, and its unit.
-            pub(crate) fn value_mut(&mut self, name: &str) -> Option<(&mut u64, Unit)> {
-                match name {
-                    $($name => Some((&mut self.$field, Unit::$unit)),)+
-                    _ => None,
-                }
-            }
+            pub(crate) const ALL: &[Setting] = &[$($(Setting {
+                field: stringify!($field),
+                #[cfg(test)]
+                reference: ($heading, concat!($($doc),+), || $domain.describe()),
+                print: |settings| $domain.print(settings.$field),
+                parse: |settings, word| $domain.parse(word).map(|value| settings.$field = value),
+                is_equal: |a, b| a.$field == b.$field,
+                reset: |settings| settings.$field = Self::DEFAULT.$field,
+            },)+)+];
         }
     };
 }
 
 settings! {
-    /// Decides everything that is random in the run.
-    seed "seed" Number,
-    /// How many members found the cluster: 1 to 7.
-    members "members" Number,
-    /// How long things may go wrong.
-    duration "duration" Span,
-    /// The time between two heartbeats of a leader.
-    heartbeat "heartbeat" Span,
-    /// Silence after which a member may campaign.
-    election "election" Span,
-    /// The shortest time that a message takes.
-    latency "latency" Span,
-    /// How much longer a message may take.
-    jitter "jitter" Span,
-    /// How long an actor takes until it handles what is in its inbox.
-    service "service" Span,
-    /// The shortest file operation.
-    disk_write "disk-write" Span,
-    /// The shortest sync; one in fifty takes ten times as long.
-    disk_sync "disk-sync" Span,
-    /// Bytes of a log segment.
-    segment "segment" Number,
-    /// How many entries the log discards at once, at least.
-    discard "discard" Number,
-    /// Applied entries that stay in the log for followers that are behind.
-    tail "tail" Number,
-    /// Applied entries that all members hold, and whose commands stay in memory; 0: as many as in a real
-    /// member.
-    loaded "loaded" Number,
-    /// Bytes of entries that may be in flight to a follower; 0: as many as in a real member.
-    window "window" Number,
-    /// Appends that may be in flight to a follower; 0: as many as in a real member.
-    in_flight "in-flight" Number,
-    /// Timeouts without an answer to a part, after which its snapshot is given up; 0: as many as in a real
-    /// member.
-    repeats "snapshot-repeats" Number,
-    /// Committed entries that wait in the store at a time; 0: as many as in a real member.
-    applying "applying" Number,
-    /// Bytes of the log that stay for a follower that catches up behind a snapshot; 0: as many as
-    /// in a real member.
-    retention "arrears" Number,
-    /// Bytes of rows in a part of a snapshot.
-    part "part" Number,
-    /// How long applied rows wait before they are written to the durable copy of the store.
-    store_every "store-every" Span,
-    /// How often the durable copy is synced at most.
-    store_sync "store-sync" Span,
-    /// How many changes one step looks at when it removes what was compacted.
-    sweep "sweep" Number,
-    /// The pause between two such steps.
-    sweep_pause "sweep-pause" Span,
-    /// Keys that a range reads in one step.
-    page "page" Number,
-    /// The time between two checkpoints of long leases.
-    checkpoint "lease-checkpoint" Span,
-    /// TTL in seconds of a lease that must end after the faults although the leader keeps changing;
-    /// 0: there is none.
-    long_lease "long-lease" Number,
-    /// Bytes that may wait in a stream before its watchers count as lagging.
-    watch_queue "watch-queue" Number,
-    /// Bytes after which no further revision is added to a watch message.
-    watch_message "watch-message" Number,
-    /// Bytes from which on a watch message is sent in fragments to those who want that.
-    watch_fragment "watch-fragment" Number,
-    /// Changes that are read from the history in one step for unsynced watchers.
-    watch_fetch "watch-fetch" Number,
-    /// Unsynced watchers that are served in one step.
-    watch_cohort "watch-cohort" Number,
-    /// Bytes of changes that may wait for the hub of the watchers; 0: as many as in a real member.
-    watch_backlog "watch-backlog" Number,
-    /// How long the hub takes for a turn, until the faults end; 0: as long as every other actor.
-    hub_turn "hub-turn" Span,
-    /// Messages after which the hub ends its turn; 0: as many as in a real member.
-    hub_messages "hub-messages" Number,
-    /// Events of API version 2 that are kept for those who wait; 0: as many as in a real member.
-    v2_events "v2-events" Number,
-    /// Bytes that these may have; 0: as many as in a real member.
-    v2_bytes "v2-bytes" Number,
-    /// The last changes whose replaced pairs stay in memory; 0: all pairs do.
-    recent "recent" Number,
-    /// The time between two rounds of progress messages.
-    progress "progress" Span,
-    /// How many clients there are.
-    clients "clients" Number,
-    /// How long a client waits for an answer.
-    patience "patience" Span,
-    /// How long clients take to read an answer when they renew leases over a stream, until the
-    /// faults end; 0: they renew by single calls.
-    keeper_pace "keeper-pace" Span,
-    /// Whether a client that failed tries the next member: 1 or 0.
-    moves "moves" Number,
-    /// Whether, after the faults, a follower that was cut off must catch up while others write: 1
-    /// or 0.
-    catch_up "race" Number,
-    /// Whether members must dial each other: 1 or 0. If not, all are always connected. With 2, they
-    /// also use refused redials for fast failover, and `cut drops` resets connections and refuses new ones.
-    connections "connections" Number,
-    /// The member that nobody can ever dial, counted from 1; 0: all can be.
-    undialled "undialled" Number,
-    /// How many addresses of each member lead nowhere, before the one that does not.
-    dead_addresses "dead-addresses" Number,
-    /// Whether the cluster is founded during the run, by members that start one after the other: 1
-    /// or 0.
-    founding "founding" Number,
-    /// Bytes of messages that may wait in a member; 0: as many as in a real one.
-    inbox "inbox" Number,
-    /// Bytes of calls that may wait in a member; 0: as many as one likes.
-    call_bytes "call-bytes" Number,
-    /// Whether members publish their name and URLs after each start: 1 or 0.
-    publishes "publishes" Number,
-    /// How many requests must wait before proposals are held back to be sent together; 0: they are
-    /// never held back.
-    crowd "crowd" Number,
-    /// Whether clients are users with rights: 1 or 0.
-    users "users" Number,
-    /// The member that runs the former release until it is killed, counted from 1; 0: none does.
-    former "former" Number,
-    /// Bytes that a member may store before it raises an alarm; 0: it never does.
-    quota "quota" Number,
-    /// How old history gets before the leader compacts it; 0: it never does that by itself.
-    history_kept "history-kept" Span,
-    /// How often the leader compares the members' keys; 0: never.
-    comparison "comparison" Span,
-    /// Whether members are backed up all the time: 1 or 0.
-    backups "backups" Number,
-    /// How many further machines can become members.
-    reserve "reserve" Number,
-    /// How many founders, the last ones, run the former release until they are killed.
-    older "older" Number,
-    /// How many further clients take locks.
-    lock_clients "lock-clients" Number,
-    /// Whether these write without looking at the number of their lock: 1 or 0.
-    unfenced "unfenced" Number,
-    /// Whether they ask again for locks that they hold or wait for: 1 or 0.
-    locks_again "locks-again" Number,
-    /// How often an operator asks for a downgrade, while members run different releases; 0: all run the
-    /// same one.
-    versions "versions" Span,
-    /// Whether operators use keys of API version 2: 1 or 0.
-    v2_keys "v2-keys" Number,
-    /// Whether nothing goes wrong, and every call must succeed: 1 or 0.
-    calm "calm" Number,
-    /// Whether nobody but the clients of the plan asks anything: 1 or 0. Else health checks and others do, too.
-    only_clients "only-clients" Number,
-    /// How many turns of all parts of a process come late, in a million.
-    hiccups "hiccups" Number,
-    /// Forwarded requests of a member that the leader remembers; 0: as many as a real one.
-    forwards "forwards" Number,
-    /// One in so many calls is accompanied by a read that uses every field; 0: none is.
-    field_reads "field-reads" Number,
-    /// How, after the faults, members are disturbed while the others must not notice: 1 to 5 as in
-    /// `invariants/liveness/disturbance.rs`, or 0.
-    disturbance "disturbance" Number,
-    /// Until the faults end, one in so many parts of snapshots is spoiled by its sender; 0: none is.
-    spoiled "spoiled-parts" Number,
-    /// How many further clients observe the elections of those that take locks.
-    observers "observers" Number,
-    /// How long a call waits between two steps at its member, until the faults end.
-    read_pause "read-pause" Span,
-    /// The client of one in so many watch streams needs a leader; 0: none does.
-    led_streams "led-streams" Number,
-    /// Whether some ask for what cannot be, and others count the history that is kept: 1 or 0. With 2, the
-    /// seed may also give values a long common prefix, nearly fill disks in a plan with a quota, and choose any range
-    /// of a read-only transaction as its only linearizable one. With 3, transactions also put and delete the same key,
-    /// and members remember the hashes of compactions. Adding 4 to any of these gives members tiny value caches,
-    /// slow or failing backend reads, and tiny apply steps.
-    oddities "oddities" Number,
-    /// Whether answers of the leader to a process also reach the next process of that member: 1 or 0.
-    late_answers "late-answers" Number,
-    /// Whether the token of each log-in is used at once at all other members: 1 or 0.
-    new_tokens "new-tokens" Number,
-    /// Whether a change of users and roles is asked for again until it is answered: 1 or 0.
-    insists "insists" Number,
-    /// Whether parts of the core are also tried alone, in small worlds of their own: 1 or 0.
-    small_worlds "small-worlds" Number,
-    /// Bytes that a link carries in a second, also after the faults; 0: any number.
-    bandwidth "bandwidth" Number,
-    /// Parts of a snapshot that may be in flight to a follower; 0: as many as in a real member.
-    parts_in_flight "parts-in-flight" Number,
-    /// Bytes of committed commands that may wait for a store before its member takes no more; 0: as many as in a
-    /// real member.
-    unapplied "unapplied" Number,
+    "Cluster" {
+        /// Seed of every random decision in the run.
+        seed: u64 = 1, ANY;
+        /// Initial members, numbered from 1.
+        members: u64 = 3, Number(1..=7);
+        /// Further machines that `members N add` can add. At most 9 machines in total.
+        spare_machines: u64 = 0, Number(0..=8);
+        /// How long faults and operations run. The cluster must then recover.
+        duration: Micros = 10 * SECOND, TIME;
+        /// The initial members start one after another with empty data directories.
+        bootstrap: bool = false, Switch;
+        /// Members publish their name and client URLs after each start.
+        publish_attributes: bool = true, Switch;
+        /// Member that runs the previous release until it restarts; 0 for none.
+        old_release_member: u64 = 0, Number(0..=9);
+        /// The last N initial members run the previous release until they restart.
+        old_release_count: u64 = 0, Number(0..=7);
+        /// Members report their feature levels, and the leader raises the cluster's.
+        feature_levels: bool = true, Switch;
+        /// Also runs the seed's component models and its startup plan.
+        small_worlds: bool = false, Switch;
+    }
+    "Raft" {
+        /// Time between heartbeats.
+        heartbeat_interval: Micros = 100 * MILLI, TICKS;
+        /// Time without a leader after which a member may campaign.
+        election_timeout: Micros = SECOND, TICKS;
+        /// Followers campaign early when the leader's port refuses connections. Needs `peer-
+        /// connections`.
+        fast_failover: bool = true, Switch;
+        /// Applied entries between Raft log truncations.
+        snapshot_count: u64 = 10_000, POSITIVE;
+        /// Applied entries retained for lagging followers.
+        snapshot_catchup_entries: u64 = 5000, COUNT;
+        /// Bytes of the Raft log retained for a follower that receives a snapshot.
+        catchup_bytes: u64 = 64 << 20, POSITIVE;
+        /// Applied entries that stay in memory after all members have them.
+        cached_entries: u64 = 1000, POSITIVE;
+        /// Unacknowledged bytes of entries per follower.
+        max_inflight_bytes: u64 = 8 << 20, POSITIVE;
+        /// Unacknowledged AppendEntries messages per follower.
+        max_inflight_appends: u64 = 256, POSITIVE;
+        /// Committed entries queued for the store.
+        max_applying_entries: u64 = 8192, POSITIVE;
+        /// Unapplied bytes at which a follower stops accepting entries.
+        max_unapplied_bytes: u64 = 256 << 20, POSITIVE;
+        /// Size of a snapshot chunk.
+        snapshot_chunk_bytes: u64 = 256 << 10, POSITIVE;
+        /// Unacknowledged snapshot chunks per follower.
+        max_inflight_chunks: u64 = 32, POSITIVE;
+        /// Timeouts of a chunk after which the leader abandons the snapshot.
+        max_chunk_timeouts: u64 = 20, POSITIVE;
+        /// Bytes of peer messages queued for consensus.
+        peer_inbox_bytes: u64 = 64 << 20, POSITIVE;
+        /// Bytes of client requests that may wait at a member.
+        pending_request_bytes: u64 = 512 << 20, POSITIVE;
+        /// Pending requests from which proposals are batched; 0 for never.
+        batching_threshold: u64 = 32, COUNT;
+        /// Forwarded requests per member that the leader remembers, to drop duplicates.
+        forward_dedup_window: u64 = 1 << 16, POSITIVE;
+    }
+    "Storage" {
+        /// Size of a WAL segment.
+        wal_segment_bytes: u64 = 8 << 20, Sectors;
+        /// Time before applied changes are written to the backend.
+        backend_batch_interval: Micros = 3 * SECOND, TIME;
+        /// Minimum time between fsyncs of the backend.
+        backend_sync_interval: Micros = 3 * SECOND, POSITIVE_TIME;
+        /// Changes that one step of a compaction examines.
+        compaction_batch_limit: u64 = 1000, POSITIVE;
+        /// Pause between those steps.
+        compaction_sleep_interval: Micros = 10 * MILLI, TIME;
+        /// Members remember the hashes of compactions.
+        compaction_hashes: bool = true, Switch;
+        /// Age at which the leader compacts history; `0s` for never.
+        auto_compaction_retention: Micros = 0, TICKS_OR_NEVER;
+        /// Time between comparisons of the members' hashes; `0s` for never.
+        corrupt_check_interval: Micros = 0, TICKS_OR_NEVER;
+        /// Backend size that raises the NOSPACE alarm, until the faults end.
+        quota_bytes: u64 = 2 << 30, POSITIVE;
+        /// Keys that a range reads in one step.
+        range_step_keys: u64 = 1000, POSITIVE;
+        /// Latest changes whose previous values stay in memory; 0 for all, which needs `value-cache
+        /// off`.
+        recent_changes: u64 = 10_000, COUNT;
+        /// Members evict values, load them from the backend, and apply entries in steps.
+        value_cache: bool = true, Switch;
+        /// Bytes of values that stay in memory.
+        value_cache_bytes: Limit = Limit::Fixed(128 << 20), Drawn(COUNT);
+        /// Keys that an entry changes before it is suspended.
+        apply_step_keys: Limit = Limit::Fixed(1000), Drawn(POSITIVE);
+        /// Bytes that a range loads before it responds. It loads the rest as the client reads.
+        eager_response_bytes: Limit = Limit::Fixed(128 << 10), Drawn(COUNT);
+        /// Bytes of previous values that an entry loads for watchers.
+        event_load_bytes: Limit = Limit::Fixed(16 << 20), Drawn(POSITIVE);
+        /// Time between checkpoints of remaining TTLs.
+        lease_checkpoint_interval: Micros = 300 * SECOND, TICKS;
+    }
+    "Watches" {
+        /// Unread bytes in a stream at which its watchers start to lag.
+        watch_queue_bytes: u64 = 2 << 20, POSITIVE;
+        /// Size at which a watch response takes no further revision.
+        watch_response_bytes: u64 = 256 << 10, POSITIVE;
+        /// Size from which a response is fragmented, if the watcher allows it.
+        watch_fragment_bytes: u64 = 2 << 20, POSITIVE;
+        /// Changes read from history in one step for unsynced watchers.
+        watch_fetch_changes: u64 = 1000, POSITIVE;
+        /// Unsynced watchers served in one step.
+        watchers_per_step: u64 = 512, POSITIVE;
+        /// Bytes of changes queued for the watch hub.
+        watch_backlog_bytes: u64 = 64 << 20, POSITIVE;
+        /// Responses after which the watch hub yields.
+        watch_responses_per_step: u64 = 2048, POSITIVE;
+        /// Time between progress notifications.
+        watch_progress_interval: Micros = 600 * SECOND, TICKS;
+        /// Events retained for v2 watches.
+        v2_history_events: u64 = 1000, POSITIVE;
+        /// Bytes of those events.
+        v2_history_bytes: u64 = 16 << 20, POSITIVE;
+    }
+    "Environment" {
+        /// Minimum one-way latency between members.
+        latency: Micros = MILLI, TIME;
+        /// Maximum additional latency.
+        jitter: Micros = 0, TIME;
+        /// Bytes per second on each link; 0 for no limit.
+        bandwidth: u64 = 0, COUNT;
+        /// Members dial each other. Otherwise all links are always connected.
+        peer_connections: bool = true, Switch;
+        /// Member that can dial its peers, but cannot be dialed; 0 for none. Needs `peer-
+        /// connections`.
+        undialable_member: u64 = 0, Number(0..=7);
+        /// Unreachable peer URLs of each member, before the working one. Needs `peer-connections`.
+        dead_peer_urls: u64 = 0, Number(0..=8);
+        /// Time before a thread handles its input.
+        scheduling_delay: Micros = 10, POSITIVE_TIME;
+        /// Minimum time of a file operation.
+        disk_write_latency: Micros = 100, TIME;
+        /// Minimum time of an fsync. One in 50 takes ten times as long.
+        fsync_latency: Micros = MILLI, TIME;
+    }
+    "Background faults" {
+        /// Delayed steps of threads, per million.
+        thread_stall_rate: u64 = 0, Number(0..=1_000_000);
+        /// Time that each step of the watch hub takes.
+        watch_hub_delay: Micros = 0, TIME;
+        /// Time between two steps of a request.
+        range_step_delay: Micros = 0, TIME;
+        /// Some backend reads and apply steps are slow. Needs `value-cache`.
+        slow_loads: bool = false, Switch;
+        /// Some processes accept only a few pending requests.
+        small_request_queues: bool = false, Switch;
+        /// With some seeds, disks are nearly full at times, if `quota-bytes` is lowered.
+        nearly_full_disks: bool = false, Switch;
+        /// `cut drops` also resets connections and refuses new ones. Needs `peer-connections`.
+        rejecting_firewalls: bool = false, Switch;
+        /// One in N snapshot chunks is corrupted by its sender; 0 for none.
+        corrupt_chunk_every: u64 = 0, COUNT;
+        /// The leader's responses to a process also reach that member's next process.
+        late_responses: bool = false, Switch;
+    }
+    "Clients" {
+        /// Clients, numbered from 0. Client C first connects to member C + 1, wrapping around.
+        clients: u64 = 3, Number(1..=32);
+        /// Time that a client waits for a response.
+        client_timeout: Micros = 5 * SECOND, POSITIVE_TIME;
+        /// A client moves to the next member after an error.
+        client_failover: bool = true, Switch;
+        /// Time that a client takes to read from a keep-alive stream; `0s` renews with single
+        /// requests.
+        keep_alive_read_delay: Micros = 0, TIME;
+        /// One in N watch streams requires a leader; 0 for none.
+        require_leader_every: u64 = 0, COUNT;
+        /// Client C authenticates as user `uC`, and permissions are checked.
+        auth: bool = false, Switch;
+        /// Each new token is used at once on all other members.
+        token_probes: bool = false, Switch;
+        /// Clients retry a change of users or roles until they get a response.
+        retry_auth_changes: bool = false, Switch;
+        /// With some seeds, values share a long prefix.
+        common_value_prefixes: bool = false, Switch;
+        /// Any range of a read-only transaction may be its only linearizable one.
+        mixed_read_txns: bool = false, Switch;
+        /// Some transactions put and delete the same key.
+        repeated_txn_keys: bool = false, Switch;
+        /// Further clients that take locks.
+        lock_clients: u64 = 0, Number(0..=32);
+        /// Lock holders write without checking their fencing token.
+        unfenced_writes: bool = false, Switch;
+        /// Lock clients request locks that they already hold or wait for.
+        repeated_lock_requests: bool = false, Switch;
+        /// Further clients that observe those locks as elections.
+        election_observers: u64 = 0, Number(0..=32);
+    }
+    "Operators" {
+        /// Health checks, status and hash requests accompany the clients' operations.
+        background_requests: bool = false, Switch;
+        /// So do requests that must be rejected. Needs `background-requests`.
+        invalid_requests: bool = false, Switch;
+        /// One in N operations is accompanied by a range with random options; 0 for none.
+        range_probe_every: u64 = 0, COUNT;
+        /// Operators use the v2 keys API.
+        v2_requests: bool = false, Switch;
+        /// Operators raise alarms.
+        manual_alarms: bool = false, Switch;
+        /// Operators read from learners that have not caught up.
+        learner_reads: bool = false, Switch;
+        /// Members are backed up continually, and each backup is restored and checked.
+        backups: bool = false, Switch;
+        /// With some seeds, automatic compaction retains a number of revisions instead of a time.
+        revision_retention: bool = false, Switch;
+        /// Members run mixed etcd versions, and an operator requests a downgrade this often; `0s`
+        /// for never.
+        downgrade_interval: Micros = 0, TIME;
+        /// Some downgrade requests are sent twice.
+        duplicate_downgrades: bool = false, Switch;
+    }
+    "Further checks" {
+        /// Every request must succeed. Only for plans without faults.
+        require_success: bool = false, Switch;
+        /// After the faults, a partitioned follower must catch up while clients write.
+        catchup_check: bool = false, Switch;
+        /// TTL in seconds of a lease that must expire after the faults, while the leader keeps
+        /// changing; 0 for none.
+        expiry_check_ttl: u64 = 0, Number(0..=60);
+        /// After the faults, clients of the other members must not notice a partitioned follower,
+        /// leadership transfers, and then the named event.
+        availability_check: AvailabilityCheck = AvailabilityCheck::Off, OneOf(AvailabilityCheck::ALL, AvailabilityCheck::word);
+    }
 }
 
-/// The flag in `oddities` that enables value caches. The released struct cannot gain a field.
-pub(crate) const VALUE_CACHES: u64 = 4;
+/// A limit that may differ between processes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Limit {
+    /// All processes use this value.
+    Fixed(u64),
+    /// Each process draws its own value, usually a tiny one.
+    Random,
+}
+
+words! {
+    /// The last event of the availability check (`invariants/liveness/disturbance.rs`).
+    #[non_exhaustive]
+    AvailabilityCheck {
+        /// The check does not run.
+        Off = "off",
+        /// Nothing follows the leadership transfers.
+        Transfer = "transfer",
+        /// The leader loses power.
+        LeaderPowerLoss = "leader-power-loss",
+        /// Messages to the leader are dropped briefly.
+        LostForwards = "lost-forwards",
+        /// The target of a transfer cannot send.
+        MuteTransferee = "mute-transferee",
+        /// Like `LostForwards`, with reads and lease requests among the writes.
+        LostMixedForwards = "lost-mixed-forwards",
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self::DEFAULT
+    }
+}
 
 impl Settings {
-    /// How many machines there are: those of the members that found the cluster come first.
+    /// The number of machines. Those of the initial members come first.
     #[must_use]
     pub const fn machines(&self) -> usize {
-        (self.members + self.reserve) as usize
+        self.members.saturating_add(self.spare_machines) as usize
     }
 
-    /// Whether the run has the fast failover and the rejecting firewalls that `connections 2` adds.
-    pub(crate) const fn has_fast_failover(&self) -> bool {
-        self.connections >= 2
+    /// Whether an alarm can be raised. No run stores enough to reach the default quota.
+    pub(crate) const fn has_alarms(&self) -> bool {
+        self.manual_alarms || self.quota_bytes < Self::DEFAULT.quota_bytes
     }
 
-    /// The level of `oddities`, without the flag for value caches.
-    pub(crate) const fn oddity_level(&self) -> u64 {
-        self.oddities % VALUE_CACHES
+    pub(crate) fn has_availability_check(&self) -> bool {
+        self.availability_check != AvailabilityCheck::Off
     }
 
-    /// Whether members evict current values and apply entries in steps.
-    pub(crate) const fn has_value_caches(&self) -> bool {
-        self.oddities >= VALUE_CACHES
+    /// Gives each process tiny limits of its own, and slow backend reads.
+    pub(crate) fn use_tiny_caches(&mut self) {
+        (self.value_cache, self.slow_loads) = (true, !self.require_success);
+        (self.value_cache_bytes, self.apply_step_keys) = (Limit::Random, Limit::Random);
+        (self.eager_response_bytes, self.event_load_bytes) = (Limit::Random, Limit::Random);
+        if self.recent_changes == 0 {
+            self.recent_changes = 100;
+        }
     }
 
-    /// Whether the run has the variations that `oddities 2` adds.
-    pub(crate) const fn has_extended_oddities(&self) -> bool {
-        self.oddity_level() >= 2
+    /// The settings whose values differ from those of `other`.
+    pub(crate) fn differences(&self, other: &Self) -> Vec<&'static Setting> {
+        Self::ALL.iter().filter(|setting| !(setting.is_equal)(self, other)).collect()
     }
-
-    /// Whether the run has the repeated keys and compaction hashes that `oddities 3` adds.
-    pub(crate) const fn has_latest_features(&self) -> bool {
-        self.oddity_level() >= 3
-    }
-}
-
-/// How a setting is written.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Unit {
-    Number,
-    Span,
 }

@@ -17,6 +17,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::mem::discriminant;
 
 use crate::base::fate::fold;
+use crate::plan::text::numbers::Numbers;
 use crate::plan::types::{FaultKind, Plan, Trigger};
 
 /// How often each two parts were in a plan that was run.
@@ -74,14 +75,13 @@ impl Choice {
 
 /// What a plan has: settings that are not 0, kinds of faults, moments that they wait for, kinds of requests.
 fn parts(plan: &Plan) -> Vec<u64> {
-    let settings = plan.settings.each().into_iter().filter(|(_, _, value)| *value > 0);
-    let mut parts: Vec<u64> = settings
-        .map(|(name, _, value)| match name {
-            // How many there are makes another cluster, and how short logs are another way to catch up.
-            "members" | "discard" => kind(name, &()) ^ u64::from(value.ilog2()),
-            _ => kind(name, &()),
-        })
-        .collect();
+    let settings = &plan.settings;
+    let changed = settings.differences(&Numbers::default().decode());
+    let mut parts: Vec<u64> = changed.iter().map(|it| fold(it.keyword().as_bytes())).collect();
+    // The size of the cluster and the length of its logs change how members catch up.
+    for (name, value) in [("size", settings.members), ("log length", settings.snapshot_count)] {
+        parts.push(fold(name.as_bytes()) ^ u64::from(value.max(1).ilog2()));
+    }
     for fault in &plan.faults {
         parts.push(kind("fault", &fault.what));
         if let FaultKind::Members(_, change) = &fault.what {

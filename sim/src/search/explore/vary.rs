@@ -25,7 +25,7 @@ const NEAR: Micros = 20 * MILLI;
 pub fn vary(mut plan: Plan, seed: u64, random: &mut Random) -> Plan {
     plan.settings.seed = seed;
     // Members of a former release count on the crash that ends it.
-    if plan.settings.former + plan.settings.older == 0 {
+    if plan.settings.old_release_member + plan.settings.old_release_count == 0 {
         for _ in 0..random.below(MOST + 1) {
             match random.below(4) {
                 0 => change_request(&mut plan, random),

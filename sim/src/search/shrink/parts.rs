@@ -41,7 +41,7 @@ impl Shrinker<'_> {
     /// Looks for the smallest number of clients that take locks, and of those that observe them.
     pub(super) fn drop_lock_clients(&mut self) {
         let settings: [fn(&mut Settings) -> &mut u64; 2] =
-            [|all| &mut all.lock_clients, |all| &mut all.observers];
+            [|all| &mut all.lock_clients, |all| &mut all.election_observers];
         for setting in settings {
             for clients in 0..*setting(&mut self.plan.settings) {
                 let mut candidate = self.plan.clone();
@@ -66,8 +66,8 @@ impl Shrinker<'_> {
         for members in 1..self.plan.settings.members {
             let mut candidate = self.plan.clone();
             candidate.settings.members = members;
-            if candidate.settings.undialled > members {
-                candidate.settings.undialled = 0;
+            if candidate.settings.undialable_member > members {
+                candidate.settings.undialable_member = 0;
             }
             if self.attempt(candidate) {
                 return;

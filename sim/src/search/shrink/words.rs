@@ -15,42 +15,19 @@
 use super::Shrinker;
 use crate::base::time::Span;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::Plan;
-
-/// Usual values, which a reader can skip.
-const PLAIN: [(&str, u64); 14] = [
-    ("jitter", 0),
-    ("moves", 0),
-    ("latency", MILLI),
-    ("service", 10),
-    ("disk-write", 100),
-    ("disk-sync", MILLI),
-    ("segment", 64 << 10),
-    ("discard", 1000),
-    ("store-every", 10 * MILLI),
-    ("store-sync", SECOND),
-    ("page", 100),
-    ("patience", SECOND),
-    ("heartbeat", 50 * MILLI),
-    ("election", 500 * MILLI),
-];
+use crate::plan::types::Settings;
 
 /// Settings that are not changed here.
 const FIXED: [&str; 3] = ["seed", "members", "clients"];
 
 impl Shrinker<'_> {
-    /// All settings at once, or one by one.
+    /// Resets every setting that the failure does not need to its default.
     pub(super) fn simplify_settings(&mut self) {
-        let mut all = self.plan.clone();
-        for (name, value) in PLAIN {
-            set(&mut all, name, value);
-        }
-        if self.attempt(all) {
-            return;
-        }
-        for (name, value) in PLAIN {
+        let mut changed = self.plan.settings.differences(&Settings::DEFAULT);
+        changed.retain(|setting| !FIXED.contains(&setting.keyword().as_str()));
+        for setting in changed {
             let mut candidate = self.plan.clone();
-            set(&mut candidate, name, value);
+            (setting.reset)(&mut candidate.settings);
             self.attempt(candidate);
         }
     }
@@ -96,12 +73,6 @@ impl Shrinker<'_> {
         lines[at] = &line;
         // Most candidates cannot be read as a plan, and are skipped.
         lines.join("\n").parse().is_ok_and(|candidate| self.attempt(candidate))
-    }
-}
-
-fn set(plan: &mut Plan, name: &str, value: u64) {
-    if let Some((place, _)) = plan.settings.value_mut(name) {
-        *place = value;
     }
 }
 

@@ -19,7 +19,9 @@ use crate::cluster::record::{self, OpenCall};
 use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::timeline::{self, Phase};
-use crate::plan::types::{Keys, Lease, Op, Put, PutLease, Range, Request, WRITE_PAUSE};
+use crate::plan::types::{
+    AvailabilityCheck, Keys, Lease, Op, Put, PutLease, Range, Request, WRITE_PAUSE,
+};
 use crate::workloads::tokens;
 
 /// Operations of probers, and those that are asked again, are numbered from here.
@@ -69,7 +71,7 @@ impl Clients {
     pub fn open_probers(&mut self, cluster: &mut Cluster) {
         let everything =
             Range { keys: Keys::From(0), limit: 0, at: None, serializable: false, only: None };
-        let mut long = cluster.plan.settings.long_lease;
+        let mut long = cluster.plan.settings.expiry_check_ttl;
         for client in self.all_probers() {
             if !cluster.serves(self.list[client].member) {
                 continue;
@@ -186,7 +188,7 @@ impl Clients {
 
     fn call_out(&mut self, cluster: &mut Cluster, client: usize, number: u32, request: &Request) {
         let known_to_any = self.known_to_any;
-        let pads_in_front = cluster.plan.settings.has_extended_oddities()
+        let pads_in_front = cluster.plan.settings.common_value_prefixes
             && cluster.fate("value prefix").below(2) == 0;
         let caller = &mut self.list[client];
         let asking = RequestBuilder {
@@ -199,7 +201,7 @@ impl Clients {
         };
         let Some(mut call) = asking.call(request) else { return self.think(cluster, client) };
         if let ApiRequest::Txn(txn) = &mut call
-            && cluster.plan.settings.has_latest_features()
+            && cluster.plan.settings.repeated_txn_keys
         {
             repeated_keys::add_deletes(txn, cluster.fate("repeated keys").of(u64::from(number)));
         }
@@ -213,21 +215,24 @@ impl Clients {
         if let ApiRequest::Range(range) = &call {
             cluster.out.add(Counter::OldReads, u64::from(range.revision > 0));
         }
-        let keeps = keepers.contains(&client) && cluster.plan.settings.keeper_pace > 0;
+        let keeps = keepers.contains(&client) && cluster.plan.settings.keep_alive_read_delay > 0;
         if let (ApiRequest::KeepAlive(lease), true) = (&call, keeps) {
             caller.sessions += 1; // Several of its requests are in progress at once.
             self.keepers.renew(cluster, &mut self.list, client, *lease, asked);
             return self.think(cluster, client);
         }
-        let insists = cluster.plan.settings.insists > 0 && matches!(request, Request::Users(_));
+        let insists =
+            cluster.plan.settings.retry_auth_changes && matches!(request, Request::Users(_));
         caller.insists_on = insists.then(|| request.clone());
-        let (member, patience) = (caller.member, cluster.plan.settings.patience);
+        let (member, patience) = (caller.member, cluster.plan.settings.client_timeout);
         let newest = known_to_any.newest;
         caller.pending =
             Some(Pending { asked, call, credentials, pages: Vec::new(), endpoint: None, newest });
         cluster.log(format_args!("c{client} asks n{} #{number} {request}", member + 1));
-        cluster
-            .schedule_after(cluster.plan.settings.service, Event::CallArrives { client, number });
+        cluster.schedule_after(
+            cluster.plan.settings.scheduling_delay,
+            Event::CallArrives { client, number },
+        );
         cluster.schedule_after(patience, Event::GiveUp { client, number });
     }
 
@@ -251,7 +256,7 @@ impl Clients {
             caller.token = Some(number);
             // Its next call may come to a member that has not applied the log-in yet.
             let moves = cluster.fate("logged in").of(u64::from(number)).below(2) == 0;
-            if moves && cluster.plan.settings.moves > 0 {
+            if moves && cluster.plan.settings.client_failover {
                 let caller = &mut self.list[client];
                 caller.member = (caller.member + 1) % cluster.hosts.len();
             }
@@ -288,7 +293,7 @@ impl Clients {
     /// What a client does after a call.
     fn go_on(&mut self, cluster: &mut Cluster, client: usize, answered: bool) {
         let prober = client >= self.probers();
-        let moves = cluster.plan.settings.moves > 0 && !prober;
+        let moves = cluster.plan.settings.client_failover && !prober;
         let members = cluster.hosts.len();
         let caller = &mut self.list[client];
         if !answered {
@@ -300,7 +305,7 @@ impl Clients {
         }
         if let Some(request) = caller.insists_on.take().filter(|_| !answered) {
             self.probes += 1;
-            let (number, think) = (PROBES + self.probes, cluster.plan.settings.heartbeat);
+            let (number, think) = (PROBES + self.probes, cluster.plan.settings.heartbeat_interval);
             caller.script.push_front(Op { number, client: client as u8, think, request });
         }
         if !prober {
@@ -317,7 +322,7 @@ impl Clients {
         let pause = match (answered, writes_on) {
             (true, false) => 1,
             (true, true) => WRITE_PAUSE,
-            (false, _) => cluster.plan.settings.heartbeat,
+            (false, _) => cluster.plan.settings.heartbeat_interval,
         };
         cluster.schedule_after(pause, Event::Ask { client });
     }
@@ -354,7 +359,7 @@ impl Clients {
             CallOrigin::Client(client, number) => {
                 if self.post(client, number, reply) {
                     cluster.schedule_after(
-                        cluster.plan.settings.service,
+                        cluster.plan.settings.scheduling_delay,
                         Event::Reply { client, number },
                     );
                 }
@@ -393,5 +398,6 @@ fn further_request(cluster: &Cluster, client: usize) -> Option<Request> {
         3 => Request::Grant { lease, ttl: SHARED_TTL },
         _ => Request::KeepAlive(lease),
     };
-    (cluster.plan.settings.disturbance == 5).then_some(request)
+    (cluster.plan.settings.availability_check == AvailabilityCheck::LostMixedForwards)
+        .then_some(request)
 }

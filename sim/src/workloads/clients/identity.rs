@@ -22,7 +22,7 @@ pub fn credentials(
     if matches!(request, ApiRequest::Auth(_)) || client >= cluster.plan.settings.clients as usize {
         return credentials_of_root(cluster);
     }
-    if cluster.plan.settings.users == 0 {
+    if !cluster.plan.settings.auth {
         return Credentials::None;
     }
     if client.is_multiple_of(2) {
@@ -33,7 +33,7 @@ pub fn credentials(
 
 /// What those show who may always do everything.
 pub fn credentials_of_root(cluster: &Cluster) -> Credentials {
-    if cluster.plan.settings.users == 0 {
+    if !cluster.plan.settings.auth {
         return Credentials::None;
     }
     Credentials::Certificate(Arc::from(Name::Root.user()))

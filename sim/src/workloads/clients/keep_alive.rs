@@ -224,5 +224,9 @@ fn put_questions(cluster: &mut Cluster, member: usize, number: u64) {
 /// How long a client takes to read an answer. After the faults all are fast.
 fn keeper_pace(cluster: &Cluster) -> Micros {
     let settings = &cluster.plan.settings;
-    if cluster.timeline.healthy_since.is_some() { settings.service } else { settings.keeper_pace }
+    if cluster.timeline.healthy_since.is_some() {
+        settings.scheduling_delay
+    } else {
+        settings.keep_alive_read_delay
+    }
 }

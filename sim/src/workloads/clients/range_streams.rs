@@ -72,11 +72,11 @@ impl Clients {
         let fate = cluster.fate("page").of(u64::from(number)).of(pages as u64);
         // Whoever demands an answer in time does not use that time up itself, however many pages there are.
         let hurries = self.all_probers().contains(&client)
-            && pages as u64 * SLOW > cluster.plan.settings.patience / 2;
+            && pages as u64 * SLOW > cluster.plan.settings.client_timeout / 2;
         let is_slow = fate.happens(SLOW_PAGES) && !hurries;
         let pause = if is_slow { fate.named("pause").below(SLOW) } else { 1 };
         let taken = Event::PageTaken { host: member, boot, number };
-        cluster.schedule_after(cluster.plan.settings.service + pause, taken);
+        cluster.schedule_after(cluster.plan.settings.scheduling_delay + pause, taken);
     }
 
     /// Holds all pages together against the same range, read at once at the same revision.
@@ -135,7 +135,7 @@ fn perhaps_content(cluster: &Cluster, number: u32, mut txn: TxnRequest) -> TxnRe
                 ranges.push(range);
             }
         }
-        let choices = if cluster.plan.settings.has_extended_oddities() { ranges.len() } else { 1 };
+        let choices = if cluster.plan.settings.mixed_read_txns { ranges.len() } else { 1 };
         ranges.remove(fate.named("linearizable").below(choices as u64) as usize);
         ranges.into_iter().for_each(|range| range.serializable = true);
     }

@@ -117,7 +117,7 @@ impl Streams {
         key: StreamKey,
         watcher: Watcher,
     ) {
-        let pace = cluster.plan.settings.service;
+        let pace = cluster.plan.settings.scheduling_delay;
         let client_stream = self.streams.entry(key);
         let client_stream = client_stream.or_insert_with(|| ClientStream {
             link: None,
@@ -168,7 +168,7 @@ impl Streams {
         if let Some(client_stream) = self.streams.get_mut(&(client, stream)) {
             client_stream.opening = false;
             cluster.schedule_after(
-                cluster.plan.settings.heartbeat,
+                cluster.plan.settings.heartbeat_interval,
                 Event::OpenStream { client, stream },
             );
         }
@@ -294,7 +294,7 @@ impl Streams {
         let Some(client_stream) = self.streams.get_mut(&(client, stream)) else {
             return;
         };
-        let full = cluster.plan.settings.watch_queue as usize;
+        let full = cluster.plan.settings.watch_queue_bytes as usize;
         let was_full = client_stream.unread >= full;
         client_stream.unread += size;
         cluster.out.add(Counter::StreamsFull, u64::from(!was_full && client_stream.unread >= full));
@@ -402,14 +402,16 @@ impl Streams {
             self.record
                 .push(watcher.into_record(history::WatchEnd::Broken { at, why: why.to_owned() }));
         }
-        cluster
-            .schedule_after(cluster.plan.settings.heartbeat, Event::OpenStream { client, stream });
+        cluster.schedule_after(
+            cluster.plan.settings.heartbeat_interval,
+            Event::OpenStream { client, stream },
+        );
     }
 
     /// After the faults: requests progress on every stream, and cancels watches that wait for
     /// revisions which will not come.
     pub fn hurry_streams(&mut self, cluster: &mut Cluster, revision: i64) {
-        let pace = cluster.plan.settings.service;
+        let pace = cluster.plan.settings.scheduling_delay;
         let mut due = Vec::new();
         for client_stream in self.streams.values_mut() {
             client_stream.pace = pace;
@@ -462,7 +464,7 @@ fn count_told(cluster: &mut Cluster, told: &WatchResponse) {
 
 /// Whether the client of a stream needs a leader.
 fn needs_leader(cluster: &Cluster, (client, stream): (usize, Stream)) -> bool {
-    let one_in = cluster.plan.settings.led_streams;
+    let one_in = cluster.plan.settings.require_leader_every;
     let fate = cluster.fate("led stream").of(client as u64).of(u64::from(stream.0));
     one_in > 0 && fate.below(one_in) == 0
 }

@@ -32,7 +32,7 @@ pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
             );
         }
         // While others change the members, these changes might be possible.
-        3..7 if settings.reserve == 0 => of_founders(fate, settings.members),
+        3..7 if settings.spare_machines == 0 => of_founders(fate, settings.members),
         _ => of_nobody(fate),
     };
     let change = MemberChange { change, ..MemberChange::default() };

@@ -89,7 +89,7 @@ fn put(fate: Fate, settings: &Settings) -> InvalidRequest {
         3 => (PutRequest { ignore_value: true, ..put }, "etcdserver: key not found"),
         4 => (PutRequest { ignore_lease: true, ..put }, "etcdserver: key not found"),
         // Where there is little room, it would be refused for that reason, and raise an alarm.
-        5 if settings.quota == 0 => (
+        5 if !settings.has_alarms() => (
             PutRequest { value: vec![0; MAX_REQUEST_BYTES].into(), ..put },
             "etcdserver: request is too large",
         ),

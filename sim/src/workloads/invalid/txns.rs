@@ -15,7 +15,7 @@ use crate::plan::types::Settings;
 /// One of them, sometimes inside another one.
 pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
     // Where TX-17 applies, the conflicts must avoid its exceptions.
-    let strict = settings.has_latest_features();
+    let strict = settings.feature_levels;
     let (mut txn, refusal) = if fate.named("txn").below(2) == 0 {
         let list = if fate.named("drawn").below(3) == 0 {
             twice(fate, strict)

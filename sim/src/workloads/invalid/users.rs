@@ -24,13 +24,13 @@ pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
         0 => return (Request::User(user), "etcdserver: user name not found"),
         1 => return (Request::Role(user), "etcdserver: role name not found"),
         // Where there are no users at all.
-        2 if settings.users == 0 => {
+        2 if !settings.auth => {
             return (
                 Request::LogIn { user, token: None },
                 "etcdserver: authentication is not enabled",
             );
         }
-        3 if settings.users == 0 => {
+        3 if !settings.auth => {
             (Change::Enable(AuthEnableRequest::default()), "etcdserver: root user does not exist")
         }
         2..7 => of_users(fate),

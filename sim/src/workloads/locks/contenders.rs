@@ -131,7 +131,7 @@ impl LockClients {
                 1 + fate.named("patience").below(10 * MILLI)
             }
             Stage::Grant | Stage::Write | Stage::Leave => {
-                cluster.plan.settings.patience.max(SECOND)
+                cluster.plan.settings.client_timeout.max(SECOND)
             }
         };
         let state = &mut self.list[client];
@@ -141,7 +141,7 @@ impl LockClients {
 
     /// Whether a client asks once more for the lock that it has or waits for, and hardly waits for that answer.
     fn locks_again(&self, cluster: &Cluster, client: usize) -> bool {
-        cluster.plan.settings.locks_again > 0
+        cluster.plan.settings.repeated_lock_requests
             && self.lock_fate(cluster, client, "locks again").happens(300_000)
     }
 
@@ -285,7 +285,7 @@ impl LockCalls {
         {
             return self.proclaim(cluster, client);
         }
-        let unfenced = cluster.plan.settings.unfenced > 0;
+        let unfenced = cluster.plan.settings.unfenced_writes;
         let session = self.clients.lock_session(cluster, client);
         let Some(held) = &mut self.clients.list[client].held else { return };
         held.writes += 1;
@@ -352,7 +352,7 @@ impl LockCalls {
 }
 
 fn is_observed(cluster: &Cluster) -> bool {
-    cluster.plan.settings.observers > 0
+    cluster.plan.settings.election_observers > 0
 }
 
 /// One holder in four is paused, for longer than most leases live.

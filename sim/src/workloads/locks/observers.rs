@@ -92,7 +92,7 @@ impl ElectionObservers {
     }
 
     pub fn open_election_observers(&mut self, cluster: &mut Cluster) {
-        for observer in 0..cluster.plan.settings.observers as usize {
+        for observer in 0..cluster.plan.settings.election_observers as usize {
             self.list.push(Observer::default());
             let first = cluster.fate("first observation").of(observer as u64).below(SECOND);
             cluster.schedule_after(first, Event::ObserveElection { observer });

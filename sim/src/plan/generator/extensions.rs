@@ -1,0 +1,10 @@
+//! Adds what was introduced after format 2. Each addition has its own fate, so that it changes
+//! neither the rest of a seed's plan nor the plans of the seeds that do not draw it.
+
+use crate::plan::types::Plan;
+
+impl Plan {
+    pub(super) fn with_extensions(self) -> Self {
+        self
+    }
+}
