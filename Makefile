@@ -22,6 +22,12 @@ UNPLANTED = $(if $(PGO),program=$$(.cargo/pgo.sh quorate-sim) && "$$program",$(B
 # A run with a planted bug (BUG=name) uses a copy of the source that contains all bugs.
 PLANTED = $(BUGS) $(BY_CARGO)
 SIMULATE = $(if $(BUG),$(PLANTED),$(UNPLANTED))
+# Quotes a file name that has spaces. In others, the shell expands `~`.
+path = $(if $(word 2,$1),"$1",$1)
+GENERATE = $(if $(GENERATOR),--generator $(GENERATOR))
+SOURCE = $(if $(PLAN),--plan $(call path,$(PLAN)),--seed $(SEED)) $(GENERATE)
+SAVE = $(if $(OUT),--out $(call path,$(OUT)))
+WRITE_FORMAT = $(if $(FORMAT),--format $(FORMAT))
 
 .PHONY: help run play exercise quick test check api fix traces sim mutants startup exhaust shrink sweep explore bugs fuzz coverage bench counts torment upgrade kubernetes dist
 
@@ -63,37 +69,38 @@ fix: ## Apply clippy's fixes and format the source
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-traces: ## Regenerate the golden traces; review the diff like code
+traces: ## Regenerate the golden traces and the reference of plan settings; review the diff like code
 	INSTA_UPDATE=always cargo test $(WORKSPACE) --exclude quorate-sim --test suite traces::
+	INSTA_UPDATE=always cargo test $(WORKSPACE) --lib the_reference_has_the_current_settings
 
 mutants: ## Run mutation tests on the core (N=50 SEED=1 SEEDS=1..1000 ONLY=3,7)
 	cargo run -q -p quorate-mutants -- --count $(or $(N),50) --seed $(SEED) --seeds $(SEEDS) $(if $(ONLY),--only $(ONLY))
 
 sim: ## Replay one seed and print its events (SEED=1 ENGINE=madsim|raw BUG=name PLAN=file HTML=out.html WORLD=name)
-	$(SIMULATE) run $(if $(PLAN),--plan $(PLAN),--seed $(SEED)) --engine $(ENGINE) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(if $(HTML),--quiet --html $(HTML))
+	$(SIMULATE) run $(SOURCE) --engine $(ENGINE) $(if $(BUG),--bug $(BUG)) $(if $(WORLD),--world '$(WORLD)') $(if $(HTML),--quiet --html $(HTML))
 
-shrink: ## Reduce a failing plan to a minimal one (SEED=1 | PLAN=file; BUG=name OUT=file)
-	$(SIMULATE) shrink $(if $(PLAN),--plan $(PLAN),--seed $(SEED)) $(if $(BUG),--bug $(BUG)) $(if $(OUT),--out $(OUT))
+shrink: ## Reduce a failing plan to a minimal one (SEED=1 | PLAN=file; BUG=name OUT=file FORMAT=2|3)
+	$(SIMULATE) shrink $(SOURCE) $(if $(BUG),--bug $(BUG)) $(WRITE_FORMAT) $(SAVE)
 
-startup: ## Simulate startups with stale directories, forced clusters and restores (SEED=1 | SEEDS=1..1000 | PLAN=file)
-	$(BY_CARGO) startup $(if $(PLAN),--plan $(PLAN),$(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),--seed $(SEED)))
+startup: ## Simulate startups with stale directories, forced clusters and restores (SEED=1 | SEEDS=1..1000 | PLAN=file; BUG=name OUT=file)
+	$(SIMULATE) startup $(if $(BUG),--bug $(BUG)) $(SAVE) \
+	  $(if $(PLAN),--plan $(call path,$(PLAN)),$(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS),--seed $(SEED)))
 
 exhaust: ## Model-check a small cluster (BOUNDS="--timeouts 3 .." BUG=name RELEASE=1)
 	$(SIMULATE) exhaust $(or $(BOUNDS),--all) $(if $(BUG),--bug $(BUG))
 
 sweep: ENGINE = raw
 sweep: ## Simulate a range of seeds (SEEDS=1..1000 ENGINE=raw|madsim BUG=name RELEASE=1 PGO=1)
-	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(ENGINE) $(if $(BUG),--bug $(BUG))
+	$(SIMULATE) sweep --seeds $(SEEDS) --engine $(ENGINE) $(GENERATE) $(if $(BUG),--bug $(BUG))
 
-explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=name COMPARE=20 RELEASE=1 PGO=1)
-	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) \
+explore: ## Run a coverage-guided search for failures (MINUTES=10 SEED=n BUG=name COMPARE=20 FORMAT=2|3 RELEASE=1 PGO=1)
+	$(if $(COMPARE),$(PLANTED),$(SIMULATE)) explore --minutes $(or $(MINUTES),10) $(WRITE_FORMAT) \
 	  $(if $(filter-out file,$(origin SEED)),--seed $(SEED)) $(if $(BUG),--bug $(BUG)) $(if $(COMPARE),--compare $(COMPARE))
 
 # QUICK=1 begins with the recorded seed of each bug, RECORD=1 records those that find one.
 bugs: ## Verify that the simulator finds every planted bug (BUG=name SHRINK=seconds QUICK=1 RECORD=1 RELEASE=1)
 	$(PLANTED) bugs $(if $(BUG),--bug $(BUG)) \
 	  $(if $(SHRINK),--seconds $(SHRINK)) $(if $(QUICK),--quick) $(if $(RECORD),--record)
-	$(if $(BUG),,sim/bugs/mistakes.sh $(or $(CARGO_TARGET_DIR),target)/planted/$(if $(RELEASE),release,debug)/quorate-sim)
 
 fuzz: ## Fuzz the parsers (TARGET=name SECONDS=120 INPUT=file)
 	@TARGET="$(TARGET)" TIME="$(SECONDS)" INPUT="$(INPUT)" sim/reached/fuzz.sh

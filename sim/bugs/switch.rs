@@ -20,7 +20,7 @@ pub fn is_any_active() -> bool {
     ACTIVE.get().is_some()
 }
 
-/// Activates the bug with this name, or else the mistake that `QUORATE_MISTAKE` names, if any.
+/// Activates the bug with this name, or else the one that `QUORATE_MISTAKE` names, if any.
 pub fn activate(name: Option<&str>) {
     let mistake = std::env::var("QUORATE_MISTAKE").ok();
     let name = name.or(mistake.as_deref());

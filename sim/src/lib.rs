@@ -28,6 +28,11 @@
 
 pub mod base;
 mod cluster;
+#[deprecated(
+    since = "0.4.0",
+    note = "use the modules `base`, `plan::types`, `run`, `search` and `report`"
+)]
+mod compat;
 mod env;
 mod faults;
 mod invariants;
@@ -36,3 +41,13 @@ pub mod report;
 pub mod run;
 pub mod search;
 mod workloads;
+
+#[allow(deprecated)]
+pub use compat::{
+    Engine, Invariant, Outcome, Plan, Violation, bugs, clock, counters, disk, durable_store,
+    engine, explore, fate, history, in_order, judge, log_model, network, oracle, page, processor,
+    record, replay, run, shrink, startup, sweep, trace, verdict, world,
+};
+#[allow(deprecated)]
+#[cfg(not(target_family = "wasm"))]
+pub use compat::{exhaust, small_worlds};

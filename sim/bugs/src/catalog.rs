@@ -1,18 +1,32 @@
 //! Parses the `.bugs` files. `sim/bugs/README.md` describes their format.
+//!
+//! The simulator's build script includes this file, to list the bugs.
+
+use std::fs;
+use std::path::Path;
 
 use crate::Result;
 
 /// All bugs and their edits.
 pub struct Catalog {
-    /// In the order of `Bug::ALL`, followed by the typical mistakes of the exercises.
+    /// Those of the core's released `Bug` enum come first, in its order.
     pub bugs: Vec<Bug>,
     pub edits: Vec<Edit>,
 }
 
+#[derive(Default)]
 pub struct Bug {
     pub name: String,
     /// The description, followed by the origin.
     pub about: String,
+    /// The file that has the description.
+    pub file: String,
+    /// Variants of `Invariant`.
+    pub breaks: Vec<String>,
+    pub seed: Option<u64>,
+    pub needs_locks: bool,
+    /// Whether it is a wrong solution to an exercise.
+    pub is_mistake: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Default)]
@@ -44,15 +58,46 @@ pub struct Edit {
 impl Catalog {
     /// The bugs with these names, without descriptions or edits.
     pub fn new<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
-        let bugs = names.into_iter().map(|name| Bug { name: name.into(), about: String::new() });
+        let bugs = names.into_iter().map(|name| Bug { name: name.into(), ..Bug::default() });
         Self { bugs: bugs.collect(), edits: Vec::new() }
+    }
+
+    /// Reads the bugs of the workspace at `root`.
+    pub fn read(root: &Path) -> Result<Self> {
+        let read = |file: &str| {
+            fs::read_to_string(root.join(file)).map_err(|error| format!("{file}: {error}"))
+        };
+        // The lines of that enum read `Variant = "name",`.
+        let released = read("core/src/planted.rs")?;
+        let names = released.lines().filter_map(|it| it.split_once(" = \"")?.1.strip_suffix("\","));
+        let (mut catalog, mut files) = (Self::new(names), Vec::new());
+        for directory in ["sim/bugs", "sim/bugs/exercises"] {
+            for entry in fs::read_dir(root.join(directory))? {
+                files.push(format!("{directory}/{}", entry?.file_name().display()));
+            }
+        }
+        // Editors leave hidden lock files beside the files that they edit.
+        files.retain(|file| file.ends_with(".bugs") && !file.contains("/."));
+        files.sort();
+        files.iter().try_for_each(|file| catalog.parse(file, &read(file)?))?;
+        Ok(catalog)
+    }
+
+    /// Returns the index of the bug with this name, and adds it if it is new.
+    fn find_or_add(&mut self, name: &str, is_mistake: bool) -> usize {
+        self.bugs.iter().position(|bug| bug.name == name).unwrap_or_else(|| {
+            self.bugs.push(Bug { name: name.into(), is_mistake, ..Bug::default() });
+            self.bugs.len() - 1
+        })
     }
 
     /// Adds the contents of one file.
     pub fn parse(&mut self, file: &str, text: &str) -> Result<()> {
-        let mut bug = None;
+        let (mut bug, mut is_continued) = (None, false);
         let mut first_edit = self.edits.len();
-        for (line, number) in text.lines().zip(1..) {
+        for (line, number) in
+            text.trim_start_matches('\u{feff}').lines().map(str::trim_end).zip(1..)
+        {
             let location = format!("{file}:{number}");
             let invalid = || format!("{file}:{number}: unexpected line: {line}");
             let (keyword, rest) = line.split_once(' ').unwrap_or((line, ""));
@@ -65,17 +110,26 @@ impl Catalog {
             };
             match (keyword, bug) {
                 _ if line.is_empty() || keyword == "#" => {}
-                ("bug", _) => {
-                    let unknown = || format!("{location}: core/src/planted.rs has no bug {rest}");
-                    bug =
-                        Some(self.bugs.iter().position(|it| it.name == rest).ok_or_else(unknown)?);
-                    first_edit = self.edits.len();
+                ("bug" | "mistake", _) if !rest.is_empty() && !rest.contains(' ') => {
+                    let index = self.find_or_add(rest, keyword == "mistake");
+                    (bug, first_edit) = (Some(index), self.edits.len());
+                    is_continued = !self.bugs[index].about.is_empty();
                 }
-                ("mistake", _) => {
-                    (bug, first_edit) = (Some(self.bugs.len()), self.edits.len());
-                    self.bugs.push(Bug { name: rest.into(), about: String::new() });
+                ("about", Some(bug)) if is_continued => {
+                    let Bug { name, file, .. } = &self.bugs[bug];
+                    return Err(format!("{location}: {file} already defines a bug {name}").into());
                 }
-                ("about", Some(bug)) => self.bugs[bug].about += &format!(" {rest}"),
+                ("about", Some(bug)) => {
+                    self.bugs[bug].about += &format!(" {rest}");
+                    self.bugs[bug].file = file.into();
+                }
+                ("breaks", Some(bug)) => {
+                    self.bugs[bug].breaks.extend(rest.split_whitespace().map(String::from));
+                }
+                ("seed", Some(bug)) => {
+                    self.bugs[bug].seed = Some(rest.parse().map_err(|_| invalid())?)
+                }
+                ("needs", Some(bug)) if rest == "locks" => self.bugs[bug].needs_locks = true,
                 ("origin", Some(bug)) => self.bugs[bug].about += &format!(" Origin: {rest}."),
                 ("in", Some(_)) => start_edit(Mode::Switched, Some(rest))?,
                 ("always", _) => start_edit(Mode::Always, rest.strip_prefix("in "))?,
@@ -93,14 +147,14 @@ impl Catalog {
     /// Checks that every bug has a description and an edit.
     pub fn check_complete(&self) -> Result<()> {
         let mut errors = Vec::new();
-        for (index, Bug { name, about }) in self.bugs.iter().enumerate() {
+        for (index, Bug { name, about, .. }) in self.bugs.iter().enumerate() {
             if self.edits.iter().all(|edit| edit.bug != Some(index)) {
                 errors.push(format!("bug {name} has no edit in sim/bugs"));
             } else if about.is_empty() {
                 errors.push(format!("bug {name} has no description in sim/bugs"));
             }
         }
-        crate::report(&errors)
+        if errors.is_empty() { Ok(()) } else { Err(errors.join("\nerror: ").into()) }
     }
 }
 

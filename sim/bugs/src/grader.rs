@@ -59,7 +59,7 @@ impl Grader {
             return Err(text.into());
         }
         let is_story = |line: &&str| ["#", "fault ", "op "].iter().any(|it| line.starts_with(it));
-        text.lines().filter(is_story).for_each(|line| println!("  {line}"));
+        read(&plan)?.lines().filter(is_story).for_each(|line| println!("  {line}"));
         self.simulate(&["run", "--quiet", "--plan", &plan, "--html", &page])?;
         // The page suggests `make sim`, which would run the real code.
         let usual = format!("make sim PLAN={plan} ENGINE=raw");
@@ -78,10 +78,11 @@ impl Grader {
         let own = format!("{PLANS}/{}-", self.exercise);
         plans.sort_by_key(|file| (!file.to_string_lossy().starts_with(&own), file.clone()));
         for seed in 1..=RANDOM_PLANS {
-            let (_, plan) = self.simulate(&["plan", "--seed", &seed.to_string()])?;
+            let (_, plan) =
+                self.simulate(&["plan", "--format", "3", "--seed", &seed.to_string()])?;
             let file = self.output.join(format!("seed-{seed}.plan"));
             // A failure in a small world has no plan to shrink and no timeline.
-            fs::write(&file, plan.replace("\nsmall-worlds 1\n", "\n"))?;
+            fs::write(&file, plan.replace("\nsmall-worlds on\n", "\n"))?;
             plans.push(file);
         }
         Ok(plans)

@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use crate::catalog::Catalog;
 use crate::exercise::Exercise;
 use crate::grader::Grader;
-use crate::workspace::{Variant, read, read_tree};
+use crate::workspace::{Variant, read_tree};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -48,14 +48,15 @@ fn main() -> ExitCode {
 fn run(args: &[&str]) -> Result<bool> {
     match args {
         ["check"] => {
-            let catalog = read_catalog()?;
+            let catalog = Catalog::read(Path::new("."))?;
             plant(&catalog)?;
             catalog.check_complete()?;
             Exercise::all().try_for_each(|exercise| exercise.template().map(drop))?;
             println!("all {} edits in sim/bugs apply", catalog.edits.len());
         }
         ["cargo", subcommand, args @ ..] => {
-            let error = plant(&read_catalog()?)?.cargo(subcommand)?.args(args).exec();
+            let error =
+                plant(&Catalog::read(Path::new("."))?)?.cargo(subcommand)?.args(args).exec();
             return Err(format!("cannot run cargo: {error}").into());
         }
         ["exercise", number, work, cargo_args @ ..] => {
@@ -69,21 +70,6 @@ fn run(args: &[&str]) -> Result<bool> {
         _ => return Err(format!("invalid arguments\n{USAGE}").into()),
     }
     Ok(true)
-}
-
-fn read_catalog() -> Result<Catalog> {
-    let mut catalog = Catalog::new(bug_names(&read("core/src/planted.rs")?));
-    for (file, text) in read_tree(Path::new("sim/bugs"))? {
-        if file.extension().is_some_and(|it| it == "bugs") {
-            catalog.parse(&file.to_string_lossy(), &text)?;
-        }
-    }
-    Ok(catalog)
-}
-
-/// The names in the definition of `Bug`, whose lines read `Variant = "name",`.
-fn bug_names(source: &str) -> Vec<&str> {
-    source.lines().filter_map(|line| line.split_once(" = \"")?.1.strip_suffix("\",")).collect()
 }
 
 /// The workspace with all edits applied, a `switch` module in each crate, and `cfg(planted)` set.
@@ -105,9 +91,9 @@ fn plant(catalog: &Catalog) -> Result<Variant> {
     }
     // Unlike RUSTFLAGS, a build script sets the flag without rebuilding the dependencies.
     let set_cfg = r#"println!("cargo::rustc-cfg=planted\ncargo::rerun-if-changed=build.rs");"#;
-    variant.replace("core/build.rs", "Ok(())", &format!("{set_cfg} Ok(())"))?;
-    let script = format!("//! Sets `cfg(planted)`.\nfn main() {{ {set_cfg} }}\n");
-    variant.files.insert("sim/build.rs".into(), script);
+    for script in ["core/build.rs", "sim/build.rs"] {
+        variant.replace(script, "Ok(())", &format!("{set_cfg} Ok(())"))?;
+    }
     Ok(variant)
 }
 

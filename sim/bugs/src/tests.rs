@@ -62,7 +62,9 @@ fn an_edit_that_does_not_apply_is_reported() {
         ("in core Log::commit\n- self.own", "Log::commit does not contain `self.own`"),
         ("in core commit\n- self.own_term", "it matches 2 times"),
         ("in core commit\n- self.quorum &&\nin core commit\n- && self", "overlaps test.bugs:4"),
-        ("bug third", "has no bug third"),
+        ("bug two words", "unexpected line"),
+        ("seed soon", "unexpected line"),
+        ("about One.\nbug first\nabout Two.", "already defines a bug first"),
         ("- 1", "unexpected line"),
     ] {
         let error = apply(edit).unwrap_err().to_string();

@@ -129,7 +129,7 @@ pub fn read(path: impl AsRef<Path>) -> Result<String> {
     fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
-/// Reads the Rust and bug files below a directory.
+/// Reads the Rust files below a directory.
 pub fn read_tree(directory: &Path) -> Result<Files> {
     let mut files = Files::new();
     let entries = fs::read_dir(directory);
@@ -137,7 +137,7 @@ pub fn read_tree(directory: &Path) -> Result<Files> {
         let path = entry?.path();
         if path.is_dir() {
             files.extend(read_tree(&path)?);
-        } else if path.is_file() && path.extension().is_some_and(|it| it == "rs" || it == "bugs") {
+        } else if path.is_file() && path.extension().is_some_and(|it| it == "rs") {
             files.insert(path.clone(), read(path)?);
         }
     }

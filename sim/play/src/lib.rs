@@ -20,20 +20,16 @@ mod lessons;
 mod past;
 mod session;
 
-use std::str::FromStr;
-
-use quorate_core::planted::Bug;
+use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::Micros;
-use quorate_sim::plan::types::Plan;
-use quorate_sim::search::bugs::{Seeds, is_planted};
+use quorate_sim::plan::generator::Generator;
+use quorate_sim::plan::text::{Format, Parsed};
+use quorate_sim::search::bugs::is_planted;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 pub use lessons::{CLUSTER, LESSONS, Lesson};
 use session::Session;
-
-/// For each planted bug, a seed that finds it.
-const SEEDS: &str = include_str!("../../src/search/bugs/seeds.txt");
 
 /// What the page asks.
 #[derive(Debug, Deserialize)]
@@ -69,12 +65,13 @@ impl Playground {
         let nothing = || "no plan is open".to_owned();
         match question {
             Question::About => {
-                let bugs = if is_planted() { Bug::ALL } else { &[] };
-                let bugs: Vec<_> = bugs.iter().map(|bug| (bug.name(), bug.about())).collect();
+                let bugs = Bug::all().filter(|_| is_planted());
+                let bugs: Vec<_> = bugs.map(|bug| (bug.name(), bug.about())).collect();
                 Ok(json!({ "cluster": CLUSTER, "lessons": LESSONS, "bugs": bugs }))
             }
             Question::Open { plan, bug, lesson } => {
-                let plan = Plan::from_str(&plan).map_err(|why| why.to_string())?;
+                // Clicks append lines, which may override settings.
+                let plan = Parsed::lenient(&plan).map_err(|why| why.to_string())?.plan;
                 let lesson = lesson.map(|name| lessons::find(&name)).transpose()?;
                 let (members, clients) = (plan.settings.machines(), plan.settings.clients);
                 let founders = plan.settings.members;
@@ -85,10 +82,11 @@ impl Playground {
             Question::Judge => Ok(self.0.as_ref().ok_or_else(nothing)?.judge()),
             Question::Draw { seed, bug } => {
                 let bug = bug.as_deref().map(find).transpose()?;
-                let recorded = || Seeds::from_str(SEEDS).ok()?.get(bug?);
+                let recorded = || bug?.seed();
                 let seed =
                     seed.or_else(recorded).ok_or("no failing seed is recorded for this bug")?;
-                Ok(json!({ "seed": seed, "plan": Plan::of(seed, bug).to_string() }))
+                let plan = Generator::Current.plan(seed, bug).text(Format::V2);
+                Ok(json!({ "seed": seed, "plan": plan }))
             }
             Question::Transcript { text } => Ok(golden::story(&text)),
         }
@@ -100,6 +98,5 @@ fn find(name: &str) -> Result<Bug, String> {
     if !is_planted() {
         return Err("this build has no planted bugs".to_owned());
     }
-    let found = Bug::ALL.iter().copied().find(|bug| bug.name() == name);
-    found.ok_or_else(|| format!("unknown bug: {name}"))
+    name.parse()
 }

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use quorate_core::planted::Bug;
+use quorate_sim::base::bug::Bug;
 use quorate_sim::base::time::Micros;
 use quorate_sim::plan::types::Plan;
 use quorate_sim::report::page::{Recorder, Story, judgement};

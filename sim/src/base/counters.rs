@@ -8,6 +8,7 @@ macro_rules! counters {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
         /// Something that is counted. The names are part of stored plans.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        #[non_exhaustive]
         pub enum Counter {
             $($(#[doc = $doc])+ $variant,)+
         }
@@ -22,6 +23,11 @@ macro_rules! counters {
                 match self {
                     $(Self::$variant => $name,)+
                 }
+            }
+
+            /// New counters follow those of format 2.
+            pub(crate) const fn is_in_format2(self) -> bool {
+                self as usize <= Self::SecondOpinions as usize
             }
         }
     };

@@ -1,5 +1,6 @@
 //! What every other module uses: time, seeded randomness, IDs, counters and violations.
 
+pub mod bug;
 pub mod counters;
 pub mod cpu_time;
 pub(crate) mod ddmin;

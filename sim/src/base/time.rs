@@ -34,6 +34,6 @@ impl FromStr for Span {
             word.strip_suffix(suffix)?.parse::<Micros>().ok()?.checked_mul(unit).map(Self)
         };
         let span = [("s", SECOND), ("ms", MILLI), ("us", 1)].into_iter().find_map(parse);
-        span.ok_or_else(|| format!("\"{word}\" is not a whole number of s, ms or us"))
+        span.ok_or_else(|| format!("\"{word}\" is not a duration in whole s, ms or us"))
     }
 }

@@ -3,9 +3,10 @@
 use std::fmt;
 
 macro_rules! invariants {
-    ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
+    ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal $(formerly $old:literal)?,)+) => {
         /// What must hold in every run.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        #[non_exhaustive]
         pub enum Invariant {
             $($(#[doc = $doc])+ $variant,)+
         }
@@ -21,153 +22,176 @@ macro_rules! invariants {
                     $(Self::$variant => $name,)+
                 }
             }
+
+            /// States the guarantee in one sentence.
+            #[must_use]
+            pub const fn guarantee(self) -> &'static str {
+                match self {
+                    $(Self::$variant => concat!($($doc),+).trim_ascii(),)+
+                }
+            }
+
+            pub(crate) const fn format2_name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => [$($old,)? $name][0],)+
+                }
+            }
+
+            /// New invariants follow those of format 2.
+            pub(crate) const fn is_in_format2(self) -> bool {
+                self as usize <= Self::Liveness as usize
+            }
         }
     };
 }
 
 invariants! {
-    /// At most one member leads a term (Raft paper, figure 3).
+    /// At most one member is the leader of a term (Raft paper, Figure 3).
     ElectionSafety = "election safety",
-    /// A leader never replaces or removes entries of its own log.
+    /// A leader never overwrites or deletes entries of its own log.
     LeaderAppendOnly = "leader append-only",
-    /// Two logs that share an entry share all before it.
+    /// If two logs share an entry, they share all entries before it.
     LogMatching = "log matching",
-    /// A leader has every entry that was committed in earlier terms.
+    /// A leader has every entry that was committed in an earlier term.
     LeaderCompleteness = "leader completeness",
-    /// A leader commits by counting only up to an entry of its own term (§5.4.2).
+    /// A leader commits by counting replicas only for entries of its own term (§5.4.2).
     CommitRule = "commit of own term only",
-    /// Members apply the same entry at the same index.
+    /// All members apply the same entry at each index.
     StateMachineSafety = "state-machine safety",
-    /// Term, commit and applied index never go back while a process runs, and a vote never changes.
-    NoRegress = "no regress",
-    /// Nothing is acknowledged or counted before it is durable, and nothing durable is lost.
+    /// Within a process, the term, commit index and applied index never decrease, and the vote of a
+    /// term never changes.
+    NoRegress = "monotonic Raft state" formerly "no regress",
+    /// Nothing is acknowledged or counted toward a quorum before it is durable, and nothing durable
+    /// is lost.
     Durability = "nothing acknowledged before it is durable",
-    /// Nothing is applied before it is committed, nor out of order.
+    /// Members apply only committed entries, in order.
     AppliedIsCommitted = "applied is committed",
-    /// No request is applied twice, however the network repeats it.
+    /// No request is applied twice, even if the network duplicates it.
     AppliedOnce = "applied once",
-    /// Members that applied the same index have the same state.
+    /// Members with the same applied index have the same state.
     ReplicaEquality = "replica equality",
-    /// The revision never goes back.
+    /// A member's revision never decreases.
     RevisionMonotonicity = "revision monotonicity",
-    /// What clients saw is linearizable.
+    /// Each operation appears to take effect at one instant between its request and its response.
     Linearizability = "linearizability",
-    /// A read finds exactly the pairs that its limits, filters and orders ask for (KV-12 to KV-15).
-    ReadFields = "a read finds what it asks for",
-    /// What nobody can do is refused, with the reason that the semantics name.
-    Refusals = "what cannot be is refused",
-    /// An answer is as new as its question, and what it says is done is done (AU-7, KV-26, LE-11, LE-14).
-    AnswersHold = "an answer holds",
-    /// An entry of the log does what its request asks for, and is refused only for a reason.
-    EntryEffects = "an entry does what it asks for",
-    /// What a store shows follows from its rows, so that a restart changes nothing.
-    RowsSuffice = "a store is what its rows make",
-    /// The first message to a watcher says that it was created (WA-2).
+    /// A range returns exactly the key-values that its revision, limit, filters and order select.
+    ReadFields = "range results" formerly "a read finds what it asks for",
+    /// An invalid request is rejected with etcd's error.
+    Refusals = "invalid requests are rejected" formerly "what cannot be is refused",
+    /// A response reflects all writes that completed before its request, and what it reports as
+    /// done is done.
+    AnswersHold = "accurate responses" formerly "an answer holds",
+    /// An entry has the effects that its request specifies, atomically, and is rejected only for a
+    /// documented reason.
+    EntryEffects = "apply matches the reference model" formerly "an entry does what it asks for",
+    /// A store that is reloaded from its backend equals the original.
+    RowsSuffice = "state survives a reload" formerly "a store is what its rows make",
+    /// The first response to a watcher confirms its creation.
     WatchCreated = "watch created",
-    /// No two watchers of a stream have the same id at a time, and a member chooses none twice, nor that of
-    /// a watcher that it has ended (WA-3).
+    /// The watchers of a stream have distinct IDs, and a member never assigns one twice.
     WatchIds = "watch ids",
-    /// A watcher gets only events that it asked for.
+    /// A watcher receives only events that match its range and filters.
     WatchFilter = "watch filter",
-    /// A watcher gets events in the order of revisions.
+    /// A watcher receives events in revision order.
     WatchOrdered = "watch ordered",
-    /// A watcher gets no event twice.
+    /// A watcher receives no event twice.
     WatchUnique = "watch unique",
-    /// A watcher gets all events of a revision together.
+    /// A watcher receives all events of a revision together.
     WatchAtomic = "watch atomic",
-    /// After a progress message no event comes for a revision up to the one that it names.
+    /// A progress notification follows all events up to its revision.
     WatchBookmarkable = "watch bookmarkable",
-    /// A watcher that starts at a revision gets all events from there on.
+    /// A watcher receives all events from its start revision on.
     WatchResumable = "watch resumable",
-    /// A watcher gets all events between any two that it gets.
+    /// A watcher receives all events between any two that it receives.
     WatchReliable = "watch reliable",
-    /// A quiet watcher that wants it is told how far it has seen, every so often (WA-15).
+    /// An idle watcher that requests progress notifications receives them periodically.
     WatchProgress = "watch progress",
-    /// An event says correctly whether it creates its key.
+    /// An event is marked as a creation exactly if its key did not exist.
     WatchIsCreate = "watch is-create",
-    /// The previous pair of an event is right.
+    /// The `prev_kv` of an event is the key-value that it replaced.
     WatchPrevKv = "watch prev-kv",
-    /// The content of an event is right.
+    /// An event has the key-value that was written.
     WatchContent = "watch content",
-    /// Only watchers that ask for it get fragments, and all but the last are marked.
+    /// Only watchers that allow fragments receive them, and all but the last are marked.
     WatchFragment = "watch fragment",
-    /// A watcher that has ended gets nothing more, and no watcher ends without a reason.
+    /// A watcher is canceled only for a documented reason, and receives nothing afterwards.
     WatchCancel = "watch cancel",
-    /// A watcher ends with the compact revision if revisions that it must see are compacted.
+    /// A watcher whose next revision is compacted is canceled with the compact revision.
     WatchCompaction = "watch compaction",
-    /// A stream whose client needs a leader ends without one, and only then (NL-2).
-    LedStreams = "a stream ends without a leader",
-    /// A lease does not end before its time (K3).
-    LeaseLives = "lease lives for its time",
-    /// A new leader gives each lease what is left of it, and an election timeout (LE-7).
-    LeaseGrace = "a new leader gives leases time",
-    /// A checkpoint counts for the lease that it was written for, and for no later one with its id (LE-14).
-    OwnCheckpoint = "a lease has its own checkpoints",
-    /// A lease that has ended is not renewed (K3).
-    LeaseStaysDead = "dead lease is not renewed",
-    /// A lease that nobody renews expires in bounded time (K4).
-    LeaseEnds = "lease ends",
-    /// The keys of a lease that has ended are gone (K5).
-    LeaseTakesKeys = "keys of a dead lease are gone",
-    /// The end of a lease deletes no other keys (K5).
-    LeaseSparesKeys = "other keys stay",
-    /// A lock has one holder, who keeps it until he gives it back or his lease ends (K1).
-    OneHolder = "a lock has one holder",
-    /// Nothing is written under a lock after the next holder has it (K2).
+    /// A stream that requires a leader is closed when its member has none, and only then.
+    LedStreams = "require-leader streams" formerly "a stream ends without a leader",
+    /// A lease does not expire before its TTL.
+    LeaseLives = "no early lease expiry" formerly "lease lives for its time",
+    /// A new leader gives each lease its remaining TTL plus an election timeout.
+    LeaseGrace = "lease extension after an election" formerly "a new leader gives leases time",
+    /// A checkpoint applies only to the lease for which it was written, not to a later one with the
+    /// same ID.
+    OwnCheckpoint = "lease checkpoints" formerly "a lease has its own checkpoints",
+    /// An expired or revoked lease cannot be renewed.
+    LeaseStaysDead = "no renewal after expiry" formerly "dead lease is not renewed",
+    /// A lease that is not renewed expires within a bounded time.
+    LeaseEnds = "lease expiry" formerly "lease ends",
+    /// The keys of an expired or revoked lease are deleted.
+    LeaseTakesKeys = "lease expiry deletes its keys" formerly "keys of a dead lease are gone",
+    /// The expiry of a lease deletes only the keys attached to it.
+    LeaseSparesKeys = "lease expiry spares other keys" formerly "other keys stay",
+    /// A lock has one holder, until that client unlocks it or its lease expires.
+    OneHolder = "mutual exclusion" formerly "a lock has one holder",
+    /// No client writes under a lock after another client has acquired it.
     Fenced = "fencing",
-    /// Whoever observes an election is told of leaders that there were, one after the other.
-    TrueLeader = "observers hear who leads",
-    /// A call that waits for a lock and gives up leaves no key behind.
-    NothingLeft = "nothing left of a cancelled wait",
-    /// A member starts after any crash.
+    /// An observer of an election sees only real leaders, in order.
+    TrueLeader = "election observers" formerly "observers hear who leads",
+    /// A canceled lock request leaves no key.
+    NothingLeft = "canceled lock requests" formerly "nothing left of a cancelled wait",
+    /// A member restarts successfully after any crash or power loss.
     MemberMustStart = "a member must start after any crash",
-    /// The queues of a member are bounded, however slowly they are read.
+    /// A member's queues stay within their limits, however slowly they are read.
     BoundedMemory = "bounded memory",
-    /// No client gets data, or changes keys, beyond its rights at that position of the log.
-    Rights = "rights",
-    /// No member gives up history by itself that is younger than it is to be kept.
+    /// A client reads and writes exactly what its permissions at that log index allow.
+    Rights = "permissions" formerly "rights",
+    /// Automatic compaction keeps the configured history, and removes older history.
     Retention = "retention",
-    /// Members that compare their keys find that they are the same.
-    SameKeys = "same keys",
-    /// A backup can be restored, and holds what its member held at one moment.
+    /// The corruption check finds no difference between correct members.
+    SameKeys = "corruption check" formerly "same keys",
+    /// A backup can be restored, and equals its member's state at one instant.
     Backups = "backups",
-    /// Who counts changes only so that successive quorums share a voter, and only those count that hold
-    /// the log.
-    Membership = "members change safely",
-    /// A data directory joins only when a quorum remembers it: so no other one of its member can join later.
-    /// And nobody founds a cluster before all others have answered, or were not reached.
-    JoinsByQuorum = "a quorum lets a directory in",
-    /// All members know the same version of the cluster. It is not later than what a member runs, and goes
-    /// back only by a downgrade.
-    ClusterVersion = "version of the cluster",
-    /// A leader that hears no quorum for two election timeouts leads no longer, by its own view either.
-    LeaderIsHeard = "a leader hears a quorum",
-    /// Nor does one whose own log stands still for three election timeouts while the others commit, or whose
-    /// store does for 3 s longer.
-    LeaderKeepsUp = "a leader keeps up",
-    /// Once the cluster has settled, another member leads only because somebody asked for that.
-    LeaderStays = "a healthy leader stays",
-    /// Without faults every call succeeds.
-    CallsSucceed = "without faults every call succeeds",
-    /// Whom a healthy cluster's leader is asked to make the next leader leads soon.
-    HandoverHappens = "who is asked to lead does",
-    /// A write during a requested hand-over of leadership succeeds, or is refused as not processed.
-    HandoverKeepsWrites = "a hand-over loses no write",
-    /// A member looks for another leader when it has not heard its own for an election timeout, and not before.
-    Patience = "nobody turns away from a leader",
-    /// Members repeat themselves with restraint, and at peace do only what calls and entries need.
-    Thrift = "no work without a reason",
-    /// While nothing is in their way, half of all calls take no longer than their messages and syncs.
-    Promptness = "calls are prompt",
-    /// Whoever says that there is nothing left to do would do nothing if it were asked again.
-    WorkIsDone = "who rests has nothing to do",
-    /// A member at rest holds nothing that only work under way could need.
-    NothingKept = "nothing is kept without a reason",
-    /// A part of the core that is tried alone does what its model says.
-    SmallWorlds = "a part does what its model says",
-    /// No assertion fails, and nothing else panics.
+    /// Successive quorums overlap, and only members that have the log become voters.
+    Membership = "safe membership changes" formerly "members change safely",
+    /// A data directory joins only after a quorum has recorded it, and a member bootstraps only
+    /// after it has tried all its peers.
+    JoinsByQuorum = "admission by a quorum" formerly "a quorum lets a directory in",
+    /// Members agree on the cluster version. It exceeds no member's release, and decreases only in
+    /// a downgrade.
+    ClusterVersion = "cluster version" formerly "version of the cluster",
+    /// A leader steps down within two election timeouts of losing contact with its quorum.
+    LeaderIsHeard = "CheckQuorum" formerly "a leader hears a quorum",
+    /// A leader steps down if its WAL stalls for three election timeouts, or its store for 3 s
+    /// longer.
+    LeaderKeepsUp = "a stalled leader steps down" formerly "a leader keeps up",
+    /// In a healthy cluster, the leader changes only by a leadership transfer.
+    LeaderStays = "leader stability" formerly "a healthy leader stays",
+    /// Without faults, every valid request succeeds.
+    CallsSucceed = "availability" formerly "without faults every call succeeds",
+    /// In a healthy cluster, the target of a leadership transfer becomes the leader.
+    HandoverHappens = "leadership transfer completes" formerly "who is asked to lead does",
+    /// A write during a leadership transfer succeeds, or is rejected without effect.
+    HandoverKeepsWrites = "leadership transfer loses no write" formerly "a hand-over loses no write",
+    /// A follower campaigns after an election timeout without its leader, and earlier only in a
+    /// fast failover.
+    Patience = "election timing" formerly "nobody turns away from a leader",
+    /// Members limit their retries, and a healthy cluster does only the work that requests require.
+    Thrift = "no unnecessary work" formerly "no work without a reason",
+    /// Without faults, the median request takes no longer than its messages and fsyncs.
+    Promptness = "request latency" formerly "calls are prompt",
+    /// A thread that reports being idle has no work left.
+    WorkIsDone = "no missed wakeup" formerly "who rests has nothing to do",
+    /// An idle member holds nothing that only work in progress needs.
+    NothingKept = "no resource leak" formerly "nothing is kept without a reason",
+    /// A component that is simulated alone keeps the guarantee that the verdict names.
+    SmallWorlds = "component guarantee" formerly "a part does what its model says",
+    /// No assertion fails, and nothing panics.
     Assertion = "assertion",
-    /// After the faults there is a leader, and all clients are answered.
+    /// Members make progress: after the faults, a leader is elected and every client is served.
     Liveness = "liveness",
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use clap::Args;
-use quorate_core::planted::Bug;
+use quorate_sim::base::bug::Bug;
 use quorate_sim::run::Engine;
 use quorate_sim::search::bugs::{self, Hunt, Seeds};
 use quorate_sim::search::parallel::in_order;
@@ -15,7 +15,8 @@ use quorate_sim::search::shrink::Budget;
 use quorate_sim::search::sweep::Sweep;
 
 use super::shrink::runs_bar;
-use crate::{Answer, CliError, check_build, file_error, read_plan};
+use super::source::read_plan;
+use crate::{Answer, CliError, check_build, file_error};
 
 #[derive(Args)]
 pub struct BugsArgs {
@@ -26,7 +27,7 @@ pub struct BugsArgs {
     #[arg(long, default_value_t = Engine::Raw)]
     engine: Engine,
     /// Search only for the bug with this name.
-    #[arg(long, value_parser = crate::bug)]
+    #[arg(long)]
     bug: Option<Bug>,
     /// Seconds to spend shrinking each failing plan; 0 disables shrinking.
     #[arg(long, default_value_t = 10)]
@@ -37,18 +38,17 @@ pub struct BugsArgs {
     /// Record the seeds that find the bugs.
     #[arg(long)]
     record: bool,
-    /// File with the recorded seed of each bug.
-    #[arg(long, default_value = "sim/src/search/bugs/seeds.txt")]
-    seeds: PathBuf,
+    /// File with the recorded seed of each bug (default: the `seed` lines in sim/bugs).
+    #[arg(long)]
+    seeds: Option<PathBuf>,
     /// Directory of regression plans.
     #[arg(long, default_value = "traces/regressions")]
     regressions: PathBuf,
 }
 
 pub fn hunt_all(args: &BugsArgs) -> Answer {
-    check_build(args.engine, Some(Bug::ALL[0]))?;
-    let asked = |bug: &Bug| args.bug.is_none_or(|only| only == *bug);
-    let asked: Vec<Bug> = Bug::ALL.iter().copied().filter(asked).collect();
+    check_build(args.engine, Bug::all().next())?;
+    let asked: Vec<Bug> = args.bug.map_or_else(|| Bug::all().collect(), |only| vec![only]);
     say!("{}", bugs::HEAD);
     let hunts = hunt_each(&asked, args)?;
     if let Some((faults, ops, seconds)) = bugs::medians(&hunts) {
@@ -65,11 +65,11 @@ pub fn hunt_all(args: &BugsArgs) -> Answer {
 
 /// Hunts several bugs at once. Prints the results in order, and records them if that is asked for.
 fn hunt_each(asked: &[Bug], args: &BugsArgs) -> Result<Vec<Hunt>, CliError> {
-    let known = read_seeds(&args.seeds)?;
-    let all = Sweep::new(1..args.max_seeds + 1, args.engine);
+    let known = read_seeds(args.seeds.as_deref())?;
+    let mut all = Sweep::new(1..args.max_seeds + 1, args.engine);
     let processors = all.threads;
     // A single bug gets all of them.
-    let all = Sweep { threads: (processors / asked.len()).max(1), ..all };
+    all.threads = (processors / asked.len()).max(1);
     let bar = runs_bar("{spinner} {elapsed} {pos} runs, {msg} done");
     let hunt = |bug: &Bug| {
         let recorded = known.get(*bug).filter(|_| args.quick);
@@ -85,18 +85,29 @@ fn hunt_each(asked: &[Bug], args: &BugsArgs) -> Result<Vec<Hunt>, CliError> {
         bar.suspend(|| say!("{hunt}"));
         if args.record && written.is_ok() {
             seeds.note(&hunt);
-            written = fs::write(&args.seeds, seeds.to_string());
+            written = record(&seeds, hunt.bug, args.seeds.as_deref());
         }
         hunts.push(hunt);
         bar.set_message(format!("{} of {} bugs", hunts.len(), asked.len()));
     });
     bar.finish_and_clear();
-    written.map_err(|error| file_error(&args.seeds, &error))?;
-    Ok(hunts)
+    written.map(|()| hunts)
 }
 
-/// The recorded seeds; none if there is no such file.
-pub fn read_seeds(file: &Path) -> Result<Seeds, CliError> {
+/// Writes the seed of `bug` to a list, or else to the file that defines the bug.
+fn record(seeds: &Seeds, bug: Bug, list: Option<&Path>) -> Result<(), CliError> {
+    let (file, seed) = (list.unwrap_or(Path::new(bug.file())), seeds.get(bug));
+    let text = match list {
+        Some(_) => Ok(seeds.to_string()),
+        None if seed == bug.seed() => return Ok(()),
+        None => fs::read_to_string(file).map(|text| bugs::with_recorded_seed(&text, bug, seed)),
+    };
+    text.and_then(|text| fs::write(file, text)).map_err(|error| file_error(file, &error))
+}
+
+/// Reads the seeds from a list, which need not exist yet, or else from the `.bugs` files.
+pub fn read_seeds(list: Option<&Path>) -> Result<Seeds, CliError> {
+    let Some(file) = list else { return Ok(Seeds::recorded()) };
     match fs::read_to_string(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Seeds::default()),
         Err(error) => Err(file_error(file, &error)),
@@ -109,7 +120,7 @@ fn replay_all(args: &BugsArgs) -> Answer {
     let dir = &args.regressions;
     let mut all = true;
     for file in replay::stored(dir).map_err(|error| file_error(dir, &error))? {
-        match replay::replay_planted(&read_plan(&file)?) {
+        match replay::replay_planted(&read_plan(&file)?.plan) {
             Ok(None) => {}
             Ok(Some(bug)) => say!("{} still fails with {bug}", file.display()),
             Err(bad) => {

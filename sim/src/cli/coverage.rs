@@ -43,7 +43,9 @@ pub fn coverage(args: &CoverageArgs) -> Answer {
     };
     let mut passed = true;
     for seed in (start..end).skip(args.worker).step_by(args.workers.get()) {
-        let tally = Sweep { threads: 1, ..Sweep::new(seed..seed + 1, Engine::Raw) }.run(|| {});
+        let mut sweep = Sweep::new(seed..seed + 1, Engine::Raw);
+        sweep.threads = 1;
+        let tally = sweep.run(|| {});
         tally.failures.iter().for_each(|failure| say!("{failure}"));
         passed &= tally.failures.is_empty();
         if (seed - start).is_multiple_of(REPLAY_EVERY) && !replay_matches(seed) {

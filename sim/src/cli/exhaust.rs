@@ -4,12 +4,14 @@ use std::time::Instant;
 use std::{fs, thread};
 
 use clap::Args;
-use quorate_core::planted::Bug;
+use quorate_sim::base::bug::Bug;
+use quorate_sim::report::summary::Summary;
 use quorate_sim::run::Engine;
 use quorate_sim::search::model_check::{Bounds, UNSOUND, search};
+use quorate_sim::search::origin::bug_variable;
 use quorate_sim::search::parallel::in_order;
 
-use crate::{Answer, CliError, bug, check_build};
+use crate::{Answer, CliError, check_build};
 
 /// What to try.
 #[derive(Args)]
@@ -21,7 +23,7 @@ pub struct ExhaustArgs {
     #[arg(long)]
     all: bool,
     /// Enable this planted bug (requires a build with planted bugs).
-    #[arg(long = "bug", value_parser = bug)]
+    #[arg(long = "bug")]
     planted: Option<Bug>,
 }
 
@@ -33,16 +35,20 @@ pub fn exhaust(args: &ExhaustArgs) -> Answer {
     }
     let asked = if args.all { args.bounds.each_alone() } else { vec![args.bounds] };
     let processors = thread::available_parallelism().map_or(1, usize::from);
-    let (mut all_held, mut states, begun) = (true, 0, Instant::now());
+    let (mut failure, mut states, begun) = (None, 0, Instant::now());
     let try_all = |bounds: &Bounds| (*bounds, search(bounds, args.planted));
     in_order(&asked, processors, try_all, |(bounds, report)| {
         say!("{bounds}\n{report}\n");
-        all_held &= report.violation.is_none();
+        failure = failure.take().or(report.violation);
         states += report.states;
     });
     let took = begun.elapsed().as_secs_f64();
     say!("{states} states, {} searches, {took:.1} s{}", asked.len(), memory());
-    Ok(all_held)
+    let Some((violation, path)) = failure else { return Ok(true) };
+    // Only a plan can be shrunk and drawn as a timeline.
+    let next = format!("make sweep SEEDS=1..1001{}", bug_variable(args.planted));
+    say!("\n{}", Summary::of_steps(&violation, &path, next));
+    Ok(false)
 }
 
 /// The most memory that this process has used, where the system tells.

@@ -8,10 +8,13 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use quorate_core::planted::Bug;
+use quorate_sim::base::bug::Bug;
+use quorate_sim::plan::text::Format;
+use quorate_sim::report::summary::Replay;
 use quorate_sim::run::Engine;
 use quorate_sim::search::explore::compare::{Comparison, Cost, Way};
 use quorate_sim::search::explore::{FOLDER, Finding, Search};
+use quorate_sim::search::origin::Origin;
 use quorate_sim::search::shrink::Budget;
 
 use super::bugs::read_seeds;
@@ -35,11 +38,14 @@ pub struct ExploreArgs {
     #[arg(long)]
     seed: Option<u64>,
     /// Enable this planted bug (requires a build with planted bugs).
-    #[arg(long, value_parser = crate::bug)]
+    #[arg(long)]
     bug: Option<Bug>,
     /// Directory in which to save a failing plan.
     #[arg(long, default_value = FOLDER)]
     folder: PathBuf,
+    /// Format of that plan: 2, unless the plan needs format 3; or 3.
+    #[arg(long, default_value = "2")]
+    format: Format,
     /// Number of parallel runs (default: the number of CPUs).
     #[arg(long)]
     threads: Option<usize>,
@@ -52,13 +58,13 @@ pub struct ExploreArgs {
     /// Number of searches per bug and strategy for --compare, which reports the median.
     #[arg(long, default_value_t = 1)]
     times: u64,
-    /// File with the recorded seed of each planted bug, for --compare.
-    #[arg(long, default_value = "sim/src/search/bugs/seeds.txt")]
-    seeds: PathBuf,
+    /// File with the recorded seed of each planted bug, for --compare (default: sim/bugs).
+    #[arg(long)]
+    seeds: Option<PathBuf>,
 }
 
 pub fn explore(args: &ExploreArgs) -> Answer {
-    check_build(Engine::Raw, args.bug.or(args.compare.map(|_| Bug::ALL[0])))?;
+    check_build(Engine::Raw, args.bug.or(args.compare.and(Bug::all().next())))?;
     let by_clock = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |time| time.as_secs());
     let seed = args.seed.unwrap_or_else(by_clock);
     let threads = args.threads.or_else(|| Some(thread::available_parallelism().ok()?.get()));
@@ -83,8 +89,13 @@ pub fn explore(args: &ExploreArgs) -> Answer {
 
 /// Writes a plan that fails, and says how to go on.
 fn report(args: &ExploreArgs, found: &Finding) -> Result<(), CliError> {
-    let saved = found.save(&args.folder, args.bug);
+    let saved = found.save(&args.folder, args.bug, args.format);
     say!("{}", saved.map_err(|error| file_error(&args.folder, &error))?);
+    let origin = Origin::File(found.file(&args.folder, args.format));
+    if let Some(summary) = Replay::new(found.plan.clone(), origin, Engine::Raw, args.bug).summary()
+    {
+        say!("\n{summary}");
+    }
     Ok(())
 }
 
@@ -115,8 +126,8 @@ fn compare(args: &ExploreArgs, count: usize, seed: u64, threads: usize) -> Answe
 
 /// The bugs with the highest recorded seeds.
 fn candidates(args: &ExploreArgs) -> Result<Vec<Bug>, CliError> {
-    let seeds = read_seeds(&args.seeds)?;
-    let mut all = Bug::ALL.to_vec();
+    let seeds = read_seeds(args.seeds.as_deref())?;
+    let mut all: Vec<Bug> = Bug::all().collect();
     // One without a seed may take any number.
     all.sort_by_key(|bug| Reverse(seeds.get(*bug).unwrap_or(u64::MAX)));
     all.truncate(args.among);

@@ -4,29 +4,30 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_core::planted::Bug;
+use quorate_sim::base::bug::Bug;
 use quorate_sim::base::trace::Reader;
+use quorate_sim::plan::text::Format;
 use quorate_sim::plan::types::Plan;
 use quorate_sim::report::page::Recorder;
+use quorate_sim::report::skipped::skipped_faults;
+use quorate_sim::report::summary::{Replay, Summary};
 use quorate_sim::run::simulate_cluster;
 use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
 use quorate_sim::run::{Engine, Outcome};
+use quorate_sim::search::origin::{Origin, bug_variable};
 
-use crate::{Answer, CliError, bug, check_build, file_error, read_plan, show};
+use super::source::Source;
+use crate::{Answer, CliError, check_build, file_error, show};
 
 #[derive(Args)]
 pub struct RunArgs {
-    /// Seed from which the plan is generated.
-    #[arg(long, required_unless_present = "plan")]
-    seed: Option<u64>,
+    #[command(flatten)]
+    source: Source,
     /// Simulation engine: raw (an event queue, faster) or madsim (async tasks).
     #[arg(long, default_value_t = Engine::Raw)]
     engine: Engine,
-    /// Run the plan in this file instead of generating one from a seed.
-    #[arg(long)]
-    plan: Option<PathBuf>,
     /// Enable this planted bug (requires a build with planted bugs).
-    #[arg(long = "bug", value_parser = bug)]
+    #[arg(long = "bug")]
     planted: Option<Bug>,
     /// Do not print the plan and the events.
     #[arg(long)]
@@ -38,23 +39,15 @@ pub struct RunArgs {
     #[arg(long)]
     history: Option<PathBuf>,
     /// Run only this small world, such as "Raft" or "leases", instead of the cluster.
-    #[arg(long, value_parser = world, conflicts_with_all = ["planted", "html", "history"])]
+    #[arg(long, value_parser = world, conflicts_with_all = ["html", "history"])]
     world: Option<SmallWorld>,
 }
 
 pub fn run_one(args: &RunArgs) -> Answer {
     check_build(args.engine, args.planted)?;
-    let plan = match &args.plan {
-        Some(file) => read_plan(file)?,
-        None => Plan::of(args.seed.unwrap_or_default(), args.planted),
-    };
+    let (plan, _) = args.source.read(args.planted)?;
     if let Some(world) = args.world {
-        let verdict = world.run(plan.settings.seed, args.printer());
-        match &verdict {
-            Ok(()) => say!("verdict: everything held"),
-            Err(violation) => say!("verdict: VIOLATION of {violation}"),
-        }
-        return Ok(verdict.is_ok());
+        return Ok(run_world(args, world, plan.settings.seed));
     }
     // As in a sweep, a failure of the cluster takes precedence over that of a small world.
     let world_failure = WorldFailure::of_plan(&plan, args.planted)
@@ -67,13 +60,32 @@ pub fn run_one(args: &RunArgs) -> Answer {
     if let Some(file) = &args.history {
         write_history(&outcome, file)?;
     }
+    if outcome.verdict.is_err()
+        && let Some(summary) =
+            Replay::new(plan, args.source.origin(), args.engine, args.planted).summary()
+    {
+        say!("\n{summary}");
+    }
     Ok(outcome.verdict.is_ok())
+}
+
+fn run_world(args: &RunArgs, world: SmallWorld, seed: u64) -> bool {
+    Bug::activate(args.planted);
+    let Err(violation) = world.run(seed, args.printer()) else {
+        say!("verdict: everything held");
+        return true;
+    };
+    say!("verdict: VIOLATION of {violation}");
+    if let Some(failure) = WorldFailure::find([world], seed) {
+        say!("\n{}", Summary::of_world(&failure, seed, args.planted));
+    }
+    false
 }
 
 fn show_world(
     args: &RunArgs,
     failure: WorldFailure,
-    cluster: Outcome,
+    mut cluster: Outcome,
 ) -> Result<Outcome, CliError> {
     if !args.quiet {
         say!("# The cluster passes. Steps of the small world \"{}\":", failure.world.name());
@@ -81,15 +93,17 @@ fn show_world(
     }
     say!("verdict: VIOLATION of {}\nhash: {:016x}", failure.violation, cluster.hash);
     args.write_page(|command| failure.page(command))?;
-    Ok(Outcome { verdict: Err(failure.violation), ..cluster })
+    cluster.verdict = Err(failure.violation);
+    Ok(cluster)
 }
 
 fn show_cluster(args: &RunArgs, plan: &Plan) -> Result<Outcome, CliError> {
     if !args.quiet {
-        show(plan);
+        show(&plan.text(Format::V3));
     }
     let (recorder, mut reader) = (Recorder::default(), args.printer());
-    if args.html.is_some() {
+    let is_file = matches!(args.source.origin(), Origin::File(_));
+    if args.html.is_some() || is_file {
         reader = Some(recorder.reader(reader));
     }
     let outcome = simulate_cluster(plan.clone(), args.engine, args.planted, reader);
@@ -100,6 +114,8 @@ fn show_cluster(args: &RunArgs, plan: &Plan) -> Result<Outcome, CliError> {
     args.write_page(|command| recorder.page(plan, command, &outcome))?;
     if outcome.verdict.is_err() {
         say!("shrink: make shrink {}", args.make_variables());
+    } else if is_file {
+        args.source.warn(&skipped_faults(plan, &recorder.take()));
     }
     Ok(outcome)
 }
@@ -111,11 +127,7 @@ impl RunArgs {
 
     /// The variables that select this run in `make sim` and `make shrink`.
     fn make_variables(&self) -> String {
-        let bug = self.planted.map_or_else(String::new, |bug| format!(" BUG={bug}"));
-        match &self.plan {
-            Some(file) => format!("PLAN={}{bug}", file.display()),
-            None => format!("SEED={}{bug}", self.seed.unwrap_or_default()),
-        }
+        format!("{}{}", self.source.origin(), bug_variable(self.planted))
     }
 
     /// Writes the page, if requested. `render` receives the command that repeats this run.

@@ -7,25 +7,29 @@ use std::time::Duration;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate_core::planted::Bug;
+use quorate_sim::base::bug::Bug;
+use quorate_sim::plan::text::Format;
 use quorate_sim::plan::types::Plan;
+use quorate_sim::report::summary::Replay;
 use quorate_sim::run::Engine;
 use quorate_sim::run::small_worlds::WorldFailure;
+use quorate_sim::search::origin::{Origin, bug_variable};
 use quorate_sim::search::shrink::{Budget, Shrunk, Size, shrink};
 use quorate_sim::search::sweep::Failure;
 
-use crate::{Answer, CliError, check_build, file_error, read_plan, show};
+use super::source::Source;
+use crate::{Answer, CliError, check_build, file_error, show};
 
 #[derive(Args)]
 pub struct ShrinkArgs {
-    /// Seed from which the plan is generated.
-    #[arg(long, required_unless_present = "plan")]
-    seed: Option<u64>,
-    /// Shrink the plan in this file instead of generating one from a seed.
+    #[command(flatten)]
+    source: Source,
+    /// Format of the result: 2 or 3 (default: 2, unless the input is in format 3 or the plan needs
+    /// it). Format 3 lists only the settings that the failure needs.
     #[arg(long)]
-    plan: Option<PathBuf>,
+    format: Option<Format>,
     /// Enable this planted bug (default: the bug that the plan file names, if any).
-    #[arg(long, value_parser = crate::bug)]
+    #[arg(long)]
     bug: Option<Bug>,
     /// Also write the shrunk plan to this file.
     #[arg(long)]
@@ -38,27 +42,75 @@ pub struct ShrinkArgs {
     runs: u64,
 }
 
+/// A plan to shrink.
+struct Job {
+    plan: Plan,
+    origin: Origin,
+    bug: Option<Bug>,
+    format: Format,
+    budget: Budget,
+    out: Option<PathBuf>,
+}
+
 pub fn shrink_one(args: &ShrinkArgs) -> Answer {
-    let plan = match &args.plan {
-        Some(file) => read_plan(file)?,
-        None => Plan::of(args.seed.unwrap_or_default(), args.bug),
-    };
+    let (plan, default) = args.source.read(args.bug)?;
     let bug = args.bug.or_else(|| plan.expect.broken.map(|broken| broken.bug));
     check_build(Engine::Raw, bug)?;
     let budget = Budget { runs: args.runs, time: Duration::from_secs(args.seconds) };
-    let text = shrink_plan(&plan, bug, budget)?;
-    if let Some(file) = &args.out {
-        fs::write(file, &text).map_err(|error| file_error(file, &error))?;
-    }
-    show(&text);
+    let format = output_format(&plan, bug, args.format, default)?;
+    Job { plan, origin: args.source.origin(), bug, format, budget, out: args.out.clone() }.run()?;
     Ok(true)
 }
 
 /// Shrinks the plan of a failed seed of a sweep.
-pub fn shrink_failure(failure: &Failure) -> Result<(), CliError> {
-    let plan = Plan::of(failure.seed, failure.planted);
-    show(&shrink_plan(&plan, failure.planted, Budget::default())?);
-    Ok(())
+pub fn shrink_failure(failure: &Failure, format: Option<Format>) -> Result<(), CliError> {
+    let (plan, origin, bug) = (failure.plan(), failure.origin(), failure.planted);
+    let format = output_format(&plan, bug, format, plan.format(Format::V2))?;
+    Job { plan, origin, bug, format, budget: Budget::default(), out: None }.run()
+}
+
+fn output_format(
+    plan: &Plan,
+    bug: Option<Bug>,
+    requested: Option<Format>,
+    default: Format,
+) -> Result<Format, CliError> {
+    // The result names its bug.
+    let new_bug = bug.filter(|bug| !bug.is_in_format2());
+    match (requested, new_bug) {
+        (Some(Format::V2), Some(bug)) => Err(CliError(format!("format 2 has no bug {bug}"))),
+        (Some(Format::V2), None) => Ok(plan.to_text(Format::V2).map(|_| Format::V2)?),
+        (Some(format), _) => Ok(format),
+        (None, Some(_)) => Ok(Format::V3),
+        (None, None) => Ok(default),
+    }
+}
+
+impl Job {
+    fn run(self) -> Result<(), CliError> {
+        let Self { plan, origin, bug, format, budget, out } = self;
+        let shrunk = with_progress(|each| shrink(plan.clone(), bug, format, budget, each));
+        let shrunk = shrunk.ok_or_else(|| nothing_to_shrink(&plan, bug))?;
+        let end = match shrunk.complete {
+            true => "no further reduction found",
+            false => "stopped at --seconds or --runs; shrink the result again to continue",
+        };
+        eprintln!("{} runs in {:.1} s; {end}", shrunk.runs, shrunk.took.as_secs_f64());
+        let text = text(&shrunk, bug, format);
+        // Even if the file cannot be written, the result is printed.
+        let write = |file| fs::write(file, &text).map_err(|error| file_error(file, &error));
+        let written = out.as_deref().map_or(Ok(()), write);
+        show(&text);
+        written?;
+        let save = format!("make shrink {origin}{} FORMAT=3 OUT=small.plan", bug_variable(bug));
+        let replay =
+            Replay::new(shrunk.plan, out.clone().map_or(origin, Origin::File), Engine::Raw, bug);
+        let next = if out.is_some() { replay.command() + " HTML=run.html" } else { save };
+        if let Some(summary) = replay.summary() {
+            show(&summary.with_next(next).as_comments());
+        }
+        Ok(())
+    }
 }
 
 /// Explains why a plan could not be shrunk.
@@ -68,40 +120,25 @@ fn nothing_to_shrink(plan: &Plan, bug: Option<Bug>) -> CliError {
         None => format!("seed {seed}: nothing to shrink: the plan passes on the raw engine"),
         Some(WorldFailure { violation, .. }) => format!(
             "seed {seed}: nothing to shrink: the cluster passes, and the small world that fails \
-             does not use the cluster's plan\n  {}\n  replay: make sim SEED={seed}",
-            violation.what
+             does not use the cluster's plan\n  {}\n  replay: make sim SEED={seed}{}",
+            violation.what,
+            bug_variable(bug)
         ),
     })
 }
 
-fn shrink_plan(plan: &Plan, bug: Option<Bug>, budget: Budget) -> Result<String, CliError> {
-    let seed = plan.settings.seed;
-    let shrunk = with_progress(|each| shrink(plan.clone(), bug, budget, each));
-    let shrunk = shrunk.ok_or_else(|| nothing_to_shrink(plan, bug))?;
-    eprintln!(
-        "{} runs in {:.1} s; {}",
-        shrunk.runs,
-        shrunk.took.as_secs_f64(),
-        if shrunk.complete {
-            "no further reduction found"
-        } else {
-            "stopped at --seconds or --runs"
-        }
-    );
-    Ok(text(&shrunk, seed, bug))
-}
-
 /// The plan, with remarks above it about where it comes from and what it breaks.
-fn text(shrunk: &Shrunk, seed: u64, bug: Option<Bug>) -> String {
+fn text(shrunk: &Shrunk, bug: Option<Bug>, format: Format) -> String {
+    let seed = shrunk.plan.settings.seed;
     let with = bug.map_or_else(String::new, |bug| format!(" with {bug}"));
     let mut text = format!("# From seed {seed}{with}: {},\n", shrunk.before);
     // Writing into a string cannot fail.
-    let _ = writeln!(text, "# shrunk to {}.", Size::of(&shrunk.plan));
+    let _ = writeln!(text, "# shrunk to {}.", Size::from(&shrunk.plan));
     let violation = shrunk.violation.as_ref().map(ToString::to_string).unwrap_or_default();
     for line in violation.lines() {
         let _ = writeln!(text, "# {line}");
     }
-    text + &shrunk.plan.to_string()
+    text + &shrunk.plan.text(format)
 }
 
 /// Shrinks something, and shows the progress on a terminal.

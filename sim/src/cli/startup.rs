@@ -5,14 +5,32 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate_sim::base::bug::Bug;
 use quorate_sim::base::trace::Reader;
+use quorate_sim::report::page::Recorder;
+use quorate_sim::report::summary::Summary;
+use quorate_sim::run::Engine;
 use quorate_sim::run::startup::StartupPlan;
+use quorate_sim::search::origin::{Origin, bug_variable};
 
-use crate::{Answer, file_error, show};
+use super::source::read_text;
+use crate::{Answer, check_build, file_error, show};
+
+#[derive(Args)]
+pub struct StartupArgs {
+    #[command(flatten)]
+    plans: Plans,
+    /// Enable this planted bug (requires a build with planted bugs).
+    #[arg(long)]
+    bug: Option<Bug>,
+    /// Also write the shrunk plan of a failure to this file.
+    #[arg(long)]
+    out: Option<PathBuf>,
+}
 
 #[derive(Args)]
 #[group(required = true, multiple = false)]
-pub struct StartupArgs {
+struct Plans {
     /// Run the startup plan of this seed, and show every event.
     #[arg(long)]
     seed: Option<u64>,
@@ -25,18 +43,22 @@ pub struct StartupArgs {
 }
 
 pub fn startup(args: &StartupArgs) -> Answer {
-    let held = if let Some(mut seeds) = args.seeds.clone() {
-        seeds.all(|seed| holds(&StartupPlan::draw(seed), None))
-    } else {
-        let plan = match &args.plan {
-            Some(file) => {
-                let text = fs::read_to_string(file).map_err(|error| file_error(file, &error))?;
-                text.parse().map_err(|error| file_error(file, &error))?
-            }
-            None => StartupPlan::draw(args.seed.unwrap_or_default()),
-        };
+    check_build(Engine::Raw, args.bug)?;
+    Bug::activate(args.bug);
+    let Plans { seed, plan, seeds } = &args.plans;
+    let replay = |plan: StartupPlan, variable: String| {
         show(&plan);
-        holds(&plan, Some(Box::new(|line| say!("{line}"))))
+        holds(args, &plan, &variable, Some(Box::new(|line| say!("{line}"))))
+    };
+    let held = if let Some(file) = plan {
+        let plan: StartupPlan = read_text(file)?.parse().map_err(|it| file_error(file, &it))?;
+        replay(plan, Origin::File(file.clone()).to_string())?
+    } else if let Some(seed) = seed {
+        replay(StartupPlan::draw(*seed), format!("SEED={seed}"))?
+    } else {
+        let run = |seed| holds(args, &StartupPlan::draw(seed), &format!("SEED={seed}"), None);
+        let mut results = seeds.clone().unwrap_or_default().map(run);
+        results.find(|result| !matches!(result, Ok(true))).unwrap_or(Ok(true))?
     };
     if held {
         say!("verdict: everything held");
@@ -44,9 +66,21 @@ pub fn startup(args: &StartupArgs) -> Answer {
     Ok(held)
 }
 
-fn holds(plan: &StartupPlan, reader: Option<Reader>) -> bool {
-    let Err(violation) = plan.run(reader) else { return true };
-    say!("# verdict: {violation}\n# shrunk to:");
-    show(&plan.shrink(violation.invariant));
-    false
+/// Runs the plan that a make `variable` selects. If it fails, prints the shrunk plan and a summary.
+fn holds(args: &StartupArgs, plan: &StartupPlan, variable: &str, reader: Option<Reader>) -> Answer {
+    let Err(violation) = plan.run(reader) else { return Ok(true) };
+    say!("# verdict: {}\n# shrunk to:", violation.to_string().replace('\n', "\n# "));
+    let (shrunk, recorder) = (plan.shrink(violation.invariant), Recorder::default());
+    show(&shrunk);
+    let variables = match &args.out {
+        Some(file) => {
+            fs::write(file, shrunk.to_string()).map_err(|error| file_error(file, &error))?;
+            Origin::File(file.clone()).to_string()
+        }
+        None => format!("{variable} OUT=small.plan"),
+    };
+    let violation = shrunk.run(Some(recorder.reader(None))).err().unwrap_or(violation);
+    let next = format!("make startup {variables}{}", bug_variable(args.bug));
+    show(&Summary::of_steps(&violation, &recorder.take(), next).as_comments());
+    Ok(false)
 }

@@ -225,7 +225,7 @@ pub fn send(cluster: &mut Cluster, member: usize, envelope: Envelope, size: usiz
     let scheduled = &mut cluster.out.scheduled;
     let mut schedule = |time, message| scheduled.push((time, Event::Deliver(message)));
     let message = Outgoing { envelope, size, over };
-    cluster.network.send(cluster.now, message, &mut cluster.out.counters, &mut schedule);
+    cluster.network.transmit(cluster.now, message, &mut cluster.out.counters, &mut schedule);
 }
 
 /// Sends one message after the other, so that a fault can come between any two.

@@ -11,6 +11,7 @@ use crate::plan::types::{Actor, Stream};
 
 /// Something that happens at a certain time.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Event {
     /// A machine starts its process.
     Start {
@@ -160,6 +161,7 @@ pub enum Event {
 
 /// Where an event happens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Location {
     /// In an actor of a member.
     Actor(usize, Actor),

@@ -110,7 +110,7 @@ impl Cluster {
         Self {
             now: 0,
             hosts: (0..machines).map(|host| Host::new(host >= members)).collect(),
-            network: Network::new(&plan.settings),
+            network: Network::with_settings(&plan.settings),
             releases: Releases::default(),
             introduced: Introduced::new(),
             late_responses: LateResponses::default(),

@@ -16,6 +16,7 @@ use crate::cluster::event::Event;
 use crate::cluster::hooks::{Hooks, Injector};
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name, consensus, lifecycle, links, process, wal_writer};
+use crate::plan::text::format2;
 use crate::plan::types::{Fault, FaultKind, InFlight, Moment, Plan, Target, Trigger, Who};
 
 impl Injector for Faults {
@@ -98,7 +99,9 @@ impl Faults {
         }
         let fault = cluster.plan.faults[index].clone();
         let targets = targets(cluster, fault.what.target(), it);
-        cluster.log(format_args!("begin {fault}{}", Targets(&targets)));
+        let line = format!("begin {fault}{}", Targets(&targets));
+        // The hash of a stored plan does not depend on the keywords that format 3 renamed.
+        cluster.out.trace.event_hashed_as(cluster.now, &line, &format2::old_keywords(&line));
         let mut active = Active { index, targets: Vec::new(), links: Vec::new() };
         active.targets.extend(targets.iter().map(|member| (*member, cluster.hosts[*member].boots)));
         active.links = partitions::links(cluster, &fault.what, &targets);
@@ -201,39 +204,6 @@ impl fmt::Display for Targets<'_> {
     }
 }
 
-impl FaultKind {
-    /// The members that it hits; none for a cut, which names links.
-    fn target(&self) -> Option<Target> {
-        match self {
-            Self::Crash(target)
-            | Self::PowerLoss(target)
-            | Self::Stop(target)
-            | Self::Pause(target)
-            | Self::Stall(target, _)
-            | Self::SlowDisk(target, _)
-            | Self::FailingDisk(target)
-            | Self::FullDisk(target)
-            | Self::Wipe(target)
-            | Self::LoseStore(target)
-            | Self::OldCopy(target)
-            | Self::Rot(target, _)
-            | Self::Isolate { target, .. }
-            | Self::Loss(target, _)
-            | Self::Duplicate(target, _)
-            | Self::Reorder(target, ..)
-            | Self::Delay(target, ..)
-            | Self::Undialled(target)
-            | Self::Moved(target)
-            | Self::OneWay(target)
-            | Self::Strangers(target)
-            | Self::Drift(target, _)
-            | Self::Jump(target, _)
-            | Self::Members(target, _) => Some(*target),
-            Self::Cut(..) => None,
-        }
-    }
-}
-
 pub fn schedule_faults(cluster: &mut Cluster) {
     for index in 0..cluster.plan.faults.len() {
         if let Trigger::At(time) = cluster.plan.faults[index].when {
@@ -307,7 +277,7 @@ fn apply_fault(
             let one = (*target != Target::All).then(|| targets.first().copied());
             // Without a leader, a fault of the leader hits nobody, and not everybody.
             if one != Some(None) {
-                cluster.network.begin_fault(id, what, one.flatten());
+                cluster.network.inject(id, what, one.flatten());
             }
         }
         FaultKind::Undialled(_) => {

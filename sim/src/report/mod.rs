@@ -1,3 +1,9 @@
 //! Presents a run to a person.
 
+#[cfg(not(target_family = "wasm"))]
+mod events;
 pub mod page;
+#[cfg(not(target_family = "wasm"))]
+pub mod skipped;
+#[cfg(not(target_family = "wasm"))]
+pub mod summary;

@@ -7,19 +7,22 @@ mod outcome;
 #[cfg(not(target_family = "wasm"))]
 pub mod small_worlds;
 pub mod startup;
+#[cfg(test)]
+mod tests;
 pub mod world;
 
 use std::fmt;
 use std::str::FromStr;
 use std::thread;
 
-use quorate_core::planted::Bug;
-
 pub use self::outcome::Outcome;
+use crate::base::bug::Bug;
 use crate::base::panics;
 use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
 use crate::base::watchdog;
+#[allow(deprecated)]
+pub use crate::compat::{run, run_cluster};
 use crate::plan::types::Plan;
 #[cfg(not(target_family = "wasm"))]
 use crate::run::small_worlds::try_small_worlds;
@@ -86,14 +89,15 @@ pub fn simulate(
     let (seed, has_small_worlds) = (plan.settings.seed, has_small_worlds(&plan, planted));
     let mut outcome = simulate_cluster(plan, engine, planted, reader);
     if has_small_worlds && outcome.verdict.is_ok() {
+        Bug::activate(planted);
         outcome.verdict = try_small_worlds(seed);
     }
     outcome
 }
 
-/// Whether a run includes the model worlds. Planted bugs are enabled only in the cluster.
+/// Whether a run includes the model worlds. The released bugs must be found without them.
 pub(crate) fn has_small_worlds(plan: &Plan, planted: Option<Bug>) -> bool {
-    plan.settings.small_worlds && planted.is_none()
+    plan.settings.small_worlds && !planted.is_some_and(Bug::is_in_format2)
 }
 
 /// Like [`simulate`], but without the model worlds and the startup plan.

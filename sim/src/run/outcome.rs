@@ -23,6 +23,7 @@ impl Outcome {
 
 /// The result of a run.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Outcome {
     /// Whether everything held.
     pub verdict: Result<(), Violation>,

@@ -9,10 +9,10 @@
 
 use std::sync::mpsc;
 
-use quorate_core::planted::Bug;
 use quorate_testkit::narration::{NEW_RUN, with_reader};
 use quorate_testkit::worlds::{ALL, World};
 
+use crate::base::bug::Bug;
 use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
 use crate::base::{panics, watchdog};
@@ -93,6 +93,7 @@ impl WorldFailure {
     #[must_use]
     pub fn of_plan(plan: &Plan, planted: Option<Bug>) -> Option<Self> {
         let seed = has_small_worlds(plan, planted).then_some(plan.settings.seed)?;
+        Bug::activate(planted);
         Self::find(SmallWorld::of_seed(seed), seed)
     }
 

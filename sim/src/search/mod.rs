@@ -4,6 +4,7 @@ pub mod bugs;
 pub mod explore;
 #[cfg(not(target_family = "wasm"))]
 pub mod model_check;
+pub mod origin;
 pub mod parallel;
 pub mod replay;
 pub mod shrink;
@@ -11,10 +12,10 @@ pub mod sweep;
 
 use std::path::Path;
 
-use quorate_core::planted::Bug;
-
 use self::explore::{FOLDER, Finding};
+use crate::base::bug::Bug;
 use crate::base::watchdog::{Guard, watch};
+use crate::plan::text::Format;
 use crate::plan::types::Plan;
 
 /// Watches the run of a plan that no seed generates. If it hangs, the plan is saved to a file.
@@ -22,7 +23,7 @@ fn watch_plan(plan: &Plan, planted: Option<Bug>) -> Guard {
     let plan = plan.clone();
     watch(move |violation| {
         let found = Finding { plan: plan.clone(), violation };
-        let saved = found.save(Path::new(FOLDER), planted);
+        let saved = found.save(Path::new(FOLDER), planted, Format::V2);
         saved.unwrap_or_else(|error| format!("{plan}\n{}\n{FOLDER}: {error}", found.violation))
     })
 }

@@ -13,8 +13,7 @@
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 
-use quorate_core::planted::Bug;
-
+use crate::base::bug::Bug;
 use crate::base::counters::{Counter, Counters};
 use crate::base::violation::Violation;
 use crate::plan::types::{Broken, Expect, Plan};
@@ -23,6 +22,7 @@ use crate::run::{Engine, simulate};
 
 /// What is wrong with a stored plan.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Bad {
     /// An invariant does not hold, without any planted bug.
     Fails(Violation),

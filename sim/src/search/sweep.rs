@@ -14,19 +14,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-use quorate_core::planted::Bug;
-
+use super::origin::{Origin, bug_variable};
+use crate::base::bug::Bug;
 use crate::base::counters::Counters;
 use crate::base::fate::mix;
 use crate::base::time::Micros;
 use crate::base::violation::Violation;
 use crate::base::watchdog;
+use crate::plan::generator::Generator;
 use crate::plan::types::Plan;
 use crate::run::world::Fields;
 use crate::run::{Engine, simulate};
 
 /// What to run.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Sweep {
     /// The seeds.
     pub seeds: Range<u64>,
@@ -34,6 +36,8 @@ pub struct Sweep {
     pub engine: Engine,
     /// A planted bug, in a build that has them.
     pub planted: Option<Bug>,
+    /// Which plans the seeds generate.
+    pub generator: Generator,
     /// How many runs at once.
     pub threads: usize,
     /// End when so many seeds have failed, with the lowest of them.
@@ -42,6 +46,7 @@ pub struct Sweep {
 
 /// The results of many runs, added up.
 #[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct Tally {
     /// How many there were.
     pub runs: u64,
@@ -59,6 +64,7 @@ pub struct Tally {
 
 /// A run in which an invariant did not hold.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Failure {
     /// Its seed.
     pub seed: u64,
@@ -66,6 +72,8 @@ pub struct Failure {
     pub engine: Engine,
     /// The planted bug that it ran with.
     pub planted: Option<Bug>,
+    /// The generator of its plan.
+    pub generator: Generator,
     /// What did not hold.
     pub violation: Violation,
 }
@@ -74,14 +82,21 @@ impl Failure {
     /// Two lines: what did not hold, and the command that shows it again.
     #[must_use]
     pub fn with_replay(&self) -> String {
-        let (Self { seed, engine, violation, .. }, bug) = (self, self.bug());
-        format!(
-            "seed {seed}, engine {engine}: {violation}\n  replay: make sim SEED={seed} ENGINE={engine}{bug}"
-        )
+        let Self { seed, engine, violation, .. } = self;
+        let replay = format!("{} ENGINE={engine}{}", self.origin(), bug_variable(self.planted));
+        format!("seed {seed}, engine {engine}: {violation}\n  replay: make sim {replay}")
     }
 
-    fn bug(&self) -> String {
-        self.planted.map_or_else(String::new, |bug| format!(" BUG={bug}"))
+    /// The plan that failed.
+    #[must_use]
+    pub fn plan(&self) -> Plan {
+        self.generator.plan(self.seed, self.planted)
+    }
+
+    /// Where that plan comes from.
+    #[must_use]
+    pub fn origin(&self) -> Origin {
+        Origin::Seed(self.seed, self.generator)
     }
 }
 
@@ -89,7 +104,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.with_replay())?;
         if self.violation.is_shrinkable() {
-            write!(f, "\n  shrink: make shrink SEED={}{}", self.seed, self.bug())?;
+            write!(f, "\n  shrink: make shrink {}{}", self.origin(), bug_variable(self.planted))?;
         }
         Ok(())
     }
@@ -100,7 +115,14 @@ impl Sweep {
     #[must_use]
     pub fn new(seeds: Range<u64>, engine: Engine) -> Self {
         let threads = thread::available_parallelism().map_or(1, usize::from);
-        Self { seeds, engine, planted: None, threads, enough: usize::MAX }
+        Self {
+            seeds,
+            engine,
+            planted: None,
+            generator: Generator::Current,
+            threads,
+            enough: usize::MAX,
+        }
     }
 
     /// Runs them. `each` is called after every run.
@@ -132,10 +154,10 @@ impl Sweep {
     }
 
     fn run_one(&self, seed: u64) -> Tally {
-        let (engine, planted) = (self.engine, self.planted);
-        let failed = move |violation| Failure { seed, engine, planted, violation };
+        let Self { engine, planted, generator, .. } = *self;
+        let failed = move |violation| Failure { seed, engine, planted, generator, violation };
         let _guard = watchdog::watch(move |violation| failed(violation).with_replay());
-        let outcome = simulate(Plan::of(seed, planted), engine, planted, None);
+        let outcome = simulate(generator.plan(seed, planted), engine, planted, None);
         let failure = outcome.verdict.err().map(failed);
         Tally {
             runs: 1,
@@ -156,15 +178,5 @@ impl Tally {
         self.simulated += other.simulated;
         self.fields.merge(&other.fields);
         self.hash = self.hash.wrapping_add(other.hash);
-    }
-
-    /// Panics with the commands to replay the failures, if there are any.
-    ///
-    /// # Panics
-    /// If a run failed.
-    pub fn assert_all_held(&self) {
-        let lines: Vec<String> = self.failures.iter().take(5).map(ToString::to_string).collect();
-        let (failed, runs) = (self.failures.len(), self.runs);
-        assert!(failed == 0, "{failed} of {runs} runs failed:\n{}", lines.join("\n"));
     }
 }

@@ -11,7 +11,9 @@ use quorate_sim::search::sweep::Sweep;
 /// One hash for some seeds, whatever the order in which they ran.
 fn hash(engine: Engine, seeds: std::ops::Range<u64>, threads: usize) -> u64 {
     assert!(engine.is_built(), "{NO_MADSIM}");
-    Sweep { threads, ..Sweep::new(seeds, engine) }.run(|| {}).hash
+    let mut sweep = Sweep::new(seeds, engine);
+    sweep.threads = threads;
+    sweep.run(|| {}).hash
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn a_disk_that_forgets_a_vote_is_found_by_the_shortest_path() {
 #[cfg(planted)]
 #[test]
 fn planted_bugs_are_found() {
-    use quorate_core::planted::Bug;
+    use quorate_sim::base::bug::Bug;
 
     let crash = Budget { timeouts: 2, crashes: 1, ..Budget::default() };
     let removals = Budget { timeouts: 1, removals: 2, ..Budget::default() };

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_core::random::Random;
 use quorate_sim::base::counters::Counter;
+use quorate_sim::plan::generator::Generator;
 use quorate_sim::plan::types::Plan;
 use quorate_sim::run::{Engine, Outcome, simulate};
 use quorate_sim::search::explore::choice::Choice;
@@ -48,7 +49,7 @@ fn varied_plans_read_back_from_their_text() {
     let mut plan = Plan::draw(1);
     for seed in 1000..1500 {
         let old = if seed % 10 == 0 { Plan::busy(seed - 1000) } else { plan };
-        plan = vary::vary(old.clone(), seed, &mut random);
+        plan = vary::vary(old.clone(), Generator::Current, seed, &mut random);
         assert!(plan != old && plan.to_string().parse() == Ok(plan.clone()), "seed {seed}:\n{old}");
     }
 }
@@ -105,10 +106,9 @@ fn fewer_calls_are_answered_among_the_faults_of_dense_plans_than_in_busy_ones() 
 #[cfg(planted)]
 #[test]
 fn a_planted_bug_is_found() {
-    use quorate_core::planted::Bug;
-    use quorate_sim::search::bugs::expected;
+    use quorate_sim::base::bug::Bug;
 
-    let bug = Bug::MembersAreNobody;
+    let bug: Bug = "members-are-nobody".parse().unwrap();
     let found = Search::new(1, Some(bug)).run(budget(200), 2, &|| {}).expect("a finding");
-    assert!(expected(bug).contains(&found.violation.invariant), "{}", found.violation);
+    assert!(bug.may_break(found.violation.invariant), "{}", found.violation);
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use quorate_reached::fuzz::Fuzz;
+use quorate_sim::plan::text::Format;
 use quorate_sim::plan::types::Plan;
 
 const WORDS: [&str; 24] = [
@@ -46,7 +47,7 @@ fn fuzz_plans() {
     let seeds = stored().into_iter().chain((1..20).map(|seed| Plan::draw(seed).to_string()));
     Fuzz::new("plans").seeds(seeds).words(WORDS).memory(1000).tried(5000).run(|text| {
         match String::from_utf8_lossy(text).parse::<Plan>() {
-            Ok(plan) => assert_eq!(plan.to_string().parse(), Ok(plan)),
+            Ok(plan) => assert_eq!(plan.text(Format::V2).parse(), Ok(plan)),
             Err(refusal) => assert!(!refusal.to_string().is_empty()),
         }
     });

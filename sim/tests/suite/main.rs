@@ -17,12 +17,14 @@
 //! ```
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
+mod compat;
 mod determinism;
 mod exhaust;
 mod explore;
 mod failover;
 mod fuzz;
 mod guard;
+mod layers;
 mod locks;
 mod mad;
 mod page;
@@ -32,6 +34,7 @@ mod regressions;
 mod replay;
 mod shrinking;
 mod startup;
+mod summaries;
 
 /// Counts what each thread has in use.
 #[global_allocator]

@@ -2,39 +2,123 @@
 
 use std::sync::{Arc, Mutex};
 
+use quorate_sim::base::counters::Counter;
+use quorate_sim::plan::text::{Format, Parsed};
 use quorate_sim::plan::types::Plan;
 use quorate_sim::plan::types::Trigger;
 use quorate_sim::run::{Engine, simulate};
 
+fn parse(format: u32, lines: &str) -> Result<Parsed, String> {
+    Parsed::new(&format!("quorate plan {format}\n{lines}")).map_err(|error| error.to_string())
+}
+
 #[test]
-fn a_plan_reads_back_as_itself() {
-    for seed in 0..300 {
+fn generated_plans_read_back_in_every_format_that_can_express_them() {
+    for seed in 0..2000 {
         let plan = Plan::draw(seed);
-        assert_eq!(plan.to_string().parse::<Plan>(), Ok(plan), "seed {seed}");
+        for text in [plan.to_string(), plan.text(Format::V2)] {
+            let parsed = Parsed::new(&text).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+            assert_eq!((&parsed.plan, parsed.warnings), (&plan, Vec::new()), "seed {seed}");
+        }
     }
 }
 
 #[test]
-fn a_plan_says_what_is_wrong_with_it() {
-    let good = Plan::draw(1).to_string();
-    let refusals = [
-        (String::new(), "a plan must begin with the line"),
-        (good.replace("members", "membres"), "unknown setting"),
-        (good.clone() + "fault 99 at 1s for 1s flood 1\n", "unknown fault flood"),
-        (good.clone() + "op 9999 client 31 think 1s put k1 size 3\n", "names a client"),
-        (good.clone() + "fault 99 at soon for 1s crash 1\n", "is not a duration"),
-        (good.clone() + "fault 99 at 1s for 1s crash 1 2\n", "unexpected \"2\""),
-    ];
-    for (text, why) in refusals {
-        let error = text.parse::<Plan>().expect_err(why).to_string();
-        assert!(error.contains(why), "{error}");
+fn format_3_prints_only_what_differs_from_the_defaults() {
+    let plan = parse(3, "members 3\nfast-failover on\nvalue-cache-bytes 300").unwrap().plan;
+    assert_eq!(plan.to_string(), "quorate plan 3\nvalue-cache-bytes 300\n");
+    assert!(plan.to_text(Format::V2).unwrap_err().to_string().contains("cannot express"));
+}
+
+#[test]
+fn five_lines_make_a_useful_plan() {
+    let lines = "members 5\nworkload 200\nfault at 2s for 3s isolate leader with 1\n\
+                 fault when leader commits nth 50 for 500ms power-loss it";
+    let outcome = simulate(parse(3, lines).unwrap().plan, Engine::Raw, None, None);
+    assert_eq!(outcome.verdict, Ok(()));
+    for (counter, least) in
+        [(Counter::Elections, 3), (Counter::Answered, 100), (Counter::WatchEvents, 20)]
+    {
+        assert!(outcome.counters.get(counter) >= least, "{}", outcome.counters);
     }
+}
+
+#[test]
+fn omitted_settings_work_in_every_format() {
+    let ops = "op client 0 think 3s watch s1 k0..\nop client 0 put k1\nop client 0 compact back 0";
+    for format in 1..=3 {
+        let Parsed { plan, warnings, .. } = parse(format, ops).unwrap();
+        let outcome = simulate(plan, Engine::Raw, None, None);
+        assert_eq!((outcome.verdict, warnings), (Ok(()), Vec::new()), "format {format}");
+        assert!(outcome.counters.get(Counter::Compactions) > 0);
+    }
+}
+
+#[test]
+fn a_line_that_cannot_mean_what_it_says_is_an_error_in_format_3_and_a_warning_before() {
+    for (lines, reason) in [
+        ("fault at 1s for 1s crash 0", "member 0 does not exist"),
+        ("fault at 1s for 1s cut drops 1>4", "member 4 does not exist"),
+        ("fault when 7 votes for 1s crash it", "member 7 does not exist"),
+        ("fault when 1 votes nth 0 for 1s crash it", "counts from 1"),
+        ("fault at 1s for 1s crash it", "needs a \"when\" trigger"),
+        ("fault at 11s for 1s crash 1", "after the plan's duration"),
+        ("fault at 1s for 1s isolate 1 with 2", "no member is left"),
+        ("fault at 1s for 1s loss all 1000001", "a rate is"),
+        ("fault at 1s for 1s drift 1 -1000001", "stops the clock"),
+        ("fault at 1s for 1s wipe all", "only a minority"),
+        ("fault 1 at 1s for 1s crash 1\nfault 1 at 2s for 1s crash 2", "has this number"),
+        ("op client 0 think 6s leases\nop client 0 think 6s leases", "cannot start before 12s"),
+        ("op client 0 keep l1 every 1s times 101", "1 to 100 times"),
+        ("op client 0 log-in", "needs auth on"),
+        ("members 3\nmembers 5", "line 2 has already set members"),
+    ] {
+        let error = parse(3, lines).expect_err(lines);
+        let line = format!("line {}: ", lines.lines().count() + 1);
+        assert!(error.starts_with(&line) && error.contains(reason), "{error}");
+        assert_eq!(parse(2, lines).unwrap().warnings, [error]);
+    }
+    for (new, old) in [
+        ("heartbeat-interval 15ms", "heartbeat 15ms"),
+        ("election-timeout 100ms", "election 100ms"),
+        ("client-timeout 0s", "patience 0s"),
+        ("watch-progress-interval 105ms", "progress 105ms"),
+        ("backups 2", "backups 2"),
+        ("unfenced-writes on", "unfenced 1"),
+    ] {
+        assert!(parse(3, new).expect_err(new).ends_with(new));
+        assert!(parse(2, old).unwrap().warnings.concat().ends_with(old), "{old}");
+    }
+}
+
+#[test]
+fn an_error_names_its_cause() {
+    for (format, lines, reason) in [
+        (4, "", "reads formats 1 to 3"),
+        (3, "membres 3", "did you mean members?"),
+        (3, "patience 1s", "did you mean client-timeout?"),
+        (3, "heartbeat-interval 1s", "by default, election-timeout 1s: must be at least"),
+        (2, "members 0", "expected 1 to 7"),
+        (2, "fault 9 at 1s for 1s flood 1", "unknown fault flood"),
+        (2, "op 9 client 31 think 1s put k1 size 3", "the clients are 0 to 2"),
+        (2, "fault 9 at soon for 1s crash 1", "\"soon\" is not a duration"),
+        (2, "fault 9 at 1s for 1s crash 1 2", "unexpected \"2\""),
+    ] {
+        let error = parse(format, lines).expect_err(reason);
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+#[test]
+fn a_line_without_a_number_gets_one_that_is_free() {
+    let plan = parse(3, "op client 0 leases\nop 1 client 0 leases\nworkload 1").unwrap().plan;
+    assert_eq!(plan.ops.iter().map(|op| op.number).collect::<Vec<_>>(), [2, 1, 3]);
 }
 
 #[test]
 fn remarks_and_empty_lines_are_free() {
     let plan = Plan::draw(1);
-    let text = plan.to_string().replace('\n', "   # why\n\n");
+    let text = format!("\u{feff}{plan}").replace('\n', "\t # why\r\n\r\n");
     assert_eq!(text.parse::<Plan>(), Ok(plan));
 }
 
@@ -86,17 +170,10 @@ fn every_form_of_every_request_reads_back() {
         pace s1 20ms
         close s1
         move-leader 2";
-    let head = Plan { ops: Vec::new(), ..Plan::draw(1) }.to_string();
+    let head = Plan::default().to_string();
     for (number, form) in forms.lines().map(str::trim).enumerate() {
         let text = format!("{head}op {number} client 0 think 1ms {form}\n");
         let plan = text.parse::<Plan>().unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(plan.to_string(), text);
     }
-}
-
-#[test]
-fn plans_of_version_1_still_read() {
-    let plan = Plan::draw(1);
-    let old = plan.to_string().replacen("quorate plan 2", "quorate plan 1", 1);
-    assert_eq!(old.parse::<Plan>(), Ok(plan));
 }

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use quorate_sim::base::counters::Counter;
 use quorate_sim::plan::types::FaultKind;
 use quorate_sim::plan::types::Plan;
+use quorate_sim::report::summary::assert_all_held;
 use quorate_sim::run::{Engine, simulate};
 use quorate_sim::search::sweep::Sweep;
 
 #[test]
 fn a_thousand_seeds_hold_and_leave_nothing_untried() {
     let tally = Sweep::new(1..1001, Engine::Raw).run(|| {});
-    tally.assert_all_held();
+    assert_all_held(&tally);
     let missing = tally.counters.missing();
     let names: Vec<&str> = missing.iter().map(|counter| counter.name()).collect();
     assert!(names.is_empty(), "never happened in {} runs: {}", tally.runs, names.join(", "));

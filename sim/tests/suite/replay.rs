@@ -8,7 +8,6 @@ use quorate_sim::base::violation::{Invariant, Violation};
 use quorate_sim::plan::types::Plan;
 use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
 use quorate_sim::run::{Engine, simulate};
-use quorate_sim::search::sweep::Failure;
 use quorate_testkit::narration::NEW_RUN;
 use quorate_testkit::worlds::ALL;
 
@@ -78,16 +77,6 @@ fn a_failed_startup_plan_has_its_location_and_its_own_shrink_command() {
     let last = i32::try_from(steps(SmallWorld::Startup, 1).len()).unwrap();
     let what = SmallWorld::Startup.run(1, Some(failing_reader(last))).unwrap_err().what;
     assert!(what.contains(&message()) && what.ends_with("shrink: make startup SEED=1"), "{what}");
-}
-
-#[test]
-fn a_sweep_offers_to_shrink_only_cluster_failures() {
-    for (invariant, offered) in [(Invariant::Liveness, true), (Invariant::SmallWorlds, false)] {
-        let violation = Violation { invariant, what: String::new() };
-        let report = Failure { seed: 7, engine: Engine::Raw, planted: None, violation }.to_string();
-        assert!(report.contains("replay: make sim SEED=7"), "{report}");
-        assert_eq!(report.contains("make shrink"), offered, "{report}");
-    }
 }
 
 #[test]

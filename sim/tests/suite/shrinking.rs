@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use quorate_sim::base::counters::Counter;
+use quorate_sim::plan::text::Format;
 use quorate_sim::plan::types::Plan;
 use quorate_sim::run::{Engine, Outcome, simulate};
 use quorate_sim::search::shrink::{Budget, Shrunk, Size, shrink, shrink_while};
@@ -24,9 +25,9 @@ fn reaches(what: Counter) -> impl Fn(&Plan) -> Option<Outcome> {
 fn shrunk(what: Counter) -> Plan {
     let mut keeps = reaches(what);
     let before = smallest(&keeps);
-    let shrunk = shrink_while(before.clone(), BUDGET, &mut keeps, &mut |_, _| {});
+    let shrunk = shrink_while(before.clone(), Format::V3, BUDGET, &mut keeps, &mut |_, _| {});
     let Shrunk { plan, complete, .. } = shrunk.expect("it was found to be wanted").0;
-    let size = Size::of(&plan);
+    let size = Size::from(&plan);
     assert!(complete, "{}: {size}", what.name());
     assert!((1..=3).contains(&size.faults) && size.ops <= 20, "{}: {size}", what.name());
     assert!(keeps(&plan).is_some(), "{}", what.name());
@@ -67,14 +68,17 @@ fn shrinking_ends_with_its_budget_and_says_that_more_may_go() {
     let few_runs = Budget { runs: 2, ..BUDGET };
     let no_time = Budget { time: Duration::ZERO, ..BUDGET };
     for (budget, runs) in [(few_runs, 2), (no_time, 0)] {
-        let shrunk = shrink_while(Plan::draw(1), budget, &mut { keeps }, &mut |_, _| {}).unwrap().0;
+        let shrunk =
+            shrink_while(Plan::draw(1), Format::V3, budget, &mut { keeps }, &mut |_, _| {})
+                .unwrap()
+                .0;
         assert_eq!((shrunk.runs, shrunk.complete), (runs, false));
     }
 }
 
 #[test]
 fn a_plan_that_holds_is_not_shrunk() {
-    assert!(shrink(Plan::draw(1), None, BUDGET, &mut |_, _| {}).is_none());
+    assert!(shrink(Plan::draw(1), None, Format::V3, BUDGET, &mut |_, _| {}).is_none());
 }
 
 /// Members go first, and with them what a plan says of one of them.
@@ -89,6 +93,20 @@ fn every_candidate_is_a_plan_that_can_be_run() {
         assert_eq!(read.as_ref(), Ok(candidate));
         Some(simulate(candidate.clone(), Engine::Raw, None, None))
     };
-    let shrunk = shrink_while(plan, BUDGET, &mut keeps, &mut |_, _| {}).expect("all is wanted").0;
+    let shrunk = shrink_while(plan, Format::V3, BUDGET, &mut keeps, &mut |_, _| {})
+        .expect("all is wanted")
+        .0;
     assert_eq!(shrunk.plan.settings.members, 1);
+}
+
+#[test]
+fn only_the_settings_that_matter_remain() {
+    let text = "quorate plan 3\nmembers 1\nclients 1\nduration 3s\nbackups on\nsmall-request-queues on\n\
+                range-step-keys 7\npeer-connections off\nfast-failover off\nvalue-cache-bytes 9";
+    let mut keeps = reaches(Counter::Backups);
+    let shrunk =
+        shrink_while(text.parse().unwrap(), Format::V3, BUDGET, &mut keeps, &mut |_, _| {});
+    let text = shrunk.unwrap().0.plan.to_string();
+    let keywords: Vec<_> = text.lines().skip(1).filter_map(|line| line.split(' ').next()).collect();
+    assert_eq!(keywords, ["members", "duration", "clients", "backups"]);
 }

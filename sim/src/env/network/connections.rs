@@ -95,7 +95,7 @@ pub struct Connections {
 impl Connections {
     /// None yet.
     #[must_use]
-    pub fn new(settings: &Settings) -> Self {
+    pub(crate) fn with_settings(settings: &Settings) -> Self {
         let members = settings.machines();
         let mut undialled = vec![0; members];
         if let Some(member) = (settings.undialable_member as usize).checked_sub(1) {

@@ -122,10 +122,10 @@ pub struct Network {
 impl Network {
     /// Links without faults.
     #[must_use]
-    pub fn new(settings: &Settings) -> Self {
+    pub(crate) fn with_settings(settings: &Settings) -> Self {
         let members = settings.machines();
         Self {
-            connections: Connections::new(settings),
+            connections: Connections::with_settings(settings),
             fate: Fate::new(settings.seed, "link"),
             members,
             latency: settings.latency,
@@ -142,7 +142,7 @@ impl Network {
     }
 
     /// Sends a message. `schedule` is called for each arrival, of which there may be none or two.
-    pub fn send(
+    pub(crate) fn transmit(
         &mut self,
         now: Micros,
         Outgoing { envelope, size, over }: Outgoing,
@@ -215,7 +215,7 @@ impl Network {
 
     /// Begins to disturb the messages of one member, or of all if `member` is none. Returns whether
     /// this is a fault that disturbs messages.
-    pub fn begin_fault(&mut self, fault: u32, what: &FaultKind, member: Option<usize>) -> bool {
+    pub(crate) fn inject(&mut self, fault: u32, what: &FaultKind, member: Option<usize>) -> bool {
         let (kind, rate, by) = match *what {
             FaultKind::Loss(_, rate) => (Kind::Loss, rate, 0),
             FaultKind::Duplicate(_, rate) => (Kind::Duplicate, rate, 0),

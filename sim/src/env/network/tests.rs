@@ -22,15 +22,15 @@ fn accepted(to: u64, matched: u64) -> Envelope {
 /// How long each of `messages` takes: no time if it is lost, two if it comes twice. They are sent a
 /// second apart, so that none waits for another.
 fn arrivals(link_faults: &[(u32, FaultKind)], messages: &[Envelope]) -> Vec<Vec<Micros>> {
-    let mut network = Network::new(&settings());
+    let mut network = Network::with_settings(&settings());
     for (fault, what) in link_faults {
-        assert!(network.begin_fault(*fault, what, None));
+        assert!(network.inject(*fault, what, None));
     }
     let mut now = 0;
     let mut each = |envelope: &Envelope| {
         now += 1_000_000;
         let mut times = Vec::new();
-        network.send(now, outgoing(envelope), &mut Counters::default(), &mut |at, _| {
+        network.transmit(now, outgoing(envelope), &mut Counters::default(), &mut |at, _| {
             times.push(at - now);
         });
         times
@@ -76,13 +76,13 @@ fn a_repeated_message_is_not_always_lost() {
 
 #[test]
 fn a_cut_stops_what_is_sent_and_may_take_what_is_under_way() {
-    let mut network = Network::new(&settings());
+    let mut network = Network::with_settings(&settings());
     let mut counters = Counters::default();
     let mut in_flight = Vec::new();
-    network.send(0, outgoing(&accepted(2, 1)), &mut counters, &mut |_, id| in_flight.push(id));
-    network.send(0, outgoing(&accepted(3, 1)), &mut counters, &mut |_, id| in_flight.push(id));
+    network.transmit(0, outgoing(&accepted(2, 1)), &mut counters, &mut |_, id| in_flight.push(id));
+    network.transmit(0, outgoing(&accepted(3, 1)), &mut counters, &mut |_, id| in_flight.push(id));
     network.cut(&[(0, 1)], true);
-    network.send(0, outgoing(&accepted(2, 2)), &mut counters, &mut |_, id| in_flight.push(id));
+    network.transmit(0, outgoing(&accepted(2, 2)), &mut counters, &mut |_, id| in_flight.push(id));
     assert_eq!((in_flight.len(), counters.get(Counter::CutOff)), (2, 1));
     assert_eq!(network.drop_in_flight(&[(0, 1)]), 1);
     assert_eq!(network.arrive(in_flight[0]), None);
@@ -91,11 +91,11 @@ fn a_cut_stops_what_is_sent_and_may_take_what_is_under_way() {
 
 #[test]
 fn a_link_without_faults_keeps_order() {
-    let mut network = Network::new(&Settings { jitter: 50_000, ..settings() });
+    let mut network = Network::with_settings(&Settings { jitter: 50_000, ..settings() });
     let mut times = Vec::new();
     for n in 1..100 {
         let counters = &mut Counters::default();
-        network.send(n, outgoing(&accepted(2, n)), counters, &mut |at, _| times.push(at));
+        network.transmit(n, outgoing(&accepted(2, n)), counters, &mut |at, _| times.push(at));
     }
     assert!(times.is_sorted_by(|one, other| one < other));
 }

@@ -40,44 +40,10 @@ impl Draw {
 }
 
 /// Room for one command more than are written in a round trip.
-fn least_window(settings: &Settings) -> u64 {
+pub fn least_window(settings: &Settings) -> u64 {
     // A sync may wait for that of a new segment.
     let round_trip = 2 * settings.latency + settings.jitter + 2 * settings.fsync_latency;
     let by_clients = (settings.members - 1) * SECOND / (WRITE_PAUSE + round_trip);
     let per_second = SECOND / TICK + by_clients;
     (per_second * round_trip / SECOND + 1) * COMMAND
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::base::time::MILLI;
-    use crate::plan::types::Plan;
-    use crate::search::replay::replay;
-
-    /// Its leader appends in each tick, and one append is under way at a time.
-    const BUSY: u64 = 4_675_847_645_047;
-
-    #[test]
-    fn the_least_window_suffices_on_the_slowest_links_and_a_third_of_it_does_not() {
-        let plan = Plan { faults: Vec::new(), ..Plan::draw(BUSY) };
-        let drawn = plan.settings.clone();
-        assert_eq!(
-            (drawn.max_inflight_appends, drawn.max_inflight_bytes),
-            (1, least_window(&drawn))
-        );
-        for members in [3, 5] {
-            let (latency, jitter, disk_sync) = (3 * MILLI, 6 * MILLI, 4 * MILLI);
-            let slowest = Settings { members, latency, jitter, fsync_latency: disk_sync, ..drawn };
-            let judged = |window| {
-                replay(&Plan {
-                    settings: Settings { max_inflight_bytes: window, ..slowest },
-                    ..plan.clone()
-                })
-            };
-            assert_eq!(judged(least_window(&slowest)), Ok(()));
-            let narrow = judged(least_window(&slowest) / 3).unwrap_err();
-            assert!(format!("{narrow:?}").contains("does not catch up"), "{narrow:?}");
-        }
-    }
 }

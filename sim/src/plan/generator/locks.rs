@@ -4,37 +4,24 @@
 //! way. Bugs about locks are hunted with them by every seed, and all others without them: what finds a bug
 //! about the log must not be a lock.
 
-use quorate_core::planted::Bug;
-
 use super::Plan;
-use super::{Density, draw};
+use crate::base::bug::Bug;
 use crate::base::fate::Fate;
 
 /// One in so many seeds has clients that take locks.
 const DRAWN: u64 = 5;
 
 impl Plan {
-    /// The plan of a seed, to be run with this planted bug.
-    #[must_use]
-    pub fn of(seed: u64, planted: Option<Bug>) -> Self {
-        match planted {
-            None => Self::draw(seed),
-            // The recorded seeds assume plans without fast failover.
-            Some(_) => draw(seed, Density::of_seed(seed)).for_hunting(planted),
+    /// Adds lock clients if the bug needs them, and removes them for any other released bug.
+    pub(crate) fn with_lock_clients_for(mut self, bug: Bug) -> Self {
+        if bug.needs_locks() {
+            return self.with_lock_clients();
         }
-    }
-
-    /// The same plan, to be run with this planted bug: it has lock clients only if the bug is about locks.
-    #[must_use]
-    pub fn for_hunting(mut self, planted: Option<Bug>) -> Self {
-        match planted {
-            None => self,
-            Some(bug) if is_about_locks(bug) => self.with_lock_clients(),
-            Some(_) => {
-                (self.settings.lock_clients, self.settings.election_observers) = (0, 0);
-                self
-            }
+        if bug.is_in_format2() {
+            (self.settings.lock_clients, self.settings.election_observers) = (0, 0);
+            self.settings.repeated_lock_requests = false;
         }
+        self
     }
 
     /// The same plan with lock clients if its seed draws them.
@@ -55,21 +42,4 @@ impl Plan {
         }
         self
     }
-}
-
-fn is_about_locks(bug: Bug) -> bool {
-    matches!(
-        bug,
-        Bug::LockWithoutOwnKey
-            | Bug::LockAfterOneDelete
-            | Bug::LeaveByNameAlone
-            | Bug::WaitFromOwnKey
-            | Bug::WriteWithoutToken
-            | Bug::NextCandidateLeads
-            | Bug::OlderLeaderNotTold
-            | Bug::ObserverSkipsMessage
-            | Bug::UntoldLockStays
-            | Bug::AbandonedCallBegins
-            | Bug::WaitEndsWithLeader
-    )
 }

@@ -25,7 +25,7 @@
 //! (`invariants/liveness/mod.rs`).
 
 mod availability;
-mod catch_up;
+pub(crate) mod catch_up;
 mod connections;
 mod damaged_logs;
 mod damaged_twice;
@@ -73,11 +73,12 @@ mod watch;
 
 use quorate_core::random::Random;
 
+use crate::base::bug::Bug;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND, TICK};
 use crate::plan::text::numbers::Numbers;
 use crate::plan::types::{Fault, Plan, Settings};
-use density::Density;
+pub(crate) use density::Density;
 
 /// How many runs in a million have members with the times that they have by default.
 const DEFAULT_TIMES: u32 = 40_000;
@@ -134,23 +135,59 @@ struct Draw {
     faults: Vec<Fault>,
 }
 
+/// Which plans seeds generate.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Generator {
+    /// Everything that the simulator models.
+    Current,
+    /// The plans of release 0.3.0, which format 2 can express.
+    Format2,
+}
+
+impl Generator {
+    /// Returns the plan of a seed, for a run with this planted bug.
+    #[must_use]
+    pub fn plan(self, seed: u64, planted: Option<Bug>) -> Plan {
+        self.with_density(seed, Density::of_seed(seed), planted)
+    }
+
+    pub(crate) fn with_density(self, seed: u64, density: Density, planted: Option<Bug>) -> Plan {
+        let mut plan = draw(seed, density);
+        if let Some(bug) = planted {
+            plan = plan.with_lock_clients_for(bug);
+        }
+        // A released bug keeps its plans, so that a seed that found it still does.
+        if !planted.is_some_and(Bug::is_in_format2) {
+            plan = plan.with_variations().with_fast_failover();
+            if self == Self::Current {
+                plan = plan.with_extensions();
+            }
+        }
+        if self == Self::Current {
+            plan.prune();
+        }
+        plan
+    }
+}
+
 impl Plan {
-    /// The plan that a seed decides.
+    /// Generates the plan of a seed.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
-        draw(seed, Density::of_seed(seed)).with_variations().with_fast_failover().with_extensions()
+        Generator::Current.plan(seed, None)
     }
 
-    /// A plan with many of the things that few plans have. Some seeds draw it by themselves.
+    /// Generates a plan with many rare features, as one seed in eight does.
     #[must_use]
     pub fn dense(seed: u64) -> Self {
-        draw(seed, Density::Dense).with_variations().with_fast_failover().with_extensions()
+        Generator::Current.with_density(seed, Density::Dense, None)
     }
 
-    /// A long plan with many requests, and fewer faults at once than a dense one. The guided search draws these.
+    /// Generates a long plan with many requests and few concurrent faults, as guided search does.
     #[must_use]
     pub fn busy(seed: u64) -> Self {
-        draw(seed, Density::Busy).with_variations().with_fast_failover().with_extensions()
+        Generator::Current.with_density(seed, Density::Busy, None)
     }
 }
 

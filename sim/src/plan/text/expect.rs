@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use quorate_core::planted::Bug;
-
 use super::{Read, Words};
 use crate::base::counters::Counter;
 use crate::base::violation::Invariant;
@@ -19,10 +17,12 @@ impl Expect {
             self.at_least.push((what, least));
             return Ok(());
         }
-        let bug = named(Bug::ALL, |bug| bug.name(), words.word()?)?;
+        let bug = words.word()?.parse()?;
         words.expect("to")?;
         words.expect("break")?;
-        let invariant = named(Invariant::ALL, |invariant| invariant.name(), &words.rest())?;
+        let name = words.rest();
+        let invariant = named(Invariant::ALL, Invariant::name, &name)
+            .or_else(|_| named(Invariant::ALL, Invariant::format2_name, &name))?;
         self.broken = Some(Broken { bug, invariant });
         Ok(())
     }

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use super::{Read, Words};
-use crate::base::time::Span;
-use crate::plan::types::{AvailabilityCheck, Settings};
+use crate::base::time::{Span, TICK};
+use crate::plan::types::{AvailabilityCheck, Setting, Settings};
 
 /// The flag in `oddities` that enables tiny value caches. The lower bits are a level.
 pub const VALUE_CACHES: u64 = 4;
@@ -40,7 +40,7 @@ macro_rules! numbers {
             pub(super) fn read(&mut self, keyword: &str, words: &mut Words<'_>) -> Read<()> {
                 match keyword {
                     $($keyword => self.$field = numbers!(@read $unit words)?,)+
-                    _ => return Err("unknown setting".to_owned()),
+                    _ => return Err("unknown setting in format 2".to_owned()),
                 }
                 Ok(())
             }
@@ -48,6 +48,16 @@ macro_rules! numbers {
             pub(super) fn write(&self, out: &mut dyn fmt::Write) -> fmt::Result {
                 $(writeln!(out, "{} {}", $keyword, numbers!(@print $unit self.$field))?;)+
                 Ok(())
+            }
+
+            /// The keywords whose values the run rounds or limits, with the values that it uses.
+            pub(super) fn adjusted(&self) -> Vec<(&'static str, String)> {
+                let Ok(used) = Self::encode(&self.decode()) else { return Vec::new() };
+                let mut adjusted = Vec::new();
+                $(if self.$field != used.$field && self.$field > 0 && used.$field > 0 {
+                    adjusted.push(($keyword, numbers!(@print $unit used.$field).to_string()));
+                })+
+                adjusted
             }
 
             fn decode_renamed(&self) -> Settings {
@@ -154,8 +164,35 @@ numbers! {
 }
 
 impl Numbers {
+    /// An omitted setting is 0, unless no cluster works with that.
+    pub(super) fn when_omitted() -> Self {
+        let real = Self::encode_renamed(&Settings::DEFAULT);
+        Self {
+            members: real.members,
+            duration: real.duration,
+            heartbeat: real.heartbeat,
+            election: real.election,
+            segment: real.segment,
+            store_every: real.store_every,
+            store_sync: real.store_sync,
+            sweep_pause: real.sweep_pause,
+            page: real.page,
+            watch_queue: real.watch_queue,
+            watch_cohort: real.watch_cohort,
+            clients: real.clients,
+            patience: real.patience,
+            ..Self::default()
+        }
+    }
+
+    /// The keyword that format 3 renamed to `setting`.
+    pub(super) fn keyword_of(setting: &Setting) -> Option<&'static str> {
+        Self::KEYWORDS.iter().find(|(_, new)| *new == setting.field).map(|(keyword, _)| *keyword)
+    }
+
     /// Returns the settings that these numbers mean.
     pub(crate) fn decode(&self) -> Settings {
+        let whole_ticks = |time| if time < TICK { time } else { time / TICK * TICK };
         let level = self.oddities % VALUE_CACHES;
         let check = AvailabilityCheck::ALL[..6].get(self.disturbance as usize);
         let mut settings = Settings {
@@ -164,7 +201,7 @@ impl Numbers {
             rejecting_firewalls: self.connections >= 2,
             background_requests: self.only_clients == 0,
             availability_check: check.copied().unwrap_or(AvailabilityCheck::Transfer),
-            manual_alarms: self.quota > 0,
+            manual_alarms: self.quota > 0 && level >= 1,
             small_request_queues: self.calm == 0,
             invalid_requests: level >= 1,
             learner_reads: level >= 1,
@@ -177,6 +214,11 @@ impl Numbers {
             compaction_hashes: level >= 3,
             feature_levels: level >= 3,
             value_cache: false,
+            compaction_batch_limit: self.sweep.max(1),
+            lease_checkpoint_interval: whole_ticks(self.checkpoint.max(TICK)),
+            watch_progress_interval: whole_ticks(self.progress.max(TICK)),
+            auto_compaction_retention: whole_ticks(self.history_kept),
+            corrupt_check_interval: whole_ticks(self.comparison),
             ..self.decode_renamed()
         };
         if self.oddities >= VALUE_CACHES {
@@ -199,7 +241,7 @@ impl Numbers {
         };
         match numbers.decode().differences(settings).first() {
             None => Ok(numbers),
-            Some(lost) => Err(format!("{} {}", lost.keyword(), (lost.print)(settings))),
+            Some(lost) => Err(lost.line(settings)),
         }
     }
 }

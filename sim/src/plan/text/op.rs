@@ -4,7 +4,8 @@
 
 use std::fmt;
 
-use super::{Read, Span, Words, number};
+use super::{Read, Words, number};
+use crate::base::time::Span;
 use crate::plan::types::UserChange;
 use crate::plan::types::{
     Aspect, Compare, Delete, Filter, Keys, Lease, Only, Op, Operand, Put, PutLease, Range,
@@ -28,12 +29,11 @@ impl fmt::Display for Op {
 }
 
 impl Op {
-    pub(super) fn read(words: &mut Words<'_>) -> Read<Self> {
-        let number = words.number()?;
+    pub(super) fn read(number: u32, words: &mut Words<'_>) -> Read<Self> {
         words.expect("client")?;
         let client = words.number()?;
-        words.expect("think")?;
-        Ok(Self { number, client, think: words.span()?, request: Request::read(words)? })
+        let think = if words.flag("think") { words.span()? } else { 0 };
+        Ok(Self { number, client, think, request: Request::read(words)? })
     }
 }
 
@@ -135,7 +135,7 @@ impl TxnOp {
             "delete" => Self::Delete(Delete { keys: Keys::read(words)?, prev: words.flag("prev") }),
             "range" => Self::Range(Range::read(words)?),
             "txn" => Self::Txn(Txn::read(words)?),
-            other => return Err(format!("unknown operation {other}")),
+            other => return Err(format!("unknown operation {other}; see docs/plans.md")),
         })
     }
 }
@@ -159,8 +159,11 @@ impl fmt::Display for Put {
 impl Put {
     fn read(words: &mut Words<'_>) -> Read<Self> {
         let key = key(words.word()?)?;
-        let sized = words.expect_one_of(&["size", "ignore-value"])? == 0;
-        let size = if sized { Some(words.number()?) } else { None };
+        let size = if words.flag("size") {
+            Some(words.number()?)
+        } else {
+            (!words.flag("ignore-value")).then_some(0)
+        };
         let lease = if words.flag("lease") {
             PutLease::Attach(Lease::read(words)?)
         } else if words.flag("ignore-lease") {
@@ -196,7 +199,7 @@ impl Range {
         let keys = Keys::read(words)?;
         let serializable = words.flag("serializable");
         let limit = if words.flag("limit") { words.number()? } else { 0 };
-        let only = Only::ALL.iter().copied().find(|only| words.flag(only.word()));
+        let only = words.optional(Only::ALL, Only::word);
         Ok(Self { keys, limit, at: RevisionRef::read_if_any(words)?, serializable, only })
     }
 }
@@ -351,7 +354,7 @@ impl Watch {
             keys: Keys::read(words)?,
             from: if words.flag("from") { Some(RevisionRef::read(words)?) } else { None },
             id: if words.flag("id") { Some(words.number()?) } else { None },
-            without: Filter::ALL.iter().copied().find(|filter| words.flag(filter.word())),
+            without: words.optional(Filter::ALL, Filter::word),
             prev: words.flag("prev"),
             fragment: words.flag("fragment"),
             progress: words.flag("progress"),

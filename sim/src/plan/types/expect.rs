@@ -11,13 +11,13 @@
 //!
 //! Not here: the replay (`search/replay.rs`).
 
-use quorate_core::planted::Bug;
-
+use crate::base::bug::Bug;
 use crate::base::counters::{Counter, Counters};
 use crate::base::violation::Invariant;
 
 /// What a replay must reach. A plan that was drawn from a seed expects nothing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
 pub struct Expect {
     /// Counters that must reach a number, without any planted bug.
     pub at_least: Vec<(Counter, u64)>,
@@ -27,6 +27,7 @@ pub struct Expect {
 
 /// A planted bug and what it breaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Broken {
     /// The bug.
     pub bug: Bug,

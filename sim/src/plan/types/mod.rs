@@ -11,13 +11,11 @@ pub use op::{
     Aspect, Compare, Delete, Filter, Keys, Lease, Only, Op, Operand, Put, PutLease, Range,
     Relation, Request, RevisionRef, Stream, Txn, TxnOp, Watch,
 };
+pub(crate) use settings::Setting;
 pub use settings::{AvailabilityCheck, Limit, Settings};
 pub use users::{Access, Name, UserChange};
 
 use crate::base::time::{MILLI, Micros};
-
-/// The version of the format.
-pub const VERSION: u32 = 3;
 
 /// The time between an answer and the next put of the same client.
 pub(crate) const WRITE_PAUSE: Micros = 20 * MILLI;
@@ -51,23 +49,24 @@ pub(crate) use words;
 
 words! {
     /// The concurrent parts of a member: threads in the server.
+    #[non_exhaustive]
     Actor {
         /// Runs consensus.
         Consensus = "consensus",
         /// Writes the log.
-        Log = "log",
+        Log = "wal",
         /// Applies committed entries to the store.
-        Applier = "applier",
+        Applier = "apply",
         /// Removes what was compacted.
-        Sweeper = "sweeper",
+        Sweeper = "compaction",
         /// Writes the durable copy of the store.
         Storage = "storage",
-        /// Routes client calls, and reads the store for them. Stored plans call it `desk`.
-        Router = "desk",
-        /// Makes, stores and deletes snapshots. Stored plans call it `courier`.
-        Snapshotter = "courier",
+        /// Routes client calls, and reads the store for them.
+        Router = "router",
+        /// Makes, stores and deletes snapshots.
+        Snapshotter = "snapshots",
         /// Sends events to watchers.
-        Hub = "hub",
+        Hub = "watch-hub",
         /// Makes the next file of the log ahead of time.
         Preallocator = "preallocator",
     }
@@ -75,6 +74,7 @@ words! {
 
 words! {
     /// Moments that a fault can wait for. Each is right after what it names.
+    #[non_exhaustive]
     Moment {
         /// An append was acknowledged to the leader.
         Accepts = "accepts",
@@ -101,13 +101,13 @@ words! {
         /// A part of what was compacted was removed.
         Sweeps = "sweeps",
         /// A client asked for a linearizable read.
-        Asks = "asks",
+        Asks = "reads",
         /// A watcher is unsynced: its client is slow, or it begins in the past.
         CatchesUp = "catches-up",
         /// The process began to start.
         Starts = "starts",
         /// A part of an incoming snapshot was stored, or all of it.
-        Keeps = "keeps",
+        Keeps = "stores-chunk",
         /// A snapshot replaced the store, and the durable copy is still the old one.
         Installs = "installs",
         /// One step of replacing the durable copy was taken.
@@ -119,28 +119,30 @@ words! {
         /// A file of the log was removed, and the directory is not synced yet.
         Removes = "removes",
         /// The member has asked the leader about leases of its clients.
-        AsksLeases = "asks-leases",
+        AsksLeases = "forwards-leases",
         /// The last part of a snapshot has come, and is not stored yet.
-        Completes = "completes",
+        Completes = "receives-last-chunk",
     }
 }
 
 words! {
     /// Files in which a bit may turn over, or which are lost.
+    #[non_exhaustive]
     Files {
         /// Those of the log.
-        Log = "log",
+        Log = "wal",
         /// The same, except for the one that says what a damaged log had promised.
-        Entries = "entries",
+        Entries = "wal-segments",
         /// Snapshots that came from the leader.
         Snapshot = "snapshot",
         /// All those of the log, which are gone.
-        WholeLog = "whole-log",
+        WholeLog = "whole-wal",
     }
 }
 
 words! {
     /// What an operator does about a member.
+    #[non_exhaustive]
     MemberOp {
         /// Adds it. A machine that was removed is emptied first.
         Add = "add",
@@ -151,7 +153,7 @@ words! {
         /// Removes it for good.
         Remove = "remove",
         /// Tells its new address.
-        Readdress = "readdress",
+        Readdress = "update",
         /// Starts a removed member again, with the data that it has.
         Return = "return",
     }
@@ -181,6 +183,7 @@ words! {
 
 /// Everything that decides a run, except for the engine.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
 pub struct Plan {
     /// Seed, sizes, speeds.
     pub settings: Settings,
@@ -194,6 +197,7 @@ pub struct Plan {
 
 /// Something that goes wrong.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Fault {
     /// Its number, which it keeps when the plan changes.
     pub id: u32,
@@ -207,6 +211,7 @@ pub struct Fault {
 
 /// When a fault begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Trigger {
     /// At a time.
     At(Micros),
@@ -249,6 +254,7 @@ pub enum Target {
 
 /// What goes wrong.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum FaultKind {
     /// The process is killed.
     Crash(Target),
@@ -317,4 +323,37 @@ pub enum FaultKind {
     Jump(Target, i64),
     /// Nothing goes wrong: an operator asks the leader for a change of the members.
     Members(Target, MemberOp),
+}
+
+impl FaultKind {
+    /// The members that it hits; none for a cut, which names links.
+    pub(crate) fn target(&self) -> Option<Target> {
+        match self {
+            Self::Crash(target)
+            | Self::PowerLoss(target)
+            | Self::Stop(target)
+            | Self::Pause(target)
+            | Self::Stall(target, _)
+            | Self::SlowDisk(target, _)
+            | Self::FailingDisk(target)
+            | Self::FullDisk(target)
+            | Self::Wipe(target)
+            | Self::LoseStore(target)
+            | Self::OldCopy(target)
+            | Self::Rot(target, _)
+            | Self::Isolate { target, .. }
+            | Self::Loss(target, _)
+            | Self::Duplicate(target, _)
+            | Self::Reorder(target, ..)
+            | Self::Delay(target, ..)
+            | Self::Undialled(target)
+            | Self::Moved(target)
+            | Self::OneWay(target)
+            | Self::Strangers(target)
+            | Self::Drift(target, _)
+            | Self::Jump(target, _)
+            | Self::Members(target, _) => Some(*target),
+            Self::Cut(..) => None,
+        }
+    }
 }

@@ -19,6 +19,7 @@ use crate::base::time::Micros;
 
 /// A client's operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Op {
     /// Its number, which it keeps when the plan changes. Puts write it as their value.
     pub number: u32,
@@ -32,6 +33,7 @@ pub struct Op {
 
 /// What a client asks.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Request {
     /// Write a pair.
     Put(Put),

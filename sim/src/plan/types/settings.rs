@@ -13,7 +13,7 @@ use crate::base::time::{MILLI, Micros, SECOND};
 
 /// Describes one field of [`Settings`], for code that treats all of them alike.
 pub(crate) struct Setting {
-    field: &'static str,
+    pub field: &'static str,
     /// Its heading, description and valid values in the reference page.
     #[cfg(test)]
     pub reference: (&'static str, &'static str, fn() -> String),
@@ -26,6 +26,10 @@ pub(crate) struct Setting {
 impl Setting {
     pub fn keyword(&self) -> String {
         self.field.replace('_', "-")
+    }
+
+    pub fn line(&self, settings: &Settings) -> String {
+        format!("{} {}", self.keyword(), (self.print)(settings))
     }
 }
 
@@ -89,7 +93,7 @@ settings! {
         /// connections`.
         fast_failover: bool = true, Switch;
         /// Applied entries between Raft log truncations.
-        snapshot_count: u64 = 10_000, POSITIVE;
+        snapshot_count: u64 = 10_000, COUNT;
         /// Applied entries retained for lagging followers.
         snapshot_catchup_entries: u64 = 5000, COUNT;
         /// Bytes of the Raft log retained for a follower that receives a snapshot.
@@ -105,7 +109,7 @@ settings! {
         /// Unapplied bytes at which a follower stops accepting entries.
         max_unapplied_bytes: u64 = 256 << 20, POSITIVE;
         /// Size of a snapshot chunk.
-        snapshot_chunk_bytes: u64 = 256 << 10, POSITIVE;
+        snapshot_chunk_bytes: u64 = 256 << 10, COUNT;
         /// Unacknowledged snapshot chunks per follower.
         max_inflight_chunks: u64 = 32, POSITIVE;
         /// Timeouts of a chunk after which the leader abandons the snapshot.
@@ -123,13 +127,13 @@ settings! {
         /// Size of a WAL segment.
         wal_segment_bytes: u64 = 8 << 20, Sectors;
         /// Time before applied changes are written to the backend.
-        backend_batch_interval: Micros = 3 * SECOND, TIME;
+        backend_batch_interval: Micros = 3 * SECOND, POSITIVE_TIME;
         /// Minimum time between fsyncs of the backend.
         backend_sync_interval: Micros = 3 * SECOND, POSITIVE_TIME;
         /// Changes that one step of a compaction examines.
         compaction_batch_limit: u64 = 1000, POSITIVE;
         /// Pause between those steps.
-        compaction_sleep_interval: Micros = 10 * MILLI, TIME;
+        compaction_sleep_interval: Micros = 10 * MILLI, POSITIVE_TIME;
         /// Members remember the hashes of compactions.
         compaction_hashes: bool = true, Switch;
         /// Age at which the leader compacts history; `0s` for never.
@@ -160,11 +164,11 @@ settings! {
         /// Unread bytes in a stream at which its watchers start to lag.
         watch_queue_bytes: u64 = 2 << 20, POSITIVE;
         /// Size at which a watch response takes no further revision.
-        watch_response_bytes: u64 = 256 << 10, POSITIVE;
+        watch_response_bytes: u64 = 256 << 10, COUNT;
         /// Size from which a response is fragmented, if the watcher allows it.
-        watch_fragment_bytes: u64 = 2 << 20, POSITIVE;
+        watch_fragment_bytes: u64 = 2 << 20, COUNT;
         /// Changes read from history in one step for unsynced watchers.
-        watch_fetch_changes: u64 = 1000, POSITIVE;
+        watch_fetch_changes: u64 = 1000, COUNT;
         /// Unsynced watchers served in one step.
         watchers_per_step: u64 = 512, POSITIVE;
         /// Bytes of changes queued for the watch hub.
@@ -193,7 +197,7 @@ settings! {
         /// Unreachable peer URLs of each member, before the working one. Needs `peer-connections`.
         dead_peer_urls: u64 = 0, Number(0..=8);
         /// Time before a thread handles its input.
-        scheduling_delay: Micros = 10, POSITIVE_TIME;
+        scheduling_delay: Micros = 10, TIME;
         /// Minimum time of a file operation.
         disk_write_latency: Micros = 100, TIME;
         /// Minimum time of an fsync. One in 50 takes ten times as long.
@@ -255,13 +259,14 @@ settings! {
     "Operators" {
         /// Health checks, status and hash requests accompany the clients' operations.
         background_requests: bool = false, Switch;
-        /// So do requests that must be rejected. Needs `background-requests`.
+        /// Operators send requests that must be rejected.
         invalid_requests: bool = false, Switch;
         /// One in N operations is accompanied by a range with random options; 0 for none.
+        /// Needs `background-requests`.
         range_probe_every: u64 = 0, COUNT;
-        /// Operators use the v2 keys API.
+        /// Operators use the v2 keys API. Needs `background-requests`.
         v2_requests: bool = false, Switch;
-        /// Operators raise alarms.
+        /// Operators raise alarms. Needs `invalid-requests`.
         manual_alarms: bool = false, Switch;
         /// Operators read from learners that have not caught up.
         learner_reads: bool = false, Switch;
@@ -333,7 +338,7 @@ impl Settings {
 
     /// Whether an alarm can be raised. No run stores enough to reach the default quota.
     pub(crate) const fn has_alarms(&self) -> bool {
-        self.manual_alarms || self.quota_bytes < Self::DEFAULT.quota_bytes
+        self.manual_alarms || self.quota_bytes != Self::DEFAULT.quota_bytes
     }
 
     pub(crate) fn has_availability_check(&self) -> bool {

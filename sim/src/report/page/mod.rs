@@ -33,6 +33,7 @@ use lines::Events;
 use crate::base::time::Micros;
 use crate::base::trace::Reader;
 use crate::base::violation::Violation;
+use crate::plan::text::Format;
 use crate::plan::types::Plan;
 use crate::run::Outcome;
 
@@ -74,8 +75,18 @@ impl Recorder {
     /// The page of the run that was recorded. `origin` says how to run it again.
     #[must_use]
     pub fn page(&self, plan: &Plan, origin: &str, outcome: &Outcome) -> String {
+        self.page_with_text(plan, &plan.text(Format::V3), origin, outcome)
+    }
+
+    pub(crate) fn page_with_text(
+        &self,
+        plan: &Plan,
+        text: &str,
+        origin: &str,
+        outcome: &Outcome,
+    ) -> String {
         let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let data = page_data(plan, origin, outcome, &lines).to_string();
+        let data = page_data(plan, text, origin, outcome, &lines).to_string();
         // G2: JSON needs no angle bracket.
         let data = data.replace('<', "\\u003c");
         // The data come last, so that nothing is replaced inside of them.
@@ -87,12 +98,12 @@ impl Recorder {
 }
 
 /// All that the page shows. Times are in microseconds. Lanes count from 0, members first.
-fn page_data(plan: &Plan, origin: &str, outcome: &Outcome, lines: &[String]) -> Value {
+fn page_data(plan: &Plan, text: &str, origin: &str, outcome: &Outcome, lines: &[String]) -> Value {
     let mut story = Story::new(plan);
     lines.iter().for_each(|line| story.add(line));
     let about = json!({
         "origin": origin,
-        "plan": plan.to_string(),
+        "plan": text,
         "members": plan.settings.machines(),
         "clients": plan.settings.clients,
         "end": outcome.simulated,

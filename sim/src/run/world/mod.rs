@@ -15,8 +15,8 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate_checks::history::{self, Healthy, History, Operation, Record};
-use quorate_core::planted::Bug;
 
+use crate::base::bug::Bug;
 use crate::base::counters::{Counter, Counters};
 use crate::base::panics::panic_message;
 use crate::base::time::{Micros, SECOND};
@@ -58,7 +58,7 @@ impl World {
     /// The cluster of a plan, before its first event.
     #[must_use]
     pub fn new(plan: Plan, planted: Option<Bug>, reader: Option<Reader>) -> Self {
-        let _ = planted;
+        Bug::activate(planted);
         let mut invariants = Box::new(invariants::all(plan.settings.machines()));
         let mut cluster = Cluster::new(plan, Oracle::new, reader);
         admission::start_all(&mut cluster, invariants.as_mut());

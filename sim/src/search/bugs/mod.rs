@@ -6,24 +6,18 @@
 //! plan that has found it is then shrunk, to see how much of it a person would have to read.
 //!
 //! A hunt that begins with a recorded seed shows that the bug is found, but not how soon.
-//!
-//! Not here: the bugs themselves (`sim/bugs`), what each breaks (`search/bugs/expected.rs`), the
-//! recorded seeds (`search/bugs/seeds.rs`).
 
-mod expected;
 mod seeds;
 
 use std::fmt;
 use std::ops::Range;
 
-use quorate_core::planted::Bug;
-
-use crate::plan::types::Plan;
+use crate::base::bug::Bug;
+use crate::plan::text::Format;
 use crate::search::shrink::{self, Budget, Shrunk, Size};
 use crate::search::sweep::{Failure, Sweep};
 
-pub use expected::expected;
-pub use seeds::Seeds;
+pub use seeds::{Seeds, with_recorded_seed};
 
 /// Whether this build has planted bugs.
 #[must_use]
@@ -37,6 +31,7 @@ pub const NOT_PLANTED: &str =
 
 /// The search for one bug.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Hunt {
     /// Which bug.
     pub bug: Bug,
@@ -88,7 +83,7 @@ impl Hunt {
     /// Whether the bug was found, by an invariant that is about it.
     #[must_use]
     pub fn is_good(&self) -> bool {
-        let speaks = |failure: &Failure| expected(self.bug).contains(&failure.violation.invariant);
+        let speaks = |failure: &Failure| self.bug.may_break(failure.violation.invariant);
         self.caught.as_ref().is_some_and(speaks)
     }
 
@@ -102,8 +97,8 @@ impl Hunt {
     /// Shrinks the plan that has found the bug, on the raw engine.
     pub fn shrink(&mut self, budget: Budget, each: &mut dyn FnMut(u64, Size)) {
         let Some(failure) = &self.caught else { return };
-        let plan = Plan::of(failure.seed, failure.planted);
-        self.shrunk = shrink::shrink(plan, Some(self.bug), budget, each);
+        let plan = failure.plan();
+        self.shrunk = shrink::shrink(plan, Some(self.bug), Format::V3, budget, each);
     }
 }
 

@@ -1,18 +1,14 @@
-//! The seed that is known to find each bug, so that a hunt need not begin with the first one.
+//! The recorded seed of each bug, at which a search for it begins.
 //!
-//! A line for each bug: its name and a seed. Once the code that draws plans has changed, a seed stands for
-//! another run, which may miss the bug. So a recorded seed is where a hunt begins, and proves nothing
-//! by itself.
-//!
-//! Not here: what runs the seeds (`search/bugs/mod.rs`).
+//! Seeds are `seed` lines in the `.bugs` files, unless `--seeds` names a list of names and seeds.
+//! When the generator changes, a recorded seed may no longer find its bug, so it proves nothing.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use quorate_core::planted::Bug;
-
 use super::Hunt;
+use crate::base::bug::Bug;
 
 /// What stands above the lines.
 const HEADER: &str = "\
@@ -24,7 +20,35 @@ const HEADER: &str = "\
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Seeds(BTreeMap<Bug, u64>);
 
+/// Returns the text of a `.bugs` file, with `seed` as the recorded seed of `bug`.
+#[must_use]
+pub fn with_recorded_seed(text: &str, bug: Bug, seed: Option<u64>) -> String {
+    let (mut updated, mut current, mut is_described) = (String::new(), None, false);
+    let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    for line in text.split_inclusive('\n') {
+        match line.trim_start_matches('\u{feff}').trim_end().split_once(' ') {
+            Some(("bug" | "mistake", name)) => current = Some(name),
+            _ if current != Some(bug.name()) => {}
+            Some(("seed", _)) => continue,
+            Some(("about", _)) => is_described = true,
+            Some(("in" | "always" | "after", _)) if is_described => {
+                is_described = false;
+                updated.extend(seed.map(|seed| format!("seed {seed}{newline}")));
+            }
+            _ => {}
+        }
+        updated += line;
+    }
+    updated
+}
+
 impl Seeds {
+    /// The seeds in the `.bugs` files.
+    #[must_use]
+    pub fn recorded() -> Self {
+        Self(Bug::all().filter_map(|bug| Some((bug, bug.seed()?))).collect())
+    }
+
     /// The seed of this bug.
     #[must_use]
     pub fn get(&self, bug: Bug) -> Option<u64> {
@@ -59,9 +83,27 @@ impl FromStr for Seeds {
                 || format!("line {number}: a bug's name and a seed are expected: \"{line}\"");
             let (name, seed) = line.split_once(' ').ok_or_else(wrong)?;
             let seed = seed.parse::<u64>().map_err(|_| wrong())?;
-            let known = Bug::ALL.iter().find(|bug| bug.name() == name);
-            seeds.extend(known.map(|bug| (*bug, seed)));
+            seeds.extend(name.parse::<Bug>().map(|bug| (bug, seed)));
         }
         Ok(Self(seeds))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recording_changes_only_the_seed_of_that_bug() {
+        let file = |seed| {
+            format!(
+                "bug commit-older-term\nabout A.\n{seed}in raft f\nin raft g\nbug other\nabout B.\nseed 1\nin raft f\n"
+            )
+        };
+        let bug = "commit-older-term".parse().unwrap();
+        for before in ["", "seed 2\n"] {
+            assert_eq!(with_recorded_seed(&file(before), bug, Some(7)), file("seed 7\n"));
+            assert_eq!(with_recorded_seed(&file(before), bug, None), file(""));
+        }
     }
 }

@@ -6,15 +6,15 @@
 //! Those on which chance was hard once would seem slow. So the hunts that choose the slowest bugs are not
 //! those that are compared.
 //!
-//! Not here: the bugs (`core/src/planted.rs`).
+//! Not here: the bugs (`sim/bugs`).
 
 use std::fmt;
 use std::time::Duration;
 
-use quorate_core::planted::Bug;
 use quorate_core::random::Random;
 
 use super::{SEEDS, Search};
+use crate::base::bug::Bug;
 use crate::base::cpu_time::processor_time;
 use crate::run::Engine;
 use crate::search::bugs::median;

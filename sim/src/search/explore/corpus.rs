@@ -21,27 +21,32 @@ use super::features::Feature;
 use crate::plan::types::Plan;
 
 /// What was reached, and who is kept for it.
-#[derive(Default)]
-pub struct Corpus {
+pub struct Corpus<P = Plan> {
     /// In the order in which they were first reached.
-    known: Vec<Known>,
+    known: Vec<Known<P>>,
     places: BTreeMap<Feature, usize>,
 }
 
-struct Known {
+struct Known<P> {
     runs: u32,
-    kept: Rc<Kept>,
+    kept: Rc<Kept<P>>,
 }
 
-struct Kept {
-    plan: Plan,
+struct Kept<P> {
+    plan: P,
     reached: Vec<usize>,
 }
 
-impl Corpus {
+impl<P> Default for Corpus<P> {
+    fn default() -> Self {
+        Self { known: Vec::new(), places: BTreeMap::new() }
+    }
+}
+
+impl<P> Corpus<P> {
     /// Notes what a plan has reached, and keeps it if it is the best one for any of that. Returns how much of
     /// it is new.
-    pub fn add(&mut self, plan: Plan, reached: &BTreeSet<Feature>) -> usize {
+    pub fn add(&mut self, plan: P, reached: &BTreeSet<Feature>) -> usize {
         let before = self.known.len();
         let next = |at: &mut usize| std::mem::replace(at, *at + 1);
         let mut free = before;
@@ -65,7 +70,7 @@ impl Corpus {
     }
 
     /// A plan that is kept; none if there is none.
-    pub fn pick(&self, random: &mut Random) -> Option<&Plan> {
+    pub fn pick(&self, random: &mut Random) -> Option<&P> {
         let known = self.known.len() as u64;
         (known > 0).then(|| &self.known[random.below(known) as usize].kept.plan)
     }
@@ -76,7 +81,7 @@ impl Corpus {
         self.known.len()
     }
 
-    fn rarity(&self, kept: &Kept) -> f64 {
+    fn rarity(&self, kept: &Kept<P>) -> f64 {
         kept.reached.iter().map(|place| 1.0 / f64::from(self.known[*place].runs)).sum()
     }
 }

@@ -12,8 +12,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_core::planted::Bug;
-
+use crate::base::bug::Bug;
 use crate::base::counters::Counter;
 use crate::base::fate::fold;
 use crate::plan::types::Plan;

@@ -23,16 +23,19 @@ pub mod corpus;
 pub mod features;
 pub mod vary;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 use std::{fs, io};
 
-use quorate_core::planted::Bug;
 use quorate_core::random::Random;
 
+use crate::base::bug::Bug;
 use crate::base::fate::fold;
 use crate::base::violation::Violation;
+use crate::plan::generator::{Density, Generator};
+use crate::plan::text::Format;
 use crate::plan::types::Plan;
+use crate::search::origin::{Origin, bug_variable};
 use crate::search::parallel::in_order;
 use crate::search::shrink::Budget;
 use choice::Choice;
@@ -48,12 +51,14 @@ const BATCH: u64 = 8;
 /// The seeds of plans are below this one, so that they are easy to read.
 const SEEDS: u64 = 1 << 32;
 
-/// A guided search.
-pub struct Search {
+/// A guided search, whose corpus stores plans as `P`.
+pub struct Search<P = Plan> {
+    generator: Generator,
+    store: fn(Plan) -> P,
     random: Random,
     planted: Option<Bug>,
     choice: Choice,
-    corpus: Corpus,
+    corpus: Corpus<P>,
     runs: u64,
     /// Whether the last batch has reached nothing new.
     is_stuck: bool,
@@ -64,6 +69,7 @@ pub const FOLDER: &str = "target/explore";
 
 /// A plan that breaks an invariant.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Finding {
     /// The plan.
     pub plan: Plan,
@@ -72,22 +78,27 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// The file that [`Self::save`] writes.
+    #[must_use]
+    pub fn file(&self, folder: &Path, format: Format) -> PathBuf {
+        folder.join(format!("{:016x}.plan", fold(self.plan.text(format).as_bytes())))
+    }
+
     /// Writes the plan into a folder. Returns lines that tell what did not hold, and how to go on.
     ///
     /// # Errors
     /// If it cannot be written.
-    pub fn save(&self, folder: &Path, planted: Option<Bug>) -> io::Result<String> {
-        let text = self.plan.to_string();
-        let file = folder.join(format!("{:016x}.plan", fold(text.as_bytes())));
+    pub fn save(&self, folder: &Path, planted: Option<Bug>, format: Format) -> io::Result<String> {
+        let file = self.file(folder, format);
         fs::create_dir_all(folder)?;
-        fs::write(&file, text)?;
+        fs::write(&file, self.plan.text(format))?;
+        let (origin, bug) = (Origin::File(file.clone()), bug_variable(planted));
         let (file, violation) = (file.display(), &self.violation);
-        let bug = planted.map_or_else(String::new, |bug| format!(" BUG={bug}"));
         let mut report = format!(
-            "plan {file}, engine raw: {violation}\n  replay: make sim PLAN={file} ENGINE=raw{bug}"
+            "plan {file}, engine raw: {violation}\n  replay: make sim {origin} ENGINE=raw{bug}"
         );
         if violation.is_shrinkable() {
-            report += &format!("\n  shrink: make shrink PLAN={file}{bug}");
+            report += &format!("\n  shrink: make shrink {origin}{bug}");
         }
         Ok(report)
     }
@@ -97,8 +108,20 @@ impl Search {
     /// A search that has not run anything yet, with a planted bug if there is one.
     #[must_use]
     pub fn new(seed: u64, planted: Option<Bug>) -> Self {
+        Self::with(seed, planted, Generator::Current, |plan| plan)
+    }
+}
+
+impl<P: Clone + Into<Plan>> Search<P> {
+    pub(crate) fn with(
+        seed: u64,
+        planted: Option<Bug>,
+        generator: Generator,
+        store: fn(Plan) -> P,
+    ) -> Self {
+        let random = Random::new(seed);
         let (choice, corpus) = (Choice::default(), Corpus::default());
-        Self { random: Random::new(seed), planted, choice, corpus, runs: 0, is_stuck: false }
+        Self { generator, store, random, planted, choice, corpus, runs: 0, is_stuck: false }
     }
 
     /// Runs plans until one fails, or the budget is spent. `each` is called after every run.
@@ -112,8 +135,9 @@ impl Search {
         while self.runs < end && start.elapsed() < budget.time {
             let plans: Vec<Plan> =
                 (0..BATCH.min(end - self.runs)).map(|_| self.next_plan()).collect();
+            let planted = self.planted;
             let work = |plan: &Plan| {
-                let reached = reach(plan.clone(), self.planted);
+                let reached = reach(plan.clone(), planted);
                 each();
                 reached
             };
@@ -125,7 +149,7 @@ impl Search {
                 if let Err(violation) = outcome.verdict {
                     return Some(Finding { plan, violation });
                 }
-                self.is_stuck &= self.corpus.add(plan, &reached) == 0;
+                self.is_stuck &= self.corpus.add((self.store)(plan), &reached) == 0;
             }
         }
         None
@@ -133,15 +157,16 @@ impl Search {
 
     /// The plan that is to be run next.
     pub fn next_plan(&mut self) -> Plan {
-        let Self { random, planted, choice, corpus, is_stuck, .. } = self;
+        let Self { generator, random, planted, choice, corpus, is_stuck, .. } = self;
         if *is_stuck
             && random.below(VARIED) == 0
             && let Some(plan) = corpus.pick(random)
         {
-            return vary::vary(plan.clone(), random.below(SEEDS), random);
+            return vary::vary(plan.clone().into(), *generator, random.below(SEEDS), random);
         }
         let seeds = (0..SEEDS_EACH).map(|_| random.below(SEEDS));
-        let chosen = choice.pick(seeds.map(|seed| Plan::busy(seed).for_hunting(*planted)));
+        let chosen =
+            choice.pick(seeds.map(|seed| generator.with_density(seed, Density::Busy, *planted)));
         chosen.expect("there are seeds to choose from")
     }
 
@@ -153,7 +178,7 @@ impl Search {
 
     /// The plans that are kept, and what they have reached.
     #[must_use]
-    pub const fn corpus(&self) -> &Corpus {
+    pub const fn corpus(&self) -> &Corpus<P> {
         &self.corpus
     }
 }

@@ -13,6 +13,7 @@
 use quorate_core::random::Random;
 
 use crate::base::time::{MILLI, Micros};
+use crate::plan::generator::Generator;
 use crate::plan::types::{Fault, Moment, Plan, Request, Trigger, Who};
 
 /// The most things that are changed at once.
@@ -22,21 +23,22 @@ const NEAR: Micros = 20 * MILLI;
 
 /// Varies a plan, with this seed.
 #[must_use]
-pub fn vary(mut plan: Plan, seed: u64, random: &mut Random) -> Plan {
+pub fn vary(mut plan: Plan, generator: Generator, seed: u64, random: &mut Random) -> Plan {
     plan.settings.seed = seed;
     // Members of a former release count on the crash that ends it.
     if plan.settings.old_release_member + plan.settings.old_release_count == 0 {
         for _ in 0..random.below(MOST + 1) {
             match random.below(4) {
                 0 => change_request(&mut plan, random),
-                _ => change_fault(&mut plan, random),
+                _ => change_fault(&mut plan, generator, random),
             }
         }
     }
+    plan.prune();
     plan
 }
 
-fn change_fault(plan: &mut Plan, random: &mut Random) {
+fn change_fault(plan: &mut Plan, generator: Generator, random: &mut Random) {
     let Some(place) = any(plan.faults.len(), random) else { return };
     let near = any(plan.faults.len(), random).map_or(0, |other| begin(&plan.faults[other]));
     let time = match random.below(2) {
@@ -49,7 +51,7 @@ fn change_fault(plan: &mut Plan, random: &mut Random) {
         0 => drop(plan.faults.remove(place)),
         1 => fault.lasts = random.below(2 * fault.lasts / MILLI + 2) * MILLI,
         2 => *begin_mut(&mut fault.when) = time,
-        3 => fault.when = moment(begin(fault), random),
+        3 => fault.when = moment(begin(fault), generator, random),
         _ => {
             let mut again = Fault { id: next, ..fault.clone() };
             *begin_mut(&mut again.when) = time;
@@ -59,9 +61,13 @@ fn change_fault(plan: &mut Plan, random: &mut Random) {
 }
 
 /// One of the first times that something happens after this time.
-fn moment(after: Micros, random: &mut Random) -> Trigger {
+fn moment(after: Micros, generator: Generator, random: &mut Random) -> Trigger {
     let who = if random.below(2) == 0 { Who::Anyone } else { Who::Leader };
-    let moment = Moment::ALL[random.below(Moment::ALL.len() as u64) as usize];
+    let moments = match generator {
+        Generator::Current => Moment::ALL.len(),
+        Generator::Format2 => Moment::Completes as usize + 1,
+    };
+    let moment = Moment::ALL[random.below(moments as u64) as usize];
     let most = 1 << random.below(4);
     Trigger::Nth { who, moment, nth: 1 + random.below(most) as u32, after }
 }

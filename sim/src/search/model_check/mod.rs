@@ -34,7 +34,6 @@ use std::collections::hash_map::Entry;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use quorate_core::planted::Bug;
 use quorate_core::types::NodeId;
 
 use self::cluster::{Action, Cluster};
@@ -42,6 +41,7 @@ use self::node::Node;
 use self::past::Past;
 use self::print::hash_of;
 use self::table::Table;
+use crate::base::bug::Bug;
 use crate::base::fast_map::FastMap;
 use crate::base::violation::Violation;
 
@@ -79,6 +79,7 @@ pub struct Bounds {
 
 /// What was found.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Report {
     /// Different states of the cluster.
     pub states: usize,
@@ -111,7 +112,8 @@ struct Search<'a> {
 pub fn search(bounds: &Bounds, planted: Option<Bug>) -> Report {
     assert!(bounds.are_sound(), "{UNSOUND}");
     let begun = Instant::now();
-    let mut search = Search::new(bounds, planted);
+    Bug::activate(planted);
+    let mut search = Search::new(bounds);
     let mut queue = VecDeque::from([(0, search.first.clone())]);
     let (mut depth, mut found) = (0, None);
     let is_over = |states| states >= bounds.states || begun.elapsed().as_secs() >= bounds.seconds;
@@ -160,14 +162,14 @@ impl Bounds {
 }
 
 impl<'a> Search<'a> {
-    fn new(bounds: &'a Bounds, planted: Option<Bug>) -> Self {
+    fn new(bounds: &'a Bounds) -> Self {
         let Bounds { members, budget, .. } = *bounds;
         let all = members + budget.additions;
         let ids = |to: u8| (1..=u64::from(to)).map(NodeId);
         let founders: Vec<NodeId> = ids(members).collect();
         let mut table = Table::default();
-        let nodes = ids(all)
-            .map(|id| table.number_node(Node::new(id, &founders, bounds.lying_disks, planted)));
+        let nodes =
+            ids(all).map(|id| table.number_node(Node::new(id, &founders, bounds.lying_disks)));
         let nodes = nodes.collect::<Result<_, _>>().expect("a cluster begins in order");
         let past = table.number_past(Past::default());
         let first = Cluster::new(nodes, budget, past);

@@ -23,7 +23,6 @@ use quorate_core::api::wire::MemberChange;
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::member_change::Change;
 use quorate_core::member::{Config, FORWARDS, Input, Member, Output};
-use quorate_core::planted::Bug;
 use quorate_core::raft::{
     self, Entry, Envelope, Message, RETENTION_BYTES, Start, View, WINDOW_BYTES,
 };
@@ -101,7 +100,7 @@ struct Durable {
 impl Node {
     /// A member of a cluster that these found together. Whoever is not among them has an empty disk. A
     /// lying one holds after a crash what it holds here.
-    pub fn new(id: NodeId, founders: &[NodeId], lies: bool, planted: Option<Bug>) -> Self {
+    pub fn new(id: NodeId, founders: &[NodeId], lies: bool) -> Self {
         let config = Config {
             id,
             cluster: ClusterId(1),
@@ -115,7 +114,7 @@ impl Node {
             retention: RETENTION_BYTES,
             forwards: FORWARDS,
             seed: 0,
-            planted,
+            planted: None,
         };
         let members =
             founders.iter().map(|id| etcdserverpb::Member { id: id.0, ..Default::default() });
@@ -129,7 +128,7 @@ impl Node {
 
     fn start(mut config: Config, disk: Durable, lie: Option<Durable>) -> Self {
         config.boot += 1;
-        let mut store = Store::with_planted(config.planted, config.id);
+        let mut store = Store::new();
         store.apply(&disk.log[..disk.stored]);
         let start = Start {
             hard: disk.hard,
@@ -262,7 +261,7 @@ impl Node {
 
     /// The store that the received snapshot holds.
     fn restored(&self) -> Store {
-        let mut store = Store::with_planted(self.config.planted, self.config.id);
+        let mut store = Store::new();
         store.apply(&self.snapshot);
         store
     }

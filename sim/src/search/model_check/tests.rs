@@ -5,7 +5,7 @@ use super::{Bounds, Budget, Search};
 /// What members are, in all states that the search comes by.
 fn sights(budget: Budget, is_exact: bool) -> (usize, BTreeSet<String>) {
     let bounds = Bounds { members: 3, budget, lying_disks: false, states: 0, seconds: 0 };
-    let mut search = Search::new(&bounds, None);
+    let mut search = Search::new(&bounds);
     search.table.is_exact = is_exact;
     let (mut front, mut seen) = (vec![search.first.clone()], BTreeSet::new());
     while let Some(cluster) = front.pop() {

@@ -21,6 +21,7 @@
 //! `search/shrink/time.rs`, `search/shrink/words.rs`), what a replay of the result must reach (`search/replay.rs`).
 
 mod parts;
+mod settings;
 mod time;
 mod words;
 
@@ -28,12 +29,13 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use quorate_core::planted::Bug;
-
+use crate::base::bug::Bug;
 use crate::base::fate::fold;
 use crate::base::time::{Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
+use crate::plan::text::{Format, format2};
 use crate::plan::types::Plan;
+use crate::plan::validation::problems;
 use crate::run::Outcome;
 use crate::run::{Engine, simulate_cluster};
 use crate::search::replay;
@@ -69,10 +71,8 @@ pub struct Size {
     pub duration: Micros,
 }
 
-impl Size {
-    /// The size of this plan.
-    #[must_use]
-    pub fn of(plan: &Plan) -> Self {
+impl From<&Plan> for Size {
+    fn from(plan: &Plan) -> Self {
         let settings = &plan.settings;
         Self {
             faults: plan.faults.len(),
@@ -102,6 +102,7 @@ impl fmt::Display for Size {
 
 /// What is left of a failing plan.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Shrunk {
     /// The plan, including what a replay must reach.
     pub plan: Plan,
@@ -122,8 +123,15 @@ pub type Each<'a> = &'a mut dyn FnMut(u64, Size);
 
 /// Shrinks a plan whose cluster fails on the raw engine. Returns `None` if the cluster passes.
 ///
-/// The small worlds are not run: their failures do not depend on the plan.
-pub fn shrink(plan: Plan, planted: Option<Bug>, budget: Budget, each: Each<'_>) -> Option<Shrunk> {
+/// The small worlds are not run: their failures do not depend on the plan. If `format` can
+/// express the plan, it can express the result.
+pub fn shrink(
+    plan: Plan,
+    planted: Option<Bug>,
+    format: Format,
+    budget: Budget,
+    each: Each<'_>,
+) -> Option<Shrunk> {
     let raw = |plan: &Plan, planted| {
         let _guard = watch_plan(plan, planted);
         simulate_cluster(plan.clone(), Engine::Raw, planted, None)
@@ -136,8 +144,11 @@ pub fn shrink(plan: Plan, planted: Option<Bug>, budget: Budget, each: Each<'_>) 
         let told = same && (planted.is_none() || raw(candidate, None).verdict.is_ok());
         told.then_some(outcome)
     };
-    let (mut shrunk, outcome) = shrink_while(plan, budget, &mut fails, each)?;
+    let (mut shrunk, outcome) = shrink_while(plan, format, budget, &mut fails, each)?;
     shrunk.plan.expect = replay::expectation(&shrunk.plan, planted, &outcome);
+    if format == Format::V2 {
+        shrunk.plan.expect.at_least.retain(|(counter, _)| counter.is_in_format2());
+    }
     shrunk.violation = outcome.verdict.err();
     Some(shrunk)
 }
@@ -146,16 +157,17 @@ pub fn shrink(plan: Plan, planted: Option<Bug>, budget: Budget, each: Each<'_>) 
 /// the plan. Also returns the outcome of the result. None if `keeps` refuses the plan itself.
 pub fn shrink_while(
     plan: Plan,
+    format: Format,
     budget: Budget,
     keeps: &mut dyn FnMut(&Plan) -> Option<Outcome>,
     each: Each<'_>,
 ) -> Option<(Shrunk, Outcome)> {
     let start = Instant::now();
-    let before = Size::of(&plan);
+    let before = Size::from(&plan);
     let outcome = keeps(&plan)?;
     let tried = BTreeSet::new();
     let mut shrinker =
-        Shrinker { plan, outcome, keeps, tried, runs: 0, accepted: 0, budget, start, each };
+        Shrinker { plan, format, outcome, keeps, tried, runs: 0, accepted: 0, budget, start, each };
     shrinker.rounds();
     let complete = !shrinker.is_spent();
     let Shrinker { plan, outcome, runs, .. } = shrinker;
@@ -166,6 +178,8 @@ pub fn shrink_while(
 /// The smallest plan so far, and what was spent to find it.
 struct Shrinker<'a> {
     plan: Plan,
+    /// Only candidates that this format can express are run.
+    format: Format,
     /// The outcome of `plan`.
     outcome: Outcome,
     keeps: &'a mut dyn FnMut(&Plan) -> Option<Outcome>,
@@ -210,20 +224,31 @@ impl Shrinker<'_> {
 
     /// Runs a candidate, if it can be run. It replaces the plan if it still fails. Returns whether it
     /// did.
-    fn attempt(&mut self, candidate: Plan) -> bool {
-        if self.is_spent() || candidate == self.plan {
+    fn attempt(&mut self, mut candidate: Plan) -> bool {
+        if self.is_spent() {
+            return false;
+        }
+        candidate.prune();
+        if candidate == self.plan {
             return false;
         }
         let fresh = self.tried.insert(fold(candidate.to_string().as_bytes()));
-        if !fresh || candidate.check().is_err() {
+        if !fresh || !self.is_valid(&candidate) {
             return false;
         }
         self.runs += 1;
-        (self.each)(self.runs, Size::of(&self.plan));
+        (self.each)(self.runs, Size::from(&self.plan));
         let Some(outcome) = (self.keeps)(&candidate) else { return false };
         self.accepted += 1;
         (self.plan, self.outcome) = (candidate, outcome);
         true
+    }
+
+    /// A plan in format 2 may have invalid settings, but shrinking adds none.
+    fn is_valid(&self, candidate: &Plan) -> bool {
+        let lines = |plan| problems(plan).into_iter().map(move |problem| problem.line.text(plan));
+        lines(candidate).all(|line| lines(&self.plan).any(|known| known == line))
+            && (self.format != Format::V2 || format2::encode(candidate).is_ok())
     }
 
     fn is_spent(&self) -> bool {

@@ -8,6 +8,7 @@ use super::Shrinker;
 use crate::base::ddmin::ddmin;
 use crate::base::time::{MILLI, Micros};
 use crate::plan::types::{Op, Plan, Settings};
+use crate::plan::validation::{Line, problems};
 
 impl Shrinker<'_> {
     /// Operations that were never sent before the run failed, and the time after the failure.
@@ -66,8 +67,11 @@ impl Shrinker<'_> {
         for members in 1..self.plan.settings.members {
             let mut candidate = self.plan.clone();
             candidate.settings.members = members;
-            if candidate.settings.undialable_member > members {
-                candidate.settings.undialable_member = 0;
+            // Settings that need the removed members go with them.
+            for problem in problems(&candidate) {
+                if let Line::Setting(setting) = problem.line {
+                    (setting.reset)(&mut candidate.settings);
+                }
             }
             if self.attempt(candidate) {
                 return;

@@ -1,7 +1,7 @@
-//! Makes what is left of a plan easy to read: usual settings, fewer words, round numbers.
+//! Makes what is left of a plan easy to read: fewer words, round numbers.
 //!
 //! ```text
-//!   jitter 1730us                                      jitter 0s
+//!   jitter 1730us                                      jitter 2ms
 //!   op 31 client 2 think 325427us put k4 size 15 prev  op 31 client 2 think 300ms put k4 size 0
 //! ```
 //! It works on the text of a plan and does not know what the words mean. Every text that can be
@@ -15,23 +15,9 @@
 use super::Shrinker;
 use crate::base::time::Span;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::Settings;
-
-/// Settings that are not changed here.
-const FIXED: [&str; 3] = ["seed", "members", "clients"];
+use crate::plan::text::Parsed;
 
 impl Shrinker<'_> {
-    /// Resets every setting that the failure does not need to its default.
-    pub(super) fn simplify_settings(&mut self) {
-        let mut changed = self.plan.settings.differences(&Settings::DEFAULT);
-        changed.retain(|setting| !FIXED.contains(&setting.keyword().as_str()));
-        for setting in changed {
-            let mut candidate = self.plan.clone();
-            (setting.reset)(&mut candidate.settings);
-            self.attempt(candidate);
-        }
-    }
-
     pub(super) fn simplify_words(&mut self) {
         let lines = self.plan.to_string().lines().count();
         // The first line is the head.
@@ -47,7 +33,7 @@ impl Shrinker<'_> {
         {
             let (fixed, setting) = match words[0].as_str() {
                 "fault" | "op" => (2, false), // W1.
-                name if FIXED.contains(&name) => return,
+                "seed" | "members" | "clients" => return,
                 _ => (1, true),
             };
             place = place.max(fixed);
@@ -72,7 +58,7 @@ impl Shrinker<'_> {
         let line = words.join(" ");
         lines[at] = &line;
         // Most candidates cannot be read as a plan, and are skipped.
-        lines.join("\n").parse().is_ok_and(|candidate| self.attempt(candidate))
+        Parsed::lenient(&lines.join("\n")).is_ok_and(|candidate| self.attempt(candidate.plan))
     }
 }
 

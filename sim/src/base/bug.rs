@@ -1,0 +1,111 @@
+//! The planted bugs, as `build.rs` lists them from `sim/bugs`.
+//!
+//! Every build knows their names, but only the one that `quorate-bugs` makes contains their code.
+
+use std::fmt;
+use std::str::FromStr;
+
+use super::violation::Invariant;
+
+/// A planted bug.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Bug(usize);
+
+struct Entry {
+    name: &'static str,
+    about: &'static str,
+    file: &'static str,
+    breaks: &'static [Invariant],
+    seed: Option<u64>,
+    needs_locks: bool,
+    is_mistake: bool,
+}
+
+/// The bugs of the core's released enum come first, in its order.
+static CATALOG: &[Entry] = include!(concat!(env!("OUT_DIR"), "/bugs.rs"));
+
+impl Bug {
+    /// All bugs, except for the wrong solutions to the exercises.
+    pub fn all() -> impl Iterator<Item = Self> {
+        (0..CATALOG.len()).filter(|index| !CATALOG[*index].is_mistake).map(Self)
+    }
+
+    pub(crate) const fn at(index: usize) -> Self {
+        Self(index)
+    }
+
+    /// The name in commands and plans.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        CATALOG[self.0].name
+    }
+
+    /// The description and the origin.
+    #[must_use]
+    pub fn about(self) -> &'static str {
+        CATALOG[self.0].about
+    }
+
+    /// The file that defines the bug, relative to the workspace.
+    #[must_use]
+    pub fn file(self) -> &'static str {
+        CATALOG[self.0].file
+    }
+
+    /// The seed that is recorded to find the bug.
+    #[must_use]
+    pub fn seed(self) -> Option<u64> {
+        CATALOG[self.0].seed
+    }
+
+    pub(crate) const fn breaks(self) -> &'static [Invariant] {
+        CATALOG[self.0].breaks
+    }
+
+    /// Whether this invariant is meant to detect the bug. A detection by another one is luck.
+    #[must_use]
+    pub fn may_break(self, invariant: Invariant) -> bool {
+        self.breaks().is_empty() || self.breaks().contains(&invariant)
+    }
+
+    pub(crate) fn needs_locks(self) -> bool {
+        CATALOG[self.0].needs_locks
+    }
+
+    /// Whether a plan in format 2 can name the bug.
+    #[must_use]
+    pub fn is_in_format2(self) -> bool {
+        self.0 < quorate_core::planted::Bug::ALL.len()
+    }
+
+    /// Makes `bug` the only active one on this thread, in a build that contains the bugs.
+    #[cfg_attr(not(planted), expect(unused_variables))]
+    pub fn activate(bug: Option<Self>) {
+        #[cfg(planted)]
+        crate::switch::activate(bug.map(Self::name));
+    }
+}
+
+impl FromStr for Bug {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        CATALOG.iter().position(|entry| entry.name == name).map(Self).ok_or_else(|| {
+            let mut names: Vec<&str> = Self::all().map(Self::name).collect();
+            names.sort_by_key(|it| (!it.contains(name), strsim::osa_distance(it, name)));
+            format!("unknown bug {name}; the closest in sim/bugs are {}", names[..3].join(", "))
+        })
+    }
+}
+
+impl fmt::Display for Bug {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl fmt::Debug for Bug {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}

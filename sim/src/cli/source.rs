@@ -1,0 +1,120 @@
+//! The options that select a plan, and `quorate-sim plan`, which prints it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use quorate_sim::base::bug::Bug;
+use quorate_sim::plan::generator::Generator;
+use quorate_sim::plan::text::{Format, Parsed};
+use quorate_sim::plan::types::Plan;
+use quorate_sim::search::origin::Origin;
+
+use crate::{Answer, CliError, file_error, show};
+
+/// The number of warnings or errors that are printed for one file.
+const MAX_MESSAGES: usize = 10;
+
+#[derive(Args)]
+pub struct Source {
+    /// Seed from which the plan is generated.
+    #[arg(long, required_unless_present = "plan")]
+    seed: Option<u64>,
+    /// Read the plan from this file instead of generating one from a seed.
+    #[arg(long)]
+    plan: Option<PathBuf>,
+    #[command(flatten)]
+    generator: GeneratorArg,
+}
+
+#[derive(Args)]
+pub struct GeneratorArg {
+    /// Plans that seeds generate: current, or 0.3 for those of that release.
+    #[arg(long = "generator", value_name = "GENERATOR", value_parser = generator, default_value = "current")]
+    pub value: Generator,
+}
+
+#[derive(Args)]
+pub struct PlanArgs {
+    #[command(flatten)]
+    source: Source,
+    /// Plan format: 2 or 3 (default: 2, unless the input is in format 3 or the plan needs it).
+    #[arg(long)]
+    format: Option<Format>,
+    /// Print the plan that the seed generates for this planted bug.
+    #[arg(long)]
+    bug: Option<Bug>,
+}
+
+pub fn print_plan(args: &PlanArgs) -> Answer {
+    let (plan, default) = args.source.read(args.bug)?;
+    show(&plan.to_text(args.format.unwrap_or(default))?);
+    Ok(true)
+}
+
+impl Source {
+    /// Returns the plan, and the format in which commands write it by default.
+    pub fn read(&self, planted: Option<Bug>) -> Result<(Plan, Format), CliError> {
+        let (plan, format) = match &self.plan {
+            None => (self.generator.value.plan(self.seed.unwrap_or_default(), planted), Format::V2),
+            Some(file) => {
+                let Parsed { plan, format, warnings, .. } = read_plan(file)?;
+                self.warn(&warnings);
+                if self.seed.is_some() {
+                    eprintln!("warning: --seed is ignored; a plan has its own `seed` line");
+                }
+                (plan, format)
+            }
+        };
+        let format = plan.format(format);
+        Ok((plan, format))
+    }
+
+    /// Prints warnings about the plan file.
+    pub fn warn(&self, warnings: &[String]) {
+        let Some(file) = &self.plan else { return };
+        for warning in first_messages(&warnings.join("\n")).lines() {
+            eprintln!("warning: {}: {warning}", file.display());
+        }
+    }
+
+    pub fn origin(&self) -> Origin {
+        let seed = Origin::Seed(self.seed.unwrap_or_default(), self.generator.value);
+        self.plan.clone().map_or(seed, Origin::File)
+    }
+}
+
+pub fn read_plan(file: &Path) -> Result<Parsed, CliError> {
+    Parsed::new(&read_text(file)?).map_err(|it| file_error(file, &first_messages(&it.to_string())))
+}
+
+/// Reads UTF-8, or the UTF-16 that PowerShell writes. Keywords are ASCII, so comments may be in any
+/// other encoding.
+pub fn read_text(file: &Path) -> Result<String, CliError> {
+    let utf16 = |bytes: &[u8], decode: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(
+            &bytes.as_chunks().0.iter().copied().map(decode).collect::<Vec<_>>(),
+        )
+    };
+    Ok(match fs::read(file).map_err(|error| file_error(file, &error))?.as_slice() {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        bytes => String::from_utf8_lossy(bytes).into_owned(),
+    })
+}
+
+fn first_messages(all: &str) -> String {
+    let first = all.lines().take(MAX_MESSAGES).collect::<Vec<_>>().join("\n");
+    match all.lines().skip(MAX_MESSAGES).count() {
+        0 => first,
+        more => format!("{first}\nand {more} more lines"),
+    }
+}
+
+fn generator(name: &str) -> Result<Generator, &'static str> {
+    match name {
+        "current" => Ok(Generator::Current),
+        "0.3" => Ok(Generator::Format2),
+        _ => Err("expected current or 0.3"),
+    }
+}

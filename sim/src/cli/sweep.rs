@@ -1,0 +1,100 @@
+//! `quorate-sim sweep` and `quorate-sim hash`: run a range of seeds.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use quorate_sim::base::bug::Bug;
+use quorate_sim::base::time::SECOND;
+use quorate_sim::plan::generator::Generator;
+use quorate_sim::plan::text::Format;
+use quorate_sim::report::summary::Replay;
+use quorate_sim::run::Engine;
+use quorate_sim::search::sweep::{Sweep, Tally};
+
+use super::shrink::shrink_failure;
+use super::source::GeneratorArg;
+use crate::{Answer, check_build, progress, seeds, show};
+
+#[derive(Args)]
+pub struct SweepArgs {
+    /// Range of seeds, such as 1..1000 (the end is exclusive).
+    #[arg(long, value_parser = seeds, default_value = "1..1001")]
+    seeds: Range<u64>,
+    /// Simulation engine: raw (an event queue, faster) or madsim (async tasks).
+    #[arg(long, default_value_t = Engine::Raw)]
+    engine: Engine,
+    /// Enable this planted bug (requires a build with planted bugs).
+    #[arg(long = "bug")]
+    planted: Option<Bug>,
+    /// Shrink the plan of the first seed whose cluster fails.
+    #[arg(long)]
+    shrink: bool,
+    /// Format of the shrunk plan: 2 or 3 (default: 2, unless the plan needs format 3).
+    #[arg(long, requires = "shrink")]
+    format: Option<Format>,
+    /// Print the counters even if a seed fails.
+    #[arg(long)]
+    counters: bool,
+    #[command(flatten)]
+    generator: GeneratorArg,
+    /// Number of parallel runs (default: the number of CPUs).
+    #[arg(long)]
+    threads: Option<usize>,
+    /// Stop after this many failed seeds.
+    #[arg(long, default_value_t = 10)]
+    failures: usize,
+}
+
+pub fn run_many(args: &SweepArgs) -> Answer {
+    check_build(args.engine, args.planted)?;
+    let mut sweep = Sweep::new(args.seeds.clone(), args.engine);
+    (sweep.planted, sweep.enough) = (args.planted, args.failures);
+    sweep.generator = args.generator.value;
+    sweep.threads = args.threads.unwrap_or(sweep.threads);
+    let bar = progress(args.seeds.end.saturating_sub(args.seeds.start), "seeds");
+    let start = Instant::now();
+    let tally = sweep.run(|| bar.inc(1));
+    bar.finish_and_clear();
+    if args.counters || tally.failures.is_empty() {
+        show(&tally.counters);
+    }
+    tally.failures.iter().for_each(|failure| say!("{failure}"));
+    say!("{}", totals(&tally, start.elapsed()));
+    say!("hash: {:016x}", tally.hash);
+    if args.shrink && !tally.failures.is_empty() {
+        match tally.failures.iter().find(|failure| failure.violation.is_shrinkable()) {
+            Some(first) => return shrink_failure(first, args.format).map(|()| false),
+            None => say!("nothing to shrink: only small worlds failed"),
+        }
+    }
+    if let Some(summary) = tally.failures.first().and_then(|first| Replay::from(first).summary()) {
+        say!("\n{summary}");
+    }
+    Ok(tally.failures.is_empty())
+}
+
+pub fn print_hashes(seeds: &Range<u64>, only: Option<Engine>, generator: Generator) -> Answer {
+    let asked = |engine: &Engine| only.is_none_or(|only| only == *engine);
+    for engine in Engine::ALL.into_iter().filter(asked) {
+        check_build(engine, None)?;
+        let mut sweep = Sweep::new(seeds.clone(), engine);
+        sweep.generator = generator;
+        let tally = sweep.run(|| {});
+        say!("{engine} {}..{} {:016x}", seeds.start, seeds.end, tally.hash);
+    }
+    Ok(true)
+}
+
+fn totals(tally: &Tally, took: Duration) -> String {
+    let wall = took.as_secs_f64();
+    let simulated = tally.simulated as f64 / SECOND as f64;
+    format!(
+        "{} seeds, {} failed; {simulated:.0} simulated seconds in {wall:.1} s: {:.0} seeds per \
+         minute, {:.0} simulated seconds per second",
+        tally.runs,
+        tally.failures.len(),
+        tally.runs as f64 * 60.0 / wall,
+        simulated / wall
+    )
+}

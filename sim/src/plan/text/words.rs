@@ -1,0 +1,95 @@
+//! Splits a line of a plan into words.
+
+use std::str::{FromStr, SplitWhitespace};
+
+use crate::base::time::{Micros, Span};
+
+/// The remaining words of one line.
+pub(super) struct Words<'a>(pub SplitWhitespace<'a>);
+
+pub(super) type Read<T> = Result<T, String>;
+
+impl<'a> Words<'a> {
+    pub(super) fn word(&mut self) -> Read<&'a str> {
+        self.0.next().ok_or_else(|| "unexpected end of line".to_owned())
+    }
+
+    pub(super) fn end(&mut self) -> Read<()> {
+        self.0.next().map_or(Ok(()), |word| Err(format!("unexpected \"{word}\"")))
+    }
+
+    pub(super) fn expect(&mut self, word: &str) -> Read<()> {
+        self.expect_one_of(&[word]).map(drop)
+    }
+
+    pub(super) fn expect_one_of(&mut self, choices: &[&str]) -> Read<usize> {
+        let word = self.word()?;
+        let place = choices.iter().position(|choice| *choice == word);
+        place.ok_or_else(|| {
+            format!(
+                "found \"{word}\", expected {}",
+                choices.join(if choices.len() > 2 { ", " } else { " or " })
+            )
+        })
+    }
+
+    pub(super) fn choice<T: Copy>(
+        &mut self,
+        all: &[T],
+        name: impl Fn(T) -> &'static str,
+    ) -> Read<T> {
+        let names: Vec<&str> = all.iter().copied().map(name).collect();
+        self.expect_one_of(&names).map(|index| all[index])
+    }
+
+    pub(super) fn optional<T: Copy>(
+        &mut self,
+        all: &[T],
+        name: fn(T) -> &'static str,
+    ) -> Option<T> {
+        all.iter().copied().find(|each| self.flag(name(*each)))
+    }
+
+    /// Takes the next word if it is a number.
+    pub(super) fn optional_number(&mut self) -> Option<u32> {
+        let number = self.0.clone().next()?.parse().ok()?;
+        self.0.next();
+        Some(number)
+    }
+
+    /// Takes the next word if it is this one, and returns whether it is.
+    pub(super) fn flag(&mut self, word: &str) -> bool {
+        let mut ahead = self.0.clone();
+        let found = ahead.next() == Some(word);
+        if found {
+            self.0 = ahead;
+        }
+        found
+    }
+
+    /// The rest of the line.
+    pub(super) fn rest(&mut self) -> String {
+        self.0.by_ref().collect::<Vec<_>>().join(" ")
+    }
+
+    pub(super) fn number<T: FromStr>(&mut self) -> Read<T> {
+        number(self.word()?)
+    }
+
+    pub(super) fn span(&mut self) -> Read<Micros> {
+        self.word()?.parse().map(|Span(span)| span)
+    }
+
+    pub(super) fn links(&mut self) -> Read<Vec<(u8, u8)>> {
+        let mut links = Vec::new();
+        for word in self.0.by_ref() {
+            let (from, to) = word.split_once('>').ok_or("expected a link such as 1>2")?;
+            links.push((number(from)?, number(to)?));
+        }
+        Ok(links)
+    }
+}
+
+pub(super) fn number<T: FromStr>(word: &str) -> Read<T> {
+    word.parse().map_err(|_| format!("\"{word}\" is not a number in the valid range"))
+}

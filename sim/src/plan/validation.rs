@@ -1,0 +1,294 @@
+//! Finds the lines of a plan that cannot mean what they say.
+//!
+//! Such a line would be ignored, or run with another value, or make a correct cluster fail. The plan
+//! would then pass without testing anything, or blame the wrong party.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::types::domain::MAX_TIME;
+use super::types::{
+    Fault, FaultKind, Op, Plan, Put, Request, Setting, Settings, Target, Trigger, Txn, TxnOp, Who,
+};
+use crate::base::fate::ALWAYS;
+use crate::base::time::{MILLI, Micros, Span};
+
+/// The simulator numbers its own requests from here on, and renewals after their operation.
+const MAX_OP_NUMBER: u32 = 999_999;
+const MAX_RENEWALS: u32 = 100;
+const MAX_VALUE_BYTES: u32 = 16 << 20;
+
+/// A setting, or the index of a fault or an operation.
+#[derive(Clone, Copy)]
+pub enum Line {
+    Setting(&'static Setting),
+    Fault(usize),
+    Op(usize),
+}
+
+pub struct Problem {
+    pub line: Line,
+    pub reason: String,
+    pub severity: Severity,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Severity {
+    /// The plan cannot run at all, so every format rejects it.
+    Fatal,
+    /// The line comes after the plan's duration. The run is the same without it.
+    Unreached,
+    /// Any other problem.
+    Misleading,
+}
+
+type Valid = Result<(), String>;
+
+macro_rules! require {
+    ($condition:expr, $($reason:tt)+) => {
+        if $condition { Ok(()) } else { Err(format!($($reason)+)) }
+    };
+}
+
+impl Line {
+    pub fn text(self, plan: &Plan) -> String {
+        match self {
+            Self::Setting(setting) => setting.line(&plan.settings),
+            Self::Fault(index) => plan.faults[index].to_string(),
+            Self::Op(index) => plan.ops[index].to_string(),
+        }
+    }
+}
+
+/// Returns the problems of a plan, at most one per line.
+pub fn problems(plan: &Plan) -> Vec<Problem> {
+    let (settings, mut problems) = (&plan.settings, Vec::new());
+    let mut add = |line, checks: [Valid; 3]| {
+        let severities = [Severity::Fatal, Severity::Unreached, Severity::Misleading];
+        let failed =
+            |(check, severity): (Valid, _)| Some(Problem { line, reason: check.err()?, severity });
+        problems.extend(checks.into_iter().zip(severities).find_map(failed));
+    };
+    let mut scratch = Settings::DEFAULT;
+    for setting in Settings::ALL {
+        let in_range = (setting.parse)(&mut scratch, &(setting.print)(settings));
+        let valid = in_range.and_then(|()| check_setting(setting, plan));
+        add(Line::Setting(setting), [check_runnable(setting, settings), Ok(()), valid]);
+    }
+    let mut ids = BTreeSet::new();
+    for (index, fault) in plan.faults.iter().enumerate() {
+        let unique = require!(ids.insert(fault.id), "another fault has this number");
+        let (Trigger::At(start) | Trigger::Nth { after: start, .. }) = fault.when;
+        let valid = unique.and_then(|()| check_fault(fault, settings));
+        add(Line::Fault(index), [Ok(()), check_start(start, settings), valid]);
+    }
+    let (mut numbers, mut thought) = (BTreeSet::new(), BTreeMap::<u8, Micros>::new());
+    for (index, op) in plan.ops.iter().enumerate() {
+        let last = settings.clients.saturating_sub(1);
+        let exists = require!(u64::from(op.client) <= last, "the clients are 0 to {last}");
+        let unique = require!(numbers.insert(op.number), "another operation has this number");
+        // Each think time starts at the client's previous response.
+        let earliest = thought.entry(op.client).or_default();
+        *earliest = earliest.saturating_add(op.think);
+        let valid = unique.and_then(|()| check_op(op, settings));
+        add(Line::Op(index), [exists, check_start(*earliest, settings), valid]);
+    }
+    problems
+}
+
+impl Plan {
+    /// Removes the faults, links and operations that the settings leave without effect.
+    pub(crate) fn prune(&mut self) {
+        let settings = &self.settings;
+        let exists = |member| check_member(member, settings).is_ok();
+        for fault in &mut self.faults {
+            // In so small a cluster, only the restart for making the copy happens.
+            if let (FaultKind::OldCopy(target), ..3) = (&fault.what, settings.machines()) {
+                (fault.what, fault.lasts) = (FaultKind::Crash(*target), MILLI);
+            }
+            if let FaultKind::Cut(links, _) = &mut fault.what {
+                links.retain(|(from, to)| from != to && exists(*from) && exists(*to));
+            }
+        }
+        for problem in problems(self).iter().rev() {
+            match problem.line {
+                Line::Fault(index) => drop(self.faults.remove(index)),
+                Line::Op(index) => drop(self.ops.remove(index)),
+                Line::Setting(_) => {}
+            }
+        }
+    }
+}
+
+fn check_runnable(setting: &Setting, all: &Settings) -> Valid {
+    let positive = |value| require!(value > 0, "cannot be 0");
+    match setting.field {
+        "members" => require!((1..=7).contains(&all.members), "expected 1 to 7"),
+        "clients" => require!((1..=32).contains(&all.clients), "expected 1 to 32"),
+        "spare_machines" => require!(all.machines() <= 9, "the maximum is 9 machines in total"),
+        "undialable_member" => {
+            require!(all.undialable_member <= all.members, "the members are 1 to {}", all.members)
+        }
+        "wal_segment_bytes" => positive(all.wal_segment_bytes)
+            .and(require!(all.wal_segment_bytes.is_multiple_of(512), "expected a multiple of 512")),
+        "range_step_keys" => positive(all.range_step_keys),
+        "heartbeat_interval" => positive(all.heartbeat_interval),
+        "election_timeout" => positive(all.election_timeout),
+        "backend_sync_interval" => positive(all.backend_sync_interval),
+        _ => Ok(()),
+    }
+}
+
+/// Checks a setting against the others.
+fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
+    let all = &plan.settings;
+    let is_default = (setting.is_equal)(all, &Settings::DEFAULT);
+    let needs = |is_met: bool, what| require!(is_default || is_met, "needs {what}");
+    let latency = if all.machines() > 1 { all.latency } else { 0 };
+    let commit = latency.saturating_mul(2).saturating_add(all.fsync_latency);
+    let outlasts_commit =
+        |time| require!(time > commit, "must exceed a round trip and an fsync ({})", Span(commit));
+    match setting.field {
+        "election_timeout" => outlasts_commit(all.election_timeout).and(require!(
+            all.election_timeout / 5 >= all.heartbeat_interval,
+            "must be at least five times heartbeat-interval ({}), as in the server",
+            Span(all.heartbeat_interval)
+        )),
+        "client_timeout" => outlasts_commit(all.client_timeout),
+        "peer_connections" => needs(!all.fast_failover, "fast-failover off"),
+        "rejecting_firewalls" | "undialable_member" | "dead_peer_urls" => {
+            needs(all.peer_connections, "peer-connections on")
+        }
+        "value_cache_bytes"
+        | "apply_step_keys"
+        | "eager_response_bytes"
+        | "event_load_bytes"
+        | "slow_loads" => needs(all.value_cache, "value-cache on"),
+        "recent_changes" => needs(all.recent_changes > 0 || !all.value_cache, "value-cache off"),
+        "range_probe_every" | "v2_requests" => {
+            needs(all.background_requests, "background-requests on")
+        }
+        "manual_alarms" => needs(all.invalid_requests, "invalid-requests on"),
+        "token_probes" | "retry_auth_changes" => needs(all.auth, "auth on"),
+        "unfenced_writes" | "repeated_lock_requests" => needs(all.lock_clients > 0, "lock-clients"),
+        "lock_clients" | "election_observers" => needs(!all.auth, "auth off"),
+        "old_release_member" => {
+            needs(all.old_release_member <= all.machines() as u64, "that many machines")
+        }
+        "old_release_count" => needs(all.old_release_count <= all.members, "that many members"),
+        "availability_check" | "catchup_check" => needs(all.machines() >= 3, "three members"),
+        "require_success" => needs(plan.faults.is_empty(), "a plan without faults"),
+        _ => Ok(()),
+    }
+}
+
+fn check_member(member: u8, settings: &Settings) -> Valid {
+    let machines = settings.machines();
+    require!(
+        (1..=machines).contains(&usize::from(member)),
+        "member {member} does not exist; members and spare-machines are 1 to {machines}"
+    )
+}
+
+fn check_start(start: Micros, settings: &Settings) -> Valid {
+    let (earliest, end) = (Span(start), Span(settings.duration));
+    require!(start <= end.0, "cannot start before {earliest}, after the plan's duration of {end}")
+}
+
+fn check_time(time: Micros) -> Valid {
+    require!(time <= MAX_TIME, "the longest duration is {}", Span(MAX_TIME))
+}
+
+fn check_fault(fault: &Fault, settings: &Settings) -> Valid {
+    check_time(fault.lasts)?;
+    let target = fault.what.target();
+    match fault.when {
+        Trigger::At(_) => require!(target != Some(Target::It), "\"it\" needs a \"when\" trigger")?,
+        Trigger::Nth { nth: 0, .. } => return Err("nth counts from 1".to_owned()),
+        Trigger::Nth { who: Who::Member(member), .. } => check_member(member, settings)?,
+        Trigger::Nth { .. } => {}
+    }
+    if let Some(Target::Member(member)) = target {
+        check_member(member, settings)?;
+    }
+    check_fault_kind(&fault.what, settings)
+}
+
+fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
+    use FaultKind::*;
+    let machines = settings.machines();
+    let has_peers = || require!(machines > 1, "a single member sends no messages");
+    let rate = |rate| require!((1..=ALWAYS).contains(rate), "a rate is 1 to {ALWAYS} millionths");
+    match kind {
+        Crash(_) | PowerLoss(_) | Stop(_) | Pause(_) | Stall(..) | FailingDisk(_) | FullDisk(_)
+        | Strangers(_) | Members(..) => Ok(()),
+        SlowDisk(_, factor) => require!(*factor > 0, "the factor must be at least 1"),
+        Wipe(target) | LoseStore(target) | OldCopy(target) | Rot(target, _) => require!(
+            machines >= 3 && *target != Target::All,
+            "only a minority of the members can lose data; startup plans cover other losses"
+        ),
+        Isolate { target, with, .. } => require!(
+            *target != Target::All && usize::from(*with) + 1 < machines,
+            "no member is left on the other side of the partition"
+        ),
+        Cut(links, _) => {
+            require!(!links.is_empty(), "expected a link such as 1>2")?;
+            links.iter().try_for_each(|(from, to)| {
+                check_member(*from, settings).and(check_member(*to, settings))?;
+                require!(from != to, "a member has no link to itself")
+            })
+        }
+        Loss(_, millionths) | Duplicate(_, millionths) => has_peers().and(rate(millionths)),
+        Reorder(_, millionths, by) | Delay(_, millionths, by) => {
+            has_peers().and(rate(millionths)).and(check_time(*by))
+        }
+        Undialled(_) | Moved(_) | OneWay(_) => {
+            has_peers().and(require!(settings.peer_connections, "needs peer-connections on"))
+        }
+        Drift(_, millionths) => require!(
+            (-1_000_000..=100_000_000).contains(millionths),
+            "expected -1000000, which stops the clock, to 100000000"
+        ),
+        Jump(_, by) => check_time(by.unsigned_abs()),
+    }
+}
+
+fn check_op(op: &Op, settings: &Settings) -> Valid {
+    require!(op.number <= MAX_OP_NUMBER, "the highest number is {MAX_OP_NUMBER}")?;
+    match &op.request {
+        Request::Put(put) => check_put(put),
+        Request::Txn(txn) => check_txn(txn),
+        Request::Keep { every, times, .. } => check_time(*every).and(require!(
+            (1..=MAX_RENEWALS).contains(times),
+            "expected 1 to {MAX_RENEWALS} times"
+        )),
+        Request::Pace(_, every) => check_time(*every),
+        Request::MoveLeader(_) if settings.invalid_requests => Ok(()),
+        Request::MoveLeader(member) => check_member(*member, settings),
+        Request::LogIn | Request::Users(_) => require!(settings.auth, "needs auth on"),
+        // A member may reject these, which is worth testing.
+        Request::Delete(_)
+        | Request::Range(_)
+        | Request::Compact { .. }
+        | Request::Grant { .. }
+        | Request::Revoke(_)
+        | Request::KeepAlive(_)
+        | Request::TimeToLive { .. }
+        | Request::Leases
+        | Request::Watch(_)
+        | Request::Cancel(_)
+        | Request::Progress(_)
+        | Request::Close(_) => Ok(()),
+    }
+}
+
+fn check_put(put: &Put) -> Valid {
+    require!(put.size <= Some(MAX_VALUE_BYTES), "the largest size is {MAX_VALUE_BYTES}")
+}
+
+fn check_txn(txn: &Txn) -> Valid {
+    txn.success.iter().chain(&txn.failure).try_for_each(|op| match op {
+        TxnOp::Put(put) => check_put(put),
+        TxnOp::Txn(txn) => check_txn(txn),
+        TxnOp::Delete(_) | TxnOp::Range(_) => Ok(()),
+    })
+}

@@ -1,0 +1,114 @@
+//! Selects the few lines of a trace that concern a failure.
+//!
+//! A verdict names members (`n2`), keys (`"k03"`) and operations (`operation 28`). The selection has
+//! the lines of those operations, the last writes of those keys, and the last events of those members.
+
+use std::collections::BTreeSet;
+
+use crate::base::time::{Micros, SECOND};
+
+/// The verbs of file operations, and of other routine work. Any other line changes a member's state.
+const FILE_OPERATIONS: [&str; 7] =
+    ["create", "write", "sync", "sync-dir", "rename", "remove", "preallocates:"];
+const ROUTINE: [&str; 12] = [
+    "send", "receive", "request", "answers", "persist", "durable", "apply", "applied", "stores",
+    "stored", "hub:", "tells",
+];
+
+/// A line of a trace.
+#[derive(Clone, Copy)]
+pub struct Event<'a> {
+    pub line: &'a str,
+    pub at: Micros,
+    /// What follows the time.
+    pub text: &'a str,
+}
+
+/// What a failure involves.
+#[derive(Default)]
+pub struct Subjects {
+    members: BTreeSet<u64>,
+    keys: BTreeSet<u64>,
+    operations: BTreeSet<u64>,
+}
+
+impl<'a> Event<'a> {
+    pub fn parse(line: &'a str) -> Option<Self> {
+        let (time, text) = line.trim_start().split_once(' ')?;
+        let (seconds, micros) = time.split_once('.')?;
+        let at = seconds.parse::<u64>().ok()? * SECOND + micros.parse::<u64>().ok()?;
+        Some(Self { line, at, text })
+    }
+
+    /// The member whose event this is.
+    fn member(&self) -> Option<u64> {
+        self.text.strip_prefix('n')?.split(' ').next()?.parse().ok()
+    }
+
+    fn verb(&self) -> &str {
+        self.text.split(' ').nth(1).unwrap_or_default()
+    }
+
+    fn names(&self, prefix: &str, wanted: &BTreeSet<u64>) -> bool {
+        numbers(self.text, prefix).any(|number| wanted.contains(&number))
+    }
+}
+
+/// The numbers that follow `prefix` where it starts a word.
+fn numbers(text: &str, prefix: &str) -> impl Iterator<Item = u64> {
+    text.match_indices(prefix).filter_map(move |(at, _)| {
+        let digits = text[at + prefix.len()..].split(|it: char| !it.is_ascii_digit()).next()?;
+        digits.parse().ok().filter(|_| !text[..at].ends_with(char::is_alphanumeric))
+    })
+}
+
+impl Subjects {
+    pub fn of(verdict: &str, events: &[Event<'_>]) -> Self {
+        let mut subjects = Self {
+            members: numbers(verdict, "n").collect(),
+            keys: numbers(verdict, "k").take(4).collect(),
+            operations: numbers(verdict, "operation ").chain(numbers(verdict, "#")).collect(),
+        };
+        for request in events.iter().filter(|event| event.names("#", &subjects.operations)) {
+            subjects.members.extend(numbers(request.text, "n"));
+        }
+        // A failed assertion names nothing, but happens in the member that was running.
+        if subjects.members.is_empty() {
+            subjects.members.extend(events.iter().rev().find_map(Event::member));
+        }
+        subjects
+    }
+
+    /// Names the members and keys.
+    pub fn names(&self) -> String {
+        let members = self.members.iter().map(|member| format!("n{member}"));
+        let keys = self.keys.iter().map(|key| format!("k{key}"));
+        members.chain(keys).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Returns at most `count` lines, in their original order.
+    pub fn select<'a>(&self, events: &[Event<'a>], count: usize) -> Vec<&'a str> {
+        let is_write = |it: &&Event<'_>| it.text.contains("put ") || it.text.contains("delete ");
+        let writes = events.iter().filter(is_write).filter(|it| it.names("k", &self.keys));
+        let writes: BTreeSet<u64> = writes.flat_map(|it| numbers(it.text, "#")).collect();
+        let is_involved = |it: &Event<'_>| it.member().is_some_and(|it| self.members.contains(&it));
+        let mut chosen = BTreeSet::new();
+        let mut add_last = |quota: usize, is_wanted: &dyn Fn(&Event<'_>) -> bool| {
+            let wanted = (0..events.len()).rev().filter(|index| is_wanted(&events[*index]));
+            for index in wanted.take(quota) {
+                if chosen.len() < count {
+                    chosen.insert(index);
+                }
+            }
+        };
+        add_last(3, &is_involved);
+        let is_involved = |it: &Event<'_>| is_involved(it) && !FILE_OPERATIONS.contains(&it.verb());
+        add_last(4, &|it| it.names("#", &self.operations));
+        add_last(1, &|it| it.verb() == "leads");
+        add_last(4, &|it| it.names("#", &writes));
+        add_last(2, &|it| is_involved(it) && it.names("k", &self.keys));
+        add_last(6, &|it| is_involved(it) && !ROUTINE.contains(&it.verb()));
+        add_last(12, &|it| is_involved(it) && !it.text.contains("heartbeat"));
+        chosen.into_iter().map(|index| events[index].line).collect()
+    }
+}

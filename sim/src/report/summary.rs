@@ -1,0 +1,243 @@
+//! The summary that ends the output of every failure.
+//!
+//! It has the guarantee, what happened instead, the faults, the last relevant events and the next
+//! command. Each part is limited, and the events fill what is left of [`MAX_LINES`].
+
+use std::fmt;
+
+use super::events::{Event, Subjects};
+use super::page::Recorder;
+use crate::base::bug::Bug;
+use crate::base::violation::Violation;
+use crate::plan::types::{Plan, Settings};
+use crate::run::small_worlds::{SmallWorld, WorldFailure};
+use crate::run::{Engine, Outcome, simulate_cluster};
+use crate::search::origin::{Origin, bug_variable};
+use crate::search::shrink::Size;
+use crate::search::sweep::{Failure, Tally};
+
+/// The maximum length of a summary.
+pub const MAX_LINES: usize = 40;
+const WIDTH: usize = 118;
+const LABEL_WIDTH: usize = 11;
+const MAX_FAULTS: usize = 6;
+/// A plan with more settings than this is worth shrinking, and they are not listed.
+const MAX_SETTINGS: usize = 12;
+
+/// The summary of one failure.
+#[derive(Clone, Debug)]
+pub struct Summary {
+    lines: Vec<String>,
+    next: String,
+}
+
+/// A run, and how to repeat it.
+#[derive(Clone, Debug)]
+pub struct Replay {
+    plan: Plan,
+    origin: Origin,
+    engine: Engine,
+    planted: Option<Bug>,
+}
+
+impl Replay {
+    /// A run of `plan`, which comes from `origin`.
+    #[must_use]
+    pub fn new(plan: Plan, origin: Origin, engine: Engine, planted: Option<Bug>) -> Self {
+        Self { plan, origin, engine, planted }
+    }
+
+    /// The command that prints every event of the run.
+    #[must_use]
+    pub fn command(&self) -> String {
+        format!("make sim {} ENGINE={}{}", self.origin, self.engine, bug_variable(self.planted))
+    }
+
+    /// Repeats the run, and summarizes its failure. Returns `None` if it passes.
+    #[must_use]
+    pub fn summary(&self) -> Option<Summary> {
+        let recorder = Recorder::default();
+        let reader = Some(recorder.reader(None));
+        let outcome = simulate_cluster(self.plan.clone(), self.engine, self.planted, reader);
+        if let Err(violation) = &outcome.verdict {
+            return Some(self.of_cluster(violation, &outcome, &recorder.take()));
+        }
+        let failure = WorldFailure::of_plan(&self.plan, self.planted)?;
+        Some(Summary::of_world(&failure, self.plan.settings.seed, self.planted))
+    }
+
+    fn of_cluster(&self, violation: &Violation, outcome: &Outcome, trace: &[String]) -> Summary {
+        // A history is checked after the run, but its explanation says when it became illegal.
+        let explanation = outcome.explanation(&self.plan);
+        let until = explanation.as_ref().map_or(outcome.simulated, |it| it.until.0);
+        let actual = explanation.map_or(violation.what.clone(), |it| conflict(&it.to_string()));
+        let events = trace.iter().filter_map(|line| Event::parse(line));
+        let events: Vec<Event<'_>> = events.take_while(|event| event.at <= until).collect();
+
+        let mut summary = Summary::new(violation, &actual, self.next_command());
+        let settings = self.plan.settings.differences(&Settings::DEFAULT);
+        let settings: Vec<String> =
+            settings.iter().map(|it| it.line(&self.plan.settings)).collect();
+        summary.paragraph("Plan:", &Size::from(&self.plan).to_string(), 1);
+        if settings.len() <= MAX_SETTINGS {
+            summary.paragraph("Settings:", &settings.join(", "), 3);
+        }
+        summary.faults(&events);
+        let subjects = Subjects::of(&actual, &events);
+        let selected = subjects.select(&events, summary.remaining());
+        summary.list(format!("Last events of {}:", subjects.names()), &selected);
+        summary
+    }
+
+    /// Suggests shrinking if that is worthwhile and possible, and otherwise the timeline page.
+    fn next_command(&self) -> String {
+        let Self { plan, origin, engine, planted } = self;
+        let is_shrunk = matches!(origin, Origin::File(_))
+            && (plan.expect.broken.is_some() || plan.faults.len() + plan.ops.len() <= 20);
+        let passes_on_raw =
+            || simulate_cluster(plan.clone(), Engine::Raw, *planted, None).verdict.is_ok();
+        if is_shrunk || (*engine != Engine::Raw && passes_on_raw()) {
+            format!("{} HTML=run.html", self.command())
+        } else {
+            format!("make shrink {origin}{} FORMAT=3 OUT=small.plan", bug_variable(*planted))
+        }
+    }
+}
+
+impl From<&Failure> for Replay {
+    fn from(failure: &Failure) -> Self {
+        Self::new(failure.plan(), failure.origin(), failure.engine, failure.planted)
+    }
+}
+
+/// The first two paragraphs of an explanation: the anomaly, and the operations that prove it.
+fn conflict(explanation: &str) -> String {
+    let paragraphs: Vec<&str> = explanation.split("\n\n").take(2).collect();
+    paragraphs.join("\n").trim_start_matches("It cannot be: ").to_owned()
+}
+
+impl Summary {
+    fn new(violation: &Violation, actual: &str, next: String) -> Self {
+        let mut summary = Self { lines: vec!["=== Failure summary ===".to_owned()], next };
+        summary.paragraph("Guarantee:", violation.invariant.name(), 1);
+        summary.paragraph("Expected:", violation.invariant.guarantee(), 2);
+        summary.paragraph("Actual:", actual, 10);
+        summary
+    }
+
+    /// Summarizes a simulation that is a list of steps: a startup plan, or a model checker's path.
+    #[must_use]
+    pub fn of_steps(violation: &Violation, steps: &[String], next: String) -> Self {
+        let mut summary = Self::new(violation, &violation.what, next);
+        let last = &steps[steps.len().saturating_sub(summary.remaining())..];
+        summary.list(format!("Last {} of {} steps:", last.len(), steps.len()), last);
+        summary
+    }
+
+    /// Summarizes the failure of a seed's small world.
+    #[must_use]
+    pub fn of_world(failure: &WorldFailure, seed: u64, planted: Option<Bug>) -> Self {
+        let (name, bug) = (failure.world.name(), bug_variable(planted));
+        let next = match failure.world {
+            SmallWorld::Model(_) => format!("make sim SEED={seed} WORLD='{name}'{bug}"),
+            SmallWorld::Startup => format!("make startup SEED={seed}{bug}"),
+        };
+        Self::of_steps(&failure.violation, &failure.steps, next)
+    }
+
+    /// Replaces the next command.
+    #[must_use]
+    pub fn with_next(self, next: String) -> Self {
+        Self { next, ..self }
+    }
+
+    /// The summary as comments, for output that is a plan.
+    #[must_use]
+    pub fn as_comments(&self) -> String {
+        self.to_string().lines().flat_map(|line| ["# ", line, "\n"]).collect()
+    }
+
+    /// The items that one more list can have, given its heading and the next command.
+    fn remaining(&self) -> usize {
+        MAX_LINES.saturating_sub(self.lines.len() + 2)
+    }
+
+    fn paragraph(&mut self, label: &str, text: &str, max_lines: usize) {
+        let mut lines: Vec<Vec<String>> = text.lines().map(wrap).collect();
+        // Shorten the longest line first, so that both sides of a comparison remain.
+        while lines.iter().map(Vec::len).sum::<usize>() > max_lines
+            && let Some(longest) = lines.iter_mut().max_by_key(|wrapped| wrapped.len())
+        {
+            longest.pop();
+            if let Some(last) = longest.last_mut() {
+                last.push('…');
+            }
+        }
+        let labels = std::iter::once(label).chain(std::iter::repeat(""));
+        let lines = labels.zip(lines.concat());
+        self.lines.extend(lines.map(|(label, line)| format!("{label:<LABEL_WIDTH$}{line}")));
+    }
+
+    fn list(&mut self, heading: String, items: &[impl AsRef<str>]) {
+        self.lines.push(heading);
+        let item = |item: &str| truncate(&format!("  {}", item.trim().replace('\n', " ")), WIDTH);
+        self.lines.extend(items.iter().map(|it| item(it.as_ref())));
+    }
+
+    /// Lists the faults that are active at the failure, and then the latest others.
+    fn faults(&mut self, events: &[Event<'_>]) {
+        let mut faults = Vec::new();
+        for event in events {
+            let Some(rest) = event.text.strip_prefix("begin fault ") else { continue };
+            let end = format!("end fault {}", rest.split(' ').next().unwrap_or_default());
+            let is_active = events.iter().all(|other| other.text != end);
+            let state = if is_active { "active" } else { "ended " };
+            faults.push((is_active, event.at, event.line.replacen("begin", state, 1)));
+        }
+        let heading = match faults.len() {
+            0 => return self.paragraph("Faults:", "none before the failure", 1),
+            1..=MAX_FAULTS => "Faults:".to_owned(),
+            count => format!("Faults ({MAX_FAULTS} of {count} before the failure):"),
+        };
+        faults.sort();
+        faults.drain(..faults.len().saturating_sub(MAX_FAULTS));
+        faults.sort_by_key(|(_, at, _)| *at);
+        self.list(heading, &faults.into_iter().map(|(.., line)| line).collect::<Vec<_>>());
+    }
+}
+
+fn wrap(line: &str) -> Vec<String> {
+    let (width, mut lines) = (WIDTH - LABEL_WIDTH - 1, Vec::<String>::new());
+    for word in line.split_whitespace().map(|word| truncate(word, width)) {
+        match lines.last_mut() {
+            Some(last) if last.len() + word.len() < width => last.extend([" ", &word]),
+            _ => lines.push(word),
+        }
+    }
+    lines
+}
+
+fn truncate(text: &str, width: usize) -> String {
+    match text.char_indices().nth(width - 1) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.lines.iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        write!(f, "{:<LABEL_WIDTH$}{}", "Next:", self.next)
+    }
+}
+
+/// Fails a test if a run of the sweep failed.
+///
+/// # Panics
+/// With the first failed seeds, and the summary of the lowest.
+pub fn assert_all_held(tally: &Tally) {
+    let Some(first) = tally.failures.first() else { return };
+    let mut parts: Vec<String> = tally.failures.iter().take(5).map(ToString::to_string).collect();
+    parts.extend(Replay::from(first).summary().map(|summary| summary.to_string()));
+    panic!("{} of {} runs failed:\n{}", tally.failures.len(), tally.runs, parts.join("\n"));
+}

@@ -1,0 +1,41 @@
+//! Where a run comes from, and the commands that repeat it.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use crate::base::bug::Bug;
+use crate::plan::generator::Generator;
+
+/// The source of a plan.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Origin {
+    /// A seed.
+    Seed(u64, Generator),
+    /// A plan file.
+    File(PathBuf),
+}
+
+/// Prints the variables that select the plan in `make sim` and `make shrink`.
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Seed(seed, Generator::Current) => write!(f, "SEED={seed}"),
+            Self::Seed(seed, Generator::Format2) => write!(f, "SEED={seed} GENERATOR=0.3"),
+            Self::File(file) => {
+                let file = file.to_string_lossy();
+                if file.chars().all(|it| it.is_alphanumeric() || "/._-+".contains(it)) {
+                    write!(f, "PLAN={file}")
+                } else {
+                    write!(f, "PLAN='{}'", file.replace('\'', r"'\''"))
+                }
+            }
+        }
+    }
+}
+
+/// The make variable that enables a bug, after a space.
+#[must_use]
+pub fn bug_variable(planted: Option<Bug>) -> String {
+    planted.map_or_else(String::new, |bug| format!(" BUG={bug}"))
+}

@@ -1,0 +1,76 @@
+//! What the command line prints for a failure, and in which format it writes plans.
+
+use std::fs;
+use std::process::Command;
+
+use quorate_sim::base::violation::{Invariant, Violation};
+use quorate_sim::report::summary::{MAX_LINES, Summary};
+
+/// This plan fails without a planted bug.
+const UNFENCED: &str = "../traces/seen/a_lock_without_fencing.plan";
+
+/// Returns the exit code, the output and the warnings.
+fn simulator(args: &[&str]) -> (i32, String, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_quorate-sim")).args(args).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}
+
+fn file(name: &str, bytes: &[u8]) -> String {
+    let path = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));
+    fs::write(&path, bytes).unwrap();
+    path
+}
+
+#[test]
+fn a_failed_replay_ends_with_its_summary() {
+    let (code, output, _) = simulator(&["run", "--plan", UNFENCED]);
+    assert!(code == 1 && output.starts_with("quorate plan 3\n"));
+    let summary = &output[output.find("=== Failure summary").unwrap()..];
+    assert!(summary.lines().count() <= MAX_LINES, "{summary}");
+    for part in ["Guarantee: fencing", "Expected:", "token 5", "Faults:", "Last events of n1"] {
+        assert!(summary.contains(part), "{part}: {summary}");
+    }
+    assert!(summary.ends_with(&format!("make sim PLAN={UNFENCED} ENGINE=raw HTML=run.html\n")));
+}
+
+#[test]
+fn a_summary_keeps_both_sides_of_a_long_comparison_and_the_last_steps() {
+    let what = format!("left: {0}\nright: {0}", "välue ".repeat(5000));
+    let steps: Vec<String> = (0..100).map(|step| format!("step\n{step}")).collect();
+    let violation = Violation { invariant: Invariant::Assertion, what };
+    let summary = Summary::of_steps(&violation, &steps, "make it".to_owned()).to_string();
+    assert_eq!(summary.lines().count(), MAX_LINES);
+    assert!(summary.lines().all(|line| line.chars().count() <= 120));
+    assert!(summary.contains("right: ") && summary.ends_with("step 99\nNext:      make it"));
+}
+
+#[test]
+fn commands_write_format_2_unless_they_are_given_format_3() {
+    let converted = simulator(&["plan", "--plan", UNFENCED, "--format", "3"]).1;
+    let converted = file("converted.plan", converted.as_bytes());
+    for command in [&["plan"][..], &["shrink", "--runs", "30"]] {
+        for (args, header) in [
+            (&["--plan", UNFENCED][..], "quorate plan 2"),
+            (&["--plan", UNFENCED, "--format", "3"], "quorate plan 3"),
+            (&["--plan", &converted], "quorate plan 3"),
+        ] {
+            let (code, output, errors) = simulator(&[command, args].concat());
+            assert!(code == 0 && output.lines().any(|line| line == header), "{args:?}: {errors}");
+            let written = file("written.plan", output.as_bytes());
+            assert_eq!(simulator(&["run", "--quiet", "--plan", &written]).0, 1);
+        }
+    }
+}
+
+#[test]
+fn a_run_warns_of_faults_that_had_no_effect() {
+    let text = "\u{feff}quorate plan 3\r\nfault at 0s for 1s crash leader\r\n\
+                fault when 1 installs for 1s crash 1\r\nfault at 3s for 1s crash leader\r\n";
+    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let (code, _, warnings) = simulator(&["run", "--plan", &file("idle.plan", &utf16)]);
+    assert_eq!((code, warnings.lines().count()), (0, 2), "{warnings}");
+    assert!(
+        warnings.contains("at that time: fault 1 ") && warnings.contains("triggered: fault 2 ")
+    );
+}
