@@ -26,6 +26,7 @@ pub struct Bug {
     pub seed: Option<u64>,
     pub needs_locks: bool,
     /// Whether it is a wrong solution to an exercise.
+    #[allow(dead_code, reason = "only the build script reads it")]
     pub is_mistake: bool,
 }
 

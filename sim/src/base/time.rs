@@ -12,6 +12,8 @@ pub const MILLI: Micros = 1_000;
 pub const SECOND: Micros = 1_000_000;
 /// The unit in which the core counts time.
 pub const TICK: Micros = 10 * MILLI;
+/// The rate of a clock that stands still, in millionths off the right one.
+pub const FROZEN: i64 = -1_000_000;
 
 /// A span of time, written in the largest unit that needs no fraction.
 pub(crate) struct Span(pub(crate) Micros);

@@ -6,8 +6,8 @@ use crate::base::time::Micros;
 use crate::base::trace::Reader;
 
 pub mod clock {
-    pub use crate::base::time::{MILLI, Micros, SECOND, TICK};
-    pub use crate::env::clock::{FROZEN, SkewClock, Ticker};
+    pub use crate::base::time::{FROZEN, MILLI, Micros, SECOND, TICK};
+    pub use crate::env::clock::{SkewClock, Ticker};
 }
 
 pub mod disk {

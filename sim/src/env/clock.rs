@@ -13,10 +13,7 @@
 //!
 //! Not here: when a clock drifts or jumps (`faults/mod.rs`).
 
-use crate::base::time::{Micros, SECOND, TICK};
-
-/// The rate of a clock that stands still, in millionths off the right one.
-pub const FROZEN: i64 = -1_000_000;
+use crate::base::time::{FROZEN, Micros, SECOND, TICK};
 
 /// `local = base_local + (time - base_time) * (1 + ppm / 10^6)`.
 #[derive(Clone, Copy, Debug)]

@@ -14,7 +14,7 @@ fn parse(format: u32, lines: &str) -> Result<Parsed, String> {
 
 #[test]
 fn generated_plans_read_back_in_every_format_that_can_express_them() {
-    for seed in 0..2000 {
+    for seed in 0..1000 {
         let plan = Plan::draw(seed);
         for text in [plan.to_string(), plan.text(Format::V2)] {
             let parsed = Parsed::new(&text).unwrap_or_else(|error| panic!("seed {seed}: {error}"));

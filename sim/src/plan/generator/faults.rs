@@ -3,8 +3,7 @@
 //! Not here: sequences of faults that must meet a certain situation, each in a file of its own.
 
 use super::{Draw, Profile};
-use crate::base::time::{MILLI, Micros, SECOND};
-use crate::env::clock::FROZEN;
+use crate::base::time::{FROZEN, MILLI, Micros, SECOND};
 use crate::plan::types::{
     Actor, Direction, Fault, FaultKind, Files, InFlight, Moment, Target, Trigger, Who,
 };

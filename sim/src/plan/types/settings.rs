@@ -100,7 +100,8 @@ settings! {
         catchup_bytes: u64 = 64 << 20, POSITIVE;
         /// Applied entries that stay in memory after all members have them.
         cached_entries: u64 = 1000, POSITIVE;
-        /// Unacknowledged bytes of entries per follower.
+        /// Unacknowledged bytes of entries per follower. A follower catches up only if this exceeds
+        /// the writes per round trip.
         max_inflight_bytes: u64 = 8 << 20, POSITIVE;
         /// Unacknowledged AppendEntries messages per follower.
         max_inflight_appends: u64 = 256, POSITIVE;
