@@ -160,9 +160,9 @@ invariants! {
     /// A data directory joins only after a quorum has recorded it, and a member bootstraps only
     /// after it has tried all its peers.
     JoinsByQuorum = "admission by a quorum" formerly "a quorum lets a directory in",
-    /// Members agree on the cluster version. It exceeds no member's release, and decreases only in
-    /// a downgrade.
-    ClusterVersion = "cluster version" formerly "version of the cluster",
+    /// Members agree on the cluster version and feature level, which rise only when all members
+    /// support them. The version decreases only in a downgrade.
+    ClusterVersion = "cluster version and feature level" formerly "version of the cluster",
     /// A leader steps down within two election timeouts of losing contact with its quorum.
     LeaderIsHeard = "CheckQuorum" formerly "a leader hears a quorum",
     /// A leader steps down if its WAL stalls for three election timeouts, or its store for 3 s
@@ -176,12 +176,13 @@ invariants! {
     HandoverHappens = "leadership transfer completes" formerly "who is asked to lead does",
     /// A write during a leadership transfer succeeds, or is rejected without effect.
     HandoverKeepsWrites = "leadership transfer loses no write" formerly "a hand-over loses no write",
-    /// A follower campaigns after an election timeout without its leader, and earlier only in a
-    /// fast failover.
+    /// A voter campaigns after an election timeout without its leader. It does so earlier exactly
+    /// if all of the leader's peer URLs refuse connections, and then in its turn.
     Patience = "election timing" formerly "nobody turns away from a leader",
     /// Members limit their retries, and a healthy cluster does only the work that requests require.
     Thrift = "no unnecessary work" formerly "no work without a reason",
-    /// Without faults, the median request takes no longer than its messages and fsyncs.
+    /// A member that is able to respond does so promptly. Without faults, the median request takes
+    /// no longer than its messages and fsyncs.
     Promptness = "request latency" formerly "calls are prompt",
     /// A thread that reports being idle has no work left.
     WorkIsDone = "no missed wakeup" formerly "who rests has nothing to do",

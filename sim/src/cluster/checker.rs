@@ -45,6 +45,23 @@ pub struct ClientCall<'a> {
     pub pending: Option<(&'a Request, &'a Credentials)>,
 }
 
+/// An event on the network between a member and one peer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LinkEvent {
+    /// The member dials the peer URL with this index.
+    Dialing { url: usize },
+    /// That dial has succeeded.
+    Established,
+    /// No process listens at that URL, or a firewall has rejected the dial.
+    Refused,
+    /// The dial has failed for another reason.
+    Failed,
+    /// The member has accepted a connection from the peer.
+    Accepted,
+    /// The member has applied an update of the peer's URLs.
+    UrlsChanged,
+}
+
 /// Declares [`Checker`], and implements it for pairs. Pairs dispatch statically, so an observation
 /// costs nothing in the checkers that ignore it.
 macro_rules! observations {
@@ -103,8 +120,10 @@ observations! {
     fn on_turn_end(member: usize, turn: &Turn, ticked: bool);
     /// A member dials a peer to which it already has a connection.
     fn on_redundant_dial(member: usize, peer: usize);
-    /// A member with fast failover has no connection to a peer, and its redial is refused.
-    fn on_redial_refused(member: usize, peer: usize);
+    /// Something has happened to a member's connections to a peer.
+    fn on_link(member: usize, peer: usize, event: LinkEvent);
+    /// A member accepts a handshake, in which a peer reports its feature level.
+    fn on_handshake(member: usize, peer: usize);
     /// A member is about to apply an entry.
     fn before_apply(member: usize, entry: &Entry);
     /// A member is about to apply a command that no member has applied before.
@@ -149,6 +168,8 @@ observations! {
     fn on_client_request(member: usize, number: u32, request: &Request);
     /// A read that exercises the options of a range arrives.
     fn on_range_probe(member: usize, number: u32, range: &RangeRequest, compares: &[Compare]);
+    /// The router is about to admit, defer or reject a call of any origin.
+    fn before_admit(member: usize, origin: CallOrigin, request: &Request);
     /// The router passes a request of `weight` bytes to consensus, or rejects it.
     fn on_routed(member: usize, weight: usize, asked: &Result<Question, Refusal>);
     /// The router proposes a client's command.

@@ -102,6 +102,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     running.received.taken(Load::received(&inputs));
     cluster.raft_model.on_heard(member, &mut inputs.iter().filter_map(sender));
     hooks.checker.on_inputs(cluster, member, &inputs)?;
+    cluster.member_times[member].advance(Ticks(ticks));
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let round = running.consensus.drain(inputs.drain(..));
     running.inbox.reuse(inputs);

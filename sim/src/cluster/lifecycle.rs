@@ -15,6 +15,7 @@ use quorate_core::watch::WatchInput;
 use super::checker::Check;
 use super::event::Event;
 use super::hooks::{CallResult, Hooks};
+use super::member_time::MemberTime;
 use super::router::CallOrigin;
 use super::{
     Cluster, Name, backups, compactor, corruption_check, membership, process, releases, v2_expiry,
@@ -22,11 +23,11 @@ use super::{
 };
 use crate::base::counters::Counter;
 use crate::base::ids::id;
-use crate::base::time::{MILLI, Micros};
+use crate::base::time::{MILLI, Micros, SECOND, Span};
 use crate::base::violation::{Invariant, Violation};
 
-/// A member that is told to stop does so within so many ticks of its own clock.
-const STOP_TICKS: u64 = 300;
+/// A member that is told to stop does so within this time on its own clock.
+const STOP_TIMEOUT: Micros = 3 * SECOND;
 /// How long it may take until its process has ended, once it has handed over.
 const GOODBYE: Micros = 5 * MILLI;
 
@@ -35,14 +36,14 @@ const GOODBYE: Micros = 5 * MILLI;
 pub struct Lifecycle {
     publish: Option<Publish>,
     resign: Option<Resign>,
-    /// Ticks since it was told to stop.
-    stopping: u64,
+    /// When it was told to stop.
+    stopping: Option<MemberTime>,
 }
 
 impl Lifecycle {
     /// That of a process that starts.
     pub fn new(publishes: bool) -> Self {
-        Self { publish: publishes.then(|| Publish::new(None)), resign: None, stopping: 0 }
+        Self { publish: publishes.then(|| Publish::new(None)), resign: None, stopping: None }
     }
 }
 
@@ -58,11 +59,16 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64)
     v2_expiry::tick(cluster, member, ticks);
     step_publish(cluster, member, PublishInput::Tick(Ticks(ticks)));
     step_publish(cluster, member, PublishInput::Led(view.leader.is_some()));
-    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
-    running.lifecycle.stopping += ticks;
-    let late = running.lifecycle.stopping > STOP_TICKS;
-    if step_resign(cluster, member, ResignInput::Tick(Ticks(ticks))) && late {
-        let what = format!("{} does not shut down in time", Name(member));
+    let stopping = cluster.hosts[member].as_running().and_then(|it| it.lifecycle.stopping);
+    let Some(since) = stopping else { return Ok(()) };
+    let waited = cluster.time_of(member).clock_since(since);
+    if step_resign(cluster, member, ResignInput::Tick(Ticks(ticks))) && waited > STOP_TIMEOUT {
+        let what = format!(
+            "{} has been shutting down for {}; expected at most {}",
+            Name(member),
+            Span(waited),
+            Span(STOP_TIMEOUT)
+        );
         return Violation::of(Invariant::Liveness, what);
     }
     Ok(())
@@ -70,13 +76,13 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64)
 
 /// A member is told to stop.
 pub fn stop(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
-    let leads = cluster.hosts[member].leads();
+    let (leads, now) = (cluster.hosts[member].leads(), cluster.time_of(member));
     // A process that has only begun to start has nothing to hand over.
     let Some(running) = cluster.hosts[member].running() else {
         return process::crash(cluster, hooks, member, false);
     };
     running.lifecycle.resign = Some(Resign::new(None));
-    running.lifecycle.stopping = 0;
+    running.lifecycle.stopping = Some(now);
     cluster.out.count(Counter::Stops);
     step_resign(cluster, member, ResignInput::Told { leads });
 }

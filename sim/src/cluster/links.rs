@@ -9,9 +9,10 @@ use quorate_core::link::{ConnectionId, Input, Link, News, Output, TWO_WAY};
 use quorate_core::member;
 use quorate_core::types::Ticks;
 
+use super::checker::LinkEvent;
 use super::event::Event;
 use super::hooks::Hooks;
-use super::{Cluster, Name, passwords};
+use super::{Cluster, Name, feature_levels, passwords};
 use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
@@ -60,8 +61,7 @@ pub fn new_peer_links(cluster: &Cluster, member: usize) -> BTreeMap<usize, PeerL
         return BTreeMap::new();
     }
     let peer_link = || PeerLink {
-        link: Link::new(1 + cluster.plan.settings.dead_peer_urls as usize, None)
-            .with_prompt_redial(),
+        link: Link::new(peer_urls(cluster), None).with_prompt_redial(),
         open: BTreeMap::new(),
         accepted: 0,
         dialled: None,
@@ -72,6 +72,22 @@ pub fn new_peer_links(cluster: &Cluster, member: usize) -> BTreeMap<usize, PeerL
         .filter(|peer| *peer != member)
         .map(|peer| (peer, peer_link()))
         .collect()
+}
+
+/// The number of peer URLs of each member. Only the last one works.
+pub fn peer_urls(cluster: &Cluster) -> usize {
+    1 + cluster.plan.settings.dead_peer_urls as usize
+}
+
+/// Whether a member reports refused connections to Raft.
+pub fn has_fast_failover(cluster: &Cluster, member: usize) -> bool {
+    cluster.plan.settings.fast_failover && !cluster.is_former(member)
+}
+
+/// Whether a member has a connection to a peer, or a dial in progress.
+pub fn has_socket(cluster: &Cluster, member: usize, peer: usize) -> bool {
+    let link = cluster.hosts[member].peer_links().and_then(|links| links.get(&peer));
+    link.is_some_and(|link| !link.open.is_empty())
 }
 
 /// The store of a member lists a peer with these URLs.
@@ -85,8 +101,8 @@ pub fn readdress(
     let Some(peer_link) = peer_link(cluster, member, peer) else { return };
     let before = peer_link.urls.replace(urls.to_vec());
     if before.is_some_and(|before| before != urls) {
-        let addresses = 1 + cluster.plan.settings.dead_peer_urls as usize;
-        step_link(cluster, hooks, member, peer, Input::Addresses(addresses));
+        cluster.report(hooks.checker.on_link(cluster, member, peer, LinkEvent::UrlsChanged));
+        step_link(cluster, hooks, member, peer, Input::Addresses(peer_urls(cluster)));
     }
 }
 
@@ -177,16 +193,19 @@ pub fn on_signal(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
             if let Some(peer_link) = peer_link(cluster, host, peer) {
                 peer_link.dialled = Some(attempt);
             }
+            cluster.report(hooks.checker.on_link(cluster, host, peer, LinkEvent::Established));
+            if live_owner(cluster, end.other()).is_some() {
+                feature_levels::handshake(cluster, hooks, host, peer);
+            }
             Input::Dialled(attempt, TWO_WAY)
-        }
-        Signal::Failed(REFUSED)
-            if cluster.plan.settings.fast_failover && !cluster.is_former(host) =>
-        {
-            forget_end(cluster, end);
-            return on_refused(cluster, hooks, host, peer, attempt);
         }
         Signal::Failed(why) => {
             forget_end(cluster, end);
+            let event = if why == REFUSED { LinkEvent::Refused } else { LinkEvent::Failed };
+            cluster.report(hooks.checker.on_link(cluster, host, peer, event));
+            if why == REFUSED && has_fast_failover(cluster, host) {
+                return on_refused(cluster, hooks, host, peer, attempt);
+            }
             Input::Failed(attempt, why.to_owned())
         }
         Signal::Beat(beat) => {
@@ -205,9 +224,6 @@ fn on_refused(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, peer: usi
     let Some(peer_link) = peer_link(cluster, member, peer) else { return };
     let mut outputs = Vec::new();
     let is_down = peer_link.link.refused(attempt, REFUSED.to_owned(), &mut outputs);
-    if peer_link.open.is_empty() {
-        cluster.report(hooks.checker.on_redial_refused(cluster, member, peer));
-    }
     outputs.into_iter().for_each(|output| follow_output(cluster, hooks, member, peer, output));
     if is_down && let Some(running) = cluster.hosts[member].running() {
         running.consensus.report_down(crate::base::ids::id(peer));
@@ -326,6 +342,12 @@ fn dial(
     (attempt, address): (u64, usize),
 ) {
     let Some(boot) = cluster.hosts[member].boot() else { return };
+    cluster.report(hooks.checker.on_link(
+        cluster,
+        member,
+        peer,
+        LinkEvent::Dialing { url: address },
+    ));
     let id = ConnectionId::Dialled(attempt);
     let end = cluster.network.connections.dial(EndOwner { host: member, boot, id }, peer);
     if let Some(peer_link) = peer_link(cluster, member, peer) {
@@ -378,6 +400,10 @@ fn on_greeting(cluster: &mut Cluster, hooks: &mut Hooks, end: End) {
     schedule_signal(cluster, end.other(), Signal::Reached, MILLI / 10);
     if !send_signal(cluster, end, Signal::Agreed) {
         cluster.network.connections.mark_unanswered(end);
+    }
+    cluster.report(hooks.checker.on_link(cluster, host, peer, LinkEvent::Accepted));
+    if live_owner(cluster, end.other()).is_some() {
+        feature_levels::handshake(cluster, hooks, host, peer);
     }
     step_link(cluster, hooks, host, peer, Input::Accepted(number, TWO_WAY));
 }

@@ -22,6 +22,7 @@ pub mod consensus;
 pub mod corruption_check;
 pub mod disk_space;
 pub mod event;
+pub mod feature_levels;
 pub mod fields;
 pub mod hooks;
 pub mod host;
@@ -32,6 +33,7 @@ pub mod lifecycle;
 pub mod links;
 pub mod log_model;
 mod lost_backend;
+pub mod member_time;
 pub mod membership;
 mod output;
 pub mod passwords;
@@ -62,10 +64,12 @@ use quorate_core::types::{ClusterId, HardState, Index, Term};
 use self::admission::Introduced;
 use self::checker::Check;
 use self::event::Event;
+use self::feature_levels::ProcessLevels;
 use self::hooks::Hooks;
 use self::host::Host;
 use self::late_responses::LateResponses;
 use self::ledger::Ledger;
+use self::member_time::MemberTime;
 use self::output::Output;
 use self::raft_model::RaftModel;
 use self::releases::Releases;
@@ -87,8 +91,10 @@ pub struct Cluster {
     pub plan: Plan,
     pub now: Micros,
     pub hosts: Vec<Host>,
+    member_times: Vec<MemberTime>,
     pub network: Network,
     pub releases: Releases,
+    levels: Vec<ProcessLevels>,
     pub introduced: Introduced,
     late_responses: LateResponses,
     /// The model of every Raft log. It checks Raft's safety properties as it is updated.
@@ -111,7 +117,9 @@ impl Cluster {
             now: 0,
             hosts: (0..machines).map(|host| Host::new(host >= members)).collect(),
             network: Network::with_settings(&plan.settings),
+            member_times: vec![MemberTime::default(); machines],
             releases: Releases::default(),
+            levels: vec![ProcessLevels::default(); machines],
             introduced: Introduced::new(),
             late_responses: LateResponses::default(),
             raft_model: Box::new(new_model((members, machines), hard, &founding(members))),
@@ -120,6 +128,11 @@ impl Cluster {
             out: Output::new(Trace::new(reader)),
             plan,
         }
+    }
+
+    /// The current instant for a member. It includes the tick of a turn from `on_round` onward.
+    pub fn time_of(&self, member: usize) -> MemberTime {
+        self.member_times[member].at(self.now)
     }
 
     /// Adds a line to the trace. Its text is part of the run hash.

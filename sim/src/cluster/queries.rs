@@ -11,7 +11,6 @@ use super::Cluster;
 use super::host::Host;
 use crate::base::ids::id;
 use crate::base::time::TICK;
-use crate::plan::types::{Fault, FaultKind};
 
 impl Cluster {
     pub fn election_timeout(&self) -> Ticks {
@@ -49,13 +48,6 @@ impl Cluster {
         let members = self.hosts.len();
         let mut others = (1..members).map(|step| (leader + step) % members);
         others.find(|member| !self.hosts[*member].retired)
-    }
-
-    /// Whether some clock jumps, or does not run as fast as the others.
-    pub fn has_wrong_clocks(&self) -> bool {
-        let is_clock =
-            |fault: &Fault| matches!(fault.what, FaultKind::Drift(..) | FaultKind::Jump(..));
-        self.plan.faults.iter().any(is_clock)
     }
 
     /// The members that are not down for good.

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::feature::{FeatureLevel, ReportedLevels};
 use quorate_core::member::Input;
 use quorate_core::types::NodeId;
 use quorate_core::version::{ClusterVersion, Release, TooEarly};
 
 use super::event::Event;
 use super::hooks::Hooks;
-use super::{Cluster, Name, process};
+use super::member_time::MemberTime;
+use super::{Cluster, Name, feature_levels, process};
 use crate::base::counters::Counter;
 use crate::base::ids::{id, index_of};
 use crate::base::time::{MILLI, Micros};
@@ -22,8 +22,8 @@ const REPLACED: Micros = 100 * MILLI;
 /// The release that each member runs.
 #[derive(Debug, Default)]
 pub struct Releases {
-    /// What the present process of each machine runs, and since when.
-    pub runs: BTreeMap<usize, (Release, Micros)>,
+    /// What the present process of each machine runs, and the time of every member at its start.
+    pub runs: BTreeMap<usize, (Release, Vec<MemberTime>)>,
     /// What the next process of a machine is to run.
     pub wanted: BTreeMap<usize, Release>,
     /// For two members that have met, the starts of their processes.
@@ -32,6 +32,7 @@ pub struct Releases {
 
 /// A process starts, with some release.
 pub fn choose_release(cluster: &mut Cluster, member: usize) {
+    feature_levels::start(cluster, member);
     if !cluster.has_versions() {
         return;
     }
@@ -39,7 +40,8 @@ pub fn choose_release(cluster: &mut Cluster, member: usize) {
     let minor = MINORS[fate.below(MINORS.len() as u64) as usize];
     let wanted = cluster.releases.wanted.remove(&member);
     let release = wanted.unwrap_or(Release { major: 3, minor });
-    cluster.releases.runs.insert(member, (release, cluster.now));
+    let times = (0..cluster.hosts.len()).map(|it| cluster.time_of(it)).collect();
+    cluster.releases.runs.insert(member, (release, times));
     cluster.log(format_args!("{} runs {release}", Name(member)));
 }
 
@@ -55,18 +57,6 @@ pub fn release_of(cluster: &Cluster, member: usize) -> Release {
     cluster.releases.runs.get(&member).map_or(Release::FIRST, |(release, _)| *release)
 }
 
-/// The feature levels of the members that have ever started; none in plans that use only the base.
-pub fn reported_levels(cluster: &Cluster) -> Option<ReportedLevels> {
-    cluster.plan.settings.feature_levels.then(|| {
-        let mut levels = ReportedLevels::default();
-        for member in (0..cluster.hosts.len()).filter(|it| cluster.hosts[*it].boots > 0) {
-            let is_old = cluster.is_former(member);
-            levels.note(id(member), if is_old { FeatureLevel::BASE } else { FeatureLevel::LATEST });
-        }
-        levels
-    })
-}
-
 /// Restarts a member with a release that its cluster accepts.
 pub fn replace_release(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, why: TooEarly) {
     cluster.log(format_args!("{} ends: {why}", Name(member)));
@@ -78,6 +68,7 @@ pub fn replace_release(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, 
 
 /// Time has passed for a member.
 pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    feature_levels::after_turn(cluster, hooks, member);
     if !cluster.has_versions() {
         return;
     }

@@ -13,7 +13,7 @@ use quorate_core::types::RequestId;
 
 use super::hooks::Hooks;
 use super::timeline::Phase;
-use super::{Cluster, Name, disk_space, lifecycle, passwords, releases, responses, values};
+use super::{Cluster, Name, disk_space, feature_levels, lifecycle, passwords, responses, values};
 use crate::base::counters::Counter;
 use crate::base::spec;
 use crate::base::time::Micros;
@@ -130,7 +130,8 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
     let (outdated, learner) = (cluster.has_former(cluster), cluster.is_learner(member));
     // A server looks at this apart from the store, and the cluster may grow in between.
     let seems_alone = cluster.fate("seems alone").of(cluster.now).below(8) == 0;
-    let levels = releases::reported_levels(cluster);
+    cluster.report(hooks.checker.before_admit(cluster, member, origin, &call.request));
+    let levels = feature_levels::reported(cluster, member);
     let values = values::of_call(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return };
     let view = running.view;

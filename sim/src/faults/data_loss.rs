@@ -1,10 +1,12 @@
 //! Corrupts or deletes a member's WAL, backend or data directory, or restores a stale copy.
 //!
 //! At most a minority of the members is affected. Otherwise the plan itself would destroy the
-//! cluster.
+//! cluster. Backends are the exception, because a WAL or a single peer can replace them.
 
 use super::quorum_guard;
 use crate::base::counters::Counter;
+use crate::base::ids::id;
+use crate::base::spec;
 use crate::base::time::MILLI;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::Hooks;
@@ -58,8 +60,7 @@ fn is_spared(cluster: &Cluster, member: usize) -> bool {
         return true;
     }
     let most = (cluster.hosts.len() - 1) / 2;
-    !lost(&cluster.hosts[member])
-        && cluster.hosts.iter().filter(|host| lost(host)).count() + 1 > most
+    (0..cluster.hosts.len()).filter(|it| *it == member || lost(&cluster.hosts[*it])).count() > most
 }
 
 /// Kills a member and removes its data directory. This is skipped until every member has voted
@@ -135,9 +136,34 @@ pub fn replace_directory(cluster: &mut Cluster, member: usize, by: DataDirectory
     host.data_lost = true;
 }
 
-/// Kills a member and removes the durable copy of its store, unless too many have lost data.
+/// Whether all lost backends can be replaced if this member loses its own too. Each needs a
+/// complete WAL, or a voter whose backend reaches the start of that WAL: without a quorum of
+/// backends, there may be no leader to bring that voter up to date.
+fn can_replace_backends(cluster: &Cluster, member: usize) -> bool {
+    let members = || (0..cluster.hosts.len()).filter(|it| !cluster.hosts[*it].retired);
+    let is_lost = |it: &usize| *it == member || cluster.hosts[*it].store_lost;
+    let has_wal = |it: usize| {
+        let host = &cluster.hosts[it];
+        !host.rotten && !host.data_lost && admission::has_joined(cluster, it)
+    };
+    let is_replaceable = |lost: usize| {
+        let base = cluster.raft_model.log(lost).base.index;
+        let is_source = |peer: usize| {
+            spec::is_voter(cluster.raft_model.configuration_of(lost), id(peer))
+                && !cluster.hosts[peer].dismissed
+                && !cluster.is_former(peer)
+                && cluster.hosts[peer].data.synced_position().index >= base
+        };
+        base.0 == 0 || members().filter(|it| !is_lost(it)).any(is_source)
+    };
+    members().all(has_wal) && members().filter(is_lost).all(is_replaceable)
+}
+
+/// Kills a member and deletes its backend, unless the cluster could not recover from that.
 pub fn lose_store(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
-    if is_spared(cluster, member) || !cluster.hosts[member].founded {
+    let can_recover = !is_spared(cluster, member)
+        || (cluster.plan.settings.lose_any_backend && can_replace_backends(cluster, member));
+    if !can_recover || !cluster.hosts[member].founded {
         return cluster.log(format_args!("{} is spared", Name(member)));
     }
     process::crash(cluster, hooks, member, false);

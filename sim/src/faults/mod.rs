@@ -15,7 +15,9 @@ use crate::base::counters::Counter;
 use crate::cluster::event::Event;
 use crate::cluster::hooks::{Hooks, Injector};
 use crate::cluster::timeline::Phase;
-use crate::cluster::{Cluster, Name, consensus, lifecycle, links, process, wal_writer};
+use crate::cluster::{
+    Cluster, Name, consensus, feature_levels, lifecycle, links, process, wal_writer,
+};
 use crate::plan::text::format2;
 use crate::plan::types::{Fault, FaultKind, InFlight, Moment, Plan, Target, Trigger, Who};
 
@@ -187,6 +189,7 @@ impl Faults {
         self.aimed.clear();
         cluster.network.heal();
         for host in 0..cluster.hosts.len() {
+            feature_levels::upgrade(cluster, hooks, host);
             cluster.schedule_at(cluster.now, Event::Start { host });
         }
     }

@@ -12,7 +12,7 @@ use quorate_core::router::Request;
 use super::latency::{LEASES, Latency, kind, usual_time};
 use crate::base::counters::Counter;
 use crate::base::spec;
-use crate::base::time::Micros;
+use crate::base::time::{Micros, Span};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::hooks::CallResult;
@@ -137,6 +137,8 @@ impl Checker for Availability {
             Unavailable::Timeout | Unavailable::TimeoutLeaderLost if call.parts >= MANY_PARTS => {
                 true
             }
+            // A peer has not connected yet, which `feature_levels` verifies.
+            Unavailable::UnknownRelease => true,
             _ if handed_over && call.writes => why.surely_without_effect(),
             _ => false,
         };
@@ -146,7 +148,12 @@ impl Checker for Availability {
                 false => Invariant::CallsSucceed,
             };
             let since = cluster.now - call.since;
-            let what = format!("{} fails call {number} after {since} us: {why}", Name(member));
+            let what = format!(
+                "{} fails operation {number} after {} with \"{why}\"; expected success, because \
+                 no fault affects that member",
+                Name(member),
+                Span(since)
+            );
             return Err(Violation { invariant, what });
         }
         Ok(())
@@ -170,7 +177,13 @@ fn check_lease_question(cluster: &Cluster, call: &JudgedCall, new_files: Micros)
         && took > most
         && timeline::transfers_in_vain(cluster, call.member, call.since)
     {
-        let what = format!("{} takes {took} us to answer a lease request", Name(call.member));
+        let what = format!(
+            "{} takes {} to respond to a lease request during a leadership transfer; expected at \
+             most {}",
+            Name(call.member),
+            Span(took),
+            Span(most)
+        );
         return Violation::of(Invariant::Promptness, what);
     }
     Ok(())

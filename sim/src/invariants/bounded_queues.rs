@@ -23,7 +23,7 @@ impl Checker for BoundedQueues {
         let waiting = bytes(running.inbox.all());
         if waiting > limit {
             let what = format!(
-                "{waiting} bytes are queued for consensus at {}; the limit is {limit}",
+                "{} has queued {waiting} bytes of peer messages; expected at most {limit}",
                 Name(member)
             );
             return Violation::of(Invariant::BoundedMemory, what);
@@ -43,7 +43,8 @@ impl Checker for BoundedQueues {
         let waiting: usize = changes.flatten().map(|change| change.record.as_ref().len()).sum();
         if waiting > limit {
             let what = format!(
-                "{waiting} bytes are queued for the watch hub of {}; the limit is {limit}",
+                "{} has queued {waiting} bytes of events for its watchers; expected at most \
+                 {limit}",
                 Name(member)
             );
             return Violation::of(Invariant::BoundedMemory, what);

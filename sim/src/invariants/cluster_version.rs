@@ -11,6 +11,7 @@ use quorate_core::request::check_txn;
 use quorate_core::version::{ClusterVersion, Running};
 use quorate_core::wal::Write;
 
+use super::wording;
 use crate::base::counters::Counter;
 use crate::base::ids::index_of;
 use crate::base::time::{Micros, SECOND};
@@ -20,7 +21,7 @@ use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
 
 /// So long a leader may believe that a member runs what it ran before it was started again, besides
-/// election timeouts: it may have been paused.
+/// election timeouts: a partition may delay the handshake.
 const BELIEF: Micros = 5 * SECOND;
 
 /// The cluster version after each applied entry.
@@ -47,8 +48,12 @@ impl Checker for VersionRules {
             ) || matches!(action, Action::Txn(txn) if check_txn(txn, usize::MAX).is_err())
         };
         if command.action.as_ref().is_some_and(unknown) {
-            let what =
-                format!("{} exits at {entry}, which its release does not support", Name(member));
+            let what = format!(
+                "{} runs the previous release, which cannot apply entry {}; expected no such \
+                 entry before its upgrade",
+                Name(member),
+                entry.index
+            );
             return Violation::of(Invariant::MemberMustStart, what);
         }
         Ok(())
@@ -65,11 +70,20 @@ impl Checker for VersionRules {
         let before = before.unwrap_or(version);
         let name = Name(member);
         let what = if known != version {
-            format!("{name} at entry {at}: version {version}; another member has {known}")
+            format!(
+                "{name} has cluster version {version} at entry {at}; expected {known}, as on \
+                 other members"
+            )
         } else if version.release < before.release && before.target != Some(version.release) {
-            format!("entry {at} lowers version {before} to {version} without a downgrade")
+            format!(
+                "entry {at} lowers the cluster version from {before} to {version} without a \
+                 downgrade"
+            )
         } else if version.release > before.release && before.target.is_some() {
-            format!("entry {at} raises version {before} to {version} during a downgrade")
+            format!(
+                "entry {at} raises the cluster version from {before} to {version} during a \
+                 downgrade"
+            )
         } else {
             return Ok(());
         };
@@ -101,7 +115,10 @@ impl Checker for VersionRules {
         if *after == right {
             return Ok(());
         }
-        let what = format!("entry {at} changes version {before} to {after}, expected {right}");
+        let what = format!(
+            "entry {at} changes the cluster version from {before} to {after}; expected \
+                     {right}"
+        );
         Violation::of(Invariant::ClusterVersion, what)
     }
 
@@ -126,14 +143,21 @@ impl Checker for VersionRules {
                 };
                 let runs = cluster.releases.runs.get(other);
                 let is_earlier = runs.is_some_and(|(release, since)| {
-                    *release < earliest && (is_known || since + trusted < cluster.now)
+                    let age = cluster.time_of(member).usable_since(since[member]);
+                    *release < earliest && (is_known || age > trusted)
                 });
                 is_silent || is_earlier
             };
             let members = cluster.hosts[member].store().map(|store| store.members().to_vec());
             let mut members = members.into_iter().flatten().map(|it| it.id as usize - 1);
             if let Some(other) = members.find(wrong) {
-                let what = format!("{entry} claims that {} runs {earliest} or later", Name(other));
+                let what = format!(
+                    "leader {} records in entry {} that all members run {earliest} or later, but \
+                     the current process of {} has not reported that",
+                    Name(member),
+                    entry.index,
+                    Name(other)
+                );
                 return Violation::of(Invariant::ClusterVersion, what);
             }
         }
@@ -145,7 +169,11 @@ impl Checker for VersionRules {
         let to = index_of(envelope.to);
         let is_new = matches!(envelope.message, Message::AskState { .. } | Message::State { .. });
         if is_new && cluster.is_former(to) {
-            let what = format!("the release of {} does not support {envelope}", Name(to));
+            let what = format!(
+                "{}, but {} runs the previous release, which cannot decode that",
+                wording::sends(envelope),
+                Name(to)
+            );
             return Violation::of(Invariant::MemberMustStart, what);
         }
         Ok(())

@@ -11,6 +11,7 @@ use quorate_core::quorum::Configuration;
 use quorate_core::store::{Effects, Store};
 use quorate_core::types::NodeId;
 
+use super::wording;
 use crate::base::spec;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
@@ -38,7 +39,10 @@ impl Learners {
         }
         let counts = store.configuration();
         if let Some(learner) = self.0.iter().find(|id| spec::is_voter(counts, NodeId(**id))) {
-            let what = format!("learner n{learner} is a voter in {counts}");
+            let what = format!(
+                "learner n{learner} is among the {}; expected a promotion first",
+                wording::voters(counts)
+            );
             return Violation::of(Invariant::Membership, what);
         }
         let learners = store.members().iter().filter(|member| member.is_learner);
@@ -46,7 +50,11 @@ impl Learners {
         if learners == self.0 {
             return Ok(());
         }
-        let what = format!("the learners are {learners:x?}, but the log implies {:x?}", self.0);
+        let what = format!(
+            "the learners are {}; expected {}, according to the Raft log",
+            wording::members(learners.into_iter().map(NodeId)),
+            wording::members(self.0.iter().copied().map(NodeId))
+        );
         Violation::of(Invariant::Membership, what)
     }
 }
@@ -64,7 +72,12 @@ impl Checker for Learners {
         if counts == right || *counts == Configuration::default() {
             return Ok(());
         }
-        let what = format!("{} uses configuration {counts}, but its log has {right}", Name(member));
+        let what = format!(
+            "{} uses {}; expected {}, the latest configuration in its Raft log",
+            Name(member),
+            wording::voters(counts),
+            wording::voters(right)
+        );
         Violation::of(Invariant::Membership, what)
     }
 

@@ -16,13 +16,15 @@ use quorate_core::snap::Order;
 use quorate_core::types::{Index, NodeId, Term};
 use quorate_core::wal::Write;
 
+use super::wording;
 use crate::base::fast_map::FastMap;
 use crate::base::fate::fold;
 use crate::base::ids::index_of;
-use crate::base::time::{MILLI, Micros, TICK};
+use crate::base::time::{MILLI, Micros, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::links::{self, CONNECTED};
+use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name};
@@ -30,7 +32,7 @@ use crate::plan::types::Settings;
 
 /// The same question may be asked so many times,
 const REPEATS: u64 = 4;
-/// and once more each time that this is over. Clocks may be fast.
+/// and once more each time that this is over.
 const REPEAT_EVERY: Micros = 300 * MILLI;
 /// A question for a read index is repeated sooner at first (KV-21): so many times, with the shortest heartbeat.
 const EARLY_REPEATS: u64 = 3;
@@ -58,7 +60,7 @@ pub struct Efficiency {
 /// How often a question has left.
 #[derive(Debug, Default)]
 struct Asked {
-    first: Micros,
+    first: MemberTime,
     last: Micros,
     times: u64,
     /// Of these, so many at the last time.
@@ -68,7 +70,7 @@ struct Asked {
 /// The snapshots that a process has begun for one member.
 #[derive(Debug, Default)]
 struct Begun {
-    first: Micros,
+    first: MemberTime,
     /// Those that do not follow one which the log has outgrown (retention R2).
     times: u64,
     /// What was applied when the last one began, and the bytes that were sent of it.
@@ -113,8 +115,8 @@ impl Checker for Efficiency {
             self.count_message(cluster, member, envelope, digest)?;
         }
         let Some((repeats, every)) = budget_of(cluster, &envelope.message) else { return Ok(()) };
-        let now = cluster.now;
-        let new = || Asked { first: now, ..Asked::default() };
+        let (now, time) = (cluster.now, cluster.time_of(member));
+        let new = || Asked { first: time, ..Asked::default() };
         let asked = self.asked.entry((cluster.hosts[member].boots, digest)).or_insert_with(new);
         if asked.times > 0 && asked.last == now {
             asked.together += 1;
@@ -122,11 +124,18 @@ impl Checker for Efficiency {
             (asked.last, asked.together) = (now, 1);
             asked.times += 1;
         }
-        let span = now - asked.first;
-        if asked.times <= repeats + span / every && asked.together <= HELD {
+        let span = time.elapsed_since(asked.first);
+        let limit = repeats + span / every;
+        if asked.times <= limit && asked.together <= HELD {
             return Ok(());
         }
-        let what = format!("{envelope} is sent {} times in {span} us", asked.times);
+        let what = format!(
+            "{}, {} times in {} and {} at once; expected at most {limit} and {HELD}",
+            wording::sends(envelope),
+            asked.times,
+            Span(span),
+            asked.together
+        );
         Violation::of(Invariant::Thrift, what)
     }
 
@@ -148,9 +157,9 @@ impl Checker for Efficiency {
         let applied = turn.after.applied.0 as usize;
         for order in orders {
             let Order::Capture { to, offset, .. } = *order else { continue };
-            let (now, receiver) = (cluster.now, &cluster.hosts[index_of(to)]);
+            let (now, receiver) = (cluster.time_of(member), &cluster.hosts[index_of(to)]);
             if offset == 0 && cluster.is_stable() && receiver.process.is_none() {
-                let what = format!("{} begins a snapshot for {to}, which is down", Name(member));
+                let what = format!("{} starts a snapshot for n{to}, which is down", Name(member));
                 return Violation::of(Invariant::Thrift, what);
             }
             let key = (member, cluster.hosts[member].boots, to);
@@ -164,10 +173,14 @@ impl Checker for Efficiency {
             let sizes = self.sizes.get(&member).into_iter().flatten();
             let grown: usize = sizes.take(applied + 1).skip(before + 1).sum();
             begun.times += u64::from(grown <= retention.max(sent as usize));
-            let (times, span) = (begun.times, now - begun.first);
-            if times > SNAPSHOTS + receiver.boots + span / cluster.plan.settings.election_timeout {
-                let what =
-                    format!("{} begins snapshot {times} for {to} in {span} us", Name(member));
+            let (times, span) = (begun.times, now.elapsed_since(begun.first));
+            let limit = SNAPSHOTS + receiver.boots + span / cluster.plan.settings.election_timeout;
+            if times > limit {
+                let what = format!(
+                    "{} starts {times} snapshots for n{to} in {}; expected at most {limit}",
+                    Name(member),
+                    Span(span)
+                );
                 return Violation::of(Invariant::Thrift, what);
             }
         }
@@ -202,8 +215,9 @@ impl Checker for Efficiency {
             return Ok(());
         }
         let what = format!(
-            "a stable cluster sends {} messages in {span} us; the limit is {most}",
-            peace.sent
+            "a stable cluster sends {} messages in {}; expected at most {most}",
+            peace.sent,
+            Span(span)
         );
         Violation::of(Invariant::Thrift, what)
     }
@@ -242,7 +256,11 @@ impl Efficiency {
         // It still gets the log for two election timeouts, so that it learns of its removal.
         let farewell = 3 * cluster.plan.settings.election_timeout;
         if to.removed && to.turned_away.is_none_or(|since| since + farewell < cluster.now) {
-            let what = format!("{} still sends to a removed member: {envelope}", Name(member));
+            let what = format!(
+                "{}; expected {} to send nothing to a removed member",
+                wording::sends(envelope),
+                Name(member)
+            );
             return Violation::of(Invariant::Thrift, what);
         }
         Ok(())
@@ -315,8 +333,12 @@ impl Efficiency {
             }
             if !is_new {
                 let command = Command::decode(entry.command.clone()).map(|command| command.action);
-                let what =
-                    format!("{} appends the redundant entry {entry}: {command:?}", Name(member));
+                let what = format!(
+                    "leader {} appends entry {}, which repeats its earlier command {}",
+                    Name(member),
+                    entry.index,
+                    wording::brief(&command)
+                );
                 return Violation::of(Invariant::Thrift, what);
             }
         }

@@ -2,37 +2,37 @@
 //! §9.6).
 //!
 //! Leaving early fails reads and may depose a working leader. Staying sends clients to a dead one.
-//! Time is counted as members count it for elections: a pause of any length is one tick.
-//! After a refused redial, the rules of `fast_failover.rs` decide when a follower may leave.
+//! After a refused redial, the rules of `failover/` decide when a follower may leave.
 
 use quorate_core::member::Input;
 use quorate_core::raft::{Envelope, Message};
 use quorate_core::types::{NodeId, Term};
 
 use crate::base::ids::{id, index_of};
+use crate::base::time::{Micros, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
-use crate::cluster::checker::{Check, Checker};
+use crate::cluster::checker::{Check, Checker, LinkEvent};
+use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
-use crate::cluster::{Cluster, Name};
+use crate::cluster::{Cluster, Name, links};
 
 /// Some ticks pass between a receipt and the turn in which consensus learns of it.
-const SLACK: u64 = 5;
+const SLACK: Micros = 5 * TICK;
 
-/// When a member has heard its leader, in ticks of its own.
+/// When a member has heard its leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Timer {
-    now: u64,
-    heard: Option<(Term, u64)>,
-    /// The leader that it names, and for how long that has been silent.
-    silent: Option<(NodeId, u64)>,
+    heard: Option<(Term, MemberTime)>,
+    /// The leader that it names, and since when that has been silent.
+    silent: Option<(NodeId, MemberTime)>,
 }
 
 /// The election timers of all members, as they should run.
 #[derive(Debug)]
 pub struct ElectionTimeout {
     timers: Vec<Timer>,
-    /// The newest leader among the senders of the current turn's inputs.
-    heard: Option<(Term, NodeId)>,
+    /// The newest leader among the senders of the current turn's inputs, and when it began.
+    heard: Option<((Term, NodeId), MemberTime)>,
 }
 
 impl ElectionTimeout {
@@ -49,33 +49,52 @@ impl ElectionTimeout {
         spoke: bool,
         ticked: bool,
     ) -> Check {
-        let most = 2 * cluster.election_timeout().0 + SLACK;
-        let counts = ticked && cluster.raft_model.has_durable_term(member);
+        let (now, limit) =
+            (cluster.time_of(member), 2 * cluster.election_timeout().0 * TICK + SLACK);
         let named = turn.after.leader.filter(|leader| *leader != id(member));
         let silent = &mut self.timers[member].silent;
-        let before = silent.filter(|(leader, _)| !spoke && Some(*leader) == named);
-        *silent = named.map(|it| (it, before.map_or(0, |(_, ticks)| ticks + u64::from(counts))));
-        match silent {
-            Some((leader, ticks)) if *ticks > most => {
-                let what =
-                    format!("{} still follows {leader} after {ticks} silent ticks", Name(member));
-                Violation::of(Invariant::Patience, what)
-            }
-            _ => Ok(()),
+        let Some((leader, since)) = silent.as_mut().filter(|(it, _)| !spoke && Some(*it) == named)
+        else {
+            *silent = named.map(|leader| (leader, now));
+            return Ok(());
+        };
+        if ticked && !cluster.raft_model.has_durable_term(member) {
+            since.skip_tick();
         }
+        let silence = now.usable_since(*since);
+        if silence <= limit {
+            return Ok(());
+        }
+        let what = format!(
+            "{} still follows n{leader} after {} without a message from it; expected at most {}",
+            Name(member),
+            Span(silence),
+            Span(limit)
+        );
+        Violation::of(Invariant::Patience, what)
     }
 }
 
 impl Checker for ElectionTimeout {
-    fn on_redial_refused(&mut self, cluster: &Cluster, member: usize, peer: usize) -> Check {
-        if cluster.hosts[member].view().is_some_and(|view| view.leader == Some(id(peer))) {
+    fn on_link(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        peer: usize,
+        event: LinkEvent,
+    ) -> Check {
+        if event == LinkEvent::Refused
+            && links::has_fast_failover(cluster, member)
+            && !links::has_socket(cluster, member, peer)
+            && cluster.hosts[member].view().is_some_and(|view| view.leader == Some(id(peer)))
+        {
             self.timers[member].heard = None;
         }
         Ok(())
     }
 
-    fn on_inputs(&mut self, _: &Cluster, _: usize, inputs: &[Input]) -> Check {
-        self.heard = inputs.iter().filter_map(leading).max();
+    fn on_inputs(&mut self, cluster: &Cluster, member: usize, inputs: &[Input]) -> Check {
+        self.heard = inputs.iter().filter_map(leading).max().zip(Some(cluster.time_of(member)));
         Ok(())
     }
 
@@ -89,13 +108,12 @@ impl Checker for ElectionTimeout {
         let spoke = self.heard;
         self.check_silence(cluster, member, turn, spoke.is_some(), ticked)?;
         // Who was removed is not listened to any more.
-        let spoke = spoke.filter(|(_, by)| !cluster.hosts[index_of(*by)].dismissed);
-        let least = cluster.election_timeout().0;
+        let spoke = spoke.filter(|((_, by), _)| !cluster.hosts[index_of(*by)].dismissed);
+        let least = cluster.election_timeout().0 * TICK;
         let patience = &mut self.timers[member];
-        if let Some((term, _)) = spoke {
-            patience.heard = Some((term, patience.now));
+        if let Some(((term, _), at)) = spoke {
+            patience.heard = Some((term, at));
         }
-        patience.now += u64::from(ticked);
         let Turn { before, after } = turn;
         let turns_away =
             before.leader.is_some() && after.leader.is_none() && before.term == after.term;
@@ -103,14 +121,17 @@ impl Checker for ElectionTimeout {
         else {
             return Ok(());
         };
-        let silence = patience.now - at;
+        let silence = cluster.time_of(member).usable_since(at);
         if silence >= least {
             return Ok(());
         }
         let what = format!(
-            "{} abandons the leader of term {} after {silence} ticks; the timeout is {least}",
+            "{} abandons the leader of term {} after {} of silence; expected at least the \
+             election timeout of {}",
             Name(member),
-            after.term
+            after.term,
+            Span(silence),
+            Span(least)
         );
         Violation::of(Invariant::Patience, what)
     }

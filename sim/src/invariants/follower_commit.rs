@@ -66,6 +66,9 @@ fn check(member: usize, turn: &Turn, told: Option<Told>) -> Check {
         return Ok(());
     }
     let (name, commit) = (Name(member), after.commit);
-    let what = format!("{name} commits {commit}, but the leader confirmed only up to {most}");
+    let what = format!(
+        "follower {name} advances its commit index to {commit}; expected at most {most}, the \
+         last entry that the leader confirmed"
+    );
     Violation::of(Invariant::StateMachineSafety, what)
 }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::startup::{Incarnation, JoinReply};
 
-use crate::base::ids::index_of;
+use super::wording;
+use crate::base::ids::{id, index_of};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::{Cluster, Name, admission};
@@ -38,9 +39,11 @@ impl Checker for JoinQuorum {
         let is_in_time = !newcomer.answers().any(|(_, answer)| is_late(answer));
         if !is_let_in(&others, remembered.unwrap_or(&BTreeSet::new()), is_founder, is_in_time) {
             let what = format!(
-                "{} joins, but of members {others:?} only {remembered:?} recorded its data \
-                 directory",
-                Name(member)
+                "{} joins after {} recorded its data directory; expected a quorum (its peers are \
+                 {})",
+                Name(member),
+                wording::members(remembered.into_iter().flatten().copied().map(id)),
+                wording::members(others.into_iter().map(id))
             );
             return Violation::of(Invariant::JoinsByQuorum, what);
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use quorate_core::router::Request;
 use quorate_core::wal::FileOp;
 
-use crate::base::time::{MILLI, Micros};
+use crate::base::time::{MILLI, Micros, Span};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::checker::Check;
@@ -82,8 +82,11 @@ impl Latency {
             let half = took.len() / 2;
             let (_, median, _) = took.select_nth_unstable(half);
             if *median > most {
-                let what =
-                    format!("the median latency of {kind} is {median} us; the limit is {most}");
+                let what = format!(
+                    "the median latency of {kind} without faults is {}; expected at most {}",
+                    Span(*median),
+                    Span(most)
+                );
                 return Violation::of(Invariant::Promptness, what);
             }
         }

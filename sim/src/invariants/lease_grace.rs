@@ -14,12 +14,14 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::store::Fact;
 use quorate_core::types::{Index, LeaseId, Seconds, Term};
 
+use super::wording;
 use crate::base::counters::Counter;
-use crate::base::time::{MILLI, Micros, SECOND};
+use crate::base::time::{MILLI, Micros, SECOND, Span};
 use crate::base::violation::{Invariant, Violation};
-use crate::cluster::Cluster;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
+use crate::cluster::{Cluster, Name};
 
 /// A member counts in ticks, and may have begun one right before it led.
 const TICKS: Micros = 20 * MILLI;
@@ -27,8 +29,8 @@ const TICKS: Micros = 20 * MILLI;
 /// What is known of leases and leaders.
 #[derive(Debug, Default)]
 pub struct LeaseGrace {
-    /// When a member first led a term.
-    leaders: BTreeMap<Term, Micros>,
+    /// The leader of each term, and when it was elected.
+    leaders: BTreeMap<Term, (usize, MemberTime)>,
     leases: BTreeMap<LeaseId, Vec<Left>>,
     /// The entry that has granted each lease last.
     grants: BTreeMap<LeaseId, Index>,
@@ -52,9 +54,10 @@ impl LeaseGrace {
                     let written = written_for(command, id);
                     if written != self.grants.get(&id).copied() {
                         let what = format!(
-                            "a checkpoint of lease {id}, granted by entry {written:?}, affects the \
-                             lease granted by {:?}",
-                            self.grants.get(&id)
+                            "a checkpoint for lease {id} as granted by entry {} changes the \
+                             lease granted by entry {}; expected no effect",
+                            wording::brief(&written.map(|it| it.0)),
+                            wording::brief(&self.grants.get(&id).map(|it| it.0))
                         );
                         return Violation::of(Invariant::OwnCheckpoint, what);
                     }
@@ -74,9 +77,9 @@ impl LeaseGrace {
     /// leader had not granted.
     pub fn applied(
         &mut self,
+        cluster: &Cluster,
         term: Term,
         facts: &[Fact],
-        (now, election): (Micros, Micros),
     ) -> Result<bool, Violation> {
         let mut judged = false;
         for fact in facts {
@@ -95,15 +98,22 @@ impl LeaseGrace {
                 Fact::LeaseExpired(id) => {
                     let known = self.leases.remove(&id).unwrap_or_default();
                     let before = known.iter().rfind(|it| it.since < term);
-                    let (Some(before), Some(began)) = (before, self.leaders.get(&term)) else {
+                    let (Some(before), Some(&(leader, elected))) =
+                        (before, self.leaders.get(&term))
+                    else {
                         continue;
                     };
-                    let due = began + election + before.left.0.unsigned_abs() * SECOND;
+                    let led = cluster.time_of(leader).elapsed_since(elected);
+                    let due = cluster.plan.settings.election_timeout
+                        + before.left.0.unsigned_abs() * SECOND;
                     judged = true;
-                    if now + TICKS < due {
+                    if led + TICKS < due {
                         let what = format!(
-                            "lease {id} expires at {now} us, before {due} us; the leader of term \
-                             {term} was elected at {began} us"
+                            "{} expires lease {id} only {} after its election in term {term}; \
+                             expected at least {}, the remaining TTL plus an election timeout",
+                            Name(leader),
+                            Span(led),
+                            Span(due)
                         );
                         return Violation::of(Invariant::LeaseGrace, what);
                     }
@@ -119,9 +129,9 @@ impl LeaseGrace {
 }
 
 impl Checker for LeaseGrace {
-    fn on_outputs(&mut self, cluster: &Cluster, _: usize, turn: &Turn, _: &Round) -> Check {
+    fn on_outputs(&mut self, cluster: &Cluster, member: usize, turn: &Turn, _: &Round) -> Check {
         if turn.was_elected() {
-            self.leaders.entry(turn.after.term).or_insert(cluster.now);
+            self.leaders.entry(turn.after.term).or_insert((member, cluster.time_of(member)));
         }
         Ok(())
     }
@@ -131,12 +141,7 @@ impl Checker for LeaseGrace {
         let AppliedEntry { entry, effects, .. } = *applied;
         self.check_checkpoints(&entry.command, &effects.facts)?;
         check_shortest(cluster, &effects.facts)?;
-        // Members with wrong clocks end leases at wrong times.
-        if effects.facts.is_empty() || cluster.has_wrong_clocks() {
-            return Ok(());
-        }
-        let times = (cluster.now, cluster.plan.settings.election_timeout);
-        let judged = self.applied(entry.term, &effects.facts, times)?;
+        let judged = self.applied(cluster, entry.term, &effects.facts)?;
         cluster.out.tally(Counter::LeaseGraces, u64::from(judged));
         Ok(())
     }

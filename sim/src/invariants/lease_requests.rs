@@ -4,13 +4,15 @@
 use std::collections::BTreeMap;
 
 use quorate_core::actors::Round;
-use quorate_core::request::Answer;
+use quorate_core::member::Input;
+use quorate_core::request::{Answer, Request};
 use quorate_core::types::RequestId;
 
 use crate::base::ids::id;
-use crate::base::time::{Micros, SECOND};
+use crate::base::time::{Micros, SECOND, Span};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
+use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
 
@@ -21,24 +23,36 @@ const LIMIT: Micros = 2 * SECOND;
 #[derive(Debug, Default)]
 pub struct LeaseRequests {
     leaders: BTreeMap<(usize, u64), Leadership>,
+    /// When consensus received each unanswered request.
+    received: BTreeMap<RequestId, MemberTime>,
 }
 
 #[derive(Debug)]
 struct Leadership {
     elected: Micros,
     /// When the leader last had unapplied entries. A response may wait for a lease's revocation.
-    last_busy: Micros,
-    /// When it last handled a tick. A paused process sees a request only after it resumes.
-    last_tick: Micros,
+    last_busy: MemberTime,
 }
 
 impl Checker for LeaseRequests {
+    fn on_inputs(&mut self, cluster: &Cluster, member: usize, inputs: &[Input]) -> Check {
+        for input in inputs {
+            if let Input::Request(id, Request::KeepAlive(_) | Request::TimeToLive(_)) = input {
+                self.received.insert(*id, cluster.time_of(member));
+            }
+        }
+        Ok(())
+    }
+
     fn on_answers(
         &mut self,
         cluster: &Cluster,
         member: usize,
         answers: &[(RequestId, Answer)],
     ) -> Check {
+        for (id, _) in answers {
+            self.received.remove(id);
+        }
         let host = &cluster.hosts[member];
         let Some(leader) = self.leaders.get(&(member, host.boots)) else { return Ok(()) };
         for (id, _) in answers.iter().filter(|(_, answer)| matches!(answer, Answer::Lease(_))) {
@@ -48,7 +62,8 @@ impl Checker for LeaseRequests {
             let applied = host.view().map_or(0, |view| view.applied.0);
             if leader.elected < arrived && applied < committed {
                 let what = format!(
-                    "{} answers {id} at entry {applied}, although {committed} was already committed",
+                    "leader {} responds to lease request {id} at applied index {applied}; \
+                     expected at least {committed}, the commit index when it arrived",
                     Name(member)
                 );
                 return Violation::of(Invariant::AnswersHold, what);
@@ -60,9 +75,8 @@ impl Checker for LeaseRequests {
     fn on_outputs(&mut self, cluster: &Cluster, member: usize, turn: &Turn, _: &Round) -> Check {
         let process = (member, cluster.hosts[member].boots);
         if turn.was_elected() {
-            let now = cluster.now;
-            self.leaders
-                .insert(process, Leadership { elected: now, last_busy: now, last_tick: now });
+            let last_busy = cluster.time_of(member);
+            self.leaders.insert(process, Leadership { elected: cluster.now, last_busy });
         } else if turn.changed_role() {
             self.leaders.remove(&process);
         }
@@ -81,15 +95,26 @@ impl Checker for LeaseRequests {
         let Some(leader) = self.leaders.get_mut(&(member, boots)).filter(|_| ticked) else {
             return Ok(());
         };
+        let now = cluster.time_of(member);
         if turn.after.applied < turn.after.last.index {
-            leader.last_busy = cluster.now;
+            leader.last_busy = now;
         }
-        let previous_tick = std::mem::replace(&mut leader.last_tick, cluster.now);
-        if let Some((id, &(arrived, _))) = cluster.ledger.oldest_lease_request(id(member), boots)
-            && arrived < previous_tick
-            && cluster.now - arrived.max(leader.last_busy) > LIMIT
-        {
-            let what = format!("leader {} has not answered {id} since {arrived} us", Name(member));
+        let oldest = cluster.ledger.oldest_lease_request(id(member), boots);
+        let Some((id, received)) = oldest.and_then(|(id, _)| self.received.get_key_value(id))
+        else {
+            return Ok(());
+        };
+        let waited = now.usable_since(*received).min(now.usable_since(leader.last_busy));
+        // A leader without a quorum cannot respond, and has two election timeouts to step down.
+        let limit = LIMIT.max(2 * cluster.plan.settings.election_timeout);
+        if waited > limit {
+            let what = format!(
+                "leader {} has run for {} without responding to lease request {id}; expected at \
+                 most {}",
+                Name(member),
+                Span(waited),
+                Span(limit)
+            );
             return Violation::of(Invariant::Promptness, what);
         }
         Ok(())

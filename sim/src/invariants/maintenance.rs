@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use quorate_core::api::etcdserverpb::{HashKvResponse, StatusResponse};
 use quorate_core::api::{Failure, Refusal, Response as Applied, Unavailable};
 use quorate_core::router::Response;
+use quorate_core::types::NodeId;
 
+use super::wording;
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::violation::{Invariant, Violation};
@@ -52,7 +54,11 @@ impl Checker for Maintenance {
                 (!all).then(|| {
                     (
                         Invariant::ReplicaEquality,
-                        format!("returns the wrong member list {:?}", list.members),
+                        format!(
+                            "lists {} as members; expected n1 to n{}",
+                            wording::members(list.members.iter().map(|it| NodeId(it.id))),
+                            cluster.hosts.len()
+                        ),
                     )
                 })
             }
@@ -77,7 +83,10 @@ impl Checker for Maintenance {
             Err(Failure::Refused(Refusal::InvalidTarget | Refusal::DowngradeRuns)) => None,
             other @ (Ok(_) | Err(Failure::Refused(_))) => Some((
                 Invariant::Assertion,
-                format!("unexpectedly returns {other:?} to an operator"),
+                format!(
+                    "returns {} for a valid maintenance request; expected success or Unavailable",
+                    wording::brief(other)
+                ),
             )),
         };
         if let Some((invariant, what)) = wrong {
@@ -92,8 +101,13 @@ impl Maintenance {
     fn wrong_hash(&mut self, told: &HashKvResponse) -> Option<(Invariant, String)> {
         let place = (told.hash_revision, told.compact_revision);
         let known = *self.hashes.entry(place).or_insert(told.hash);
-        let what =
-            || format!("hashes {place:?} to {:08x}, but another member to {known:08x}", told.hash);
+        let what = || {
+            format!(
+                "returns HashKV {:08x} at revision {}, compacted to {}; expected {known:08x}, as \
+                 on other members",
+                told.hash, place.0, place.1
+            )
+        };
         (known != told.hash).then(|| (Invariant::ReplicaEquality, what()))
     }
 }
@@ -106,5 +120,14 @@ fn wrong_status(status: &StatusResponse) -> Option<(Invariant, String)> {
     }
     let unled = Unavailable::NoLeader.to_string();
     let led = (status.leader == 0) == status.errors.contains(&unled);
-    (!led).then(|| (Invariant::Assertion, format!("reports an inconsistent status: {status:?}")))
+    (!led).then(|| {
+        (
+            Invariant::Assertion,
+            format!(
+                "reports leader ID {} with errors {:?}; expected \"{unled}\" exactly if that ID \
+                 is 0",
+                status.leader, status.errors
+            ),
+        )
+    })
 }

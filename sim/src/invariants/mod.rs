@@ -18,7 +18,8 @@ mod cluster_version;
 mod configuration;
 mod efficiency;
 mod election_timeout;
-mod fast_failover;
+mod failover;
+mod feature_levels;
 mod follower_commit;
 pub mod history;
 mod join_quorum;
@@ -47,6 +48,7 @@ mod snapshot_transfer;
 mod v2_keys;
 mod wakeups;
 mod watch_progress;
+mod wording;
 
 use crate::cluster::checker::Checker;
 
@@ -69,7 +71,8 @@ pub fn all(machines: usize) -> impl Checker + Send {
         .and(efficiency::Efficiency::default())
         .and(availability::Availability::default())
         .and(election_timeout::ElectionTimeout::new(machines))
-        .and(fast_failover::FastFailover::new(machines))
+        .and(failover::Failover::new(machines))
+        .and(feature_levels::FeatureLevels::default())
         .and(permissions::Permissions::default())
         .and(monotonic_revision::MonotonicRevision::default())
         .and(replies::Replies::default())

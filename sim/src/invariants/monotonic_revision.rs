@@ -30,7 +30,8 @@ impl Checker for MonotonicRevision {
         *newest = revision.max(*newest);
         if revision < before {
             let what = format!(
-                "{} returned revision {before}, and {revision} after a restart",
+                "{} returns revision {revision} after a restart; expected at least {before}, \
+                 which it returned earlier",
                 Name(member)
             );
             return Violation::of(Invariant::RevisionMonotonicity, what);

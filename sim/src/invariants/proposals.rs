@@ -59,8 +59,11 @@ impl Checker for Proposals {
         let commands = running.consensus.under_way().find(|(what, _)| *what == "proposals");
         let (commands, requests) = (commands.map_or(0, |(_, count)| count), running.view.pending);
         if commands > requests {
-            let what =
-                format!("{} keeps {commands} commands for {requests} requests", Name(member));
+            let what = format!(
+                "{} has {commands} queued proposals; expected at most {requests}, one per \
+                 pending request",
+                Name(member)
+            );
             return Violation::of(Invariant::NothingKept, what);
         }
         Ok(())
@@ -74,6 +77,9 @@ fn is_denial(answer: &Answer) -> bool {
 
 /// What is wrong with a request that was applied.
 fn denied(id: RequestId) -> Violation {
-    let what = format!("{id} is in the Raft log, but was reported as never proposed");
+    let what = format!(
+        "request {id} was applied, but n{} reported to its client that it was never proposed",
+        id.member
+    );
     Violation { invariant: Invariant::AnswersHold, what }
 }

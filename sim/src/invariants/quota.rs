@@ -54,11 +54,10 @@ impl Checker for Quota {
             return Ok(());
         };
         let what = format!(
-            "{} {wrong} with {left} left: it uses {used} of a quota of {quota}; \
-             data disk {:?}, WAL disk {:?}",
+            "{} {wrong}, but {left} bytes are available: it uses {used} of a quota of {quota}, \
+             with {on_data_disk} usable on the data disk and {} on the WAL disk",
             Name(member),
-            data.measured,
-            wal.measured
+            wal.spare
         );
         Violation::of(Invariant::AnswersHold, what)
     }

@@ -14,7 +14,7 @@ use quorate_core::wal::Write;
 
 use super::read_quorum::ReadQuorum;
 use crate::base::fast_map::FastMap;
-use crate::base::time::Micros;
+use crate::base::time::{Micros, Span};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::raft_model::Turn;
@@ -55,7 +55,7 @@ impl Checker for ReadIndexes {
         self.check_permission(
             cluster,
             member,
-            &"a read without a read index",
+            &"without ReadIndex",
             (cluster.now, cluster.raft_model.committed()),
         );
         Ok(())
@@ -92,7 +92,7 @@ impl ReadIndexes {
     /// A member is told that its store is recent enough.
     fn check_readable(&mut self, cluster: &Cluster, member: usize, id: RequestId) {
         if let Some(asked) = self.asked.remove(&id) {
-            self.check_permission(cluster, member, &id, asked);
+            self.check_permission(cluster, member, &format_args!("request {id}"), asked);
         }
     }
 
@@ -108,10 +108,15 @@ impl ReadIndexes {
         let name = Name(member);
         let what = if applied < committed {
             format!(
-                "{name} serves {id} at entry {applied}, although {committed} was already committed"
+                "{name} serves a linearizable read ({id}) at applied index {applied}; expected \
+                 at least {committed}, the commit index when it arrived"
             )
         } else if !self.quorum.is_confirmed(cluster, at) {
-            format!("{name} serves {id}, but no quorum has confirmed a leader since {at} us")
+            format!(
+                "{name} serves a linearizable read ({id}), but no quorum has confirmed a leader \
+                 since it arrived {} earlier",
+                Span(cluster.now - at)
+            )
         } else {
             return;
         };

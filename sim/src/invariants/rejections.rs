@@ -2,6 +2,7 @@
 
 use quorate_core::api::{Failure, Refusal};
 
+use super::wording;
 use crate::base::counters::Counter;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
@@ -33,8 +34,10 @@ impl Checker for Rejections {
             }
             told => {
                 let what = format!(
-                    "{} returns {told:?} instead of the error \"{refusal}\" for {request:?}",
-                    Name(member)
+                    "{} returns {} for {}; expected the error \"{refusal}\"",
+                    Name(member),
+                    wording::brief(told),
+                    wording::brief(&request)
                 );
                 return Violation::of(Invariant::Refusals, what);
             }

@@ -18,11 +18,13 @@ use quorate_core::store::{Loader, Step, Store};
 use quorate_core::types::{Index, LeaseId, NodeId, Term};
 
 use super::permissions::is_denial;
+use super::wording;
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::time::{MILLI, Micros};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker, ClientCall};
+use crate::cluster::member_time::MemberTime;
 use crate::cluster::reply::Reply;
 use crate::cluster::{CLUSTER, Cluster, Name};
 
@@ -42,7 +44,7 @@ pub enum Question {
     /// It shows this revision or a later one.
     Reads(i64),
     /// If this member still leads this term, the renewed lease has no checkpoint there.
-    Renews(usize, Term, Micros),
+    Renews(usize, Term, MemberTime),
     /// The member has removed the history up to this revision.
     Removes(i64),
 }
@@ -58,10 +60,8 @@ impl Checker for Replies {
     ) -> Check {
         let question = match request {
             Request::TimeToLive(_) => Some(Question::Reads(cluster.newest_revision())),
-            // With wrong clocks, the next checkpoint may follow at once.
-            Request::KeepAlive(_) if cluster.has_wrong_clocks() => None,
             Request::KeepAlive(_) => leader_and_term(cluster)
-                .map(|(leader, term)| Question::Renews(leader, term, cluster.now)),
+                .map(|(leader, term)| Question::Renews(leader, term, cluster.time_of(leader))),
             Request::Compact(ask) if ask.physical => Some(Question::Removes(ask.revision)),
             _ => None,
         };
@@ -86,7 +86,7 @@ impl Checker for Replies {
         let Some(fact) = fact(cluster, member, question, reply) else { return Ok(()) };
         cluster.out.tally(Counter::AnswersJudged, 1);
         if let Some(what) = contradiction(question, fact) {
-            let what = format!("{} responds to call {number} and {what}", Name(member));
+            let what = format!("{} responds to operation {number} and {what}", Name(member));
             return Violation::of(Invariant::AnswersHold, what);
         }
         Ok(())
@@ -120,8 +120,19 @@ impl Replies {
             None => false,
         };
         if !is_right || told.keys != keys {
-            let what =
-                format!("{} returns {told:?} for lease {span:?} with keys {keys:?}", Name(member));
+            let what = format!(
+                "{} returns TTL {} of {} and keys {} for lease {}; expected {} and keys {}",
+                Name(member),
+                told.ttl,
+                told.granted_ttl,
+                wording::brief(&told.keys),
+                LeaseId(asked.id),
+                span.map_or_else(
+                    || "TTL -1 of 0".to_owned(),
+                    |it| format!("at most TTL {0} of {0}", it.ttl.0)
+                ),
+                wording::brief(&keys)
+            );
             return Violation::of(Invariant::AnswersHold, what);
         }
         Ok(())
@@ -142,8 +153,8 @@ fn check_refusal(
     };
     if is_denial(*why) && applied < newest {
         let what = format!(
-            "{} rejects call {number} ({why}) at entry {applied}, although entry {newest} was \
-             already applied",
+            "{} rejects operation {number} with \"{why}\" at applied index {applied}; expected \
+             it to apply entry {newest} first, which may grant the permission",
             Name(member)
         );
         return Violation::of(Invariant::AnswersHold, what);
@@ -167,7 +178,9 @@ fn fact(cluster: &Cluster, member: usize, question: Question, reply: &Reply) -> 
         (Question::Reads(_), Reply::TimeToLive(_)) => reply.revision(),
         (Question::Renews(leader, term, asked), Reply::KeepAlive(renewed)) if renewed.ttl > 0 => {
             // Later, the next checkpoint may have been written.
-            let is_in_time = cluster.now < asked + NEXT_CHECKPOINT;
+            let next =
+                NEXT_CHECKPOINT.min(cluster.plan.settings.lease_checkpoint_interval * 7 / 10);
+            let is_in_time = cluster.time_of(leader).elapsed_since(asked) < next;
             let leads = leader_and_term(cluster) == Some((leader, term));
             let store = cluster.hosts[leader].store().filter(|_| leads && is_in_time)?;
             let id = LeaseId(renewed.id);
@@ -198,7 +211,14 @@ fn check_header(member: usize, reply: &Reply) -> Check {
     let names = (header.cluster_id, NodeId(header.member_id));
     // A range gets its header when it is encoded.
     if names != (CLUSTER.0, id(member)) && !matches!(reply, Reply::Range(_)) {
-        let what = format!("{} responds with the wrong header {header:?}", Name(member));
+        let what = format!(
+            "{} responds with cluster ID {:x} and member ID {}; expected {:x} and {}",
+            Name(member),
+            names.0,
+            names.1,
+            CLUSTER.0,
+            id(member)
+        );
         return Violation::of(Invariant::AnswersHold, what);
     }
     Ok(())
@@ -219,9 +239,9 @@ fn contradiction(question: Question, fact: i64) -> Option<String> {
         Question::Reads(newest) if fact < newest => {
             Some(format!("returns revision {fact}, although {newest} existed before the request"))
         }
-        Question::Renews(..) if fact > 0 => {
-            Some(format!("renews a lease that a checkpoint shortens by {fact} s"))
-        }
+        Question::Renews(..) if fact > 0 => Some(format!(
+            "renews a lease that a checkpoint still shortens by {fact} s; expected its full TTL"
+        )),
         Question::Removes(revision) if fact < revision => {
             Some(format!("has compacted its backend only to {fact}, not to {revision}"))
         }
@@ -237,7 +257,7 @@ mod tests {
     fn answers_that_do_not_hold() {
         for (question, right, wrong) in [
             (Question::Reads(7), 7, 6),
-            (Question::Renews(0, Term(2), 0), 0, 1),
+            (Question::Renews(0, Term(2), MemberTime::default()), 0, 1),
             (Question::Removes(7), 8, 6),
         ] {
             assert_eq!(contradiction(question, right), None, "{question:?}");

@@ -124,11 +124,19 @@ impl LedStreams {
         for (stream, why) in ended {
             let needed_one = self.open.remove(stream);
             if *why == Ending::NoLeader && (was_led || !needed_one) {
-                return Some(format!("closes {stream} with a no-leader error that does not apply"));
+                return Some(format!(
+                    "closes watch stream {stream} with \"no leader\", although it has a leader \
+                     or the stream requires none"
+                ));
             }
         }
         let stays = late.intersection(&self.open).next();
-        stays.map(|stream| format!("has no leader, but keeps {stream}, which requires one"))
+        stays.map(|stream| {
+            format!(
+                "has no leader, but keeps watch stream {stream} open; expected it to fail with \
+                 \"no leader\""
+            )
+        })
     }
 }
 

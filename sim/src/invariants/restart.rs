@@ -85,7 +85,10 @@ fn comes_back(cluster: &Cluster, member: usize, host: &Host) -> Result<(), Strin
     let now = (HardState { term: view.term, vote: view.vote }, view.base, view.last);
     if (back.hard, back.base, last) != now {
         let (hard, base) = (back.hard, back.base);
-        return Err(format!("its WAL has {hard} {base} to {last}, expected {now:?}"));
+        return Err(format!(
+            "its WAL has {hard} and entries {base} to {last}; expected {} and entries {} to {}",
+            now.0, now.1, now.2
+        ));
     }
     let files = SnapshotFiles::open(&data.snapshots)?;
     files.decide(back.base, Some(host.data.synced_position())).map(|_| ())

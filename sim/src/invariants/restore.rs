@@ -9,6 +9,7 @@ use quorate_core::api::etcdserverpb::WatchCreateRequest;
 use quorate_core::store::{Database, Restoration, Store, Summary};
 use quorate_core::watch::{Hub, StreamId, WatchInput};
 
+use super::wording;
 use crate::base::counters::Counter;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::backups::Content;
@@ -43,13 +44,17 @@ impl Checker for Restore {
         watched?;
         let what = match restored {
             Ok((_, store)) if Content::of(&store).as_ref() != Some(content) => {
-                format!("contains {:?}, expected {content:?}", Content::of(&store))
+                format!("restores to {}", wording::contrast(&Content::of(&store), content))
             }
             Ok((told, _))
                 if (told.keys, told.size) != (content.keys, size)
                     || told.revision > content.hash.current =>
             {
-                format!("is reported as {told:?}, but has {size} bytes and {content:?}")
+                format!(
+                    "has a status of {} keys, {} bytes and revision {}; expected {} keys, {size} \
+                     bytes and at most revision {}",
+                    told.keys, told.size, told.revision, content.keys, content.hash.current
+                )
             }
             Ok(_) => return Ok(()),
             Err(why) => format!("cannot be restored: {why}"),
@@ -72,8 +77,11 @@ fn watch_raised(cluster: &Cluster, member: usize, store: &Store) -> Check {
     // It is created, or refused for want of a right, and that is all.
     if told.len() != 1 || watching.hub().counts().slow > 0 {
         let what = format!(
-            "a backup of {} restored with a revision bump sends a watcher {told:?}",
-            Name(member)
+            "a backup of {} restored with a revision bump sends a new watcher {} responses, with \
+             {} unsynced watchers; expected 1 and 0",
+            Name(member),
+            told.len(),
+            watching.hub().counts().slow
         );
         return Violation::of(Invariant::Backups, what);
     }

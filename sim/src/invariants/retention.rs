@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_core::actors::{CompactionInput, CompactionStep, Round};
 
-use crate::base::time::{Micros, SECOND, TICK};
+use crate::base::time::{Micros, SECOND, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::compactor::{self, KEPT};
+use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::timeline::Phase;
 use crate::cluster::{Cluster, Name};
@@ -28,11 +29,9 @@ pub struct HistoryRetention {
 struct Window {
     /// Whether the member leads, and must compact before it waits again.
     is_overdue: bool,
-    retention: u64,
-    /// Ticks since the process runs.
-    now: u64,
+    retention: Micros,
     /// When its store had which revision, back to the retention.
-    revisions: VecDeque<(u64, i64)>,
+    revisions: VecDeque<(MemberTime, i64)>,
     /// Whether it keeps so many revisions, however old they are.
     counts: bool,
     /// The revisions at the last looks since it has compacted.
@@ -42,22 +41,20 @@ struct Window {
 }
 
 impl Window {
-    fn note(&mut self, ticks: u64, revision: i64) {
-        self.now += ticks;
-        self.revisions.push_back((self.now, revision));
-        let oldest = self.now.saturating_sub(self.retention);
-        while self.revisions.get(1).is_some_and(|(at, _)| *at <= oldest) {
+    fn note(&mut self, now: MemberTime, revision: i64) {
+        self.revisions.push_back((now, revision));
+        while self.revisions.get(1).is_some_and(|(at, _)| now.clock_since(*at) >= self.retention) {
             self.revisions.pop_front();
         }
     }
 
     /// Whether a revision was not the present one any more when the retention began (G1).
-    fn may_compact(&self, revision: i64) -> bool {
+    fn may_compact(&self, now: MemberTime, revision: i64) -> bool {
         if self.counts {
             return self.revisions.back().is_some_and(|(_, newest)| revision + KEPT <= *newest);
         }
         let oldest = self.revisions.front();
-        oldest.is_some_and(|(at, had)| at + self.retention <= self.now && revision <= *had)
+        oldest.is_some_and(|(at, had)| now.clock_since(*at) >= self.retention && revision <= *had)
     }
 
     /// Notes a look at the store. Returns whether some history has been too old for so long that a leader must
@@ -71,7 +68,7 @@ impl Window {
 
 impl Checker for HistoryRetention {
     fn on_running(&mut self, cluster: &Cluster, member: usize) -> Check {
-        let retention = cluster.plan.settings.auto_compaction_retention / TICK;
+        let retention = cluster.plan.settings.auto_compaction_retention / TICK * TICK;
         let counts = compactor::keeps_revisions(cluster);
         self.windows.insert(member, Window { retention, counts, ..Window::default() });
         Ok(())
@@ -85,13 +82,14 @@ impl Checker for HistoryRetention {
         step: &CompactionStep,
     ) -> Check {
         let window = self.windows.get_mut(&member).expect("the member is running");
+        let now = cluster.time_of(member);
         match input {
-            CompactionInput::Tick(ticks) => {
+            CompactionInput::Tick(_) => {
                 let store = cluster.hosts[member].store();
-                window.note(ticks.0, store.map_or(0, |store| store.revision()));
+                window.note(now, store.map_or(0, |store| store.revision()));
             }
             CompactionInput::Seen { revision, leads } => {
-                window.note(0, revision);
+                window.note(now, revision);
                 window.is_overdue |= window.must_compact(revision) && leads;
             }
             CompactionInput::Answered(true) => window.looks.clear(),
@@ -99,15 +97,29 @@ impl Checker for HistoryRetention {
         }
         let what = match *step {
             CompactionStep::Wait(_) if window.is_overdue => {
-                format!("leader {} keeps history beyond the retention", Name(member))
+                format!(
+                    "leader {} last compacted to revision {}; expected another compaction within \
+                     twice the retention of {}",
+                    Name(member),
+                    window.last,
+                    Span(window.retention)
+                )
             }
             CompactionStep::Wait(_) | CompactionStep::Look => return Ok(()),
-            CompactionStep::Compact(revision) if window.may_compact(revision) => {
+            CompactionStep::Compact(revision) if window.may_compact(now, revision) => {
                 (window.last, window.is_overdue) = (revision, false);
                 return Ok(());
             }
             CompactionStep::Compact(revision) => {
-                format!("{} compacts to revision {revision}, within the retention", Name(member))
+                format!(
+                    "{} compacts to revision {revision}; expected it to retain the last {}",
+                    Name(member),
+                    if window.counts {
+                        format!("{KEPT} revisions")
+                    } else {
+                        Span(window.retention).to_string()
+                    }
+                )
             }
         };
         Violation::of(Invariant::Retention, what)
@@ -140,7 +152,11 @@ impl Checker for HistoryRetention {
         if cluster.now < since + 6 * kept + SECOND || compacted >= revision {
             return Ok(());
         }
-        let what = format!("history before revision {revision} is compacted only to {compacted}");
+        let what = format!(
+            "the compact revision is {compacted}; expected at least {revision}, which is older \
+             than the retention of {}",
+            Span(kept)
+        );
         Violation::of(Invariant::Retention, what)
     }
 }

@@ -9,8 +9,10 @@ use quorate_core::raft::{Envelope, Message};
 use quorate_core::snap::{Chunk, Order, OutgoingId};
 use quorate_core::types::{NodeId, Term};
 
+use crate::base::time::{Span, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
+use crate::cluster::member_time::MemberTime;
 use crate::cluster::raft_model::Turn;
 use crate::cluster::{Cluster, Name};
 
@@ -21,13 +23,13 @@ const SILENT: u32 = 2;
 #[derive(Debug)]
 pub struct SnapshotTransfer {
     last_parts: BTreeMap<usize, LastPart>,
-    /// For each member, the ticks since it last accepted a chunk.
-    idle: Vec<Option<u64>>,
+    /// When each member last accepted a chunk.
+    accepted: Vec<Option<MemberTime>>,
 }
 
 impl SnapshotTransfer {
     pub fn new(machines: usize) -> Self {
-        Self { last_parts: BTreeMap::new(), idle: vec![None; machines] }
+        Self { last_parts: BTreeMap::new(), accepted: vec![None; machines] }
     }
 
     /// Consensus has done a round. Who drops a snapshot, because its log has overtaken it, answers
@@ -94,7 +96,11 @@ impl Checker for SnapshotTransfer {
             return Ok(());
         };
         if last.unanswered == SILENT {
-            let what = format!("{} does not acknowledge {chunk}", Name(member));
+            let what = format!(
+                "{} has ignored {SILENT} retransmissions of a chunk from n{from} ({chunk}); \
+                 expected an acknowledgment",
+                Name(member)
+            );
             return Violation::of(Invariant::Promptness, what);
         }
         last.unanswered += u32::from(last.is_kept || may_speak);
@@ -105,9 +111,9 @@ impl Checker for SnapshotTransfer {
     /// or when it refuses a leader's snapshot.
     fn on_outputs(&mut self, cluster: &Cluster, member: usize, _: &Turn, round: &Round) -> Check {
         self.note_dropped_parts(member, round);
-        let least = cluster.election_timeout().0;
+        let (now, least) = (cluster.time_of(member), cluster.election_timeout().0 * TICK);
         if round.orders.iter().any(|order| matches!(order, Order::Keep(_))) {
-            self.idle[member] = Some(0);
+            self.accepted[member] = Some(now);
             return Ok(());
         }
         let asks = |envelope: &Envelope| matches!(envelope.message, Message::AskState { .. });
@@ -115,11 +121,17 @@ impl Checker for SnapshotTransfer {
         let gives_up = round.orders.iter().any(|order| matches!(order, Order::Forget(_)))
             && round.sends.iter().any(asks)
             && !round.sends.iter().any(refuses);
-        match self.idle[member].filter(|ticks| gives_up && *ticks < least) {
+        let idle = self.accepted[member].map(|at| now.usable_since(at));
+        match idle.filter(|idle| gives_up && *idle < least) {
             None => Ok(()),
-            Some(ticks) => {
-                let what =
-                    format!("{} abandons a snapshot {ticks} ticks after a chunk", Name(member));
+            Some(idle) => {
+                let what = format!(
+                    "{} abandons a snapshot {} after its latest chunk; expected it to wait at \
+                     least {}",
+                    Name(member),
+                    Span(idle),
+                    Span(least)
+                );
                 Violation::of(Invariant::Thrift, what)
             }
         }
@@ -135,13 +147,6 @@ impl Checker for SnapshotTransfer {
         if let Some(last) = self.last_parts.get_mut(&member) {
             last.unanswered = 0;
             last.is_kept |= end == Some(last.part.end);
-        }
-        Ok(())
-    }
-
-    fn on_turn_end(&mut self, _: &Cluster, member: usize, _: &Turn, ticked: bool) -> Check {
-        if let Some(idle) = &mut self.idle[member] {
-            *idle += u64::from(ticked);
         }
         Ok(())
     }

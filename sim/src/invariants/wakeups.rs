@@ -40,8 +40,11 @@ impl Checker for Wakeups {
         match round.answers.iter().find(reads).filter(|_| only_applied && !woken) {
             None => Ok(()),
             Some((id, _)) => {
-                let what =
-                    format!("{id} was ready earlier, but {} did not wake consensus", Name(member));
+                let what = format!(
+                    "{} delays read request {id} until the next tick; expected a response as \
+                     soon as its read index was applied",
+                    Name(member)
+                );
                 Violation::of(Invariant::Promptness, what)
             }
         }

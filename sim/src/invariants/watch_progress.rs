@@ -43,7 +43,8 @@ impl Checker for WatchProgress {
         let progress = !response.created && !response.canceled && response.events.is_empty();
         if progress && shown > received {
             let what = format!(
-                "{} reports watch progress at revision {shown}, but its hub has only {received}",
+                "{} reports watch progress at revision {shown}; expected at most {received}, the \
+                 last revision whose events it has dispatched",
                 Name(member)
             );
             return Violation::of(Invariant::WatchBookmarkable, what);

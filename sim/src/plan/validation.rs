@@ -167,6 +167,9 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
         "range_probe_every" | "v2_requests" => {
             needs(all.background_requests, "background-requests on")
         }
+        "feature_rollbacks" => needs(all.feature_levels, "feature-levels on"),
+        "base_level_count" => needs(all.feature_levels, "feature-levels on")
+            .and(needs(all.base_level_count <= all.machines() as u64, "that many machines")),
         "manual_alarms" => needs(all.invalid_requests, "invalid-requests on"),
         "token_probes" | "retry_auth_changes" => needs(all.auth, "auth on"),
         "unfenced_writes" | "repeated_lock_requests" => needs(all.lock_clients > 0, "lock-clients"),
@@ -222,6 +225,7 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
         Crash(_) | PowerLoss(_) | Stop(_) | Pause(_) | Stall(..) | FailingDisk(_) | FullDisk(_)
         | Strangers(_) | Members(..) => Ok(()),
         SlowDisk(_, factor) => require!(*factor > 0, "the factor must be at least 1"),
+        LoseStore(_) if settings.lose_any_backend => Ok(()),
         Wipe(target) | LoseStore(target) | OldCopy(target) | Rot(target, _) => require!(
             machines >= 3 && *target != Target::All,
             "only a minority of the members can lose data; startup plans cover other losses"

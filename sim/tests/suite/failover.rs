@@ -53,3 +53,46 @@ fn one_rejected_link_causes_no_election() {
         assert_eq!(pause(1, 3, &format!("cut drops {link}")), None, "{link}");
     }
 }
+
+/// Runs the lines of a plan, which must pass, and returns its trace.
+fn trace(lines: &str) -> String {
+    let plan: Plan = format!("quorate plan 3; {lines}").replace(';', "\n").parse().unwrap();
+    let (sender, trace) = mpsc::channel();
+    let reader = Box::new(move |line: &str| sender.send(format!("{line}\n")).unwrap());
+    assert_eq!(simulate(plan, Engine::Raw, None, Some(reader)).verdict, Ok(()), "{lines}");
+    trace.try_iter().collect()
+}
+
+#[test]
+fn a_learner_finds_all_urls_of_the_leader_dead_but_does_not_campaign() {
+    let trace = trace(
+        "spare-machines 1; dead-peer-urls 2; fault 1 at 3s for 1ms members 4 add-learner; \
+         fault 2 at 7s for 500ms crash leader",
+    );
+    let outage = trace.split_once("is killed").unwrap().1.split_once("end fault 2").unwrap().0;
+    assert!(outage.contains("n4 suspects") && outage.contains("leads term"), "{outage}");
+    assert!(!outage.contains("n4 turns pre-candidate"), "{outage}");
+}
+
+#[test]
+fn every_backend_that_can_be_replaced_can_be_lost() {
+    let truncated = "snapshot-count 1; snapshot-catchup-entries 0";
+    for (members, wal, lost) in [(1, "", 1), (3, "", 3), (1, truncated, 0), (3, truncated, 2)] {
+        let trace =
+            trace(&format!("members {members}; {wal}; fault 1 at 9s for 1s lose-store all"));
+        assert_eq!(trace.matches("has lost its").count(), lost, "{members} members; {wal}");
+    }
+}
+
+#[test]
+fn a_learner_at_the_base_level_is_rejected_only_after_the_level_has_risen() {
+    for (first_txn, is_rejected) in [("2s", true), ("7s", false)] {
+        let txn = "txn then put k1 size 8 else put k2 size 8 end";
+        let trace = trace(&format!(
+            "spare-machines 1; base-level-count 1; repeated-txn-keys on; \
+             fault 1 at 4s for 1ms members 4 add-learner; op 1 client 0 think {first_txn} {txn}"
+        ));
+        let faults = trace.split_once(" heal\n").unwrap().0;
+        assert_eq!(faults.contains("n4 is upgraded"), is_rejected, "{first_txn}");
+    }
+}

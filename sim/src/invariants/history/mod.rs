@@ -1,19 +1,12 @@
-//! Judges at the end of a run whether what the clients saw is linearizable.
+//! Checks after a run that the clients' history is linearizable.
 //!
-//! ```text
-//!   history --> guided judge --holds--> every tenth seed: a second judge
-//!                 |
-//!                 +--gave up--> history with the outcomes that the log knows --> guided judge
-//! ```
-//! The guided judge uses the revisions in the answers and checks every run. The second one is the
-//! plain search of Wing, Gong and Lowe. It knows nothing of revisions and is slow, so it may come
-//! to no result.
+//! The main checker uses the revisions in responses to guide its search. If it exceeds its budget,
+//! it retries with the outcomes of timed-out requests taken from the Raft log. Every tenth seed
+//! also runs the search of Wing, Gong and Lowe, which ignores revisions and may be inconclusive.
+//! Both checkers are in `jepsen-like-checks/`.
 //!
-//! Watches, leases and locks are judged first: if one of them is broken, their own checks explain it
-//! best.
-//!
-//! Not here: what watches, leases and locks guarantee (`invariants/history/guarantees.rs`), the judges
-//! (`jepsen-like-checks/`), the outcomes that the log knows (`cluster/call_outcomes.rs`).
+//! The guarantees of watches, leases and locks are checked first (`guarantees.rs`), because their
+//! violations are more specific.
 
 mod guarantees;
 

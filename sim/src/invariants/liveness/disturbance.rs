@@ -153,8 +153,11 @@ fn has_after(cluster: &Cluster, member: usize, last: Index) -> bool {
 /// what the other one lacked.
 fn check_leads(cluster: &mut Cluster, leader: usize, asked: usize, last: Index) {
     if leader != asked && has_after(cluster, leader, last) {
-        let what =
-            format!("leadership was transferred to {}, but {} leads", Name(asked), Name(leader));
+        let what = format!(
+            "{} leads after a leadership transfer; expected its target, {}",
+            Name(leader),
+            Name(asked)
+        );
         cluster.fail(Violation { invariant: Invariant::HandoverHappens, what });
     }
 }

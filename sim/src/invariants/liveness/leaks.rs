@@ -26,7 +26,7 @@ fn held_for_somebody(cluster: &mut Cluster, workloads: &mut Workloads) -> Option
     }
     (0..cluster.hosts.len()).find_map(|member| {
         let what = held_by(cluster, member)?;
-        Some(format!("{} still holds {what}", Name(member)))
+        Some(format!("{} is idle, but still holds {what}", Name(member)))
     })
 }
 
@@ -62,10 +62,9 @@ fn held_by(cluster: &mut Cluster, member: usize) -> Option<&'static str> {
 /// Something that a member still holds, if there is anything.
 fn left_over(cluster: &Cluster) -> Option<String> {
     let hosts = cluster.hosts.iter().enumerate().filter(|(_, host)| !host.retired);
-    hosts
-        .filter_map(|(member, host)| Some((member, left_over_at(cluster, host)?)))
-        .next()
-        .map(|(member, (what, count))| format!("{} still has {count} {what}", Name(member)))
+    hosts.filter_map(|(member, host)| Some((member, left_over_at(cluster, host)?))).next().map(
+        |(member, (what, count))| format!("{} is idle, but still has {count} {what}", Name(member)),
+    )
 }
 
 fn left_over_at(cluster: &Cluster, host: &Host) -> Option<(&'static str, u64)> {

@@ -1,7 +1,9 @@
-//! Drives a run after its faults have ended, and requires the cluster to make progress.
+//! Checks that the cluster recovers once fault injection has stopped.
 //!
-//! A cluster that never responds violates no safety property. So the run passes through each
-//! [`Phase`], and each phase has a deadline. Unlike an invariant, this module acts on the cluster.
+//! A cluster that never responds violates no safety property. So the run must complete each
+//! [`Phase`] before a deadline: elect a leader, serve requests, expire leases and converge. No
+//! member is paused or has a skewed clock by then, so deadlines are in virtual time. Unlike the
+//! other checkers, this module also acts on the cluster.
 
 mod catch_up;
 mod disturbance;
@@ -250,7 +252,15 @@ fn compare_stores(cluster: &mut Cluster, checker: &mut dyn Checker) -> Check {
         .collect();
     cluster.log(format_args!("equal? {hashes:016x?}"));
     if hashes.windows(2).any(|pair| pair[0] != pair[1]) {
-        let what = format!("the final rolling and full hashes differ: {hashes:016x?}");
+        let members = (1..).zip(&cluster.hosts).filter(|(_, host)| host.store().is_some());
+        let list: Vec<String> = members
+            .zip(&hashes)
+            .map(|((n, _), (incremental, full))| format!("n{n} {incremental:x}/{full:x}"))
+            .collect();
+        let what = format!(
+            "the members' final keyspaces differ; expected equal incremental and full hashes: {}",
+            list.join(", ")
+        );
         return Violation::of(Invariant::ReplicaEquality, what);
     }
     checker.on_settled(cluster)?;
@@ -262,18 +272,26 @@ fn situation(cluster: &Cluster) -> String {
     let show = |(member, host): (usize, &Host)| match host.view() {
         None => format!("n{} is not running", member + 1),
         Some(view) => {
-            let leader = view.leader.map_or_else(|| "-".to_owned(), |id| id.to_string());
+            let leader = view.leader.map_or_else(|| "unknown".to_owned(), |id| format!("n{id}"));
             let role = view.role;
             format!(
-                "n{} {role} term={} leader={leader} last={} commit={} applied={} waiting={}",
+                "n{} is {role} in term {} (leader {leader}, last {}, commit {}, applied {}, {} \
+                 pending)",
                 member + 1,
                 view.term,
-                view.last,
+                view.last.index,
                 view.commit,
                 view.applied,
                 view.pending
             )
         }
     };
-    cluster.hosts.iter().enumerate().map(show).collect::<Vec<_>>().join("; ")
+    cluster
+        .hosts
+        .iter()
+        .enumerate()
+        .filter(|(_, host)| !host.in_reserve)
+        .map(show)
+        .collect::<Vec<_>>()
+        .join("; ")
 }

@@ -11,6 +11,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Check;
 use crate::cluster::hooks::CallResult;
 use crate::cluster::{Cluster, Name};
+use crate::invariants::wording;
 use crate::plan::types;
 use crate::workloads::tokens::signed_read;
 
@@ -42,7 +43,12 @@ impl Permissions {
             {
                 return Ok(());
             }
-            told => format!("{} responds to authentication with {told:?}", Name(member)),
+            told => format!(
+                "{} responds to Authenticate with {}; expected a token or an authentication \
+                 failure",
+                Name(member),
+                wording::brief(told)
+            ),
         };
         Violation::of(Invariant::Rights, what)
     }
@@ -71,8 +77,9 @@ impl Permissions {
         let expected = users.refuses_signed(&Login { user, revision: Some(revision) });
         if told != expected {
             let what = format!(
-                "{} returns {told:?} for a JWT of auth revision {revision}, expected {expected:?}",
-                Name(member)
+                "for a JWT of auth revision {revision}, {} returns the error {}",
+                Name(member),
+                wording::contrast(&told, &expected)
             );
             return Violation::of(Invariant::Rights, what);
         }

@@ -36,6 +36,7 @@ use crate::cluster::hooks::CallResult;
 use crate::cluster::reply::Reply;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
+use crate::invariants::wording;
 
 /// What the log says about users.
 #[derive(Debug, Default)]
@@ -116,7 +117,10 @@ impl Checker for Permissions {
             let Some(store) = cluster.hosts[member].store() else { return Ok(()) };
             let reasons = before.reasons(change);
             if !reasons.is_empty() {
-                let what = format!("entry {index} was applied, expected one of {reasons:?}");
+                let what = format!(
+                    "the auth change in entry {index} succeeds; expected one of the errors \
+                     {reasons:?}"
+                );
                 return Violation::of(Invariant::Rights, what);
             }
             let mut users = before;
@@ -157,7 +161,10 @@ impl Checker for Permissions {
             _ => named.login() == shown.as_ref(),
         };
         if !is_right {
-            let what = format!("the command of call {number} names {named:?}, expected {shown:?}");
+            let what = format!(
+                "operation {number} is proposed on behalf of {}",
+                wording::contrast(&named, &shown)
+            );
             return Violation::of(Invariant::Rights, what);
         }
         Ok(())
@@ -220,7 +227,8 @@ impl Checker for Permissions {
         let users = self.at(index);
         if users.has(Some(&login)) && denied(&users, Some(&login), touched).is_none() {
             let what = format!(
-                "{} denies user {} call {number} at entry {index}, although the read is permitted",
+                "{} denies operation {number} to user {} at entry {index}, although that user \
+                 may read those keys",
                 Name(member),
                 login.user
             );
@@ -240,7 +248,11 @@ impl Checker for Permissions {
         let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
         let index = running.store.applied().index.0;
         if self.at(index).counts(login) {
-            let what = format!("{} rejects a valid token in call {number}", Name(member));
+            let what = format!(
+                "{} rejects a valid token of user {} in operation {number}",
+                Name(member),
+                login.user
+            );
             return Violation::of(Invariant::Rights, what);
         }
         Ok(())
@@ -261,8 +273,11 @@ impl Checker for Permissions {
         for pair in told.events.iter().filter_map(|event| event.kv.as_ref()) {
             if !self.might_see(user, &pair.key, pair.mod_revision) {
                 let (key, at) = (pair.key.escape_ascii(), pair.mod_revision);
-                let what =
-                    format!("{} leaks an event for {key} at revision {at} to {user}", Name(member));
+                let what = format!(
+                    "{} sends an event for {key} at revision {at} to user {user}, who may not \
+                     read that key",
+                    Name(member)
+                );
                 return Violation::of(Invariant::Rights, what);
             }
         }
@@ -274,7 +289,10 @@ impl Checker for Permissions {
 fn check_own(member: usize, told: &CallResult) -> Check {
     let Err(Failure::Refused(why)) = told else { return Ok(()) };
     if is_denial(*why) {
-        let what = format!("{} denies its own request: {why:?}", Name(member));
+        let what = format!(
+            "{} rejects its own internal request with \"{why}\"; expected it to need no permission",
+            Name(member)
+        );
         return Violation::of(Invariant::Rights, what);
     }
     Ok(())

@@ -16,6 +16,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Check;
 use crate::cluster::hooks::CallResult;
 use crate::cluster::{Cluster, Name};
+use crate::invariants::wording;
 use crate::workloads::auth_queries::{self, ROOT};
 
 /// What an answer says, in an order of its own.
@@ -96,8 +97,10 @@ impl Permissions {
         let expected = users.list(&asker, &request);
         if told != expected {
             let what = format!(
-                "{} returns {told:?} to {asker} for {request:?}, expected {expected:?}",
-                Name(member)
+                "{} responds to {} from user {asker} with {}",
+                Name(member),
+                wording::brief(&request),
+                wording::contrast(&told, &expected)
             );
             return Violation::of(Invariant::Rights, what);
         }

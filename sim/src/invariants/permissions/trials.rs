@@ -16,6 +16,7 @@ use quorate_core::store::{Store, Target};
 use super::users::{Access, Users};
 use super::{denied, of_delete, of_put, of_range, of_txn, one, touch};
 use crate::base::fate::Fate;
+use crate::invariants::wording;
 use crate::plan::types::Name;
 use crate::workloads::clients::requests::key_name;
 
@@ -72,8 +73,12 @@ fn wrong(
     request: &dyn Debug,
 ) -> Option<String> {
     match (permitted, denied) {
-        (true, Some(why)) => Some(format!("{request:?} would be permitted although {why}")),
-        (false, None) => Some(format!("{user} would be denied a permitted request: {request:?}")),
+        (true, Some(why)) => {
+            Some(format!("{} would be permitted although {why}", wording::brief(request)))
+        }
+        (false, None) => {
+            Some(format!("{user} would be denied a permitted request: {}", wording::brief(request)))
+        }
         (true, None) | (false, Some(_)) => None,
     }
 }

@@ -10,6 +10,7 @@ use quorate_core::api::wire::auth_command::Change;
 use quorate_core::api::{Login, Refusal};
 use quorate_core::store::Store;
 
+use crate::invariants::wording;
 use crate::workloads::auth_queries::ROOT;
 
 /// Users and roles, as of some entry.
@@ -194,24 +195,35 @@ impl Users {
     pub fn difference(&self, store: &Store) -> Option<String> {
         let shown = store.auth_status().enabled;
         if shown != self.checked {
-            return Some(format!("the store wrongly reports auth enabled={shown}"));
+            return Some(format!("AuthStatus reports enabled={shown}; expected {}", self.checked));
         }
         let (users, roles) = (store.users().users, store.roles().roles);
         if !users.iter().eq(self.users.keys()) || !roles.iter().eq(self.roles.keys()) {
-            return Some(format!("the store has users {users:?} and roles {roles:?}"));
+            return Some(format!(
+                "the users are {users:?} and the roles {roles:?}; expected {:?} and {:?}",
+                self.users.keys(),
+                self.roles.keys()
+            ));
         }
         let user = self.users.iter().find_map(|(name, user)| {
             let roles = store.user(name).map(|it| it.roles).unwrap_or_default();
             let password = store.auth().password(name).ok().flatten();
             let same = password.is_none_or(|it| it.0 == user.password.as_bytes());
-            (!same || !roles.iter().eq(&user.roles))
-                .then(|| format!("{name} has roles {roles:?}; password matches: {same}"))
+            (!same || !roles.iter().eq(&user.roles)).then(|| {
+                format!(
+                    "user {name} has roles {roles:?} and the {} password; expected roles {:?}",
+                    if same { "right" } else { "wrong" },
+                    user.roles
+                )
+            })
         });
         let named = self.roles.iter().filter(|(name, _)| *name != ROOT);
         let mut roles = named.filter_map(|(name, given)| {
             let shown = store.role(name).map(|it| it.perm).unwrap_or_default();
             let same = shown.len() == given.len() && given.iter().all(|it| shown.contains(it));
-            (!same).then(|| format!("role {name} has {shown:?}"))
+            (!same).then(|| {
+                format!("role {name} has the permissions {}", wording::contrast(&shown, given))
+            })
         });
         user.or_else(|| roles.next())
     }

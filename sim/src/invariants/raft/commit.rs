@@ -8,6 +8,7 @@ use super::{Check, Oracle, Turn, index_of};
 use crate::base::spec;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::log_model::EntryDigest;
+use crate::invariants::wording;
 
 /// One entry of the committed log.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +28,8 @@ impl Oracle {
             turn.before.commit.next().0.max(self.members[member].requested.base.index.0 + 1);
         for index in (first..=commit.0).map(Index) {
             let Some(digest) = self.members[member].requested.at(index) else {
-                let what = format!("n{} commits {index}, which is not in its log", member + 1);
+                let what =
+                    format!("n{} commits entry {index}, which is not in its log", member + 1);
                 return Violation::of(Invariant::AppliedIsCommitted, what);
             };
             self.commit(member, index, digest, turn)?;
@@ -54,7 +56,8 @@ impl Oracle {
                 return Ok(());
             }
             let what = format!(
-                "n{} commits {index}@{} where {index}@{} was committed",
+                "n{} commits entry {index} of term {}; expected the different entry that was \
+                 already committed there, of term {}",
                 member + 1,
                 digest.term,
                 known.digest.term
@@ -77,8 +80,13 @@ impl Oracle {
             return Ok(());
         }
         let holders: Vec<NodeId> = counts.all().filter(|voter| holds(*voter)).collect();
-        let what =
-            format!("entry {index}@{term} is committed, but durable only on {holders:?}; {counts}");
+        let what = format!(
+            "n{} commits entry {index} of term {term}, which is persisted on {}; expected a \
+             quorum of {}",
+            member + 1,
+            wording::members(holders),
+            wording::voters(counts)
+        );
         Violation::of(Invariant::Durability, what)
     }
 }

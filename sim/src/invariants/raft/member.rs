@@ -8,6 +8,7 @@ use quorate_core::types::{HardState, Index, LogId, NodeId, Term};
 use super::{Check, Turn};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::log_model::{LogModel, LogWrite};
+use crate::invariants::wording;
 
 /// What the oracle knows of a member. It survives a crash, as the disk does.
 #[derive(Debug)]
@@ -69,7 +70,8 @@ impl MemberModel {
     pub fn check_start(&self, back: &LogModel, promised: Option<LogId>) -> Check {
         if !self.comes_to(|state| state.matches_recovered(back)) {
             let what = format!(
-                "{} restarted with {} up to entry {}, but {} up to entry {} was durable",
+                "{} restarts with {} and entries up to {}; expected what it had persisted: {} \
+                 and entries up to {}",
                 self.name(),
                 back.hard,
                 back.last(),
@@ -92,8 +94,9 @@ impl MemberModel {
             Some(owed) => {
                 let (name, last) = (self.name(), back.last_id());
                 let what = format!(
-                    "{name} restarted with entries up to {last} and loss marker {promised:?}, but \
-                     had acknowledged {owed}"
+                    "{name} restarts with entries up to {last} and {}; expected it to remember \
+                     that it acknowledged entry {owed}",
+                    show_loss(promised)
                 );
                 Violation::of(Invariant::Durability, what)
             }
@@ -122,12 +125,13 @@ impl MemberModel {
             return self.check_owed(back, promised);
         }
         let what = format!(
-            "{} repaired its WAL to {} up to entry {} with loss marker {promised:?}, but {} up to \
-             {last} was durable",
+            "{} repairs its WAL to {}, entries up to {} and {}; it had persisted {} and entries \
+             up to {last}",
             self.name(),
             back.hard,
             back.last(),
-            self.durable.hard,
+            show_loss(promised),
+            self.durable.hard
         );
         Violation::of(Invariant::Durability, what)
     }
@@ -179,7 +183,8 @@ impl MemberModel {
 
     pub fn on_receipt(&mut self, number: u64, disk: bool) -> Check {
         if !disk {
-            let what = format!("{} confirms write w{number} before fsync", self.name());
+            let what =
+                format!("{} treats WAL write w{number} as persisted before its fsync", self.name());
             return Violation::of(Invariant::Durability, what);
         }
         while let Some(change) = self.pending.pop_front_if(|change| change.number <= number) {
@@ -234,7 +239,10 @@ impl MemberModel {
             return Ok(());
         }
         let (hard, last) = (self.durable.hard, self.durable.last());
-        let what = format!("{envelope} is sent, but only {hard} up to entry {last} is durable");
+        let what = format!(
+            "{}, but has persisted only {hard} and entries up to {last}",
+            wording::sends(envelope)
+        );
         Violation::of(Invariant::Durability, what)
     }
 
@@ -268,7 +276,13 @@ impl MemberModel {
         let revoted =
             after.term == before.term && before.vote.is_some() && after.vote != before.vote;
         if after.term < before.term || after.commit < before.commit || revoted {
-            let what = format!("{}: {} became {}", self.name(), show(before), show(after));
+            let what = format!(
+                "{} goes from {} to {}; term and commit index must not decrease, and a vote must \
+                 not change within a term",
+                self.name(),
+                show(before),
+                show(after)
+            );
             return Violation::of(Invariant::NoRegress, what);
         }
         let believed = self.requested.term_at(after.durable).unwrap_or_default();
@@ -282,13 +296,19 @@ impl MemberModel {
         if !held {
             let (name, durable) = (self.name(), self.durable.last());
             let what = format!(
-                "{name} treats entry {} as durable, but its disk has {durable}",
+                "{name} treats entry {} as persisted, but its WAL lacks that entry, and ends at \
+                 {durable}",
                 after.durable
             );
             return Violation::of(Invariant::Durability, what);
         }
         if after.applied > after.commit {
-            let what = format!("{}: {}", self.name(), show(after));
+            let what = format!(
+                "{} has applied index {}; expected at most its commit index {}",
+                self.name(),
+                after.applied,
+                after.commit
+            );
             return Violation::of(Invariant::AppliedIsCommitted, what);
         }
         Ok(())
@@ -296,7 +316,12 @@ impl MemberModel {
 
     pub fn on_apply(&mut self, entry: &Entry) -> Check {
         if self.applied != Index(0) && entry.index != self.applied.next() {
-            let what = format!("{} applies {entry} after {}", self.name(), self.applied);
+            let what = format!(
+                "{} applies entry {}; expected entry {} next",
+                self.name(),
+                entry.index,
+                self.applied.next()
+            );
             return Violation::of(Invariant::AppliedIsCommitted, what);
         }
         self.applied = entry.index;
@@ -305,7 +330,11 @@ impl MemberModel {
 
     pub fn on_install(&mut self, index: Index) -> Check {
         if index <= self.applied {
-            let what = format!("{} installs {index} after {}", self.name(), self.applied);
+            let what = format!(
+                "{} installs a snapshot at index {index}; expected one after its applied index {}",
+                self.name(),
+                self.applied
+            );
             return Violation::of(Invariant::AppliedIsCommitted, what);
         }
         self.applied = index;
@@ -314,7 +343,11 @@ impl MemberModel {
 
     pub fn on_revision(&mut self, revision: i64) -> Check {
         if revision < self.revision {
-            let what = format!("{}: revision {} became {revision}", self.name(), self.revision);
+            let what = format!(
+                "the revision of {} decreases from {} to {revision}",
+                self.name(),
+                self.revision
+            );
             return Violation::of(Invariant::RevisionMonotonicity, what);
         }
         self.revision = revision;
@@ -326,8 +359,15 @@ impl MemberModel {
     }
 }
 
+fn show_loss(last: Option<LogId>) -> String {
+    last.map_or_else(
+        || "no record of lost entries".to_owned(),
+        |last| format!("a record of lost entries up to {last}"),
+    )
+}
+
 fn show(view: &View) -> String {
     let View { term, commit, applied, .. } = view;
-    let vote = view.vote.map_or_else(|| "-".to_owned(), |vote| vote.to_string());
+    let vote = view.vote.map_or_else(|| "-".to_owned(), |vote| format!("n{vote}"));
     format!("term={term} vote={vote} commit={commit} applied={applied}")
 }

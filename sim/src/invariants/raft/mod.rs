@@ -1,16 +1,12 @@
-//! Checks the invariants of Raft and of replication, after every event of a run.
+//! Checks Raft's safety properties (Figure 3) after every event.
 //!
 //! ```text
-//!   writes asked for --> requested --receipt--> durable      two models of the log per member
-//!   commit moves ------> the committed log, one for all: index -> term, content, who committed it
-//!   entries applied ---> compared with it;  the hashes of all stores compared at equal index
+//!   WAL writes      --> two models of each member's Raft log: written, and persisted
+//!   commit indexes  --> one committed log for the cluster
+//!   applied entries --> compared with that log; keyspace hashes compared at equal indexes
 //! ```
-//! The oracle sees all members at once, and only from outside: what they ask their drivers to
-//! write, to send and to apply. It never looks at what a member believes of another one. Each check
-//! costs a look-up or two, so that every event can be checked.
-//!
-//! Not here: the states of stores (`invariants/raft/states.rs`), what clients saw (`invariants/history/mod.rs`), progress after the
-//! faults (`invariants/liveness/mod.rs`).
+//! The checker observes what all members write, send and apply. It never reads one member's view
+//! of another, such as `match_index`. Each check takes only a few lookups.
 
 mod commit;
 mod contact;
@@ -32,9 +28,11 @@ use quorate_core::wal::Write;
 use crate::base::fast_map::FastMap;
 use crate::base::ids::index_of;
 use crate::base::spec;
+use crate::base::time::{SECOND, Span, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::log_model::{EntryDigest, LogModel, LogWrite};
 use crate::cluster::raft_model::{RaftModel, State, Turn};
+use crate::invariants::wording;
 use commit::Committed;
 use contact::Contact;
 use member::MemberModel;
@@ -94,7 +92,12 @@ impl Oracle {
         if known.is_some_and(|committed| committed.digest.term == snapshot.term) {
             return Ok(());
         }
-        let what = format!("n{} installs snapshot {snapshot}, which is not committed", member + 1);
+        let what = format!(
+            "n{} installs a snapshot up to entry {snapshot}, which is not committed; the commit \
+             index is {}",
+            member + 1,
+            self.committed.len()
+        );
         Violation::of(Invariant::StateMachineSafety, what)
     }
 
@@ -102,7 +105,10 @@ impl Oracle {
         let Some(id) = requester_of(&entry.command) else { return Ok(()) };
         let place = *self.requests.entry(id).or_insert(entry.index);
         if place != entry.index {
-            let what = format!("n{n} applies {entry}, which repeats the request of entry {place}");
+            let what = format!(
+                "n{n} applies request {id} at entry {}, and already did at entry {place}",
+                entry.index
+            );
             return Violation::of(Invariant::AppliedOnce, what);
         }
         Ok(())
@@ -118,17 +124,21 @@ impl Oracle {
         prev: Option<Term>,
     ) -> Check {
         let Some(prev) = prev else {
-            let what = format!("n{}: entry {index}@{} has no predecessor", member + 1, digest.term);
+            let what = format!(
+                "n{} appends entry {index} of term {} without the preceding entry",
+                member + 1,
+                digest.term
+            );
             return Violation::of(Invariant::LogMatching, what);
         };
         let known = *self.entries.entry((index, digest.term.0)).or_insert((digest.hash, prev));
         if known == (digest.hash, prev) {
             return Ok(());
         }
-        let content = if known.0 == digest.hash { "equal" } else { "other" };
+        let content = if known.0 == digest.hash { "the same" } else { "a different" };
         let what = format!(
-            "n{}: entry {index}@{} follows term {prev}; elsewhere it follows term {} with {content} \
-             content",
+            "n{} appends entry {index} of term {} after an entry of term {prev}; in another log \
+             it follows term {} and has {content} command",
             member + 1,
             digest.term,
             known.1
@@ -152,7 +162,11 @@ impl Oracle {
         let counts = self.voters.in_force(&self.members[member], &self.committed);
         if !spec::is_quorum(counts, votes) {
             let votes: Vec<NodeId> = counts.all().filter(|voter| votes(*voter)).collect();
-            let what = format!("n{n} leads term {term} with the votes of {votes:?}; {counts}");
+            let what = format!(
+                "n{n} leads term {term} with the votes of {}; expected a quorum of {}",
+                wording::members(votes),
+                wording::voters(counts)
+            );
             return Violation::of(Invariant::ElectionSafety, what);
         }
         // While its own removal is not committed, it may be the only one who can win (thesis §4.2.2).
@@ -160,7 +174,8 @@ impl Oracle {
         if !spec::is_voter(counts, id)
             && self.voters.is_settled(member_model, &self.committed, commit)
         {
-            let what = format!("n{n} leads term {term}, but is not a voter in {counts}");
+            let what =
+                format!("n{n} leads term {term}, but is not among the {}", wording::voters(counts));
             return Violation::of(Invariant::Membership, what);
         }
         let earlier = self.committed.partition_point(|entry| entry.by < term);
@@ -185,7 +200,10 @@ impl Oracle {
             let mut new = counts.all().filter(|node| !spec::is_voter(&before, *node));
             let missing = new.find(|node| !self.members[index_of(*node)].holds_any(entry.term));
             if let Some(node) = missing {
-                let what = format!("{entry} makes n{node} a voter before it has any entries");
+                let what = format!(
+                    "entry {} makes n{node} a voter before it has any entries",
+                    entry.index
+                );
                 return Violation::of(Invariant::Membership, what);
             }
         }
@@ -273,7 +291,8 @@ impl RaftModel for Oracle {
         let replaced = self.members[member].on_write(change);
         if turn.led() && replaced > 0 {
             let what = format!(
-                "n{} leads term {} and replaced its own entries: {write}",
+                "n{} leads term {} and overwrites {replaced} entries of its own log; expected it \
+                 only to append",
                 member + 1,
                 turn.after.term
             );
@@ -307,7 +326,7 @@ impl RaftModel for Oracle {
     }
 
     fn on_contact(&mut self, member: usize, turn: &Turn, ticked: bool, election: Ticks) -> Check {
-        let contact = &mut self.contacts[member];
+        let (contact, election) = (&mut self.contacts[member], election.0 * TICK);
         if !turn.led() {
             contact.begin();
         } else if ticked {
@@ -316,13 +335,16 @@ impl RaftModel for Oracle {
             if contact.tick(counts)
                 && counts.is_joint()
                 && let next = Configuration::of(counts.voters.iter().copied())
-                && !contact.has_heard(&next, id, Ticks(2 * election.0 + 1))
+                && !contact.has_heard(&next, id, 2 * election + TICK)
             {
-                let what =
-                    format!("n{id} starts a change to {next} without an active quorum of it");
+                let what = format!(
+                    "leader n{id} starts a membership change to {} without having heard from a \
+                     quorum of them",
+                    wording::voters(&next)
+                );
                 return Violation::of(Invariant::Membership, what);
             }
-            if !contact.has_quorum(id, Ticks(2 * election.0)) {
+            if !contact.has_quorum(id, 2 * election) {
                 let (n, term) = (member + 1, turn.after.term);
                 let what = format!(
                     "n{n} still leads term {term} two election timeouts after losing its quorum"
@@ -330,13 +352,19 @@ impl RaftModel for Oracle {
                 return Violation::of(Invariant::LeaderIsHeard, what);
             }
             let [log, store] = contact.standstill(&turn.after);
-            if log.max(store.saturating_sub(Ticks::from_millis(3000).0)) > 3 * election.0 + 1 {
-                let n = member + 1;
-                let what = format!(
-                    "n{n} still leads; its WAL has stalled for {log} ticks, its store for \
-                         {store}"
-                );
-                return Violation::of(Invariant::LeaderKeepsUp, what);
+            let limit = 3 * election + TICK;
+            for (task, stalled, limit) in
+                [("persisting", log, limit), ("applying", store, limit + 3 * SECOND)]
+            {
+                if stalled > limit {
+                    let what = format!(
+                        "n{id} still leads after {} without {task} a committed entry; expected \
+                         it to step down within {}",
+                        Span(stalled),
+                        Span(limit)
+                    );
+                    return Violation::of(Invariant::LeaderKeepsUp, what);
+                }
             }
         }
         Ok(())
@@ -353,12 +381,20 @@ impl RaftModel for Oracle {
         self.check_once(n, entry)?;
         match self.committed.get(entry.index.0 as usize - 1) {
             None => {
-                let what = format!("n{n} applies {entry}, which is not committed");
+                let what = format!(
+                    "n{n} applies entry {}, but only entries up to {} are committed",
+                    entry.index,
+                    self.committed.len()
+                );
                 Violation::of(Invariant::AppliedIsCommitted, what)
             }
             Some(committed) if committed.digest != EntryDigest::of(entry) => {
                 let right = committed.digest.term;
-                let what = format!("n{n} applies {entry} where term {right} was committed");
+                let what = format!(
+                    "n{n} applies entry {} of term {}; expected the different entry that was \
+                     committed there, of term {right}",
+                    entry.index, entry.term
+                );
                 Violation::of(Invariant::StateMachineSafety, what)
             }
             Some(_) => Ok(()),

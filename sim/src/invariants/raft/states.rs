@@ -49,6 +49,9 @@ fn check_equal(
         return Ok(());
     }
     let n = member + 1;
-    let what = format!("n{n} at entry {index}: {state}; another member, or its log, had {known}");
+    let what = format!(
+        "after entry {index}, n{n} has {state}; expected {known}, as when that entry was first \
+         applied"
+    );
     Violation::of(breaks, what)
 }

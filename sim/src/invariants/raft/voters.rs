@@ -15,6 +15,7 @@ use quorate_core::wal::Write;
 use super::{Check, Committed, MemberModel, Turn};
 use crate::base::spec;
 use crate::base::violation::{Invariant, Violation};
+use crate::invariants::wording;
 
 /// All configurations that were ever written.
 #[derive(Debug, Default)]
@@ -102,7 +103,11 @@ impl Voters {
         if before == Configuration::default() || overlap(&before, next) {
             return Ok(());
         }
-        let what = format!("{before} is followed by {next}, and their quorums need not overlap");
+        let what = format!(
+            "the membership changes from {} to {}; expected all their quorums to overlap",
+            wording::voters(&before),
+            wording::voters(next)
+        );
         Violation::of(Invariant::Membership, what)
     }
 }
@@ -117,7 +122,11 @@ pub fn check_author(member: usize, write: &Write, turn: &Turn) -> Check {
     {
         Some(next) => Violation::of(
             Invariant::Membership,
-            format!("leader n{id} appends {next}, in which it is not a voter"),
+            format!(
+                "leader n{id} appends a change to {}; expected it to transfer leadership before \
+                 its removal",
+                wording::voters(&next)
+            ),
         ),
         None => Ok(()),
     }

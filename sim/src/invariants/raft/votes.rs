@@ -16,6 +16,7 @@ use quorate_core::types::{LogId, NodeId, Term};
 
 use super::Check;
 use crate::base::violation::{Invariant, Violation};
+use crate::invariants::wording;
 
 /// The most recent log with which each candidate has asked for votes, in each term.
 #[derive(Debug, Default)]
@@ -43,7 +44,8 @@ impl Candidacies {
             return Ok(());
         }
         let what = format!(
-            "{envelope} is sent to a candidate that lacks {owed}, which n{from} had acknowledged"
+            "{}, but the candidate lacks entry {owed}, which n{from} acknowledged and then lost",
+            wording::sends(envelope)
         );
         Violation::of(Invariant::LeaderCompleteness, what)
     }

@@ -23,6 +23,7 @@ use crate::cluster::checker::{Check, Checker};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name};
+use crate::invariants::wording;
 
 /// The pending reads, by call number.
 #[derive(Debug, Default)]
@@ -95,8 +96,13 @@ impl Checker for RangeOptions {
             (&found.kvs, found.more, found.count) == (&expected.kvs, expected.more, expected.count);
         if !same {
             let what = format!(
-                "{} responds to {asked:?} with {found:?}, expected {expected:?}",
-                Name(member)
+                "{} responds to range {} at revision {at} with {}",
+                Name(member),
+                wording::brief(&asked),
+                wording::contrast(
+                    &RangeResponse { header: None, ..found },
+                    &RangeResponse { header: None, ..expected }
+                )
             );
             return Violation::of(Invariant::ReadFields, what);
         }
@@ -133,7 +139,12 @@ fn check_compares(
     let each: Option<Vec<bool>> = compares.iter().map(holds).collect();
     let expected = each.map(|each| each.into_iter().all(|holds| holds));
     if expected.is_some_and(|expected| expected != told) {
-        let what = format!("{} evaluates {compares:?} to {told} at revision {at}", Name(member));
+        let what = format!(
+            "{} evaluates the compares {} to {told} at revision {at}; expected {}",
+            Name(member),
+            wording::brief(&compares),
+            !told
+        );
         return Violation::of(Invariant::ReadFields, what);
     }
     Ok(())

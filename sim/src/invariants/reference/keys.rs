@@ -10,6 +10,8 @@ use quorate_core::api::etcdserverpb::{
 use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::store::{Record, Written};
 
+use crate::invariants::wording;
+
 /// All pairs.
 #[derive(Debug)]
 pub struct Keys {
@@ -106,7 +108,24 @@ impl Keys {
                     && told.previous.is_some() == before.is_some()
                     && told.previous.as_ref().is_none_or(|it| is_pair(it, key, before.as_ref()))
             });
-        (!same).then(|| format!("{told:?}, not {:?} at {}", self.changes, self.revision))
+        (!same).then(|| {
+            let actual = told.iter().map(|it| {
+                let previous = it.previous.as_ref().and_then(key_value);
+                describe_event(
+                    (it.at.main, it.at.sub),
+                    it.record.view().key,
+                    key_value(&it.record).as_ref(),
+                    previous.as_ref(),
+                )
+            });
+            let expected = self.changes.iter().zip(0..).map(|((key, after, before), sub)| {
+                describe_event((self.revision, sub), key, after.as_ref(), before.as_ref())
+            });
+            format!(
+                "the events are {}",
+                wording::contrast(&Vec::from_iter(actual), &Vec::from_iter(expected))
+            )
+        })
     }
 
     fn delete_all(&mut self, gone: &[KeyValue]) {
@@ -141,6 +160,32 @@ fn is_pair(record: &Record, key: &[u8], pair: Option<&KeyValue>) -> bool {
     (has.key, has.value, has.lease) == (&pair.key[..], &pair.value[..], pair.lease)
         && (has.create, has.modified) == (pair.create_revision, pair.mod_revision)
         && has.version == pair.version
+}
+
+/// The key-value in a record, unless it is a tombstone.
+fn key_value(record: &Record) -> Option<KeyValue> {
+    let view = record.view();
+    (!view.is_tombstone()).then(|| KeyValue {
+        key: Bytes::copy_from_slice(view.key),
+        value: Bytes::copy_from_slice(view.value),
+        create_revision: view.create,
+        mod_revision: view.modified,
+        version: view.version,
+        lease: view.lease,
+    })
+}
+
+fn describe_event(
+    (main, sub): (i64, impl std::fmt::Display),
+    key: &[u8],
+    kv: Option<&KeyValue>,
+    prev_kv: Option<&KeyValue>,
+) -> String {
+    let change = kv.map_or_else(
+        || format!("DELETE {}", key.escape_ascii()),
+        |kv| format!("PUT {}", wording::compact(kv)),
+    );
+    format!("{change} at revision {main}.{sub} with prev_kv {}", wording::compact(&prev_kv))
 }
 
 /// A header that shows a revision, before the member that answers adds the rest.

@@ -7,6 +7,8 @@ use quorate_core::api::etcdserverpb::Member;
 use quorate_core::api::wire::member_change::Change;
 use quorate_core::api::wire::{MemberChange, Publish, Voters};
 
+use crate::invariants::wording;
+
 /// All members, and those that were.
 #[derive(Debug, Default)]
 pub struct Members {
@@ -132,6 +134,8 @@ impl Members {
     /// What a store shows that is not so.
     pub fn difference(&self, shown: &[Member]) -> Option<String> {
         let same = self.listed.values().eq(shown);
-        (!same).then(|| format!("the members are {shown:?}, not {:?}", self.listed))
+        (!same).then(|| {
+            format!("the members are {}", wording::contrast(&shown, &self.listed.values()))
+        })
     }
 }

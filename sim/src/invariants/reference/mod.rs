@@ -29,9 +29,7 @@ use super::permissions::is_denial;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
-
-/// Bytes of an explanation: there may be long values in it.
-const LONGEST: usize = 2000;
+use crate::invariants::wording;
 
 /// The model.
 #[derive(Debug, Default)]
@@ -95,8 +93,7 @@ impl Reference {
             .or_else(|| self.difference_of_rest(action, told, store));
         self.is_downgrading = store.version().target.is_some();
         if let Some(what) = difference {
-            let mut what = format!("entry {index}: {what}; its command is {action:?}");
-            what.truncate(what.floor_char_boundary(LONGEST));
+            let what = format!("applying entry {index}, {}: {what}", wording::brief(action));
             self.doubt(Violation { invariant: Invariant::EntryEffects, what });
         }
     }
@@ -241,15 +238,21 @@ impl Reference {
                 _,
             ) => self.members.difference(store.members()),
             (Action::Alarm(_) | Action::RaisedAlarm(_), _) => {
-                let raised = store.alarms(0).into_iter().map(|it| (it.member_id, it.alarm));
-                let same = raised.eq(self.alarms.iter().copied());
-                (!same)
-                    .then(|| format!("the alarms are {:?}, not {:?}", store.alarms(0), self.alarms))
+                let raised: Vec<_> =
+                    store.alarms(0).into_iter().map(|it| (it.member_id, it.alarm)).collect();
+                let same = raised.iter().eq(&self.alarms);
+                (!same).then(|| {
+                    format!(
+                        "the alarms (member ID, type) are {}",
+                        wording::contrast(&raised, &self.alarms)
+                    )
+                })
             }
             (Action::Compact(_), _) => {
                 let (shown, expected) =
                     (store.compact_revision(), self.keys.compacted.unwrap_or(0));
-                (shown != expected).then(|| format!("compacted up to {shown}, not {expected}"))
+                (shown != expected)
+                    .then(|| format!("the compact revision is {shown}; expected {expected}"))
             }
             _ => None,
         }
@@ -326,13 +329,19 @@ fn difference(expected: &Expected, told: Option<&Result<Response, Refusal>>) -> 
     let reasons = &expected.reasons;
     // Whatever may be refused is answered at once.
     let Some(told) = told else {
-        return (!reasons.is_empty()).then(|| format!("no response, expected one of {reasons:?}"));
+        return (!reasons.is_empty())
+            .then(|| format!("there is no response; expected one of the errors {reasons:?}"));
     };
     match (told, &expected.answer) {
         (Err(why), _) if reasons.contains(why) => None,
-        (_, _) if !reasons.is_empty() => Some(format!("{told:?}, expected one of {reasons:?}")),
-        (Ok(told), Some(answer)) if told != answer => Some(format!("{told:?}, not {answer:?}")),
-        (Err(why), Some(_)) => Some(format!("unexpectedly rejected with {why:?}")),
+        (_, _) if !reasons.is_empty() => Some(format!(
+            "the response is {}; expected one of the errors {reasons:?}",
+            wording::brief(told)
+        )),
+        (Ok(told), Some(answer)) if told != answer => {
+            Some(format!("the response is {}", wording::contrast(told, answer)))
+        }
+        (Err(why), Some(_)) => Some(format!("it fails with \"{why}\"; expected success")),
         (Ok(_) | Err(_), _) => None,
     }
 }
@@ -348,11 +357,11 @@ fn difference_of_leases(expected: &[Fact], told: &[Fact]) -> Option<String> {
         }
     };
     let same = told.iter().filter(is_of_lease).eq(expected);
-    (!same).then(|| format!("consensus receives {told:?}, expected {expected:?}"))
+    (!same).then(|| format!("the changes to leases are {}", wording::contrast(&told, &expected)))
 }
 
 /// Whether the caller may not do it. That is judged elsewhere.
-const fn is_about_rights(why: Refusal) -> bool {
+pub const fn is_about_rights(why: Refusal) -> bool {
     is_denial(why) || matches!(why, Refusal::UserNotFound | Refusal::OldToken)
 }
 

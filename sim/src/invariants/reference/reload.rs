@@ -26,7 +26,10 @@ impl Reference {
         }
         let loader = Loader::new();
         if let Some(what) = difference(store, loader) {
-            let what = format!("a snapshot at entry {index} restores a different store: {what}");
+            let what = format!(
+                "a snapshot of n{} at entry {index} does not restore the same state: {what}",
+                member + 1
+            );
             self.doubt(Violation { invariant: Invariant::RowsSuffice, what });
         }
     }
@@ -53,8 +56,9 @@ fn difference(store: &Store, loader: Loader) -> Option<String> {
     };
     let differs = [
         ("leases", leases(store) != leases(&again)),
+        ("feature levels", store.feature_level() != again.feature_level()),
         ("users", store.auth() != again.auth()),
-        ("facts for consensus", store.facts() != again.facts()),
+        ("lease TTLs, members or cluster versions", store.facts() != again.facts()),
         ("v2 keys", store.v2_get("/", true) != again.v2_get("/", true)),
         ("v2 expiration times", store.v2_next_end() != again.v2_next_end()),
         ("hashes", store.full_hash() != again.full_hash()),

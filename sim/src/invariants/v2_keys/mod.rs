@@ -15,6 +15,7 @@ use crate::cluster::checker::{AppliedEntry, Check, Checker};
 use crate::cluster::hooks::CallResult;
 use crate::cluster::router::CallOrigin;
 use crate::cluster::{Cluster, Name, v2_expiry};
+use crate::invariants::wording;
 use crate::workloads::v2::{draw_get, draw_wait};
 
 /// Why etcd 3.4 refuses changes, by number and text.
@@ -52,7 +53,11 @@ impl Checker for V2Keys {
             cluster.out.tally(Counter::V2Events, u64::from(expected.is_ok()));
             return Ok(());
         }
-        let what = format!("{change:?} results in {outcome:?}, expected {expected:?}");
+        let what = format!(
+            "the v2 request {} results in {}",
+            wording::brief(change),
+            wording::contrast(&outcome, &expected)
+        );
         Violation::of(Invariant::ReplicaEquality, what)
     }
 
@@ -74,8 +79,12 @@ impl Checker for V2Keys {
             let V2Get { path, recursive, .. } = draw_get(fate);
             let expected = self.model.read(&path, recursive, index);
             let told = outcome.map(|event| all(event.and_then(|event| event.node)));
-            (told != expected)
-                .then(|| format!("returns {told:?} at {index}, expected {expected:?}"))
+            (told != expected).then(|| {
+                format!(
+                    "responds to a v2 GET of {path} at index {index} with {}",
+                    wording::contrast(&told, &expected)
+                )
+            })
         } else {
             let V2Wait { path, recursive, .. } = draw_wait(fate, 0);
             let from = if since == 0 { index + 1 } else { since };
@@ -92,8 +101,12 @@ impl Checker for V2Keys {
             let same = outcome == expected && next == behind.unwrap_or(from.max(index + 1));
             (!same).then(|| {
                 format!(
-                    "returns {outcome:?} from {from} to {index}, next index {next}; expected \
-                     {expected:?}"
+                    "responds to a v2 watch of {path} from index {from} to {index} with the \
+                     event and next index {}",
+                    wording::contrast(
+                        &(&outcome, next),
+                        &(&expected, behind.unwrap_or(from.max(index + 1)))
+                    )
                 )
             })
         };

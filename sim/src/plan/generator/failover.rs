@@ -39,7 +39,7 @@ impl Plan {
         }
     }
 
-    fn add_fault(&mut self, at: Micros, lasts: Micros, what: FaultKind) {
+    pub(super) fn add_fault(&mut self, at: Micros, lasts: Micros, what: FaultKind) {
         if at < self.settings.duration {
             let id = self.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(1);
             self.faults.push(Fault { id, when: Trigger::At(at), lasts, what });

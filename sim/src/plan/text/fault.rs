@@ -162,7 +162,7 @@ impl FaultKind {
             "one-way" => Self::OneWay(Target::read(words)?),
             "idle-connections" => Self::Strangers(Target::read(words)?),
             "drift" => Self::Drift(Target::read(words)?, words.number()?),
-            "jump" => Self::Jump(Target::read(words)?, words.number()?),
+            "jump" => Self::Jump(Target::read(words)?, words.offset()?),
             "members" => {
                 Self::Members(Target::read(words)?, words.choice(MemberOp::ALL, |op| op.word())?)
             }

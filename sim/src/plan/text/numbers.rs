@@ -219,6 +219,7 @@ impl Numbers {
             watch_progress_interval: whole_ticks(self.progress.max(TICK)),
             auto_compaction_retention: whole_ticks(self.history_kept),
             corrupt_check_interval: whole_ticks(self.comparison),
+            lose_any_backend: false,
             ..self.decode_renamed()
         };
         if self.oddities >= VALUE_CACHES {

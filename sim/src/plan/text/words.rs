@@ -80,6 +80,16 @@ impl<'a> Words<'a> {
         self.word()?.parse().map(|Span(span)| span)
     }
 
+    /// Takes a signed duration. Without a unit, it is in microseconds.
+    pub(super) fn offset(&mut self) -> Read<i64> {
+        let word = self.word()?;
+        number(word).or_else(|error| {
+            let (sign, length) = word.strip_prefix('-').map_or((1, word), |length| (-1, length));
+            let Span(length) = length.parse()?;
+            i64::try_from(length).map(|length| sign * length).map_err(|_| error)
+        })
+    }
+
     pub(super) fn links(&mut self) -> Read<Vec<(u8, u8)>> {
         let mut links = Vec::new();
         for word in self.0.by_ref() {

@@ -81,6 +81,11 @@ settings! {
         old_release_count: u64 = 0, Number(0..=7);
         /// Members report their feature levels, and the leader raises the cluster's.
         feature_levels: bool = true, Switch;
+        /// The last N machines, including spare ones, support only feature level 0 until they
+        /// restart or the faults end. Needs `feature-levels`.
+        base_level_count: u64 = 0, Number(0..=9);
+        /// Some restarts roll a member back to feature level 0. Needs `feature-levels`.
+        feature_rollbacks: bool = false, Switch;
         /// Also runs the seed's component models and its startup plan.
         small_worlds: bool = false, Switch;
     }
@@ -223,6 +228,9 @@ settings! {
         corrupt_chunk_every: u64 = 0, COUNT;
         /// The leader's responses to a process also reach that member's next process.
         late_responses: bool = false, Switch;
+        /// Any member can lose its backend if its WAL or a peer can replace it. Otherwise only a
+        /// minority can.
+        lose_any_backend: bool = true, Switch;
     }
     "Clients" {
         /// Clients, numbered from 0. Client C first connects to member C + 1, wrapping around.

@@ -1,0 +1,72 @@
+//! Kills the leader while a follower must not campaign: it is a learner, repairs its WAL, or
+//! fetches a lost backend. Members have up to three peer URLs.
+
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::plan::types::{
+    Actor, Fault, FaultKind, Files, MemberOp, Moment, Plan, Target, Trigger, Who,
+};
+
+/// So many of a million plans with connections or membership changes.
+const PLANS: u32 = 300_000;
+/// The downtime of the follower that loses data.
+const RESTART: Micros = 50 * MILLI;
+const KILL_LEADER: FaultKind = FaultKind::Crash(Target::Leader);
+
+impl Plan {
+    pub(super) fn with_degraded_failover(mut self) -> Self {
+        let (fate, settings) =
+            (Fate::new(self.settings.seed, "degraded failover"), &mut self.settings);
+        let has_spare = settings.spare_machines > 0;
+        let is_suitable = (settings.peer_connections || has_spare)
+            && settings.members >= 3
+            && settings.background_requests
+            && !settings.require_success;
+        if !is_suitable || !fate.happens(PLANS) {
+            return self;
+        }
+        (settings.peer_connections, settings.fast_failover) = (true, true);
+        settings.dead_peer_urls = fate.named("urls").below(3);
+        let (members, quarter) = (settings.members, settings.duration / 4 / MILLI * MILLI);
+        if has_spare {
+            let learner =
+                FaultKind::Members(Target::Member(members as u8 + 1), MemberOp::AddLearner);
+            self.add_fault(quarter / 2, MILLI, learner);
+        }
+        for episode in 1..4 {
+            let (fate, at) = (fate.of(episode), episode * quarter);
+            let follower = 1 + fate.named("follower").below(members) as u8;
+            match fate.below(if has_spare { 4 } else { 2 }) {
+                0 => self.kill_during_wal_repair(at, follower),
+                1 => self.kill_during_backend_recovery(at, follower),
+                _ => self.add_fault(at, self.settings.election_timeout, KILL_LEADER),
+            }
+        }
+        self
+    }
+
+    fn kill_during_wal_repair(&mut self, at: Micros, follower: u8) {
+        let target = Target::Member(follower);
+        // Only entries that have not reached the backend can be lost.
+        self.add_fault(at.saturating_sub(SECOND), SECOND, FaultKind::Stall(target, Actor::Storage));
+        self.add_fault(at, RESTART, FaultKind::Rot(target, Files::Entries));
+        // The next leader announces itself, and dies before it can resend the lost entries.
+        self.add_fault(at, RESTART, FaultKind::Crash(Target::All));
+        let stall = FaultKind::Stall(Target::It, Actor::Consensus);
+        for (moment, what) in [(Moment::Leads, stall), (Moment::Syncs, KILL_LEADER)] {
+            let when = Trigger::Nth { who: Who::Leader, moment, nth: 1, after: at + RESTART };
+            let id = self.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(1);
+            self.faults.push(Fault { id, when, lasts: self.settings.election_timeout, what });
+        }
+    }
+
+    fn kill_during_backend_recovery(&mut self, at: Micros, follower: u8) {
+        let (target, settings) = (Target::Member(follower), &mut self.settings);
+        // With a complete WAL, the follower would rebuild its backend alone.
+        settings.snapshot_count = settings.snapshot_count.min(8);
+        settings.snapshot_catchup_entries = settings.snapshot_catchup_entries.min(8);
+        self.add_fault(at, RESTART, FaultKind::LoseStore(target));
+        self.add_fault(at + RESTART + MILLI, SECOND, FaultKind::Stall(target, Actor::Snapshotter));
+        self.add_fault(at + SECOND / 2, self.settings.election_timeout, KILL_LEADER);
+    }
+}

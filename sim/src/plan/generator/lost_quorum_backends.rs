@@ -1,0 +1,28 @@
+//! Deletes the backend of a single member, or those of a quorum at once.
+
+use crate::base::fate::Fate;
+use crate::base::time::MILLI;
+use crate::plan::types::{FaultKind, Plan, Target};
+
+/// So many of a million plans with a fixed membership.
+const PLANS: u32 = 40_000;
+
+impl Plan {
+    pub(super) fn with_lost_quorum_backends(mut self) -> Self {
+        let (fate, settings) =
+            (Fate::new(self.settings.seed, "quorum backends"), &mut self.settings);
+        let is_suitable = settings.spare_machines == 0
+            && settings.background_requests
+            && !settings.require_success;
+        if !is_suitable || !fate.happens(PLANS) {
+            return self;
+        }
+        settings.lose_any_backend = true;
+        for fate in [fate.of(0), fate.of(1)] {
+            let at = fate.below(self.settings.duration / MILLI) * MILLI;
+            let lasts = (10 + fate.named("lasts").below(500)) * MILLI;
+            self.add_fault(at, lasts, FaultKind::LoseStore(Target::All));
+        }
+        self
+    }
+}
