@@ -26,7 +26,11 @@ fn whole(
             BackupStep::Counting => assert!(file.is_empty()),
             BackupStep::Part(part, size) => {
                 file.extend(part);
-                assert!(file.len() as u64 <= size);
+                assert!(
+                    file.len() as u64 <= size,
+                    "the backup has {} bytes; expected {size}",
+                    file.len()
+                );
             }
             BackupStep::Replaced => panic!("nobody has replaced it"),
             BackupStep::Done => return file,
@@ -61,7 +65,7 @@ pub fn check_branches(file: &[u8]) {
         assert!(!is_branch(page) || count(page) >= 2, "etcd takes no branch with one child");
         for nth in (0..count(page)).filter(|_| is_branch(page)) {
             let child = word(page + 16 + 16 * nth + 8) * 4096;
-            assert_eq!(key(page, nth), key(child, 0), "a branch leads to another page");
+            expect_eq!(key(page, nth), key(child, 0), "a branch leads to another page");
         }
         page += 4096 * (1 + word(page + 12));
     }
@@ -88,17 +92,17 @@ pub fn world(seed: u64) {
 
 /// What is restored is what was backed up, also after the next start.
 fn check_restored(mut file: Vec<u8>, store: &Store, seed: u64) {
-    assert_eq!(file.len() % 4096, 0);
+    expect_eq!(file.len() % 4096, 0);
     check_branches(&file);
     // Two of three files have an older root, and the third is as it was written.
     if seed % 3 < 2 {
         age_a_root(&mut file, (seed % 3) as usize);
     }
     let summary = Summary::read(&Database::open(Bytes::from(file.clone())).unwrap()).unwrap();
-    assert_eq!((summary.keys, summary.size), (store.keys(), file.len() as u64));
+    expect_eq!((summary.keys, summary.size), (store.keys(), file.len() as u64));
     let restored = restore(file.clone(), None).unwrap();
-    assert_eq!((hash(&restored), restored.keys()), (hash(store), store.keys()), "seed {seed}");
-    assert_eq!(loaded(&restored).full_hash(), restored.full_hash(), "seed {seed}");
+    expect_eq!((hash(&restored), restored.keys()), (hash(store), store.keys()), "seed {seed}");
+    expect_eq!(loaded(&restored).full_hash(), restored.full_hash(), "seed {seed}");
     check_raised(file, &restored, seed);
 }
 
@@ -107,11 +111,11 @@ fn check_raised(file: Vec<u8>, restored: &Store, seed: u64) {
     narrate!("restore with the revision bumped by 1000");
     let raised = restore(file, Some(1000)).unwrap();
     let (revision, compacted) = (raised.revision(), raised.compact_revision());
-    assert_eq!((revision, compacted), (restored.revision() + 1000, revision));
+    expect_eq!((revision, compacted), (restored.revision() + 1000, revision));
     assert_ne!(raised.state_hash(), restored.state_hash(), "they seem to be of one backup");
-    assert_eq!(loaded(&raised).keys(), restored.keys());
+    expect_eq!(loaded(&raised).keys(), restored.keys());
     let again = restore(at_once(&raised), None).map(|again| hash(&again));
-    assert_eq!(again, Ok(hash(&raised)), "seed {seed}: no record has the raised revision");
+    expect_eq!(again, Ok(hash(&raised)), "seed {seed}: no record has the raised revision");
 }
 
 /// Of the two root pages, one is older and leads elsewhere, as in any database that was written to.

@@ -47,7 +47,7 @@ pub fn world(seed: u64) -> usize {
             }
             4..7 => member.has_served |= has_quorum,
             _ if one != other && cluster.members[other].is_up => {
-                assert_eq!(cluster.meet(one, other).err(), None, "{one} greets {other}");
+                expect_eq!(cluster.meet(one, other).err(), None, "{one} greets {other}");
             }
             _ => {}
         }

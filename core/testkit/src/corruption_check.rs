@@ -114,7 +114,7 @@ impl Leader {
                 ComparisonOutput::Compared(_) => {
                     let is_over = |asked| self.now - asked >= PATIENCE.0 || self.open.is_empty();
                     assert!(self.asked.is_some_and(is_over), "it ends without {:?}", self.open);
-                    assert_eq!(named, self.suspects(), "of {}: {:?}", self.members, self.told);
+                    expect_eq!(named, self.suspects(), "of {}: {:?}", self.members, self.told);
                     self.named += named.len();
                     (self.asked, self.ended) = (None, self.now);
                     self.open.clear();

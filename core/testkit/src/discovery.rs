@@ -178,11 +178,11 @@ pub fn world(seed: u64) {
     }
     let found = schedule.ended.values().filter(|end| matches!(end, Output::Found(_)));
     let found: Vec<&Output> = found.collect();
-    assert_eq!(found.len(), size, "seed {seed}");
+    expect_eq!(found.len(), size, "seed {seed}");
     assert!(found.iter().all(|end| *end == found[0]), "seed {seed}: {found:?}");
     let Output::Found(founders) = found[0] else { unreachable!("they were filtered") };
-    assert_eq!(founders.iter().collect::<BTreeSet<_>>().len(), size, "seed {seed}");
+    expect_eq!(founders.iter().collect::<BTreeSet<_>>().len(), size, "seed {seed}");
     let full = Output::Refused(Refusal::Full(founders.clone()));
     let refused = schedule.ended.values().filter(|end| **end == full);
-    assert_eq!(refused.count(), extra, "seed {seed}");
+    expect_eq!(refused.count(), extra, "seed {seed}");
 }

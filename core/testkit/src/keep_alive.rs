@@ -45,11 +45,16 @@ pub fn world(seed: u64) {
                     "{now}: the client reads the renewal of lease {} sent at {revision}",
                     lease.0
                 );
-                assert_eq!(life.unwrap().granted.0, lease.0, "seed {seed}");
+                expect_eq!(life.unwrap().granted.0, lease.0, "seed {seed}");
                 let request = open.get_mut(&lease.0).unwrap().pop_front().unwrap();
                 assert!(request < revision, "seed {seed}: S1 of lease {}", lease.0);
             }
         }
-        assert!(stream.leases() <= LIMITS.leases);
+        assert!(
+            stream.leases() <= LIMITS.leases,
+            "the stream tracks {} leases; expected at most {}",
+            stream.leases(),
+            LIMITS.leases
+        );
     }
 }

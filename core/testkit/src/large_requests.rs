@@ -24,7 +24,7 @@ pub fn world(seed: u64) {
         for (place, (ticket, bytes)) in queue.iter().enumerate() {
             taken += bytes;
             let is_admitted = receiving.room(ticket, Ticks(0)) == Room::Enter;
-            assert_eq!(is_admitted, place == 0 || taken <= LIMIT, "{ticket:?} in {queue:?}");
+            expect_eq!(is_admitted, place == 0 || taken <= LIMIT, "{ticket:?} in {queue:?}");
         }
     }
 }

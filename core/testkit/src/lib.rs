@@ -2,13 +2,15 @@
 //!
 //! A *model world* drives one component of the core with inputs generated from a seed, and compares
 //! it with a reference model. It takes about a millisecond, and panics if a check fails. The tests
-//! in `core/tests/suite` run each world with fixed seeds; the simulator runs [`worlds::ALL`] with
+//! in `core/tests/suite` run each world with fixed seeds; the simulator runs [`worlds::CATALOG`] with
 //! the seeds of a sweep.
 //!
 //! Apart from [`worlds`] and [`narration`], this crate is internal to the workspace and has no stable API.
 #![allow(clippy::unwrap_used, reason = "test code fails by panicking")]
 #![allow(missing_docs, clippy::new_without_default, reason = "items are public only for tests")]
 
+#[macro_use]
+mod expectation;
 #[macro_use]
 pub mod narration;
 
@@ -30,6 +32,7 @@ pub mod raft;
 pub mod requests;
 pub mod retries;
 pub mod single_member;
+pub mod startup;
 pub mod store;
 pub mod tokens;
 pub mod waiters;

@@ -34,7 +34,7 @@ impl Rig {
             panic!("it does not dial")
         };
         self.step(Input::Reached(attempt));
-        assert_eq!(route(&self.step(Input::Dialled(attempt, protocol))), Some(Dialled(attempt)));
+        expect_eq!(route(&self.step(Input::Dialled(attempt, protocol))), Some(Dialled(attempt)));
         Dialled(attempt)
     }
 

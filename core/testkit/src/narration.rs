@@ -57,6 +57,13 @@ pub fn with_reader<T>(reader: impl FnMut(&str) + 'static, world: impl FnOnce() -
     world()
 }
 
+/// Runs a preparation whose steps would only distract.
+pub(crate) fn silently<T>(prepare: impl FnOnce() -> T) -> T {
+    let _restore = Restore(NARRATOR.take());
+    ENABLED.set(false);
+    prepare()
+}
+
 #[inline]
 pub(crate) fn is_enabled() -> bool {
     ENABLED.get()

@@ -36,7 +36,7 @@ fn search(random: &mut Random) {
         let mut is_answered = false;
         for place in 0..places {
             narrate!("query peer {place}");
-            assert_eq!(search.step(), SearchStep::Ask(place), "each one is asked in each round");
+            expect_eq!(search.step(), SearchStep::Ask(place), "each one is asked in each round");
             if one_in(random, rarity) {
                 is_answered = true;
                 narrate!("  the peer does not list the member");
@@ -46,7 +46,7 @@ fn search(random: &mut Random) {
         rounds_with_answer += u32::from(is_answered);
         let end =
             if rounds_with_answer < 5 { SearchStep::Pause(SECOND) } else { SearchStep::GiveUp };
-        assert_eq!(search.step(), end, "after {rounds_with_answer} rounds with an answer");
+        expect_eq!(search.step(), end, "after {rounds_with_answer} rounds with an answer");
     }
 }
 
@@ -68,7 +68,7 @@ fn reopening(random: &mut Random) {
         let is_over = end == StreamEnd::Refused || (needs_leader && pauses.len() > members);
         narrate!("the stream closes: {end:?}");
         let pause = stream.ended(end, members);
-        assert_eq!(pause.is_none(), is_over, "{end:?} at {members} members, after {pauses:?}");
+        expect_eq!(pause.is_none(), is_over, "{end:?} at {members} members, after {pauses:?}");
         let Some(pause) = pause else {
             pauses.clear();
             continue;
@@ -121,7 +121,7 @@ fn registration(random: &mut Random) {
             proxy.failed(Ticks(now));
             due = now + SECOND.0..=now + SECOND.0;
             let needs_lease = now >= registry.promised;
-            assert_eq!(proxy.next().0 == Step::Grant, needs_lease, "{step:?} fails at {now}");
+            expect_eq!(proxy.next().0 == Step::Grant, needs_lease, "{step:?} fails at {now}");
             continue;
         }
         let was_there = registry.has_key && now < registry.ends;
@@ -143,8 +143,8 @@ impl Registry {
             (self.ends, self.promised) = (now + self.life, asked + self.life);
             return proxy.granted(self.lease, Ticks(asked));
         };
-        assert_eq!(lease, self.lease, "not the newest lease");
-        assert_eq!(step == Step::Renew(lease), self.has_key, "the key is written once");
+        expect_eq!(lease, self.lease, "not the newest lease");
+        expect_eq!(step == Step::Renew(lease), self.has_key, "the key is written once");
         if now >= self.ends {
             self.promised = 0;
             return proxy.lost(Ticks(now));

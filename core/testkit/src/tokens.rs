@@ -40,7 +40,7 @@ pub fn world(seed: u64) {
                     *last = now;
                     *since
                 });
-                assert_eq!(found.and_then(|login| login.revision), since, "seed {seed}, at {now}");
+                expect_eq!(found.and_then(|login| login.revision), since, "seed {seed}, at {now}");
             }
         }
     }

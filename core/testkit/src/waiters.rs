@@ -25,15 +25,15 @@ pub fn world(seed: u64) {
             (0, _) if !waiters.is_ready() => {
                 let told = settle(&mut waiters, catch_up, Answer::Readable);
                 let early = list.extract_if(.., |_, bytes| bytes.is_none());
-                assert_eq!(told, early.map(|(id, _)| (id, Answer::Ready)).collect::<Vec<_>>());
+                expect_eq!(told, early.map(|(id, _)| (id, Answer::Ready)).collect::<Vec<_>>());
             }
             (1..4, Some(id)) => {
                 narrate!("request {id} is canceled");
-                assert_eq!(waiters.take(id), list.remove(&id).map(drop));
+                expect_eq!(waiters.take(id), list.remove(&id).map(drop));
             }
             (4..7, Some(id)) if list[&id].is_some() => {
-                assert_eq!(settle(&mut waiters, id, Answer::Moved), [(id, Answer::Moved)]);
-                assert_eq!(settle(&mut waiters, id, Answer::Moved), [], "a second answer");
+                expect_eq!(settle(&mut waiters, id, Answer::Moved), [(id, Answer::Moved)]);
+                expect_eq!(settle(&mut waiters, id, Answer::Moved), [], "a second answer");
                 list.remove(&id);
             }
             (roll, _) => {
@@ -43,9 +43,9 @@ pub fn world(seed: u64) {
         }
     }
     narrate!("the member stops");
-    assert_eq!(waiters.stop().count(), list.len());
+    expect_eq!(waiters.stop().count(), list.len());
     let late = waiters.id();
-    assert_eq!(waiters.wait(late, 0, ()), Err(Unavailable::Stopped), "nobody would answer");
+    expect_eq!(waiters.wait(late, 0, ()), Err(Unavailable::Stopped), "nobody would answer");
 }
 
 fn arrive(waiters: &mut Waiters<()>, list: &mut List, bytes: Option<usize>) {
@@ -59,7 +59,7 @@ fn arrive(waiters: &mut Waiters<()>, list: &mut List, bytes: Option<usize>) {
             waiters.wait(id, bytes, ()).map(|()| id)
         }
     };
-    assert_eq!(waits.is_ok(), fits, "Q4: {bytes:?} beside {list:?}");
+    expect_eq!(waits.is_ok(), fits, "Q4: {bytes:?} beside {list:?}");
     list.extend(waits.map(|id| (id, bytes)));
 }
 

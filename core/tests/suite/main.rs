@@ -50,6 +50,7 @@ mod router;
 mod script;
 mod snapshot;
 mod startup;
+mod startup_worlds;
 mod store;
 mod tokens;
 mod traces;

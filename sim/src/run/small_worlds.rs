@@ -10,7 +10,7 @@
 use std::sync::mpsc;
 
 use quorate_testkit::narration::{NEW_RUN, with_reader};
-use quorate_testkit::worlds::{ALL, World};
+use quorate_testkit::worlds::{CATALOG, World};
 
 use crate::base::bug::Bug;
 use crate::base::trace::Reader;
@@ -48,8 +48,12 @@ pub fn try_small_worlds(seed: u64) -> Result<(), Violation> {
 }
 
 impl SmallWorld {
+    fn models() -> impl Iterator<Item = Self> {
+        CATALOG.iter().map(|entry| Self::Model(entry.world))
+    }
+
     fn of_seed(seed: u64) -> impl Iterator<Item = Self> {
-        ALL.into_iter().skip((seed % 2) as usize).step_by(2).map(Self::Model).chain([Self::Startup])
+        Self::models().skip((seed % 2) as usize).step_by(2).chain([Self::Startup])
     }
 
     /// The name in reports and in `run --world`.
@@ -61,9 +65,22 @@ impl SmallWorld {
         }
     }
 
+    /// What the world checks, in one line; `None` for a model world that the caller has defined.
+    #[must_use]
+    pub fn guarantee(self) -> Option<&'static str> {
+        match self {
+            Self::Model((name, _)) => {
+                CATALOG.iter().find(|it| it.world.0 == name).map(|it| it.guarantee)
+            }
+            Self::Startup => {
+                Some("current members serve every acknowledged write, and stale ones exit")
+            }
+        }
+    }
+
     /// Every small world.
     pub fn all() -> impl Iterator<Item = Self> {
-        ALL.into_iter().map(Self::Model).chain([Self::Startup])
+        Self::models().chain([Self::Startup])
     }
 
     /// Runs the world. A reader receives each step as it happens.
@@ -81,10 +98,15 @@ impl SmallWorld {
                 if let Some(reader) = &mut reader {
                     plan.to_string().lines().for_each(reader);
                 }
-                plan.run(reader).map_err(|it| format!("{it}\n  shrink: make startup SEED={seed}"))
+                plan.run(reader)
+                    .map_err(|it| format!("{}\n  shrink: make startup SEED={seed}", it.what))
             }
         };
-        result.or_else(|it| Violation::of(Invariant::SmallWorlds, format!("{}: {it}", self.name())))
+        result.or_else(|found| {
+            let guarantee =
+                self.guarantee().map(|it| format!("{it}\n  violated: ")).unwrap_or_default();
+            Violation::of(Invariant::SmallWorlds, format!("{}: {guarantee}{found}", self.name()))
+        })
     }
 }
 

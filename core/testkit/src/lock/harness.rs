@@ -120,7 +120,7 @@ impl Room {
             Next::Tell(told) => {
                 narrate!("{who} returns {}", brief(&told));
                 if let Some(place @ Place { granted: Some(at), .. }) = call.place() {
-                    assert_eq!(
+                    expect_eq!(
                         self.queue(&place.key, at).first(),
                         Some(&place.created),
                         "LO-2: {place:?}"

@@ -75,7 +75,7 @@ fn step(room: &mut Room, who: &'static str, value: Option<&str>) {
     room.step(who);
     if let (false, Some(place), Some(value)) = (had_place, place(room), value) {
         let found = room.node.get(text(&place.key)).map(|it| it.value);
-        assert_eq!(found, Some(value.to_owned().into()), "LO-9: {place:?}");
+        expect_eq!(found, Some(value.to_owned().into()), "LO-9: {place:?}");
     }
 }
 
@@ -99,9 +99,9 @@ fn speak(room: &mut Room, leader: LeaderKey, resigns: bool) -> bool {
     at_once(room, request);
     let after = room.node.get(&key);
     if leads {
-        assert_eq!(after.map(|it| it.value), (!resigns).then(|| "news".into()), "LO-10: {key}");
+        expect_eq!(after.map(|it| it.value), (!resigns).then(|| "news".into()), "LO-10: {key}");
     } else {
-        assert_eq!(after, before, "LO-10: a former leader has changed {key}");
+        expect_eq!(after, before, "LO-10: a former leader has changed {key}");
     }
     !leads && before.is_some()
 }

@@ -107,7 +107,7 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
                 if let Some(answer) = cache.answer(&request, now) {
                     narrate!("  cache hit");
                     let answer = RangeResponse::decode(&answer[..]).unwrap();
-                    assert_eq!(answer, member.range(&request, newest));
+                    expect_eq!(answer, member.range(&request, newest));
                     hits += 1;
                     continue;
                 }
@@ -119,7 +119,9 @@ pub fn world(seed: u64, steps: u64) -> (usize, usize) {
                 newest = newest.max(applied);
             }
         }
-        assert!(cache.len() <= limits.answers && cache.newest() == newest);
+        let (cached, max) = (cache.len(), limits.answers);
+        assert!(cached <= max, "{cached} responses are cached; expected at most {max}");
+        expect_eq!(cache.newest(), newest);
     }
     (hits, kept_over_a_write)
 }
@@ -138,7 +140,7 @@ pub fn transactions(seed: u64) -> usize {
         let effects = node.run(Action::Txn(txn.clone()));
         let Ok(Response::Txn(answer)) = outcome(&effects) else { continue };
         let ranges = touched(&txn, &answer);
-        assert_eq!(ranges.is_empty(), effects.events.is_empty(), "{ranges:?} of {txn:?}");
+        expect_eq!(ranges.is_empty(), effects.events.is_empty(), "{ranges:?} of {txn:?}");
         for key in effects.events.iter().map(|event| event.record.key_value().key) {
             assert!(ranges.iter().any(|range| range.contains(&key)), "{key:?} of {txn:?}");
         }

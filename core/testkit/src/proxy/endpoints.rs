@@ -45,9 +45,9 @@ pub fn world(seed: u64) {
             endpoints.failed(&next, now);
             tried.push(next);
         };
-        assert_eq!(found.is_some(), works.values().any(|works| *works));
+        expect_eq!(found.is_some(), works.values().any(|works| *works));
         if let Some(found) = found.filter(|_| stays) {
-            assert_eq!(endpoints.stay(&[]), Some(found), "calls stay where it works");
+            expect_eq!(endpoints.stay(&[]), Some(found), "calls stay where it works");
         }
     }
 }

@@ -19,7 +19,7 @@ pub fn world(seed: u64) {
     // The same revision in both, and no past.
     let revision = own.delete("gone", "").header.unwrap().revision;
     shared.put("b", "foreign");
-    assert_eq!(own.compact(revision), shared.compact(revision));
+    expect_eq!(own.compact(revision), shared.compact(revision));
     let foreign = shared.range(&all()).kvs;
     let keys = ["a", "aa", "b", "c"].map(Into::into).to_vec();
     let mut draw = Draw { random: Random::new(seed), keys };
@@ -27,10 +27,10 @@ pub fn world(seed: u64) {
         let txn = draw.txn(own.store.revision(), 2);
         if check_txn(&txn, MAX_TXN_OPS).is_ok() {
             let told = shared.txn(space.inside(txn.clone())).map(|told| space.outside(told));
-            assert_eq!(told, own.txn(txn.clone()), "{txn:?}");
+            expect_eq!(told, own.txn(txn.clone()), "{txn:?}");
         }
     }
     let mut around = shared.range(&all()).kvs;
     around.retain(|pair| !pair.key.starts_with(b"app/"));
-    assert_eq!(around, foreign);
+    expect_eq!(around, foreign);
 }

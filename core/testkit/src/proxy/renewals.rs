@@ -34,8 +34,12 @@ pub fn world(seed: u64) -> (u32, u32) {
                     "{time}: the member responds to the renewal of lease {lease} sent at {since}"
                 );
                 let renewed = renewals.answered(lease);
-                assert!(!renewed.clients.is_empty());
-                assert!(renewed.clients.iter().all(|came| *came <= since));
+                assert!(!renewed.clients.is_empty(), "a renewal has no client; expected one");
+                assert!(
+                    renewed.clients.iter().all(|came| *came <= since),
+                    "a renewal from {since} serves requests from {:?}; expected no later one",
+                    renewed.clients
+                );
                 waiting -= renewed.clients.len();
                 sent += 1;
                 if renewed.again {
@@ -46,9 +50,9 @@ pub fn world(seed: u64) -> (u32, u32) {
         let mut leases: Vec<LeaseId> = under_way.iter().map(|(lease, _)| *lease).collect();
         leases.sort_unstable();
         leases.dedup();
-        assert_eq!(leases.len(), under_way.len(), "one request for a lease at a time");
-        assert_eq!(renewals.is_idle(), waiting == 0);
+        expect_eq!(leases.len(), under_way.len(), "one request for a lease at a time");
+        expect_eq!(renewals.is_idle(), waiting == 0);
     }
-    assert_eq!(renewals.give_up().len(), waiting);
+    expect_eq!(renewals.give_up().len(), waiting);
     (asked, sent)
 }

@@ -75,7 +75,7 @@ impl World {
             narrate!("  -> {}", brief(&output));
             match output {
                 WatchOutput::Ask(request) => {
-                    assert!(self.is_connected);
+                    expect_eq!(self.is_connected, true, "the proxy uses its stream");
                     self.asking.push_back(request.request_union.unwrap());
                 }
                 WatchOutput::Tell(client, response) => {
@@ -201,7 +201,11 @@ impl World {
             let from = Some(create.start_revision).filter(|start| *start != 0);
             let from = from.unwrap_or(revision + 1);
             let watch = Watch { create, from, heard: Vec::new() };
-            assert!(client.watches.insert(response.watch_id, watch).is_none());
+            assert!(
+                client.watches.insert(response.watch_id, watch).is_none(),
+                "watch ID {} is in use; expected a new one",
+                response.watch_id
+            );
         } else if response.canceled {
             let watch = client.watches.remove(&response.watch_id).unwrap();
             if response.compact_revision > 0 {
@@ -209,7 +213,11 @@ impl World {
             }
             // What it has heard is the beginning of what there was.
             let all = self.member.events(&watch.create, watch.from, self.member.revision());
-            assert!(all.starts_with(&watch.heard));
+            assert!(
+                all.starts_with(&watch.heard),
+                "a watcher received {:?}; expected a prefix of {all:?}",
+                watch.heard
+            );
         } else if response.events.is_empty() {
             // T3: all that happened up to there was told.
             let about: Vec<i64> = match response.watch_id {
@@ -261,17 +269,17 @@ impl World {
             wishes.map(|watch| (&watch.create.key, &watch.create.range_end)).collect();
         wishes.sort();
         wishes.dedup();
-        assert_eq!(self.member.watchers(), wishes.len(), "watches with the same wish are joined");
-        assert_eq!(self.proxy.counts().watchers, wishes.len());
+        expect_eq!(self.member.watchers(), wishes.len(), "watches with the same wish are joined");
+        expect_eq!(self.proxy.counts().watchers, wishes.len());
         let watches: usize = self.clients.values().map(|client| client.watches.len()).sum();
-        assert_eq!(self.proxy.counts().watches, watches);
+        expect_eq!(self.proxy.counts().watches, watches);
         for client in self.clients.values() {
             assert!(client.asked.is_empty(), "no answer to {:?}", client.asked);
-            assert!(client.unread.is_empty());
+            expect_eq!(client.unread.len(), 0);
             assert!(client.was_ahead || !client.wants_progress, "no progress message");
             for watch in client.watches.values() {
                 let all = self.member.events(&watch.create, watch.from, self.member.revision());
-                assert_eq!(watch.heard, all, "{:?} from {}", watch.create, watch.from);
+                expect_eq!(watch.heard, all, "{:?} from {}", watch.create, watch.from);
                 self.finished += 1;
             }
         }

@@ -81,7 +81,7 @@ impl Judge {
     /// A node has given its outputs, and its writes are noted.
     pub fn look(&mut self, node: &Node) {
         let (id, view, log) = (node.raft.id(), node.raft.view(), &node.written);
-        assert_eq!(view.last, log.last(), "{id} has other entries than it writes");
+        expect_eq!(view.last, log.last(), "{id} has other entries than it writes");
         let durable = log.at(view.durable);
         assert!(durable.is_none_or(|it| node.disk.log.covers(it)), "{id} counts on {durable:?}");
         let may_lead = node.disk.promised.is_none() && !node.raft.lacks_store();
@@ -102,11 +102,11 @@ impl Judge {
         let (leader, entries) = self.leaders.entry(term).or_insert_with(|| {
             let earlier = self.committed.iter().rfind(|(_, known)| *known < term);
             let lacks = earlier.filter(|(entry, _)| !log.covers(*entry));
-            assert_eq!(lacks, None, "{id} leads term {term} without a committed entry");
+            expect_eq!(lacks, None, "{id} leads term {term} without a committed entry");
             let discarded = &self.committed[..log.base.index.0 as usize];
             (id, discarded.iter().map(|(entry, _)| *entry).collect())
         });
-        assert_eq!(*leader, id, "two leaders of term {term}");
+        expect_eq!(id, *leader, "two leaders of term {term}");
         let new = entries.len() as u64 + 1..=log.last().index.0;
         entries.extend(new.map(|index| log.at(Index(index)).expect("it is not discarded yet")));
     }
@@ -244,7 +244,7 @@ pub fn check_repetitions(node: &mut Node, outputs: &[Output], election: Ticks) {
     }
     let is_late = |(_, ticks): &(_, &u64)| **ticks > 2 * election.0;
     let late = node.unanswered.iter().find(is_late).filter(|_| node.raft.leads());
-    assert_eq!(late, None, "{node} does not send a part again");
+    expect_eq!(late, None, "{node} does not send a part again");
 }
 
 /// What a node keeps for peers that catch up is no more than it may, or than a snapshot of so many bytes (R2).

@@ -316,7 +316,7 @@ impl Cluster {
                 Output::Apply(group) => {
                     for id in group.entries.iter().map(|entry| entry.id()) {
                         judge.check_committed(id);
-                        assert_eq!(
+                        expect_eq!(
                             id.index,
                             node.handed.index.next(),
                             "entries are applied in order"
@@ -328,8 +328,9 @@ impl Cluster {
                 }
                 Output::Install(snapshot) => {
                     judge.check_committed(snapshot);
-                    assert_eq!(
-                        node.disk.log.base, snapshot,
+                    expect_eq!(
+                        node.disk.log.base,
+                        snapshot,
                         "the log begins behind a snapshot first"
                     );
                     node.handed = snapshot;

@@ -138,7 +138,7 @@ impl Judge {
     /// A member hands an entry to its store.
     pub fn committed(&mut self, entry: &Entry) {
         if let Some(known) = self.log.get(entry.index.0 as usize - 1) {
-            return assert_eq!(known, entry, "two entries are committed in one place");
+            return expect_eq!(entry, known, "two entries are committed in one place");
         }
         if let Some(id) = requester_of(&entry.command) {
             assert!(self.decided.insert(id), "{id} is applied twice, or was said not to be");

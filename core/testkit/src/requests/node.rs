@@ -232,7 +232,7 @@ impl Node {
             return None;
         };
         let id = requester_of(command).unwrap();
-        assert_eq!(id.boot, self.last.boot, "{id} is forwarded by another process");
+        expect_eq!(id.boot, self.last.boot, "{id} is forwarded by another process");
         let former = Some(RequestId { boot: id.boot + 1, ..id }).filter(|id| id.n % 4 == 0)?;
         let Request::Propose(command) = super::command(former, put(0)) else {
             panic!("a put is proposed")

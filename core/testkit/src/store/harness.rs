@@ -217,14 +217,14 @@ pub fn check_encoding(store: &Store, request: &RangeRequest, response: &RangeRes
     let Ok(Step::Done(found)) = store.find(request, None, usize::MAX) else { panic!("one step") };
     let header = ResponseHeader { revision: found.revision(), member_id: 7, ..Default::default() };
     let wanted = RangeResponse { header: Some(header), ..response.clone() };
-    assert_eq!(encode(found, Some(header), usize::MAX), wanted.encode_to_vec());
+    expect_eq!(encode(found, Some(header), usize::MAX), wanted.encode_to_vec());
 }
 
 /// All parts of an answer, which must be as long as it has said.
 fn encode(mut found: impl InParts, mut header: Option<ResponseHeader>, most: usize) -> Vec<u8> {
     let (length, mut bytes) = (found.encoded_len(header), Vec::new());
     while !found.take_part(header.take(), most, &mut bytes) {}
-    assert_eq!(bytes.len(), length);
+    expect_eq!(bytes.len(), length);
     bytes
 }
 
@@ -239,7 +239,7 @@ pub fn read_txn(
             TxnStep::Done(found) => {
                 let response = found.response();
                 for most in [0, 40, usize::MAX] {
-                    assert_eq!(encode(found.clone(), found.header, most), response.encode_to_vec());
+                    expect_eq!(encode(found.clone(), found.header, most), response.encode_to_vec());
                 }
                 return Ok(response);
             }

@@ -109,13 +109,13 @@ impl Trial {
         };
         let before = self.sweeping.store.full_hash();
         let effects = self.sweeping.run(action.clone());
-        assert_eq!(outcome(&effects), expected, "{action:?}");
+        expect_eq!(outcome(&effects), expected, "{action:?}");
         if !effects.events.is_empty() {
             let (store, revision) = (&self.sweeping.store, self.model.revision);
             let replayed = store.events(revision, revision, usize::MAX, whole).unwrap();
-            assert_eq!(effects.events, replayed.changes, "WA-22: {action:?}");
+            expect_eq!(effects.events, replayed.changes, "WA-22: {action:?}");
         }
-        assert_eq!(self.lazy.answer(action.clone()), expected, "{action:?}");
+        expect_eq!(self.lazy.answer(action.clone()), expected, "{action:?}");
         if expected.is_err() {
             self.seen.refused += 1;
             assert_ne!(self.sweeping.store.full_hash(), before, "the position moved");
@@ -130,10 +130,10 @@ impl Trial {
         let repeating = [&txn.success, &txn.failure].map(|list| repeats(list, &self.draw.keys));
         let wanted = if repeating == [false; 2] { Ok(()) } else { Err(Refusal::DuplicateKey) };
         narrate!("validate {}", brief(&txn));
-        assert_eq!(check_txn(&txn, MAX_TXN_OPS), wanted, "{txn:?}");
+        expect_eq!(check_txn(&txn, MAX_TXN_OPS), wanted, "{txn:?}");
         let is_valid = !conflicts(&txn.success) && !conflicts(&txn.failure);
         let checked = check_txn_at(&txn, MAX_TXN_OPS, FeatureLevel::LATEST);
-        assert_eq!(checked, if is_valid { Ok(()) } else { wanted }, "{txn:?}");
+        expect_eq!(checked, if is_valid { Ok(()) } else { wanted }, "{txn:?}");
         if !is_valid {
             self.seen.repeating += 1;
         } else if txn_kind(&txn) == TxnKind::Write {
@@ -144,7 +144,7 @@ impl Trial {
             let wanted = self.model.clone().txn(&txn);
             for budget in [1, 2, 5, usize::MAX] {
                 for node in [&self.sweeping, &self.lazy] {
-                    assert_eq!(read_txn(&node.store, &txn, budget), wanted, "{budget}: {txn:?}");
+                    expect_eq!(read_txn(&node.store, &txn, budget), wanted, "{budget}: {txn:?}");
                 }
             }
         }
@@ -204,7 +204,7 @@ impl Trial {
             Step::More(_) => unreachable!(),
         });
         if !(is_replaced && self.model.mark > Some(at) && answer == Err(Refusal::Compacted)) {
-            assert_eq!(answer, wanted, "in {steps} steps: {request:?}");
+            expect_eq!(answer, wanted, "in {steps} steps: {request:?}");
             self.seen.reads_across_compaction += usize::from(steps > 1);
         }
     }
@@ -246,9 +246,9 @@ impl Trial {
         let Ok(HashStep::Done(found)) = step else {
             let lacks_history = is_replaced && self.model.mark > Some(compacted);
             assert!(lacks_history, "it was begun in time: {step:?}");
-            return assert_eq!(step.err(), Some(Refusal::Compacted));
+            return expect_eq!(step.err(), Some(Refusal::Compacted));
         };
-        assert_eq!(found, KvHash { hash, revision: current, compacted, current });
+        expect_eq!(found, KvHash { hash, revision: current, compacted, current });
     }
 
     /// Returns whether the store is another one than at the beginning of a read. Like that of a snapshot, it knows of no
@@ -282,8 +282,8 @@ impl Trial {
         self.sweeping.flush();
         self.seen.restarts_amid_removal += usize::from(self.sweeping.store.has_to_sweep());
         let loaded = load(&self.sweeping.disk).unwrap();
-        assert_eq!(loaded.position_row(), self.sweeping.store.position_row());
-        assert_eq!(loaded.size_in_use(), self.sweeping.store.size_in_use());
+        expect_eq!(loaded.position_row(), self.sweeping.store.position_row());
+        expect_eq!(loaded.size_in_use(), self.sweeping.store.size_in_use());
         self.sweeping.store = loaded;
         self.remembered.clear();
         self.seen.history_reads += self.copy.reads.load(Ordering::Relaxed);
@@ -304,18 +304,18 @@ impl Trial {
 
     fn compare(&mut self) {
         let (one, other, model) = (&self.sweeping.store, &self.lazy.store, &self.model);
-        assert_eq!(one.state_hash(), other.state_hash());
-        assert_eq!(one.full_hash(), other.full_hash());
-        assert_eq!((one.revision(), one.keys()), (model.revision, model.at(model.revision).len()));
+        expect_eq!(one.state_hash(), other.state_hash());
+        expect_eq!(one.full_hash(), other.full_hash());
+        expect_eq!((one.revision(), one.keys()), (model.revision, model.at(model.revision).len()));
         for (age, hash) in self.remembered.iter().rev().enumerate() {
             let wanted = (age < 10).then_some(KvHash { current: model.revision, ..*hash });
-            assert_eq!(one.compaction_hash(hash.revision), wanted);
+            expect_eq!(one.compaction_hash(hash.revision), wanted);
         }
         let request = self.draw.range(model.revision);
         let wanted = model.range(&request);
         narrate!("  check {}", brief(&request));
-        assert_eq!(read(one, &request), wanted, "{request:?}");
-        assert_eq!(read_in_steps(other, &request, 2), wanted, "{request:?}");
+        expect_eq!(read(one, &request), wanted, "{request:?}");
+        expect_eq!(read_in_steps(other, &request, 2), wanted, "{request:?}");
         let from = self.draw.random.below(model.revision as u64 + 3) as i64;
         let budget = 1 + self.draw.random.below(4) as usize;
         narrate!("  check events and HashKV for revision {from}");
@@ -339,7 +339,7 @@ impl Trial {
         self.sweeping.flush();
         let records = self.sweeping.disk.keys().filter(|key| key[0] == b'k');
         let found: Vec<(i64, u64)> = records.map(|key| at(key)).collect();
-        assert_eq!(found, wanted, "what stays at {:?}", self.model.mark);
+        expect_eq!(found, wanted, "what stays at {:?}", self.model.mark);
     }
 }
 
@@ -351,32 +351,36 @@ fn at(key: &[u8]) -> (i64, u64) {
 fn check_events(store: &Store, model: &Model, from: i64, budget: usize) {
     let mark = model.mark.unwrap_or(0);
     if from < mark {
-        assert_eq!(store.events(from, i64::MAX, budget, whole), Err(Refusal::Compacted));
+        expect_eq!(store.events(from, i64::MAX, budget, whole), Err(Refusal::Compacted));
         return;
     }
     let to = model.revision - 1;
     let mut next = Some(Revision { main: from, sub: 0 });
     let mut told = Vec::new();
     while let Some(start) = next {
-        assert_eq!(start.sub, 0, "a revision was split");
+        expect_eq!(start.sub, 0, "a revision was split");
         let step = store.events(start.main, to, budget, whole).unwrap();
         let mains = step.changes.iter().map(|change| change.at.main);
         let mains: BTreeSet<i64> = mains.collect();
-        assert!(step.changes.len() < budget + 16 || mains.len() == 1);
+        assert!(
+            step.changes.len() < budget + 16 || mains.len() == 1,
+            "a step returns {} events; expected about {budget}",
+            step.changes.len()
+        );
         told.extend(step.changes);
         next = step.next;
     }
     let wanted: Vec<_> = model.past.iter().filter(|it| (from..=to).contains(&it.0)).collect();
-    assert_eq!(told.len(), wanted.len());
+    expect_eq!(told.len(), wanted.len());
     for (told, (main, sub, key, pair)) in told.iter().zip(wanted) {
-        assert_eq!((told.at.main, u64::from(told.at.sub)), (*main, *sub));
-        assert_eq!(told.record.key(), key.as_ref());
+        expect_eq!((told.at.main, u64::from(told.at.sub)), (*main, *sub));
+        expect_eq!(told.record.key(), key.as_ref());
         let before = model.at(main - 1).get(key).map(|kv| (*kv).clone());
         let before =
             before.filter(|_| *main > mark && pair.as_ref().is_none_or(|it| it.version > 1));
-        assert_eq!(told.previous.as_ref().map(|record| record.key_value()), before);
+        expect_eq!(told.previous.as_ref().map(|record| record.key_value()), before);
         let kv = pair.as_ref().map_or(0, |pair| pair.version);
-        assert_eq!(told.record.key_value().version, kv);
+        expect_eq!(told.record.key_value().version, kv);
     }
 }
 
@@ -398,7 +402,7 @@ fn check_hash(store: &Store, model: &Model, revision: i64, budget: usize) {
         let (compacted, current) = (model.mark.unwrap_or(-1), model.revision);
         Ok(KvHash { hash: model.hash_kv(at), revision: at, compacted, current })
     };
-    assert_eq!(found, wanted, "at {revision}");
+    expect_eq!(found, wanted, "at {revision}");
 }
 
 /// A history on few keys.

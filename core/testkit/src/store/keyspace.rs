@@ -46,32 +46,32 @@ fn compare_reads(node: &Node, model: &Model, draw: &mut Draw, reads: u64) {
         let request = draw.range(model.revision);
         narrate!("  check {}", brief(&request));
         let expected = model.range(&request);
-        assert_eq!(read(&node.store, &request), expected, "{request:?}");
+        expect_eq!(read(&node.store, &request), expected, "{request:?}");
         let budget = 1 + draw.random.below(5) as usize;
         let in_steps = read_in_steps(&node.store, &request, budget);
-        assert_eq!(in_steps, expected, "in steps of {budget}: {request:?}");
+        expect_eq!(in_steps, expected, "in steps of {budget}: {request:?}");
         if let Ok(response) = &expected {
             check_encoding(&node.store, &request, response);
         }
     }
     let now = model.at(model.revision);
-    assert_eq!(node.store.keys(), now.len());
-    assert_eq!(node.store.revision(), model.revision);
+    expect_eq!(node.store.keys(), now.len());
+    expect_eq!(node.store.revision(), model.revision);
 }
 
 /// Goes on with the store as a restart would find it.
 pub fn restart(node: &mut Node) {
     node.flush();
     let loaded = load(&node.disk).unwrap();
-    assert_eq!(loaded.full_hash(), node.store.full_hash());
-    assert_eq!(loaded.state_hash(), node.store.state_hash());
-    assert_eq!(loaded.applied(), node.store.applied());
-    assert_eq!(loaded.revision(), node.store.revision());
-    assert_eq!(loaded.members(), node.store.members());
-    assert_eq!(loaded.keys(), node.store.keys());
+    expect_eq!(loaded.full_hash(), node.store.full_hash());
+    expect_eq!(loaded.state_hash(), node.store.state_hash());
+    expect_eq!(loaded.applied(), node.store.applied());
+    expect_eq!(loaded.revision(), node.store.revision());
+    expect_eq!(loaded.members(), node.store.members());
+    expect_eq!(loaded.keys(), node.store.keys());
     let sizes = |store: &quorate_core::store::Store| (store.size_in_use(), store.size());
-    assert_eq!(sizes(&loaded), sizes(&node.store));
-    assert_eq!(loaded.position_row(), node.store.position_row());
+    expect_eq!(sizes(&loaded), sizes(&node.store));
+    expect_eq!(loaded.position_row(), node.store.position_row());
     node.store = loaded;
 }
 
@@ -87,7 +87,7 @@ pub fn run(seed: u64, keys: Vec<Bytes>, commands: u64, reads: u64) {
             _ => Action::Put(draw.put()),
         };
         let expected = expect(&mut model, &action);
-        assert_eq!(node.answer(action.clone()), expected, "seed {seed}: {action:?}");
+        expect_eq!(node.answer(action.clone()), expected, "seed {seed}: {action:?}");
         compare_reads(&node, &model, &mut draw, reads);
         if draw.one_in(20) {
             restart(&mut node);
@@ -101,7 +101,7 @@ fn check_rows(node: &Node, model: &Model) {
     let rows = node.disk.iter().filter(|(key, _)| key[0] == b'k');
     for ((_, value), (_, _, key, pair)) in rows.zip(&model.past) {
         let tombstone = KeyValue { key: key.clone(), ..Default::default() };
-        assert_eq!(*value, pair.as_ref().unwrap_or(&tombstone).encode_to_vec());
+        expect_eq!(*value, pair.as_ref().unwrap_or(&tombstone).encode_to_vec());
     }
 }
 

@@ -75,16 +75,16 @@ fn assert_equal(node: &Node, model: &Model) {
         .leases()
         .map(|(id, span)| (id.0, (span.since.0, span.ttl.0, span.remaining.map(|left| left.0))))
         .collect();
-    assert_eq!(leases, model.leases);
-    assert_eq!(node.store.revision(), model.revision);
-    assert_eq!(node.store.keys(), model.pairs.len());
+    expect_eq!(leases, model.leases);
+    expect_eq!(node.store.revision(), model.revision);
+    expect_eq!(node.store.keys(), model.pairs.len());
     for id in IDS {
         let keys: Vec<_> = node.store.keys_of(LeaseId(id)).map(|key| key.to_vec()).collect();
         let expected: Vec<_> = model.keys(id).iter().map(|key| key.as_bytes().to_vec()).collect();
-        assert_eq!(keys, expected, "lease {id}");
+        expect_eq!(keys, expected, "lease {id}");
     }
     for (key, lease) in &model.pairs {
-        assert_eq!(node.get(key).unwrap().lease, *lease, "{key}");
+        expect_eq!(node.get(key).unwrap().lease, *lease, "{key}");
     }
 }
 
@@ -100,15 +100,21 @@ fn step(node: &mut Node, model: &mut Model, random: &mut Random) {
             let ttl = 1 + random.below(1000).cast_signed();
             let answer = node.answer(grant(id, ttl));
             if known.is_some() {
-                return assert_eq!(answer, Err(Refusal::LeaseExists));
+                return expect_eq!(answer, Err(Refusal::LeaseExists));
             }
-            assert!(matches!(answer, Ok(Response::LeaseGrant(done)) if done.ttl == ttl));
+            assert!(
+                matches!(&answer, Ok(Response::LeaseGrant(done)) if done.ttl == ttl),
+                "a grant returns {answer:?}; expected a TTL of {ttl}"
+            );
             model.leases.insert(id, (node.store.applied().index.0, ttl, None));
         }
         1 => {
             let answer = node.answer(revoke(id));
-            assert_eq!(answer.is_ok(), known.is_some());
-            assert!(answer.is_ok() || answer == Err(Refusal::LeaseNotFound));
+            expect_eq!(answer.is_ok(), known.is_some());
+            assert!(
+                answer.is_ok() || answer == Err(Refusal::LeaseNotFound),
+                "the response is {answer:?}; expected success or LeaseNotFound"
+            );
             model.end(id);
         }
         2 => {
@@ -144,7 +150,7 @@ fn step(node: &mut Node, model: &mut Model, random: &mut Random) {
         }
         _ => match node.answer(put_with(key, id)) {
             Ok(_) => model.put(key, Some(id)),
-            Err(refusal) => assert_eq!((refusal, known), (Refusal::LeaseNotFound, None)),
+            Err(refusal) => expect_eq!((refusal, known), (Refusal::LeaseNotFound, None)),
         },
     }
 }
@@ -159,9 +165,9 @@ pub fn world(seed: u64) {
         if n % 20 == 0 {
             node.flush();
             let loaded = load(&node.disk).unwrap();
-            assert_eq!(loaded.full_hash(), node.store.full_hash());
-            assert_eq!(loaded.size_in_use(), node.store.size_in_use());
-            assert_eq!(loaded.facts(), node.store.facts());
+            expect_eq!(loaded.full_hash(), node.store.full_hash());
+            expect_eq!(loaded.size_in_use(), node.store.size_in_use());
+            expect_eq!(loaded.facts(), node.store.facts());
             node.store = loaded;
             assert_equal(&node, &model);
         }

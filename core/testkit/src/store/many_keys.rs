@@ -49,7 +49,7 @@ pub fn world(seed: u64) {
             narrate!("  check {}", brief(&page));
             let found = read_in_steps(&node.store, &page, 50).unwrap();
             let expected = past[revision as usize].range(from..to).count();
-            assert_eq!(found.count, expected as i64, "{page:?}");
+            expect_eq!(found.count, expected as i64, "{page:?}");
         }
     }
 }

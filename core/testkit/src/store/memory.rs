@@ -54,7 +54,7 @@ fn per_pair(pairs: u64, key: impl Fn(u64) -> String) -> (usize, usize) {
         let put = PutRequest { key: key(index).into(), value, ..Default::default() };
         store.apply(&[entry(index, Some(Action::Put(put)))]);
     }
-    assert_eq!(store.keys() as u64, pairs, "every key is another one");
+    expect_eq!(store.keys() as u64, pairs, "every key is another one");
     let after = (REQUESTED.load(Ordering::Relaxed), ROUNDED.load(Ordering::Relaxed));
     let share = |after: usize, before: usize| (after - before) / pairs as usize;
     (share(after.0, before.0), share(after.1, before.1))

@@ -54,10 +54,10 @@ pub fn world(seed: u64) {
         if random.below(20) == 0 {
             node.flush();
             let again = load(&node.disk).unwrap();
-            assert_eq!(again.full_hash(), node.store.full_hash(), "seed {seed}");
-            assert_eq!(again.size_in_use(), node.store.size_in_use(), "seed {seed}");
-            assert_eq!(again.v2_get("/", true), node.store.v2_get("/", true), "seed {seed}");
-            assert_eq!(again.v2_next_end(), node.store.v2_next_end(), "seed {seed}");
+            expect_eq!(again.full_hash(), node.store.full_hash(), "seed {seed}");
+            expect_eq!(again.size_in_use(), node.store.size_in_use(), "seed {seed}");
+            expect_eq!(again.v2_get("/", true), node.store.v2_get("/", true), "seed {seed}");
+            expect_eq!(again.v2_next_end(), node.store.v2_next_end(), "seed {seed}");
             node.store = again;
         }
     }

@@ -155,7 +155,7 @@ impl Run {
         }
         let receipt = unsynced.synced();
         narrate!("  write {number} is acknowledged");
-        assert_eq!(receipt.number(), *number);
+        expect_eq!(receipt.number(), *number);
         if let Some(order) = wal.preallocate(&receipt) {
             self.ahead = Some((order, 0));
         }

@@ -116,7 +116,7 @@ fn repair(past: &Past, disk: &mut Disk, stored: LogId, random: &mut Random) -> O
         };
         narrate!("repair, with the store at {stored}: {damage}");
         let mending = mend(disk, past.layout, stored, &damage).ok()?;
-        assert_eq!(mending.identity, IDENTITY);
+        expect_eq!(mending.identity, IDENTITY);
         let crash = usize::try_from(random.below(2 * mending.plan.len() as u64)).unwrap();
         for (at, op) in mending.plan.iter().enumerate() {
             if at == crash {
@@ -168,14 +168,14 @@ pub fn world(seed: u64) -> Option<&'static str> {
     let last = log.entries.last().map_or(log.base, |entry| entry.id());
     assert!(log.base.index >= stored.index.min(model.base.index), "seed {seed}");
     let outcome = if let Some(promised) = log.promised {
-        assert_eq!(promised, model.last(), "seed {seed}");
+        expect_eq!(promised, model.last(), "seed {seed}");
         assert!(!last.is_as_recent_as(promised), "seed {seed}");
         assert!(log.hard.term > model.hard.term, "seed {seed}: the old leader would count it");
         assert!(past.was(&log), "seed {seed}: {log:?}");
         "entries lost"
     } else {
-        assert_eq!(last, model.last(), "seed {seed}");
-        assert_eq!(log.hard, model.hard, "seed {seed}");
+        expect_eq!(last, model.last(), "seed {seed}");
+        expect_eq!(log.hard, model.hard, "seed {seed}");
         assert!(model.entries.ends_with(&log.entries), "seed {seed}");
         "whole"
     };
@@ -244,7 +244,7 @@ fn vote_often(past: &Past, disk: &mut Disk, mut log: Recovered, seed: u64) -> Re
         run(disk, &mut log.wal, &[write(number, hard(term + number, None), vec![])]);
     }
     let log = reopen(disk, past.layout);
-    assert_eq!(log.promised, promised, "seed {seed}");
+    expect_eq!(log.promised, promised, "seed {seed}");
     log
 }
 
@@ -255,8 +255,8 @@ fn go_on(past: &Past, disk: &mut Disk, mut log: Recovered, seed: u64) {
     let next = entry(last.index.0 + 1, term.0, b"a leader's first entry");
     run(disk, &mut log.wal, &[write(1, HardState { term, vote: None }, vec![next.clone()])]);
     let log = reopen(disk, past.layout);
-    assert_eq!((log.promised, log.entries.last()), (None, Some(&next)), "seed {seed}");
+    expect_eq!((log.promised, log.entries.last()), (None, Some(&next)), "seed {seed}");
     assert!(!disk.names().iter().any(|name| name.contains("promised")), "{:?}", disk.names());
     let bytes: usize = disk.names().iter().map(|name| disk.bytes(name).len()).sum();
-    assert!(bytes.is_multiple_of(SECTOR));
+    expect_eq!(bytes % SECTOR, 0, "a partial sector");
 }

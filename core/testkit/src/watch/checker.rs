@@ -65,12 +65,12 @@ impl Judge {
         let response = message.response();
         let header = response.header.unwrap();
         assert!(header.revision <= ledger.current(), "header: {message} is from the future");
-        assert_eq!((header.cluster_id, header.member_id, header.raft_term), (0xc, 0xe, 3));
+        expect_eq!((header.cluster_id, header.member_id, header.raft_term), (0xc, 0xe, 3));
     }
 
     pub fn read(&mut self, message: &Message, ledger: &Ledger) {
         let response = message.response();
-        assert_eq!(message.encoded_len(), prost::Message::encoded_len(&response));
+        expect_eq!(message.encoded_len(), prost::Message::encoded_len(&response));
         if response.created {
             self.created(&response);
         } else if response.canceled {
@@ -85,16 +85,16 @@ impl Judge {
     fn created(&mut self, response: &WatchResponse) {
         let (request, now) = self.asked.pop_front().expect("created: nobody asked");
         if response.canceled {
-            assert_eq!(response.watch_id, -1, "created: a refused watcher has no id");
+            expect_eq!(response.watch_id, -1, "created: a refused watcher has no id");
             assert!(!response.cancel_reason.is_empty(), "created: refused without a reason");
             return;
         }
         let header = response.header.unwrap().revision;
-        assert_eq!(header, now, "created: not at the revision of that moment");
+        expect_eq!(header, now, "created: not at the revision of that moment");
         let id = response.watch_id;
         match request.watch_id {
             0 => assert!(self.spent.insert(id), "created: the id {id} is chosen again"),
-            requested => assert_eq!(id, requested, "created: not with the requested id"),
+            requested => expect_eq!(id, requested, "created: not with the requested id"),
         }
         let start = if request.start_revision == 0 { header + 1 } else { request.start_revision };
         let watcher = Watcher { request, start, last: (0, 0), read: 0, bookmark: 0, cut: false };
@@ -117,7 +117,7 @@ impl Judge {
                 next < mark || watcher.bookmark < mark,
                 "compaction: it has seen what is compacted",
             );
-            assert_eq!(response.header.unwrap().revision, 0, "compaction: header");
+            expect_eq!(response.header.unwrap().revision, 0, "compaction: header");
         }
         assert!(response.cancel_reason.is_empty(), "cancel: a reason nobody gave");
         self.counts.canceled += 1;
@@ -136,7 +136,7 @@ impl Judge {
             assert!(!watcher.cut, "fragment: the rest of a message is missing");
             assert!(watcher.start <= revision + 1, "bookmarkable: before it has begun");
             let due = watcher.expected(ledger).filter(|(_, change)| change.at.main <= revision);
-            assert_eq!(due.count(), watcher.read, "bookmarkable: {revision} without its events");
+            expect_eq!(watcher.read, due.count(), "bookmarkable: {revision} without its events");
             watcher.bookmark = watcher.bookmark.max(revision);
         }
     }
@@ -162,7 +162,7 @@ impl Judge {
         assert!(self.asked.is_empty(), "created: {} have no answer", self.asked.len());
         for (id, watcher) in &self.watchers {
             let due = watcher.expected(ledger).count();
-            assert_eq!(watcher.read, due, "reliable: watch {id} misses events");
+            expect_eq!(watcher.read, due, "reliable: watch {id} misses events");
             assert!(!watcher.cut, "fragment: the rest of a message is missing");
         }
     }
@@ -236,14 +236,14 @@ fn check_pair(event: &Event, change: &Written) {
     let kv = event.kv.as_ref().unwrap();
     match event.r#type() {
         EventType::Put => {
-            assert_eq!(*kv, change.record.key_value(), "another pair than was put");
+            expect_eq!(*kv, change.record.key_value(), "another pair than was put");
             let creation = kv.create_revision == kv.mod_revision;
-            assert_eq!(creation, kv.version == 1, "is-create: version {}", kv.version);
+            expect_eq!(creation, kv.version == 1, "is-create: version {}", kv.version);
         }
         EventType::Delete => {
-            assert_eq!(change.record.kind(), Kind::Tombstone, "a delete that was a put");
+            expect_eq!(change.record.kind(), Kind::Tombstone, "a delete that was a put");
             let bare = (kv.create_revision, kv.version, kv.lease, kv.value.len());
-            assert_eq!(bare, (0, 0, 0, 0), "a delete has only key and mod_revision");
+            expect_eq!(bare, (0, 0, 0, 0), "a delete has only key and mod_revision");
         }
     }
 }

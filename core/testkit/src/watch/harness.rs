@@ -188,7 +188,7 @@ impl Rig {
         for _ in 0..2 {
             streams.iter().for_each(|stream| drop(self.read_all(*stream)));
         }
-        assert_eq!(self.watching.hub().counts().slow, 0, "somebody is still behind");
+        expect_eq!(self.watching.hub().counts().slow, 0, "somebody is still behind");
         // Who asks and asks, and reads nothing, is turned away.
         for stream in self.streams.values().filter(|stream| stream.ended.is_none()) {
             stream.judge.has_all(&self.ledger);

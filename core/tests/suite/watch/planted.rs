@@ -44,7 +44,5 @@ fn complaint(seed: u64, bug: Bug) -> Option<(u64, String)> {
     let text = panic.downcast_ref::<String>().cloned();
     let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
     let text = text.unwrap_or_default();
-    // Where two values differ, the promise comes behind the library's words.
-    let text = text.trim_start_matches("assertion `left == right` failed: ").to_owned();
     Some((seed, text.lines().next().unwrap_or_default().to_owned()))
 }

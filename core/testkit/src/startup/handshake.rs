@@ -1,0 +1,121 @@
+//! One side of a handshake, and what its evidence proves about the other side.
+
+use std::collections::BTreeSet;
+
+use quorate_core::startup::{Evidence, Hello, Introduction, Known, Refusal};
+use quorate_core::types::NodeId;
+use quorate_core::wal::Identity;
+
+use super::lineage::Lineage;
+
+/// What one member has recorded about another.
+#[derive(Clone, Debug)]
+pub struct Record {
+    pub lineage: Lineage,
+    /// Whether it was recorded before the first election.
+    pub is_initial: bool,
+    pub has_joined: bool,
+}
+
+#[derive(Debug)]
+pub struct Side {
+    pub id: NodeId,
+    pub lineage: Lineage,
+    pub has_joined: bool,
+    pub is_listening: bool,
+    pub is_sole_voter: bool,
+    pub voters: BTreeSet<NodeId>,
+    pub cut_off: BTreeSet<NodeId>,
+    /// This and the remaining fields describe the other side.
+    pub record: Option<Record>,
+    pub is_connected: bool,
+    pub saw_publish: bool,
+    pub saw_removal: bool,
+}
+
+/// The strength of an objection, in ascending order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Strength {
+    Ordinary,
+    LaterStart,
+    Forced,
+}
+
+impl Side {
+    pub fn introduce(&self) -> Introduction {
+        self.lineage.introduce(self.id, self.has_joined)
+    }
+
+    pub fn hello(&self, to: Identity) -> Hello {
+        let mut evidence = Evidence::default();
+        evidence.known = self.record.as_ref().map(|it| Known {
+            start: it.lineage.start(),
+            founder: it.is_initial,
+            joined: it.has_joined,
+        });
+        evidence.connected = self.is_connected;
+        (evidence.published, evidence.removed) = (self.saw_publish, self.saw_removal);
+        (evidence.sole_voter, evidence.listening) = (self.is_sole_voter, self.is_listening);
+        (evidence.voters, evidence.cut_off) = (self.voters.clone(), self.cut_off.clone());
+        Hello::new(to, self.introduce(), evidence)
+    }
+
+    /// Why the identity file and the keyspace of this side show that `other` is stale.
+    pub fn refusal(&self, other: &Self) -> Option<Refusal> {
+        if self.saw_removal {
+            return Some(Refusal::Removed);
+        }
+        match &self.record {
+            None => (self.saw_publish && !other.has_joined).then_some(Refusal::Replaced),
+            Some(record) if self.knows_directory(other) == Some(true) => {
+                other.lineage.has_forked_from(&record.lineage).then_some(Refusal::Copy)
+            }
+            Some(record) if record.has_joined => Some(Refusal::Replaced),
+            // A directory that has joined supersedes one that only asked to.
+            Some(_) => (!other.has_joined).then_some(Refusal::Seen),
+        }
+    }
+
+    pub fn objection(&self, other: &Self) -> Option<(Strength, Refusal)> {
+        if !self.has_joined {
+            return None;
+        }
+        if self.has_forced_out(other) {
+            let records = [self.knows_directory(other), other.knows_directory(self)];
+            let is_earlier_cluster = records.contains(&Some(false));
+            let strength = if is_earlier_cluster { Strength::Ordinary } else { Strength::Forced };
+            return Some((strength, Refusal::Removed));
+        }
+        match self.refusal(other).or(self.is_forgotten_voter(other).then_some(Refusal::Copy))? {
+            Refusal::Copy => Some((Strength::LaterStart, Refusal::Copy)),
+            reason => Some((Strength::Ordinary, reason)),
+        }
+    }
+
+    /// Whether it is a voter, although `other` believes itself the only one.
+    pub fn is_forgotten_voter(&self, other: &Self) -> bool {
+        other.is_sole_voter && self.voters.contains(&self.id) && !other.has_forced_out(self)
+    }
+
+    /// Whether its record, if any, names the directory that `other` has.
+    pub fn knows_directory(&self, other: &Self) -> Option<bool> {
+        self.record.as_ref().map(|it| it.lineage.directory == other.lineage.directory)
+    }
+
+    /// Its record after it has accepted `other`.
+    pub fn updated_record(&self, other: &Self, has_promised: bool) -> Record {
+        let (is_initial, had_joined) = match &self.record {
+            None => (!has_promised, false),
+            Some(it) if self.knows_directory(other) == Some(true) => (it.is_initial, it.has_joined),
+            Some(_) => (false, false),
+        };
+        let has_joined = had_joined || other.has_joined;
+        Record { lineage: other.lineage.clone(), is_initial, has_joined }
+    }
+
+    /// Forcing a new cluster also removes the voters that the forced member had not heard of.
+    fn has_forced_out(&self, other: &Self) -> bool {
+        let votes_with = |id| other.voters.contains(&other.id) && other.voters.contains(id);
+        self.cut_off.iter().any(|id| *id == other.id || votes_with(id))
+    }
+}
