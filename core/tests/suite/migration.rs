@@ -39,7 +39,9 @@ fn the_world_finds_mistakes_with_copies_and_outdated_logs() {
     ] {
         let finds = |seed: &u64| {
             let failure = std::panic::catch_unwind(|| world_with(*seed, Some(mistake))).err();
-            failure.is_some_and(|failure| failure.downcast_ref::<&str>() == Some(&verdict))
+            failure.is_some_and(|failure| {
+                failure.downcast_ref::<String>().is_some_and(|it| it.starts_with(verdict))
+            })
         };
         let seed = (0..2000).find(finds).unwrap_or_else(|| panic!("{mistake:?}: no {verdict:?}"));
         println!("{mistake:?}: seed {seed}: {verdict}");

@@ -8,7 +8,7 @@
 
 use quorate_core::migration::Log;
 
-use super::etcd::{Etcd, id};
+use super::etcd::{Entry, Etcd, id};
 use super::machine::Machine;
 
 #[derive(Default)]
@@ -26,35 +26,63 @@ impl Checker {
     pub fn check(&mut self, etcd: &Etcd, machines: &[Machine]) {
         let (members, copies) = machines.split_at(etcd.nodes.len());
         for log in members.iter().filter_map(Machine::decision) {
-            assert_eq!(self.chosen.get_or_insert_with(|| log.clone()), log, "two logs are chosen");
+            expect_eq!(
+                log,
+                &*self.chosen.get_or_insert_with(|| log.clone()),
+                "two logs are chosen"
+            );
         }
         if let Some(chosen) = &self.chosen {
             self.check_chosen(chosen, etcd, members);
         }
-        let has_diverged = members.iter().any(|member| member.has_diverged);
-        assert!(self.was_rolled_back || !has_diverged, "a member rejects the chosen log");
+        for member in members.iter().filter(|it| it.has_diverged).map(|it| it.member) {
+            assert!(
+                self.was_rolled_back || etcd.is_left_behind(member),
+                "member {} rejects the chosen log; expected it to join",
+                id(member)
+            );
+        }
         for copy in copies {
             let mut configurations = copy.decision().into_iter().flat_map(|it| &it.configurations);
             let is_alone = configurations.all(|voters| voters.ids == [id(copy.member)]);
-            assert!(is_alone, "a copy joins the cluster");
+            assert!(
+                is_alone,
+                "a copy joins the cluster: it runs as member {}; expected it to wait",
+                id(copy.member)
+            );
         }
     }
 
     fn check_chosen(&self, chosen: &Log, etcd: &Etcd, members: &[Machine]) {
         let owner = chosen.owner as usize - 1;
-        assert!(members[owner].has_offered(), "the chosen log is a copy's");
+        assert!(
+            members[owner].has_offered(),
+            "the chosen log is a copy's: member {} has offered none",
+            chosen.owner
+        );
         let log = &members[owner].files().wal.log;
         if !self.was_rolled_back {
-            assert!(log.starts_with(&etcd.committed), "a committed entry is lost");
-            let current = etcd.nodes[owner].describe(owner, members.len());
-            assert_eq!(current, *chosen, "etcd ran on the chosen log again");
+            check_prefix(log, &etcd.committed, "a committed entry is lost");
+            let current = etcd.nodes[owner].describe(owner);
+            expect_eq!(current, *chosen, "etcd ran on the chosen log again");
         }
         for member in members.iter().filter(|member| member.decision().is_some()) {
             let committed = member.files().database.committed_entries();
-            assert!(log.starts_with(committed), "a member discards its committed entries");
+            check_prefix(log, committed, "a member discards its committed entries");
         }
         let voters = &chosen.configurations.last().unwrap().ids;
         let holds = |voter: &&u64| members[**voter as usize - 1].converted.contains(&chosen.owner);
-        assert!(2 * voters.iter().filter(holds).count() > voters.len(), "no quorum holds the data");
+        let (holders, voters) = (voters.iter().filter(holds).count(), voters.len());
+        assert!(
+            2 * holders > voters,
+            "{holders} of {voters} voters hold the chosen data; expected a majority"
+        );
     }
+}
+
+#[track_caller]
+fn check_prefix(log: &[Entry], committed: &[Entry], verdict: &str) {
+    let kept = log.iter().zip(committed).take_while(|(a, b)| a == b).count();
+    let all = committed.len();
+    assert!(kept == all, "{verdict}: the chosen log has {kept} of {all} entries; expected all");
 }

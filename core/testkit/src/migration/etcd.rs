@@ -1,7 +1,8 @@
 //! A model of etcd's Raft: just enough to produce the logs that a migration can find.
 //!
 //! As in etcd, a membership change adds or removes one voter, takes effect on a member when that
-//! member applies it, and is proposed only after the previous one is applied.
+//! member applies it, and is proposed only after the previous one is applied. A run may also add
+//! learners, and change the peer URL of one member.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +11,15 @@ use quorate_core::migration::{Log, Voters};
 use quorate_core::random::Random;
 use quorate_core::types::{Index, LogId, Term};
 
-/// An entry. Each carries the voters as of its index.
+/// An entry. Each carries the membership as of its index.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     term: u64,
     voters: BTreeSet<usize>,
+    /// The first so many nodes are members.
+    members: usize,
+    /// The member whose peer URL was updated.
+    moved: Option<usize>,
 }
 
 #[derive(Clone, Debug)]
@@ -33,17 +38,21 @@ pub struct Etcd {
     pub nodes: Vec<Node>,
     /// Every entry that a leader has ever committed.
     pub committed: Vec<Entry>,
-    changes_voters: bool,
+    changes_members: bool,
+    initial_voters: usize,
 }
 
 impl Node {
-    /// What `node` reports about this log, in a cluster of so many members.
-    pub fn describe(&self, node: usize, members: usize) -> Log {
+    /// What `node` reports about this log.
+    pub fn describe(&self, node: usize) -> Log {
         let voters = |entry: &Entry| Voters { ids: entry.voters.iter().map(|n| id(*n)).collect() };
         let mut configurations: Vec<Voters> =
             self.log[self.commit - 1..].iter().map(voters).collect();
         configurations.dedup();
-        let members = (0..members).map(|n| Member { id: id(n), ..Member::default() });
+        let members = (0..self.last_entry().members).map(|n| {
+            let url = url(n, self.last_entry().moved == Some(n));
+            Member { id: id(n), peer_ur_ls: vec![url], ..Member::default() }
+        });
         let (term, index) = self.last();
         let (owner, index, members) = (id(node), index as u64, members.collect());
         Log { owner, term, index, configurations, members, ..Log::default() }
@@ -57,21 +66,64 @@ impl Node {
         LogId { index: Index(self.commit as u64), term: Term(self.log[self.commit - 1].term) }
     }
 
+    fn applied(&self) -> &Entry {
+        &self.log[self.commit - 1]
+    }
+
+    fn last_entry(&self) -> &Entry {
+        &self.log[self.log.len() - 1]
+    }
+
     fn voters(&self) -> &BTreeSet<usize> {
-        &self.log[self.commit - 1].voters
+        &self.applied().voters
     }
 
     fn last(&self) -> (u64, usize) {
-        (self.log[self.log.len() - 1].term, self.log.len())
+        (self.last_entry().term, self.log.len())
     }
 }
 
 impl Etcd {
-    pub fn new(voters: usize, learners: usize, changes_voters: bool) -> Self {
+    /// Of so many `nodes`, the first are `members`, and the first of those are `voters`.
+    pub fn new(voters: usize, members: usize, nodes: usize, changes_members: bool) -> Self {
         // The first leader's term. A log that ends in term 1 was just restored.
-        let log = vec![Entry { term: 2, voters: (0..voters).collect() }];
+        let log = vec![Entry { term: 2, voters: (0..voters).collect(), members, moved: None }];
         let node = Node { term: 2, log: log.clone(), commit: 1, matched: None };
-        Self { nodes: vec![node; voters + learners], committed: log, changes_voters }
+        Self { nodes: vec![node; nodes], committed: log, changes_members, initial_voters: voters }
+    }
+
+    /// Whether `node` has applied the entry that adds it. Until then it has nothing to migrate.
+    pub fn has_joined(&self, node: usize) -> bool {
+        node < self.nodes[node].applied().members
+    }
+
+    /// A member that moves listens at both URLs until it has applied the change.
+    pub fn is_reachable(&self, member: &Member) -> bool {
+        let node = member.id as usize - 1;
+        self.nodes[node].applied().moved != Some(node) || member.peer_ur_ls == [url(node, true)]
+    }
+
+    /// Stops all nodes, and restores a backup with the same IDs on some. The cluster continues with
+    /// the side that has a majority.
+    pub fn restore(&mut self, nodes: &[usize]) {
+        (0..self.nodes.len()).for_each(|node| self.stop(node));
+        let log = vec![Entry { term: 1, ..self.committed[0].clone() }];
+        for node in nodes {
+            narrate!("{} is restored from a backup", id(*node));
+            self.nodes[*node] = Node { term: 1, log: log.clone(), commit: 1, matched: None };
+        }
+        if 2 * nodes.iter().filter(|it| **it < self.initial_voters).count() > self.initial_voters {
+            self.committed = log;
+        }
+    }
+
+    pub fn is_restored(&self, node: usize) -> bool {
+        self.nodes[node].term == 1
+    }
+
+    /// Whether `node` is on the side of a restore that has no majority.
+    pub fn is_left_behind(&self, node: usize) -> bool {
+        self.nodes[node].log[0] != self.committed[0]
     }
 
     /// Lets `node` act, with the peers that run etcd and that it reaches.
@@ -83,8 +135,7 @@ impl Etcd {
             return;
         }
         if random.below(2) == 0 {
-            let toggled = random.below(4 * self.nodes.len() as u64) as usize;
-            self.propose(node, toggled);
+            self.propose(node, random);
         }
         for peer in peers {
             self.replicate(node, *peer);
@@ -114,30 +165,38 @@ impl Etcd {
         if 2 * votes > candidate.voters().len() {
             narrate!("etcd {} leads term {term}", id(node));
             self.nodes[node].matched = Some(vec![0; self.nodes.len()]);
-            let voters = candidate.log[candidate.log.len() - 1].voters.clone();
-            self.nodes[node].log.push(Entry { term, voters });
+            self.nodes[node].log.push(Entry { term, ..candidate.last_entry().clone() });
         }
     }
 
-    /// Appends an entry. If `toggled` is a node, it becomes or ceases to be a voter.
-    fn propose(&mut self, node: usize, toggled: usize) {
-        let is_change = self.changes_voters && toggled < self.nodes.len();
-        let leader = &mut self.nodes[node];
-        let mut voters = leader.log[leader.log.len() - 1].voters.clone();
-        let is_settled = leader.log[leader.commit - 1].term == leader.term
-            && leader.log[leader.commit..].iter().all(|entry| entry.voters == *leader.voters());
-        let is_last = voters.iter().eq([&toggled]);
-        if is_change && is_settled && !is_last && !voters.remove(&toggled) {
-            voters.insert(toggled);
+    /// Appends an entry, which may change the membership.
+    fn propose(&mut self, node: usize, random: &mut Random) {
+        let leader = &self.nodes[node];
+        let mut entry = leader.last_entry().clone();
+        let target = random.below(entry.members as u64) as usize;
+        if self.changes_members && entry == *leader.applied() {
+            match random.below(6) {
+                0 | 1 if !entry.voters.contains(&target) => {
+                    entry.voters.extend(self.has_joined(target).then_some(target));
+                }
+                0 | 1 if entry.voters.len() > 1 => _ = entry.voters.remove(&target),
+                2 | 3 if entry.members < self.nodes.len() => entry.members += 1,
+                // A member that misses the move needs another peer to learn the decision from.
+                4 if self.initial_voters > 1 => _ = entry.moved.get_or_insert(target),
+                _ => {}
+            }
         }
-        leader.log.push(Entry { term: leader.term, voters });
-        narrate!("etcd {} appends {:?}", id(node), leader.log.last());
+        narrate!("etcd {} appends {entry:?}", id(node));
+        self.nodes[node].log.push(entry);
     }
 
     fn replicate(&mut self, node: usize, peer: usize) {
         let leader = self.nodes[node].clone();
         let follower = &mut self.nodes[peer];
-        if leader.matched.is_none() || follower.term > leader.term {
+        if leader.matched.is_none()
+            || follower.term > leader.term
+            || peer >= leader.applied().members
+        {
             return;
         }
         let commit = follower.commit.max(leader.commit);
@@ -159,6 +218,10 @@ impl Etcd {
             }
         }
     }
+}
+
+fn url(node: usize, has_moved: bool) -> String {
+    format!("{}{}", if has_moved { "moved" } else { "url" }, id(node))
 }
 
 pub fn id(node: usize) -> u64 {

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::migration::{Log, Participant, Stage, Status};
+use quorate_core::migration::{Log, Stage, Status};
 use quorate_core::types::ClusterId;
 
 use super::etcd::{Node, id};
+use super::paxos::decision;
+use super::process::Process;
+
+pub const CLUSTER: ClusterId = ClusterId(7);
 
 /// etcd's files as Quorate finds them. The two may be from different times.
 #[derive(Clone)]
@@ -24,7 +28,7 @@ pub struct Machine {
     pub fence: Option<Status>,
     /// The owners of the logs whose converted data is on its disk.
     pub converted: BTreeSet<u64>,
-    pub process: Option<Participant>,
+    pub process: Option<Process>,
     /// Whether it has exited because the chosen log lacks its committed entries.
     pub has_diverged: bool,
 }
@@ -44,24 +48,24 @@ impl Machine {
     }
 
     pub fn decision(&self) -> Option<&Log> {
-        self.fence.as_ref()?.decision()
+        decision(self.fence.as_ref()?)
     }
 
     pub fn files(&self) -> &Files {
         self.files.as_ref().expect("Quorate has started")
     }
 
-    pub fn process(&mut self) -> &mut Participant {
+    pub fn process(&mut self) -> &mut Process {
         self.process.as_mut().expect("Quorate is running")
     }
 
-    /// Its first status, in a cluster of so many members.
-    pub fn describe(&self, members: usize) -> Status {
-        Status::fenced(ClusterId(7), self.files().wal.describe(self.member, members))
+    /// Its first status.
+    pub fn describe(&self) -> Status {
+        Status::fenced(CLUSTER, self.files().wal.describe(self.member))
     }
 
-    pub fn convert(&mut self, members: usize) {
-        let status = self.describe(members);
+    pub fn convert(&mut self) {
+        let status = self.describe();
         self.converted.insert(id(self.member));
         self.fence = Some(status.clone());
         self.process().converted(status);

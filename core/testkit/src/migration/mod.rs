@@ -1,22 +1,29 @@
 //! A rolling migration from a running etcd, with crashes, partitions, lost and delayed messages and
 //! membership changes. Conversions fail, and the operator returns members to etcd, leaves copies
-//! running at other addresses, and starts members on outdated files.
+//! running at other addresses, starts members on outdated files, and restores only some of them.
 //!
-//! `checks.rs` has the invariants. Once the faults stop, every member must decide.
+//! `checks.rs` has the invariants, and `process.rs` checks each decision. Once the faults stop,
+//! every member must decide, unless a restore has left it behind.
 
 mod checks;
 mod etcd;
 mod machine;
+mod paxos;
+mod process;
+mod strays;
 
 use std::collections::BTreeSet;
 
-use quorate_core::migration::{Action, EXCHANGE_INTERVAL, Participant, Stage, Status};
+use quorate_core::migration::{Action, EXCHANGE_INTERVAL, Stage, Status};
 use quorate_core::random::Random;
-use quorate_core::types::{LogId, NodeId};
+use quorate_core::types::LogId;
 
 use self::checks::Checker;
 use self::etcd::{Etcd, Node, id};
 use self::machine::{Files, Machine};
+use self::paxos::describe;
+use self::process::Process;
+use crate::narration::NEW_RUN;
 
 const MAX_COPIES: usize = 2;
 
@@ -65,11 +72,15 @@ pub fn world(seed: u64) -> u64 {
 /// The same with a mistake in the driver.
 pub fn world_with(seed: u64, mistake: Option<Mistake>) -> u64 {
     let mut random = Random::new(seed);
+    strays::run(&mut random);
     let (voters, learners) = ([1, 3, 3, 3, 5][random.below(5) as usize], random.below(3) as usize);
-    narrate!("etcd has {voters} voters and {learners} learners");
-    let rolls_back = random.below(8) == 0;
+    let kind = random.below(8);
+    let (rolls_back, restores) = (kind == 0, kind == 1);
     // Members that are rolled back to different configurations can form disjoint quorums.
-    let etcd = Etcd::new(voters, learners, !rolls_back);
+    let changes_members = !rolls_back && !restores;
+    let members = if changes_members && random.below(2) == 0 { voters } else { voters + learners };
+    narrate!("{NEW_RUN}etcd has {voters} voters and {} learners", members - voters);
+    let etcd = Etcd::new(voters, members, voters + learners, changes_members);
     let mut world = World {
         random,
         mistake,
@@ -84,6 +95,9 @@ pub fn world_with(seed: u64, mistake: Option<Mistake>) -> u64 {
     };
     let (before, during) = (world.random.below(80), world.random.below(2000));
     for step in 0..before + during {
+        if restores && step == before {
+            world.restore();
+        }
         world.disturb(step >= before);
         world.checker.check(&world.etcd, &world.machines);
     }
@@ -100,10 +114,23 @@ impl World {
         self.etcd.nodes.len()
     }
 
+    fn runs_etcd(&self, node: usize) -> bool {
+        self.machines[node].runs_etcd() && !self.etcd.is_restored(node)
+    }
+
+    fn restore(&mut self) {
+        let nodes: Vec<usize> = (0..self.members()).filter(|_| self.pick(2) == 0).collect();
+        self.etcd.restore(&nodes);
+        self.outdated.clone_from(&self.etcd.nodes);
+    }
+
     fn disturb(&mut self, is_migrating: bool) {
         let (node, other) = (self.pick(self.machines.len()), self.pick(self.members()));
         let is_member = node < self.members();
-        let runs_etcd = is_member && self.machines[node].runs_etcd();
+        if is_member && !self.etcd.has_joined(node) {
+            return;
+        }
+        let runs_etcd = is_member && self.runs_etcd(node);
         match self.pick(40) {
             0..3 if self.partitions.remove(&(node, other)) => {}
             0 => {
@@ -120,7 +147,7 @@ impl World {
             _ if runs_etcd => {
                 let is_peer = |peer: &usize| {
                     let is_linked = self.reaches(node, *peer) && self.reaches(*peer, node);
-                    *peer != node && self.machines[*peer].runs_etcd() && is_linked
+                    *peer != node && self.runs_etcd(*peer) && is_linked
                 };
                 let mut peers: Vec<usize> = (0..self.members()).filter(is_peer).collect();
                 peers.retain(|_| self.random.below(4) > 0);
@@ -150,7 +177,8 @@ impl World {
         self.network.clear();
         for _ in 0..200 {
             for node in 0..self.machines.len() {
-                if self.machines[node].process.is_none() {
+                let machine = &self.machines[node];
+                if machine.process.is_none() && self.etcd.has_joined(machine.member) {
                     self.start(node);
                 }
                 self.tick(node);
@@ -161,14 +189,27 @@ impl World {
                 self.deliver(from, to, message);
             }
             self.checker.check(&self.etcd, &self.machines);
-            let mut members = self.machines[..self.members()].iter();
-            if members.clone().any(|it| it.has_diverged)
-                || members.all(|it| it.decision().is_some())
-            {
+            if self.unfinished().is_empty() {
                 return;
             }
         }
-        panic!("the migration does not finish");
+        panic!(
+            "members {:?} have not finished 40 s after the faults; expected none",
+            self.unfinished()
+        );
+    }
+
+    /// A restored minority waits indefinitely, and an old minority rejects the decision.
+    fn unfinished(&self) -> Vec<u64> {
+        let members = &self.machines[..self.members()];
+        if self.checker.was_rolled_back && members.iter().any(|it| it.has_diverged) {
+            return Vec::new();
+        }
+        let is_unfinished = |it: &&Machine| match self.etcd.is_left_behind(it.member) {
+            true => !self.etcd.is_restored(it.member) && !it.has_diverged,
+            false => self.etcd.has_joined(it.member) && it.decision().is_none(),
+        };
+        members.iter().filter(is_unfinished).map(|it| id(it.member)).collect()
     }
 
     /// The operator copies a member's directory, and either keeps it or runs it elsewhere.
@@ -191,15 +232,13 @@ impl World {
             self.etcd.stop(node);
             self.machines[node].files = Some(self.draw_files(node));
         }
-        let (members, machine) = (self.members(), &mut self.machines[node]);
+        let machine = &mut self.machines[node];
         let committed = match self.mistake {
             Some(Mistake::IgnoresCommitted) => LogId::default(),
             _ => machine.files().database.committed(),
         };
-        let mut process = match machine.fence.clone().filter(|_| machine.has_offered()) {
-            Some(status) => Participant::resume(status, committed),
-            None => Participant::new(machine.describe(members), committed),
-        };
+        let status = machine.fence.clone().filter(|_| machine.has_offered());
+        let mut process = Process::start(status.unwrap_or_else(|| machine.describe()), committed);
         if matches!(self.mistake, Some(Mistake::AssumesDialed | Mistake::CountsRequests)) {
             process.on_handshake();
         }
@@ -244,10 +283,16 @@ impl World {
 
     fn send(&mut self, node: usize) {
         let Some(process) = &self.machines[node].process else { return };
-        let is_running = matches!(process.step(), Action::Install(_));
-        let request = Message::Request(process.status().cloned());
-        let message = if is_running { Message::Handshake } else { request };
-        for peer in process.contacts().map(|peer| peer.id as usize - 1).collect::<BTreeSet<_>>() {
+        let action = self.machines[node].decision().map(|_| process.step());
+        let (message, peers) = match &action {
+            Some(Action::Install(status)) => {
+                (Message::Handshake, status.choice.iter().flat_map(|log| &log.members).collect())
+            }
+            _ => (Message::Request(process.status()), process.contacts()),
+        };
+        let own = id(self.machines[node].member);
+        let peers = peers.into_iter().filter(|it| it.id != own && self.etcd.is_reachable(it));
+        for peer in peers.map(|peer| peer.id as usize - 1).collect::<BTreeSet<_>>() {
             if self.reaches(node, peer) {
                 self.network.push((node, peer, message.clone()));
             }
@@ -260,9 +305,9 @@ impl World {
                 let theirs = theirs.unwrap_or_default();
                 let dials = process.on_request(&theirs);
                 if self.mistake == Some(Mistake::CountsRequests) {
-                    process.on_response(theirs.identity().member, Some(theirs));
+                    process.on_response(theirs.log.owner, Some(theirs));
                 }
-                let response = Message::Response(process.status().cloned());
+                let response = Message::Response(process.status());
                 if dials {
                     self.send(to);
                 }
@@ -270,7 +315,7 @@ impl World {
             }
             (None, Message::Request(_)) => self.network.push((to, from, Message::Response(None))),
             (Some(process), Message::Response(theirs)) => {
-                process.on_response(NodeId(id(from)), theirs);
+                process.on_response(id(from), theirs);
             }
             (Some(process), Message::Handshake) => process.on_handshake(),
             (None, Message::Response(_) | Message::Handshake) => {}
@@ -289,15 +334,19 @@ impl World {
             }
             Action::Convert => {
                 narrate!("{} converts its data", id(node));
-                let members = self.members();
-                self.machines[node].convert(members);
+                self.machines[node].convert();
             }
             Action::Persist(status) => self.persist(node, *status),
             Action::Fetch(log, holders) => {
-                assert!(!holders.is_empty(), "no member to download from");
+                assert!(!holders.is_empty(), "a download has no source; expected one");
                 let holder = holders[self.pick(holders.len())].0 as usize - 1;
                 let holds = self.machines[holder].converted.contains(&log.owner);
-                assert!(holds || self.mistake.is_some(), "the data is gone");
+                assert!(
+                    holds || self.mistake.is_some(),
+                    "member {} lacks the data of member {}; expected it to hold what it reports",
+                    id(holder),
+                    log.owner
+                );
                 if holds && self.machines[holder].process.is_some() && self.reaches(node, holder) {
                     narrate!("{} downloads the data of {}", id(node), log.owner);
                     self.machines[node].converted.insert(log.owner);
@@ -305,7 +354,8 @@ impl World {
                 }
             }
             Action::GiveUp => self.crash(node),
-            Action::Diverged(_) => {
+            Action::Diverged(log) => {
+                narrate!("{} rejects the log of {}", id(node), log.owner);
                 self.machines[node].has_diverged = true;
                 self.crash(node);
             }
@@ -314,9 +364,8 @@ impl World {
     }
 
     fn persist(&mut self, node: usize, status: Status) {
-        let Status { promised, accepted, choice, .. } = &status;
-        let (stage, choice) = (status.stage(), choice.as_ref().map(|log| log.owner));
-        narrate!("{}: {stage:?}, {promised:?}, accepted {choice:?} {accepted:?}", id(node));
+        narrate!("{}: {}", id(node), describe(&Action::Persist(Box::new(status.clone()))));
+        let stage = status.stage();
         self.machines[node].fence = Some(status.clone());
         self.machines[node].process().persisted(status);
         // A decision that no peer hears is what later ballots must rediscover.
