@@ -1,10 +1,13 @@
 //! Startup plans. Every seed of a sweep runs one; these tests show that they can fail, and what
 //! they reach.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use quorate_sim::base::violation::Invariant;
+use quorate_sim::run::small_worlds::SmallWorld;
 use quorate_sim::run::startup::StartupPlan;
+use quorate_testkit::migration::{Mistake, world_with};
 
 /// Runs a plan that must hold, and returns its events.
 fn events(plan: &StartupPlan) -> String {
@@ -67,6 +70,9 @@ fn seeds_reach_every_outcome() {
         "was already applied",
         "this member has no data",
         "fetches the keyspace",
+        "restoring a backup",
+        "step add-beside-copy",
+        " overlap ",
         "is interrupted: crash",
         "is interrupted: power-loss",
         "is interrupted: disk-full",
@@ -105,6 +111,11 @@ fn plans_that_once_failed_hold() {
         "seed 82; add-learner 3; force 3 power-loss 26",
         // The learner has no evidence against the copy, and must not record its start.
         "seed 1; copy 1; add-learner 2; add 3; old-disk 1",
+        // Only a removed member has the lost keyspace.
+        "seed 2596; add 4 power-loss 34; remove 4 overlap 25; lose-any-backend 1",
+        // A restarted peer reports the ID of the joiner's predecessor.
+        "seed 2623; members 3; add 4 power-loss 5 overlap 49; restart 1 overlap 1; \
+         remove 1 disk-full 15; add 1 crash 16 overlap 9; outage 3",
         // The copy was forced in an earlier cluster with the same IDs.
         "members 3; force 1; copy 1; rebuild 1; add 4; old-disk 1",
     ] {
@@ -122,4 +133,119 @@ fn a_plan_reads_back_and_runs_the_same_way() {
         let error = format!("quorate startup plan 1\n{line}").parse::<StartupPlan>().unwrap_err();
         assert!(error.to_string().starts_with("line 2: expected"), "{error}");
     }
+}
+
+#[test]
+fn an_overlapping_step_begins_before_the_cluster_settles() {
+    for ticks in [0, 7] {
+        let events = events(&plan(&format!("add 2 overlap {ticks}; remove 1")));
+        let time = |step| {
+            let line = events.lines().find(|line| line.contains(step)).unwrap();
+            line.split_whitespace().next().unwrap().replace('.', "").parse::<u64>().unwrap()
+        };
+        assert_eq!(time("step remove") - time("step add"), ticks * 10_000);
+    }
+}
+
+#[test]
+fn a_sole_voter_that_loses_its_backend_recovers_as_documented() {
+    let (fetch, restore, skip) = ("fetches the keyspace", "restoring a backup", "skipped");
+    let compacted = "restart 1; ".repeat(20);
+    for (lines, expected) in [
+        // The WAL still has all entries.
+        ("lose-any-backend 1".to_owned(), None),
+        (format!("{compacted}add-learner 2; lose-any-backend 1"), Some(fetch)),
+        (format!("{compacted}lose-any-backend 1"), Some(restore)),
+        (format!("{compacted}lose-backend 1"), Some(skip)),
+    ] {
+        let events = events(&plan(&lines));
+        let found = [skip, restore, fetch].into_iter().find(|it| events.contains(it));
+        assert_eq!(found, expected, "{lines}");
+    }
+}
+
+#[test]
+fn a_joiner_does_not_record_the_copy_that_it_meets_first() {
+    let events = events(&plan("members 3; add-beside-copy 4"));
+    assert!((5..8).any(|copy| events.contains(&format!("n{copy} dials n4: Probing"))), "{events}");
+}
+
+fn warnings(lines: &str) -> Result<Vec<String>, String> {
+    let text = format!("\u{feff}quorate startup plan 1; {lines}").replace("; ", "\r\n");
+    StartupPlan::parse_with_warnings(&text).map(|(_, it)| it).map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_released_line_without_effect_gets_a_warning() {
+    for (lines, expected) in [
+        ("restart 2", "line 2: `restart` has no effect: machine 2 is not a member"),
+        ("members 3; force 2; copy 1", "line 4: `copy` has no effect: machine 1 is not a member"),
+        ("add 2; members 2", "line 2: `add` has no effect: machine 2 is already a voter"),
+        ("add-learner 2; remove 1", "line 3: `remove` has no effect: machine 1 is the sole voter"),
+        ("restore 1", "line 2: `restore` has no effect: no `backup` precedes it"),
+        ("add 2; old-disk 1", "line 3: `old-disk` has no effect: machine 1 has no earlier `copy`"),
+        ("empty-disk 1", "line 2: `empty-disk` has no effect: machine 1 has no peer"),
+        ("restart 1 partitioned", "line 2: `partitioned` has no effect on `restart`"),
+        ("copy 1 crash 3", "line 2: `crash` has no effect: `copy` starts no process"),
+        ("seed 1; seed 2", "line 2: line 3 overrides `seed`"),
+    ] {
+        assert_eq!(warnings(lines).unwrap(), [expected]);
+        assert_eq!(plan(lines).run(None), Ok(()), "{lines}");
+    }
+    assert_eq!(warnings("add 2; copy 1; restart 1; old-disk 1 partitioned"), Ok(Vec::new()));
+}
+
+#[test]
+fn any_other_line_without_effect_is_rejected() {
+    for (lines, expected) in [
+        ("lose-any-backend 2", "line 2: `lose-any-backend` has no effect"),
+        ("add 2 overlap 1; restart 3", "line 3: `restart` has no effect"),
+        ("add 2 overlap 1", "line 2: `overlap` needs a next step"),
+        ("force 1 overlap 1; restart 1", "line 2: `force` cannot overlap"),
+        ("add 2 overlap 1; copy 2", "line 3: `copy` must wait for `add 2 overlap 1`"),
+        ("add 2 overlap 1001; add 3", "line 2: expected an overlap of at most 1000"),
+        ("add 2 crash 1 power-loss 2", "line 2: expected only one interruption"),
+        ("no-probe off", "line 2: expected no value"),
+    ] {
+        let error = warnings(lines).unwrap_err();
+        assert!(error.starts_with(expected), "{error}");
+    }
+    for drawn in (0..500).map(StartupPlan::draw) {
+        assert_eq!(drawn.to_string().parse(), Ok(drawn));
+    }
+}
+
+#[test]
+fn the_reference_lists_exactly_the_keywords_of_the_parser() {
+    let page = include_str!("../../../docs/startup-plans.md");
+    let mut documented = BTreeSet::new();
+    for row in page.lines().filter(|line| line.starts_with("| ")).skip(1) {
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        for form in cells[2].split('`').skip(1).step_by(2) {
+            documented.insert(form.split(' ').next().unwrap().to_owned());
+            let machine = if form.starts_with("add") { "2" } else { "1" };
+            let step = if cells[1] == "Option" { "restart 1 " } else { "" };
+            let lines = format!("{step}{}; restart 1", form.replace(['M', 'N'], machine));
+            assert_eq!(warnings(&lines).err(), None, "{lines}");
+        }
+    }
+    let errors = ["unknown", "add 2 unknown"].map(|line| warnings(line).unwrap_err());
+    let accepted = errors.iter().flat_map(|it| it.split_once("one of ").unwrap().1.split(", "));
+    assert_eq!(documented, accepted.map(String::from).collect());
+
+    let example = page.split("```").nth(1).unwrap().trim_start_matches("text");
+    let verdict = example.parse::<StartupPlan>().unwrap().run(None).unwrap_err().what;
+    assert!(verdict.starts_with("split brain") && verdict.contains("; expected"), "{verdict}");
+}
+
+#[test]
+fn the_verdict_of_a_small_world_begins_with_its_guarantee() {
+    assert!(SmallWorld::all().all(|world| world.guarantee().is_some()));
+    let broken = SmallWorld::Model(("migration from etcd", |seed| {
+        world_with(seed, Some(Mistake::IgnoresCommitted));
+    }));
+    let verdict = (0..2000).find_map(|seed| broken.run(seed, None).err()).unwrap().what;
+    let (first, second) = verdict.split_once('\n').unwrap();
+    assert_eq!(first, format!("migration from etcd: {}", broken.guarantee().unwrap()));
+    assert!(second.contains("; expected "), "{verdict}");
 }

@@ -9,6 +9,13 @@ use quorate_core::wal::{Identity, Wal};
 use super::machine::LAYOUT;
 use crate::env::data_directory::DataDirectory;
 
+#[derive(Clone)]
+pub(super) struct Backup {
+    pub file: Bytes,
+    /// The acknowledged keys in it.
+    pub keys: Vec<Bytes>,
+}
+
 pub(super) fn save(store: &Store) -> Bytes {
     let (mut backup, mut file) = (store.back_up(), Vec::new());
     loop {

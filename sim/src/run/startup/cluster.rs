@@ -2,7 +2,7 @@
 //!
 //! Messages travel only between processes that have completed a handshake (`connections.rs`).
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::{fmt, mem};
 
 use bytes::Bytes;
@@ -21,6 +21,10 @@ use crate::base::trace::{Reader, Trace};
 use crate::base::violation::{Invariant, Violation};
 use crate::env::data_directory::DataDirectory;
 
+/// When a silent connection closes. This stands in for the link's heartbeats, and is later than
+/// their 3 s so that the timeout of a probe is exercised too.
+const MAX_SILENCE: Micros = 400 * TICK;
+
 pub(super) type Check = Result<(), Violation>;
 
 pub(super) struct Cluster {
@@ -28,10 +32,12 @@ pub(super) struct Cluster {
     pub machines: Vec<Machine>,
     /// The keys whose puts current members have acknowledged.
     pub acknowledged: Vec<Bytes>,
-    /// The processes that lost power without closing their connections.
-    pub silent: BTreeSet<u64>,
+    /// The processes that lost power without closing their connections, and when.
+    pub silent: BTreeMap<u64, Micros>,
     /// The machine whose peer URL leads to its copy.
     pub redirected: Option<usize>,
+    /// Two machines between which new connections hang.
+    pub stalled: Option<[usize; 2]>,
     /// The number of connections so far.
     pub accepted: u64,
     pub now: Micros,
@@ -45,8 +51,9 @@ impl Cluster {
         Self {
             machines: (0..2 * MACHINES).map(|index| Machine::new(index, plan.seed)).collect(),
             acknowledged: Vec::new(),
-            silent: BTreeSet::new(),
+            silent: BTreeMap::new(),
             redirected: None,
+            stalled: None,
             accepted: 0,
             now: 0,
             probes: !plan.no_probe && !plan.old_handshake,
@@ -62,8 +69,10 @@ impl Cluster {
     pub fn pass(&mut self, ticks: u64) -> Check {
         for _ in 0..ticks {
             self.now += TICK;
+            self.silent.retain(|_, since| self.now < *since + MAX_SILENCE);
             for at in 0..self.machines.len() {
                 self.continue_startup(at);
+                self.follow_voters(at);
                 self.ask_to_join(at);
                 connections::tick(self, at);
                 self.run_member(at);
@@ -85,7 +94,7 @@ impl Cluster {
     /// Cuts the power of a member and restarts it. Its peers see no connection close.
     pub fn power_cut(&mut self, at: usize) {
         let machine = &mut self.machines[at];
-        self.silent.extend(machine.member().map(|member| member.boot));
+        self.silent.extend(machine.member().map(|member| (member.boot, self.now)));
         machine.lose_power();
         machine.start(Role::Member);
     }
@@ -94,6 +103,12 @@ impl Cluster {
         let is_open =
             from != to && !self.machines[from].partitioned && !self.machines[to].partitioned;
         self.machines[to].member().filter(|_| is_open)
+    }
+
+    /// The machine that the process on `at` dials to reach `peer`, unless that dial hangs.
+    pub fn address_of(&self, at: usize, peer: NodeId) -> Option<usize> {
+        let to = self.machines[at].member()?.peers.get(&peer)?.machine;
+        (self.stalled != Some([at, to]) && self.stalled != Some([to, at])).then_some(to)
     }
 
     pub fn pair(&mut self, from: usize, to: usize) -> Option<(&mut Member, &mut Member)> {
@@ -114,6 +129,16 @@ impl Cluster {
         });
     }
 
+    /// As in the server, an added member requests the voters once a second until it has joined.
+    fn follow_voters(&mut self, at: usize) -> Option<()> {
+        let member = self.machines[at].member().filter(|it| it.polls_voters())?;
+        let peers = member.peers.values().filter_map(|peer| self.reachable(at, peer.machine));
+        let mut reports = peers.filter_map(|it| RunningCluster::of(it.identity.cluster, &it.store));
+        let voters = reports.find(|it| it.id == member.identity.cluster)?.voters;
+        self.machines[at].member_mut()?.admission.step(startup::Input::Voters(voters));
+        Some(())
+    }
+
     fn ask_to_join(&mut self, at: usize) {
         let Some(member) = self.machines[at].member_mut() else { return };
         for peer in member.admission.step(startup::Input::Tick(Ticks(1))) {
@@ -127,7 +152,7 @@ impl Cluster {
     }
 
     fn join_request(&mut self, at: usize, peer: NodeId) -> Option<JoinReply> {
-        let to = self.machines[at].member()?.peers.get(&peer)?.machine;
+        let to = self.address_of(at, peer)?;
         let probes = self.probes;
         let (ours, theirs) = self.pair(at, to)?;
         if theirs.identity != (Identity { member: peer, ..ours.identity }) {
@@ -177,19 +202,30 @@ impl Cluster {
         let keys =
             machine.member_mut().map(|it| mem::take(&mut it.acknowledged)).unwrap_or_default();
         match (machine.role, &machine.process) {
-            (Role::Member, Process::Rejected(rejection)) => {
-                let what = format!("n{n} has the latest data but exits: {rejection:?}");
-                Violation::of(Invariant::MemberMustStart, what)
+            // Both errors advise a restart with an empty directory.
+            (Role::Member, Process::Rejected(_) | Process::Failed(_)) if machine.got_former_id => {
+                (machine.data, machine.got_former_id) = (DataDirectory::default(), false);
+                machine.start(Role::Member);
+                self.log(format_args!("n{n} got a removed member's ID, and restarts empty"));
+                Ok(())
             }
-            (Role::Member, Process::Failed(error)) => {
-                Violation::of(Invariant::MemberMustStart, format!("n{n} does not start: {error}"))
+            (Role::Member, process @ (Process::Rejected(_) | Process::Failed(_))) => {
+                let what = format!(
+                    "a member with its current data directory must start: n{n} {process}; \
+                     expected it to serve"
+                );
+                Violation::of(Invariant::MemberMustStart, what)
             }
             (Role::Member, _) => {
                 self.acknowledged.extend(keys);
                 Ok(())
             }
             (Role::Stale, _) if !keys.is_empty() => {
-                let what = format!("split brain: n{n} is stale, and acknowledges a write");
+                let what = format!(
+                    "split brain: a stale member must not serve, but n{n} acknowledged {} of its \
+                     puts; expected none",
+                    keys.len()
+                );
                 Violation::of(Invariant::ElectionSafety, what)
             }
             (Role::Stale | Role::Outsider, _) => Ok(()),

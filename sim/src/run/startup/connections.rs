@@ -49,7 +49,7 @@ fn works(cluster: &Cluster, at: usize, remote: &Remote) -> bool {
 /// Exchanges keepalives and probes, and notices closed connections.
 fn poll(cluster: &mut Cluster, at: usize, peer: NodeId) -> Option<()> {
     let open = cluster.machines[at].member()?.connections.iter();
-    let open = open.filter(|((to, _), it)| *to == peer && !cluster.silent.contains(&it.boot));
+    let open = open.filter(|((to, _), it)| *to == peer && !cluster.silent.contains_key(&it.boot));
     let open: Vec<_> = open.map(|((_, id), remote)| (*id, works(cluster, at, remote))).collect();
     let member = cluster.machines[at].member_mut()?;
     member.processes.tick(peer, Ticks(1));
@@ -71,8 +71,8 @@ fn poll(cluster: &mut Cluster, at: usize, peer: NodeId) -> Option<()> {
 }
 
 fn dial(cluster: &mut Cluster, at: usize, peer: NodeId) -> Option<()> {
+    let url = cluster.address_of(at, peer)?;
     let member = cluster.machines[at].member_mut()?;
-    let url = member.peers.get(&peer)?.machine;
     let to = if cluster.redirected == Some(url) { url + MACHINES } else { url };
     for output in step_link(member, peer, link::Input::Tick(Ticks(1))) {
         let link::Output::Dial { attempt, .. } = output else { continue };

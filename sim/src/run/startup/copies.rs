@@ -31,10 +31,7 @@ impl RunningCopies {
     /// Starts the copies, disturbs the cluster, and stops them again.
     pub fn run(&self, cluster: &mut Cluster, random: &mut Random) -> Check {
         for (at, data) in &self.directories {
-            let flags = Flags { force: self.force, ..cluster.machines[*at].flags.clone() };
-            let copy = &mut cluster.machines[at + MACHINES];
-            (copy.index, copy.data, copy.flags) = (*at, data.clone(), flags);
-            copy.start(Role::Outsider);
+            start_copy(cluster, *at, data.clone(), self.force);
         }
         cluster.redirected = self.redirected;
         if let Some(original) = self.redirected.and_then(|at| cluster.machines[at].member_mut()) {
@@ -62,4 +59,24 @@ impl RunningCopies {
             _ => cluster.machines[at + MACHINES].start(Role::Outsider),
         }
     }
+}
+
+/// Starts a joiner whose requests to `original` hang, so that it first meets a copy of that member.
+pub(super) fn join_beside_copy(cluster: &mut Cluster, joiner: usize, original: usize) -> Check {
+    start_copy(cluster, original, cluster.machines[original].data.clone(), false);
+    cluster.machines[joiner].start(Role::Member);
+    cluster.stalled = Some([joiner, original]);
+    cluster.pass(2 * ROUND)?;
+    cluster.stalled = None;
+    cluster.pass(ROUND)?;
+    cluster.machines[original + MACHINES].kill();
+    Ok(())
+}
+
+fn start_copy(cluster: &mut Cluster, original: usize, data: DataDirectory, force: bool) {
+    cluster.log(format_args!("n{} is a copy of n{}", original + MACHINES + 1, original + 1));
+    let flags = Flags { force, ..cluster.machines[original].flags.clone() };
+    let copy = &mut cluster.machines[original + MACHINES];
+    (copy.index, copy.data, copy.flags) = (original, data, flags);
+    copy.start(Role::Outsider);
 }

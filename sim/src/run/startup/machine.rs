@@ -55,6 +55,10 @@ pub(super) struct Machine {
     pub role: Role,
     pub partitioned: bool,
     pub interruption: Option<(Interruption, u64)>,
+    /// The ID that the last `member add` printed for it.
+    pub added_as: Option<NodeId>,
+    /// Whether a lagging peer has reported the ID of its removed predecessor instead.
+    pub got_former_id: bool,
     /// Changes with each start.
     fate: Fate,
 }
@@ -67,6 +71,20 @@ pub(super) fn listed(machine: usize, id: NodeId) -> Listed {
 pub(super) fn machine_of(member: &Listed) -> usize {
     let machine = member.peer_ur_ls[0].strip_prefix("sim://").and_then(|it| it.parse().ok());
     machine.expect("all URLs come from `listed`")
+}
+
+impl fmt::Display for Process {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Down => f.write_str("is stopped"),
+            Self::Starting(_) => f.write_str("is waiting for a peer that lists it"),
+            Self::Running(member) => write!(f, "runs in state {:?}", member.admission.state()),
+            Self::Rejected(Rejection { by, reason, .. }) => {
+                write!(f, "was rejected by member {by} ({})", reason.name())
+            }
+            Self::Failed(error) => write!(f, "exited with \"{error}\""),
+        }
+    }
 }
 
 impl Flags {
@@ -97,6 +115,8 @@ impl Machine {
             role: Role::Outsider,
             partitioned: false,
             interruption: None,
+            added_as: None,
+            got_former_id: false,
             fate: Fate::new(seed, "machine").of(index as u64),
         }
     }
@@ -154,9 +174,12 @@ impl Machine {
                     let found =
                         reports.iter().find_map(|it| Some((it.identify(own, is_advertised)?, it)));
                     let Some((identity, cluster)) = found else { return };
+                    self.got_former_id |= own.is_none() && self.added_as != Some(identity.member);
                     planner.cluster_found(identity, cluster.clone());
                 }
                 Ok(Step::Start(started)) => {
+                    self.got_former_id &=
+                        self.flags.existing && self.added_as != Some(started.wal.identity.member);
                     let member = Member::new(*started, self.fate.number().max(1));
                     log(format_args!(
                         "starts as member {}: {:?}",

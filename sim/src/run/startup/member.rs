@@ -45,6 +45,8 @@ pub(super) struct Member {
     requests: u64,
     puts: BTreeMap<RequestId, Bytes>,
     age: u64,
+    /// Whether it learned the voters from a peer.
+    was_added: bool,
 }
 
 /// A peer that the member dials.
@@ -102,6 +104,7 @@ impl Member {
             requests: 0,
             puts: BTreeMap::new(),
             age: 0,
+            was_added: started.voters.is_some(),
         };
         member.follow(&started.members);
         member
@@ -109,6 +112,11 @@ impl Member {
 
     pub fn has_leader(&self) -> bool {
         self.consensus.view().leader.is_some()
+    }
+
+    pub fn polls_voters(&self) -> bool {
+        let is_joining = self.admission.state() == AdmissionState::Joining;
+        self.was_added && is_joining && (self.age + 1).is_multiple_of(100)
     }
 
     pub fn propose(&mut self, action: Action) -> RequestId {

@@ -5,29 +5,26 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use bytes::Bytes;
-use quorate_core::api::etcdserverpb::{Member as Listed, RangeRequest};
+use quorate_core::api::etcdserverpb::Member as Listed;
 use quorate_core::api::wire::member_change::Change;
-use quorate_core::api::wire::{MemberChange, command};
-use quorate_core::quorum::Configuration;
 use quorate_core::random::Random;
-use quorate_core::store::{Step as RangeStep, Store};
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wal::Identity;
 
-use super::backup;
+use super::backup::{self, Backup};
 use super::cluster::{Check, Cluster};
-use super::copies::RunningCopies;
+use super::copies::{RunningCopies, join_beside_copy};
+use super::lost_backend::LostBackend;
 use super::machine::{Flags, Process, Role, listed};
 use super::member::{BACKEND_LAG, Member};
 use super::plan::{Action, MACHINES, StartupPlan, Step};
+use super::settling::{Pending, contains};
 use super::stale::{StaleStart, check_stays_rejected};
+use super::validation::Outline;
 use crate::base::ids::id;
 use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
 use crate::env::data_directory::DataDirectory;
-
-/// Ticks between two checks of whether the cluster has settled, and how many checks it may take.
-const POLL: (u64, u64) = (5, 200);
 
 pub(super) struct Operator {
     cluster: Cluster,
@@ -40,8 +37,14 @@ pub(super) struct Operator {
     generation: u64,
     last_id: u64,
     copies: BTreeMap<usize, DirectoryCopy>,
-    /// The last backup, and the acknowledged keys in it.
-    backup: Option<(Bytes, Vec<Bytes>)>,
+    /// The result of the last `backup` step.
+    backup: Option<Backup>,
+    /// A backup from just before the steps that may lose the only backend.
+    recent_backup: Option<Backup>,
+    /// The overlap of the current step.
+    overlap: Option<u64>,
+    pending: Pending,
+    lost_backend: Option<LostBackend>,
 }
 
 struct DirectoryCopy {
@@ -63,49 +66,77 @@ impl Operator {
             last_id: 0x100,
             copies: BTreeMap::new(),
             backup: None,
+            recent_backup: None,
+            overlap: None,
+            pending: Pending::default(),
+            lost_backend: None,
         };
         operator.rebuild()?;
+        let mut outline = Outline::new(plan.members);
         for step in &plan.steps {
             operator.cluster.log(format_args!("step {step}"));
-            operator.cluster.machines.iter_mut().for_each(|it| it.interruption = step.interruption);
+            if let Some(reason) = outline.skips(*step) {
+                operator.skip(&reason)?;
+                continue;
+            }
+            operator.prepare(*step, outline.is_settled());
             operator.take(*step)?;
+            outline.apply(*step);
         }
         Ok(())
+    }
+
+    fn prepare(&mut self, step: Step, is_settled: bool) {
+        self.overlap = step.overlap;
+        if is_settled || step.interruption.is_some() {
+            self.cluster.machines.iter_mut().for_each(|it| it.interruption = step.interruption);
+        }
+        if is_settled && (step.overlap.is_some() || step.action.loses_backend()) {
+            self.recent_backup = self.members.keys().next().map(|at| self.back_up(*at));
+        }
     }
 
     fn take(&mut self, step: Step) -> Check {
         let at = step.machine;
         match (step.action, self.members.get_mut(&at)) {
             (Action::Rebuild, _) => self.rebuild(),
-            (Action::Restore, _) => self.restore(at + 1),
+            (Action::Restore, _) => {
+                let backup = self.backup.clone().expect("without a backup, the step is skipped");
+                self.restore(backup, &Flags::bootstrap(at + 1))
+            }
             (Action::Outage, _) => {
-                for at in self.members.keys() {
-                    self.cluster.machines[*at].lose_power();
-                    self.cluster.machines[*at].start(Role::Member);
+                for at in self.machines_in_use() {
+                    let machine = &mut self.cluster.machines[at];
+                    machine.lose_power();
+                    machine.start(machine.role);
                 }
                 self.settle(None)
             }
-            (Action::Add | Action::AddLearner, None) => {
+            (Action::Add, None) | (Action::AddLearner, _) => {
                 self.add(at, step.action == Action::AddLearner)
             }
-            (Action::Add, Some(member)) if member.is_learner => {
+            (Action::Add, Some(member)) => {
                 member.is_learner = false;
                 let promote = Change::Promote(member.id);
-                self.settle(Some(&promote))
+                self.settle(Some(promote))
             }
-            (_, None) | (Action::Add | Action::AddLearner, _) => Ok(()),
+            (Action::AddBesideCopy, _) => self.add_beside_copy(at),
             (Action::Remove | Action::Replace, _) => {
                 self.remove(at, step.action == Action::Replace)
             }
             (Action::Restart, _) => self.restart(at),
-            (Action::LoseBackend, _) => self.lose_backend(at),
+            (Action::LoseBackend | Action::LoseAnyBackend, _) => {
+                let peers = self.machines_in_use();
+                self.lost_backend = Some(LostBackend::inject(&mut self.cluster, at, peers));
+                self.settle(None)
+            }
             (Action::Force, _) => self.force(at, step.partitioned),
             (Action::Copy, _) => {
                 self.copies.insert(at, self.copy(at));
                 Ok(())
             }
             (Action::Backup, _) => {
-                self.backup = Some((backup::save(&self.member(at).store), self.applied_at(at)));
+                self.backup = Some(self.back_up(at));
                 Ok(())
             }
             (Action::EmptyDisk, _) => {
@@ -128,7 +159,7 @@ impl Operator {
             (Action::RunOldCopy, _) => {
                 let own = (self.generation, self.member(at).identity);
                 let copy = self.copies.get(&at).filter(|it| (it.generation, it.identity) == own);
-                let Some(copy) = copy else { return Ok(()) };
+                let Some(copy) = copy else { return self.skip("the copy has other IDs") };
                 self.run_copies(step, vec![(at, copy.data.clone())])
             }
             (Action::RunEmpty, _) => self.run_copies(step, vec![(at, DataDirectory::default())]),
@@ -138,59 +169,82 @@ impl Operator {
     fn rebuild(&mut self) -> Check {
         self.cluster.machines.iter_mut().for_each(|machine| machine.process = Process::Down);
         self.cluster.acknowledged.clear();
-        self.new_cluster(self.initial, |_, _| DataDirectory::default())
+        self.new_cluster(&Flags::bootstrap(self.initial), |_| DataDirectory::default())
     }
 
-    /// Old members on the other machines keep running until the new cluster serves.
-    fn restore(&mut self, count: usize) -> Check {
-        let Some((file, keys)) = self.backup.clone() else { return Ok(()) };
+    fn restore(&mut self, Backup { file, keys }: Backup, flags: &Flags) -> Check {
         self.cluster.acknowledged = keys;
         let cluster = ClusterId(self.generation << MACHINES);
-        self.new_cluster(count, |at, members| {
-            backup::restore(file.clone(), Identity { cluster, member: id(at) }, members)
+        self.new_cluster(flags, |at| {
+            backup::restore(file.clone(), Identity { cluster, member: id(at) }, flags.members())
         })
     }
 
-    fn new_cluster(
-        &mut self,
-        count: usize,
-        data: impl Fn(usize, Vec<Listed>) -> DataDirectory,
-    ) -> Check {
-        let flags = Flags::bootstrap(count);
+    /// The remedy that the server prints for a backend that no peer can replace: stop all members,
+    /// restore a recent backup on one, and add the others with empty directories.
+    fn restore_and_regrow(&mut self) -> Check {
+        let first = *self.voters().next().expect("the last voter is never removed").0;
+        let n = first + 1;
+        self.cluster
+            .log(format_args!("no peer can replace the backend; restoring a backup on n{n}"));
+        self.cluster.machines.iter_mut().for_each(|machine| machine.process = Process::Down);
+        let mut others = mem::take(&mut self.members).into_iter().filter(|(at, _)| *at != first);
+        let backup = self.recent_backup.take().expect("a backup precedes the loss");
+        self.restore(backup, &Flags { initial: vec![first], ..Flags::default() })?;
+        others.try_for_each(|(at, member)| self.add(at, member.is_learner))
+    }
+
+    /// Old members on the other machines keep running until the new cluster serves.
+    fn new_cluster(&mut self, flags: &Flags, data: impl Fn(usize) -> DataDirectory) -> Check {
         self.generation += 1;
-        self.members = flags.members().into_iter().enumerate().collect();
-        self.cluster.machines[count..].iter_mut().for_each(|machine| machine.role = Role::Outsider);
-        for machine in &mut self.cluster.machines[..count] {
-            (machine.data, machine.flags) = (data(machine.index, flags.members()), flags.clone());
+        self.members = flags.initial.iter().copied().zip(flags.members()).collect();
+        self.cluster.machines.iter_mut().for_each(|machine| machine.role = Role::Outsider);
+        for at in &flags.initial {
+            let machine = &mut self.cluster.machines[*at];
+            (machine.data, machine.flags) = (data(*at), flags.clone());
             machine.start(Role::Member);
         }
         self.settle(None)?;
-        self.cluster.machines[count..]
-            .iter_mut()
-            .for_each(|machine| machine.process = Process::Down);
+        let outsiders = self.cluster.machines.iter_mut().filter(|it| it.role == Role::Outsider);
+        outsiders.for_each(|machine| machine.process = Process::Down);
         Ok(())
     }
 
     fn add(&mut self, at: usize, is_learner: bool) -> Check {
+        self.announce(at, is_learner);
+        self.cluster.machines[at].start(Role::Member);
+        self.settle(None)
+    }
+
+    /// Runs `member add`, and gives the machine the flags that it prints.
+    fn announce(&mut self, at: usize, is_learner: bool) {
         self.last_id += 1;
         let member = Listed { is_learner, ..listed(at, NodeId(self.last_id)) };
         self.members.insert(at, member.clone());
+        let flags = Flags { initial: self.machines_in_use(), existing: true, force: false };
         let machine = &mut self.cluster.machines[at];
-        machine.data = DataDirectory::default();
-        machine.flags =
-            Flags { initial: self.members.keys().copied().collect(), existing: true, force: false };
-        machine.start(Role::Member);
-        self.settle(Some(&Change::Add(member)))
+        (machine.data, machine.flags) = (DataDirectory::default(), flags);
+        machine.added_as = Some(NodeId(member.id));
+        self.pending.changes.push(Change::Add(member));
+    }
+
+    /// If the joiner has recorded the copy, it rejects the original when that restarts.
+    fn add_beside_copy(&mut self, at: usize) -> Check {
+        let machines = self.machines_in_use();
+        let original = machines[self.random.below(machines.len() as u64) as usize];
+        self.announce(at, false);
+        // The copy dials the joiner only if its directory lists it.
+        self.pending.advance(&mut self.cluster, &self.members, BACKEND_LAG)?;
+        join_beside_copy(&mut self.cluster, at, original)?;
+        self.cluster.machines[original].start(Role::Member);
+        self.settle(None)
     }
 
     fn remove(&mut self, at: usize, add_again: bool) -> Check {
-        if self.other_voters(at) == 0 {
-            return Ok(());
-        }
         self.cluster.machines[at].role = Role::Outsider;
+        self.pending.leaving = Some(at);
         let remove = self.members.remove(&at).map(|member| Change::Remove(member.id));
-        self.settle(remove.as_ref())?;
-        self.bring_back_removed(at)?;
+        self.settle(remove)?;
         if add_again { self.add(at, false) } else { Ok(()) }
     }
 
@@ -198,7 +252,11 @@ impl Operator {
         self.cluster.machines[at].start(Role::Stale);
         self.cluster.pass(20)?;
         if self.cluster.machines[at].member().is_some() {
-            let what = format!("n{} was removed but does not exit", at + 1);
+            let what = format!(
+                "a removed member must exit: n{} still runs 0.2 s after a restart; expected its \
+                 peers to reject it",
+                at + 1
+            );
             return Violation::of(Invariant::Membership, what);
         }
         check_stays_rejected(&mut self.cluster, at)?;
@@ -210,21 +268,6 @@ impl Operator {
         self.cluster.machines[at].flags.force = false;
         self.cluster.machines[at].start(Role::Member);
         self.settle(None)
-    }
-
-    /// For this start, `--initial-cluster` names the current members, as the manual advises.
-    fn lose_backend(&mut self, at: usize) -> Check {
-        if self.other_voters(at) == 0 {
-            return Ok(());
-        }
-        let machine = &mut self.cluster.machines[at];
-        machine.data.store = Default::default();
-        let initial =
-            mem::replace(&mut machine.flags.initial, self.members.keys().copied().collect());
-        machine.start(Role::Member);
-        self.settle(None)?;
-        self.cluster.machines[at].flags.initial = initial;
-        Ok(())
     }
 
     /// If `lagging`, the member first misses the addition of a voter.
@@ -282,9 +325,6 @@ impl Operator {
     }
 
     fn empty_disk(&mut self, Step { machine: at, partitioned, .. }: Step, flags: Flags) -> Check {
-        if !flags.initial.contains(&at) {
-            return Ok(());
-        }
         let (current, new) = (self.member(at).identity, flags.identity(at));
         let is_related =
             new.cluster == current.cluster || (new.member == current.member && !partitioned);
@@ -297,7 +337,7 @@ impl Operator {
     }
 
     fn old_disk(&mut self, Step { machine: at, partitioned, .. }: Step) -> Check {
-        let (Some(copy), member) = (self.copies.get(&at), self.member(at)) else { return Ok(()) };
+        let (copy, member) = (&self.copies[&at], self.member(at));
         let has_voters = self.other_voters(at) > 0;
         let is_detectable = copy.generation == self.generation;
         // The cases that are skipped are documented limitations.
@@ -311,72 +351,62 @@ impl Operator {
         };
         let (data, flags) = (copy.data.clone(), self.flags_without_force(at));
         let stale = StaleStart { data, flags, partitioned, is_detectable };
-        if applies { self.start_stale(at, stale) } else { Ok(()) }
+        if applies {
+            self.start_stale(at, stale)
+        } else {
+            self.skip("no peer has evidence against the copy")
+        }
     }
 
     fn wrong_disk(&mut self, at: usize) -> Check {
-        let Some(other) = self.members.keys().copied().find(|it| *it != at) else { return Ok(()) };
+        let other = *self.members.keys().find(|it| **it != at).expect("it has a peer");
         let (data, flags) = (self.copy(other).data, self.flags_without_force(at));
         self.start_stale(at, StaleStart { data, flags, partitioned: false, is_detectable: true })
     }
 
     fn start_stale(&mut self, at: usize, stale: StaleStart) -> Check {
-        if self.members.len() == 1 {
-            return Ok(());
-        }
         // After the longer downtimes, the peers have backed off as far as they ever do.
         let (current, downtime) = (self.member(at).identity, self.random.below(15).pow(2));
         stale.run(&mut self.cluster, at, current, downtime)?;
         self.settle(None)
     }
 
-    /// Waits until the expected members are connected, agree on the membership, have all writes
-    /// acknowledged so far, and have acknowledged a new one. Retries `change` meanwhile.
-    fn settle(&mut self, change: Option<&Change>) -> Check {
-        let before = self.cluster.acknowledged.len();
-        let reachable = self.members.keys().filter(|at| !self.cluster.machines[**at].partitioned);
-        let reachable: Vec<usize> = reachable.copied().collect();
-        for poll in 0..POLL.1 {
-            let via =
-                self.cluster.machines[reachable[poll as usize % reachable.len()]].member_mut();
-            if let Some((member, change)) = via.filter(|it| it.has_leader()).zip(change.cloned()) {
-                let change =
-                    MemberChange { change: Some(change), most_learners: 3, ..Default::default() };
-                member.propose(command::Action::MemberChange(change));
-            }
-            self.cluster.pass(POLL.0)?;
-            let Some(new) = self.cluster.acknowledged.get(before) else { continue };
-            if reachable.iter().all(|at| self.is_settled(*at, &reachable, new)) {
-                return self.check_writes(&reachable, before);
-            }
+    /// Requests `change`, and waits for the effects of all steps so far. If the next step overlaps
+    /// this one, waits only until that step begins.
+    fn settle(&mut self, change: Option<Change>) -> Check {
+        self.pending.changes.extend(change);
+        if let Some(ticks) = self.overlap.take() {
+            return self.pending.advance(&mut self.cluster, &self.members, ticks);
         }
-        Violation::of(Invariant::Liveness, "the expected members do not all serve".to_owned())
+        let pending = mem::take(&mut self.pending);
+        let settled = pending.settle(&mut self.cluster, &self.members);
+        if let Some(lost) = self.lost_backend.take() {
+            let is_stuck = settled.as_ref().is_err_and(|it| it.invariant == Invariant::Liveness);
+            if is_stuck && !lost.has_source(&self.cluster) {
+                lost.check_unchanged(&self.cluster)?;
+                return self.restore_and_regrow();
+            }
+            lost.reset_flags(&mut self.cluster);
+        }
+        settled?;
+        pending.leaving.map_or(Ok(()), |at| self.bring_back_removed(at))
     }
 
-    fn is_settled(&self, at: usize, peers: &[usize], key: &Bytes) -> bool {
-        let Some(Member { store, .. }) = self.cluster.machines[at].member() else { return false };
-        *store.configuration() == Configuration::of(self.voters().map(|(_, it)| NodeId(it.id)))
-            && store.members().len() == self.members.len()
-            && self.members.values().all(|member| store.has_published(NodeId(member.id)))
-            && peers.iter().all(|peer| *peer == at || self.cluster.has_dialed(at, *peer))
-            && contains(store, key)
-    }
-
-    fn check_writes(&mut self, machines: &[usize], count: usize) -> Check {
-        // A lagging member may acknowledge an earlier write after a later one.
-        self.cluster.pass(2 * POLL.0)?;
-        for at in machines {
-            let mut keys = self.cluster.acknowledged[..count].iter();
-            if let Some(key) = keys.find(|key| !contains(&self.member(*at).store, key)) {
-                let what = format!("n{} lacks the acknowledged write of {key:?}", at + 1);
-                return Violation::of(Invariant::Durability, what);
-            }
-        }
+    fn skip(&mut self, reason: &str) -> Check {
+        self.cluster.log(format_args!("the step is skipped: {reason}"));
         Ok(())
+    }
+
+    fn back_up(&self, at: usize) -> Backup {
+        Backup { file: backup::save(&self.member(at).store), keys: self.applied_at(at) }
     }
 
     fn member(&self, at: usize) -> &Member {
         self.cluster.machines[at].member().expect("all members run between two steps")
+    }
+
+    fn machines_in_use(&self) -> Vec<usize> {
+        self.members.keys().copied().chain(self.pending.leaving).collect()
     }
 
     fn flags_without_force(&self, at: usize) -> Flags {
@@ -396,9 +426,4 @@ impl Operator {
     fn other_voters(&self, at: usize) -> usize {
         self.voters().filter(|(machine, _)| **machine != at).count()
     }
-}
-
-fn contains(store: &Store, key: &Bytes) -> bool {
-    let request = RangeRequest { key: key.clone(), ..Default::default() };
-    matches!(store.range(&request, None, usize::MAX), Ok(RangeStep::Done(found)) if found.count == 1)
 }

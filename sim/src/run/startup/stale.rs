@@ -41,7 +41,11 @@ impl StaleStart {
         // Under a former ID it may reach no peer, and wait harmlessly for a quorum.
         let running = cluster.machines[at].member().filter(|_| self.is_detectable);
         if running.is_some_and(|member| member.identity == current || member.has_leader()) {
-            let what = format!("split brain: n{} is stale, and does not exit", at + 1);
+            let what = format!(
+                "split brain: a stale member must exit, but n{} still runs after {OBSERVED} ticks \
+                 beside its peers; expected them to reject it",
+                at + 1
+            );
             return Violation::of(Invariant::ElectionSafety, what);
         }
         check_stays_rejected(cluster, at)?;
@@ -65,7 +69,11 @@ pub(super) fn check_stays_rejected(cluster: &mut Cluster, at: usize) -> Check {
         .member()
         .is_some_and(|it| it.admission.state() != AdmissionState::Joining)
     {
-        let what = format!("n{} was rejected but rejoins after a restart", at + 1);
+        let what = format!(
+            "a rejected member must stay rejected: after a power loss, n{} {}; expected it to exit",
+            at + 1,
+            cluster.machines[at].process
+        );
         return Violation::of(Invariant::Durability, what);
     }
     Ok(())
