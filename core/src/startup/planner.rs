@@ -332,7 +332,10 @@ impl Planner {
         }
         if state.members.is_empty() && !(self.forces() && force::has_data(&state.wal)) {
             let Some((_, cluster)) = self.cluster.take() else {
-                let own = (!is_empty).then_some(identity);
+                // A lagging peer may list a removed member with the same URLs. Once peers have
+                // recorded this directory, emptying it would no longer fix that error.
+                let is_recorded = state.roster.has_joined() || state.roster.has_peers();
+                let own = (!is_empty || is_recorded).then_some(identity);
                 let find = Step::FindCluster { own, corruption: None };
                 return Ok((Phase::CheckMembers(state), Some(find)));
             };

@@ -151,7 +151,8 @@ impl Outcome {
         let first = self.applied.max(1);
         let Some(latest) = (first..=self.last).rfind(|index| history.lists_own(*index)) else {
             fail_if(forces, "Mismatch")?;
-            let search = if self.last == 0 { "SearchByUrl" } else { "SearchById" };
+            let is_recorded = self.has_joined || scenario.identity == IdentityFile::Joining;
+            let search = if self.last == 0 && !is_recorded { "SearchByUrl" } else { "SearchById" };
             self.events.extend((scenario.wal != WalState::Missing).then_some(search));
             self.is_unlisted = true;
             return Ok(());

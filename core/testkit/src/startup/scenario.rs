@@ -35,6 +35,8 @@ pub enum WalState {
 pub enum IdentityFile {
     Missing,
     NotJoined,
+    /// One peer has accepted its join request.
+    Joining,
     Joined,
     Rejected,
     Corrupted,
@@ -90,7 +92,7 @@ impl Scenario {
         let applied = mostly(random, applied, 3, &[0, 0, base.max(1) - 1, LENGTH.min(last + 1)]);
         let damage = [Health::Corrupted, Health::Corrupted, Health::Unreadable];
         let backend = mostly(random, Health::Intact, 8, &damage);
-        let new = *pick(random, &[File::Missing, File::NotJoined]);
+        let new = *pick(random, &[File::Missing, File::NotJoined, File::Joining]);
         let unreadable = *pick(random, &[File::Corrupted, File::LaterFormat]);
         let identities = [new, new, File::Joined, File::Rejected, File::Rejected, unreadable];
         let owners = [None, None, None, Some((IDENTITY.cluster, 0xb)), Some((OTHER_CLUSTER, 0xa))];
@@ -191,6 +193,7 @@ impl Scenario {
             IdentityFile::Missing => return,
             IdentityFile::NotJoined | IdentityFile::LaterFormat => "",
             IdentityFile::Joined | IdentityFile::Corrupted => " joined\nfrom a later release",
+            IdentityFile::Joining => "\nmember 2 e2 1 8 joined",
             IdentityFile::Rejected => " joined\nrejected 2 copy",
         };
         let format = 1 + u8::from(self.identity == IdentityFile::LaterFormat);
