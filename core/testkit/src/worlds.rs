@@ -41,7 +41,7 @@ pub const CATALOG: &[Entry] = &[
     },
     Entry {
         world: ("MVCC history", |seed| _ = store::history::run(seed, 60)),
-        guarantee: "transactions, reads and events match the full history, across compactions and restarts",
+        guarantee: "reads and events match the history of writes, across compactions and restarts",
     },
     Entry {
         world: ("keyspace", |seed| store::keyspace::run_on_few(seed, 50, 2)),
@@ -85,7 +85,7 @@ pub const CATALOG: &[Entry] = &[
     },
     Entry {
         world: ("proxy cache", |seed| {
-            _ = (proxy::cache::world(seed, 200), proxy::cache::transactions(seed))
+            _ = (proxy::cache::world(seed, 200), proxy::cache::transactions(seed));
         }),
         guarantee: "a cached response is one that a member could have returned",
     },

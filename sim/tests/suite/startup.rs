@@ -150,7 +150,8 @@ fn an_overlapping_step_begins_before_the_cluster_settles() {
 #[test]
 fn a_sole_voter_that_loses_its_backend_recovers_as_documented() {
     let (fetch, restore, skip) = ("fetches the keyspace", "restoring a backup", "skipped");
-    let compacted = "restart 1; ".repeat(20);
+    // The WAL of a restored member lacks the entries in the backup.
+    let compacted = "backup 1; restore 1; ";
     for (lines, expected) in [
         // The WAL still has all entries.
         ("lose-any-backend 1".to_owned(), None),

@@ -11,8 +11,8 @@
 //! - A stale member beside reachable peers acknowledges no write, exits, and stays rejected.
 //! - A second process with the ID of a running member leaves that member able to restart.
 //! - No other member exits or fails to start, wherever its startup was interrupted.
-//! - After each step or group of overlapping steps, exactly the expected members serve, and each has
-//!   all acknowledged writes.
+//! - After each step or group of overlapping steps, exactly the expected members serve, and each
+//!   has all acknowledged writes.
 //! - A lost backend is replaced if the WAL or a peer has its data. Otherwise a restore works.
 
 mod backup;
