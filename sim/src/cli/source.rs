@@ -72,10 +72,7 @@ impl Source {
 
     /// Prints warnings about the plan file.
     pub fn warn(&self, warnings: &[String]) {
-        let Some(file) = &self.plan else { return };
-        for warning in first_messages(&warnings.join("\n")).lines() {
-            eprintln!("warning: {}: {warning}", file.display());
-        }
+        self.plan.iter().for_each(|file| warn(file, warnings));
     }
 
     pub fn origin(&self) -> Origin {
@@ -101,6 +98,12 @@ pub fn read_text(file: &Path) -> Result<String, CliError> {
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
         bytes => String::from_utf8_lossy(bytes).into_owned(),
     })
+}
+
+pub fn warn(file: &Path, warnings: &[String]) {
+    for warning in first_messages(&warnings.join("\n")).lines() {
+        eprintln!("warning: {}: {warning}", file.display());
+    }
 }
 
 fn first_messages(all: &str) -> String {

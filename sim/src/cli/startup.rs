@@ -13,7 +13,7 @@ use quorate_sim::run::Engine;
 use quorate_sim::run::startup::StartupPlan;
 use quorate_sim::search::origin::{Origin, bug_variable};
 
-use super::source::read_text;
+use super::source::{read_text, warn};
 use crate::{Answer, check_build, file_error, show};
 
 #[derive(Args)]
@@ -51,7 +51,9 @@ pub fn startup(args: &StartupArgs) -> Answer {
         holds(args, &plan, &variable, Some(Box::new(|line| say!("{line}"))))
     };
     let held = if let Some(file) = plan {
-        let plan: StartupPlan = read_text(file)?.parse().map_err(|it| file_error(file, &it))?;
+        let parsed = StartupPlan::parse_with_warnings(&read_text(file)?);
+        let (plan, warnings) = parsed.map_err(|error| file_error(file, &error))?;
+        warn(file, &warnings);
         replay(plan, Origin::File(file.clone()).to_string())?
     } else if let Some(seed) = seed {
         replay(StartupPlan::draw(*seed), format!("SEED={seed}"))?
