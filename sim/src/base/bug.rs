@@ -2,6 +2,7 @@
 //!
 //! Every build knows their names, but only the one that `quorate-bugs` makes contains their code.
 
+use std::cell::Cell;
 use std::fmt;
 use std::str::FromStr;
 
@@ -23,6 +24,10 @@ struct Entry {
 
 /// The bugs of the core's released enum come first, in its order.
 static CATALOG: &[Entry] = include!(concat!(env!("OUT_DIR"), "/bugs.rs"));
+
+thread_local! {
+    static ACTIVE: Cell<Option<Bug>> = const { Cell::new(None) };
+}
 
 impl Bug {
     /// All bugs, except for the wrong solutions to the exercises.
@@ -79,11 +84,21 @@ impl Bug {
     }
 
     /// Makes `bug` the only active one on this thread, in a build that contains the bugs.
-    #[cfg_attr(not(planted), expect(unused_variables))]
     pub fn activate(bug: Option<Self>) {
+        ACTIVE.set(bug);
         #[cfg(planted)]
         crate::switch::activate(bug.map(Self::name));
     }
+
+    pub(crate) fn active() -> Option<Self> {
+        ACTIVE.get()
+    }
+}
+
+/// The make variable that enables a bug, after a space.
+#[must_use]
+pub fn bug_variable(planted: Option<Bug>) -> String {
+    planted.map_or_else(String::new, |bug| format!(" BUG={bug}"))
 }
 
 impl FromStr for Bug {

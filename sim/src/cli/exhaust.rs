@@ -4,11 +4,10 @@ use std::time::Instant;
 use std::{fs, thread};
 
 use clap::Args;
-use quorate_sim::base::bug::Bug;
+use quorate_sim::base::bug::{Bug, bug_variable};
 use quorate_sim::report::summary::Summary;
 use quorate_sim::run::Engine;
 use quorate_sim::search::model_check::{Bounds, UNSOUND, search};
-use quorate_sim::search::origin::bug_variable;
 use quorate_sim::search::parallel::in_order;
 
 use crate::{Answer, CliError, check_build};

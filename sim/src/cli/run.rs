@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_sim::base::bug::Bug;
+use quorate_sim::base::bug::{Bug, bug_variable};
 use quorate_sim::base::trace::Reader;
 use quorate_sim::plan::text::Format;
 use quorate_sim::plan::types::Plan;
@@ -14,7 +14,7 @@ use quorate_sim::report::summary::{Replay, Summary};
 use quorate_sim::run::simulate_cluster;
 use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
 use quorate_sim::run::{Engine, Outcome};
-use quorate_sim::search::origin::{Origin, bug_variable};
+use quorate_sim::search::origin::Origin;
 
 use super::source::Source;
 use crate::{Answer, CliError, check_build, file_error, show};

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate_sim::base::bug::Bug;
+use quorate_sim::base::bug::{Bug, bug_variable};
 use quorate_sim::plan::text::Format;
 use quorate_sim::plan::types::Plan;
 use quorate_sim::report::summary::Replay;
 use quorate_sim::run::Engine;
 use quorate_sim::run::small_worlds::WorldFailure;
-use quorate_sim::search::origin::{Origin, bug_variable};
+use quorate_sim::search::origin::Origin;
 use quorate_sim::search::shrink::{Budget, Shrunk, Size, shrink};
 use quorate_sim::search::sweep::Failure;
 

@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_sim::base::bug::Bug;
+use quorate_sim::base::bug::{Bug, bug_variable};
 use quorate_sim::base::trace::Reader;
 use quorate_sim::report::page::Recorder;
 use quorate_sim::report::summary::Summary;
 use quorate_sim::run::Engine;
 use quorate_sim::run::startup::StartupPlan;
-use quorate_sim::search::origin::{Origin, bug_variable};
+use quorate_sim::search::origin::Origin;
 
 use super::source::{read_text, warn};
 use crate::{Answer, check_build, file_error, show};
@@ -83,6 +83,6 @@ fn holds(args: &StartupArgs, plan: &StartupPlan, variable: &str, reader: Option<
     };
     let violation = shrunk.run(Some(recorder.reader(None))).err().unwrap_or(violation);
     let next = format!("make startup {variables}{}", bug_variable(args.bug));
-    show(&Summary::of_steps(&violation, &recorder.take(), next).as_comments());
+    show(&Summary::of_startup(&shrunk, &violation, &recorder.take(), next).as_comments());
     Ok(false)
 }

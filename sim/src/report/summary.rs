@@ -7,12 +7,13 @@ use std::fmt;
 
 use super::events::{Event, Subjects};
 use super::page::Recorder;
-use crate::base::bug::Bug;
+use crate::base::bug::{Bug, bug_variable};
 use crate::base::violation::Violation;
 use crate::plan::types::{Plan, Settings};
 use crate::run::small_worlds::{SmallWorld, WorldFailure};
+use crate::run::startup::StartupPlan;
 use crate::run::{Engine, Outcome, simulate_cluster};
-use crate::search::origin::{Origin, bug_variable};
+use crate::search::origin::Origin;
 use crate::search::shrink::Size;
 use crate::search::sweep::{Failure, Tally};
 
@@ -74,7 +75,7 @@ impl Replay {
         let events = trace.iter().filter_map(|line| Event::parse(line));
         let events: Vec<Event<'_>> = events.take_while(|event| event.at <= until).collect();
 
-        let mut summary = Summary::new(violation, &actual, self.next_command());
+        let mut summary = Summary::new(guarantee(violation), &actual, self.next_command());
         let settings = self.plan.settings.differences(&Settings::DEFAULT);
         let settings: Vec<String> =
             settings.iter().map(|it| it.line(&self.plan.settings)).collect();
@@ -110,6 +111,10 @@ impl From<&Failure> for Replay {
     }
 }
 
+fn guarantee(violation: &Violation) -> (&'static str, &'static str) {
+    (violation.invariant.name(), violation.invariant.guarantee())
+}
+
 /// The first two paragraphs of an explanation: the anomaly, and the operations that prove it.
 fn conflict(explanation: &str) -> String {
     let paragraphs: Vec<&str> = explanation.split("\n\n").take(2).collect();
@@ -117,21 +122,43 @@ fn conflict(explanation: &str) -> String {
 }
 
 impl Summary {
-    fn new(violation: &Violation, actual: &str, next: String) -> Self {
+    fn new((name, expected): (&str, &str), actual: &str, next: String) -> Self {
         let mut summary = Self { lines: vec!["=== Failure summary ===".to_owned()], next };
-        summary.paragraph("Guarantee:", violation.invariant.name(), 1);
-        summary.paragraph("Expected:", violation.invariant.guarantee(), 2);
+        summary.paragraph("Guarantee:", name, 1);
+        summary.paragraph("Expected:", expected, 2);
         summary.paragraph("Actual:", actual, 10);
         summary
     }
 
-    /// Summarizes a simulation that is a list of steps: a startup plan, or a model checker's path.
+    /// Summarizes the path to a violation that the model checker found.
     #[must_use]
     pub fn of_steps(violation: &Violation, steps: &[String], next: String) -> Self {
-        let mut summary = Self::new(violation, &violation.what, next);
-        let last = &steps[steps.len().saturating_sub(summary.remaining())..];
-        summary.list(format!("Last {} of {} steps:", last.len(), steps.len()), last);
-        summary
+        Self::new(guarantee(violation), &violation.what, next).with_steps(steps)
+    }
+
+    /// Summarizes the failure of a startup plan, whose steps are its faults.
+    #[must_use]
+    pub fn of_startup(
+        plan: &StartupPlan,
+        violation: &Violation,
+        trace: &[String],
+        next: String,
+    ) -> Self {
+        let world = SmallWorld::Startup;
+        let guarantee = world.guarantee().map_or(guarantee(violation), |it| (world.name(), it));
+        let mut summary = Self::new(guarantee, &violation.what, next);
+        summary.paragraph(
+            "Plan:",
+            &plan.to_string().lines().skip(1).collect::<Vec<_>>().join(", "),
+            5,
+        );
+        summary.with_steps(trace)
+    }
+
+    fn with_steps(mut self, steps: &[String]) -> Self {
+        let last = &steps[steps.len().saturating_sub(self.remaining())..];
+        self.list(format!("Last {} of {} steps:", last.len(), steps.len()), last);
+        self
     }
 
     /// Summarizes the failure of a seed's small world.
@@ -142,7 +169,9 @@ impl Summary {
             SmallWorld::Model(_) => format!("make sim SEED={seed} WORLD='{name}'{bug}"),
             SmallWorld::Startup => format!("make startup SEED={seed}{bug}"),
         };
-        Self::of_steps(&failure.violation, &failure.steps, next)
+        let guarantee =
+            failure.world.guarantee().map_or(guarantee(&failure.violation), |it| (name, it));
+        Self::new(guarantee, failure.actual(), next).with_steps(&failure.steps)
     }
 
     /// Replaces the next command.

@@ -12,13 +12,17 @@ use std::sync::mpsc;
 use quorate_testkit::narration::{NEW_RUN, with_reader};
 use quorate_testkit::worlds::{CATALOG, World};
 
-use crate::base::bug::Bug;
+use crate::base::bug::{Bug, bug_variable};
 use crate::base::trace::Reader;
 use crate::base::violation::{Invariant, Violation};
 use crate::base::{panics, watchdog};
 use crate::plan::types::Plan;
 use crate::run::has_small_worlds;
 use crate::run::startup::StartupPlan;
+
+/// In a verdict, these precede and follow what the world observed.
+const VIOLATED: &str = "\n  violated: ";
+const SHRINK: &str = "\n  shrink: make startup";
 
 /// A simulation that is independent of the cluster.
 #[derive(Clone, Copy, Debug)]
@@ -98,13 +102,14 @@ impl SmallWorld {
                 if let Some(reader) = &mut reader {
                     plan.to_string().lines().for_each(reader);
                 }
-                plan.run(reader)
-                    .map_err(|it| format!("{}\n  shrink: make startup SEED={seed}", it.what))
+                plan.run(reader).map_err(|it| {
+                    format!("{}{SHRINK} SEED={seed}{}", it.what, bug_variable(Bug::active()))
+                })
             }
         };
         result.or_else(|found| {
             let guarantee =
-                self.guarantee().map(|it| format!("{it}\n  violated: ")).unwrap_or_default();
+                self.guarantee().map(|it| format!("{it}{VIOLATED}")).unwrap_or_default();
             Violation::of(Invariant::SmallWorlds, format!("{}: {guarantee}{found}", self.name()))
         })
     }
@@ -123,8 +128,9 @@ impl WorldFailure {
     pub fn find(worlds: impl IntoIterator<Item = SmallWorld>, seed: u64) -> Option<Self> {
         let (world, violation) = worlds.into_iter().find_map(|world| {
             let name = world.name();
+            let bug = bug_variable(Bug::active());
             let _guard = watchdog::watch(move |violation| {
-                format!("{name}: {violation}\n  replay: make sim SEED={seed} WORLD='{name}'")
+                format!("{name}: {violation}\n  replay: make sim SEED={seed} WORLD='{name}'{bug}")
             });
             Some((world, world.run(seed, None).err()?))
         })?;
@@ -136,6 +142,13 @@ impl WorldFailure {
         // Earlier runs of the world passed, and share no state with the last one.
         steps.drain(..steps.iter().rposition(|step| step.starts_with(NEW_RUN)).unwrap_or(0));
         Some(Self { world, violation, steps })
+    }
+
+    /// What the world observed, without its guarantee and commands.
+    pub(crate) fn actual(&self) -> &str {
+        let what = self.violation.what.as_str();
+        let what = what.split_once(VIOLATED).map_or(what, |(_, rest)| rest);
+        what.split_once(SHRINK).map_or(what, |(actual, _)| actual)
     }
 
     /// An HTML page with the verdict, the `command` that reproduces it, and the steps.

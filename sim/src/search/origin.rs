@@ -3,7 +3,6 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::base::bug::Bug;
 use crate::plan::generator::Generator;
 
 /// The source of a plan.
@@ -32,10 +31,4 @@ impl fmt::Display for Origin {
             }
         }
     }
-}
-
-/// The make variable that enables a bug, after a space.
-#[must_use]
-pub fn bug_variable(planted: Option<Bug>) -> String {
-    planted.map_or_else(String::new, |bug| format!(" BUG={bug}"))
 }

@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-use super::origin::{Origin, bug_variable};
-use crate::base::bug::Bug;
+use super::origin::Origin;
+use crate::base::bug::{Bug, bug_variable};
 use crate::base::counters::Counters;
 use crate::base::fate::mix;
 use crate::base::time::Micros;

@@ -29,13 +29,13 @@ use std::{fs, io};
 
 use quorate_core::random::Random;
 
-use crate::base::bug::Bug;
+use crate::base::bug::{Bug, bug_variable};
 use crate::base::fate::fold;
 use crate::base::violation::Violation;
 use crate::plan::generator::{Density, Generator};
 use crate::plan::text::Format;
 use crate::plan::types::Plan;
-use crate::search::origin::{Origin, bug_variable};
+use crate::search::origin::Origin;
 use crate::search::parallel::in_order;
 use crate::search::shrink::Budget;
 use choice::Choice;
