@@ -43,6 +43,7 @@ mod import;
 mod inline_apply;
 mod lease;
 mod load;
+mod loads;
 mod members;
 mod mvcc;
 mod operation;
@@ -78,6 +79,7 @@ pub use self::image::{Batch, Image};
 pub use self::inline_apply::are_brief;
 pub use self::lease::Span;
 pub use self::load::Loader;
+pub use self::loads::{CacheBypass, LoadQueue, QueuedLoad};
 pub(crate) use self::mvcc::Selection;
 pub use self::mvcc::{
     Archive, Cursor, Detail, Events, Found, FoundTxn, Freeze, HashCursor, HashStep, InParts, Kind,

@@ -1,62 +1,52 @@
 //! Reads evicted values for clients, without holding the store or a runtime worker.
 //!
-//! Most loads hit the page cache, and take less time than waking a thread. So one blocking thread
-//! serves all that are queued. A load that has not started soon gets another thread, so that a slow
-//! read does not hold up other clients.
+//! The core's [`LoadQueue`] decides when a blocking thread starts, and which load it runs.
 
-use std::collections::VecDeque;
 use std::mem;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::api::Unavailable;
-use quorate_core::store::Values;
+use quorate_core::store::{CacheBypass, LoadQueue, Values};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::StoreMut;
 use crate::supervisor::PanicGuard;
 
-/// How long a load waits for a busy thread.
-const MAX_QUEUE_TIME: Duration = Duration::from_millis(5);
 /// Bounds the memory of threads, and leaves the rest of the blocking pool to other work.
-const MAX_THREADS: usize = 64;
-/// The loads that bypass a full cache after each admission. Admission needs the write lock, and a
-/// frequently read value soon gets its turn.
-const BYPASSES: u8 = 7;
+const MAX_THREADS: NonZeroUsize = NonZeroUsize::new(64).expect("it is not zero");
+
+type Queue = LoadQueue<(Values, oneshot::Sender<Values>)>;
 
 /// The loads of one member's clients.
-#[derive(Default)]
 pub struct Loads {
     queue: Arc<Mutex<Queue>>,
-    bypasses: AtomicU8,
+    bypass: CacheBypass,
 }
 
-#[derive(Default)]
-struct Queue {
-    waiting: VecDeque<(Values, oneshot::Sender<Values>)>,
-    /// The number of loads that have left `waiting`.
-    started: usize,
-    threads: usize,
+impl Default for Loads {
+    fn default() -> Self {
+        let queue = Arc::new(Mutex::new(Queue::new(MAX_THREADS)));
+        Self { queue, bypass: CacheBypass::default() }
+    }
 }
 
 impl Loads {
     /// Loads the values that the last step requested.
     pub async fn load(&self, values: &mut Values) -> Result<(), Unavailable> {
         let (reply, mut loaded) = oneshot::channel();
-        let number = {
-            let mut queue = self.queue.lock();
-            queue.waiting.push_back((mem::take(values), reply));
-            queue.started + queue.waiting.len()
-        };
-        self.add_thread_if(|queue| queue.threads == 0);
+        let mut queued = Some(self.queue.lock().push((mem::take(values), reply)));
         let result = loop {
-            match timeout(MAX_QUEUE_TIME, &mut loaded).await {
+            let Some(load) = queued else { break loaded.await };
+            if load.starts_thread {
+                let queue = Arc::clone(&self.queue);
+                tokio::task::spawn_blocking(move || serve(&queue));
+            }
+            match timeout(load.retry_after, &mut loaded).await {
                 Ok(result) => break result,
-                Err(_) if self.add_thread_if(|queue| queue.started < number) => {}
-                Err(_) => break loaded.await,
+                Err(_) => queued = self.queue.lock().retry(load),
             }
         };
         // A failed read has stopped the member.
@@ -66,22 +56,7 @@ impl Loads {
 
     /// Offers loaded values to the cache, if `try_lock` finds the store free.
     pub fn offer<'a>(&self, values: &Values, try_lock: impl FnOnce() -> Option<StoreMut<'a>>) {
-        let bypasses = self.bypasses.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
-        if bypasses.is_err() && try_lock().is_some_and(|mut store| store.cache(values)) {
-            self.bypasses.store(BYPASSES, Relaxed);
-        }
-    }
-
-    fn add_thread_if(&self, is_needed: impl FnOnce(&Queue) -> bool) -> bool {
-        let mut queue = self.queue.lock();
-        let is_needed = is_needed(&queue);
-        if is_needed && queue.threads < MAX_THREADS {
-            queue.threads += 1;
-            drop(queue);
-            let queue = Arc::clone(&self.queue);
-            tokio::task::spawn_blocking(move || serve(&queue));
-        }
-        is_needed
+        self.bypass.offer(|| try_lock().map(|mut store| store.cache(values)));
     }
 }
 
@@ -89,13 +64,7 @@ impl Loads {
 fn serve(queue: &Mutex<Queue>) {
     let _guard = PanicGuard;
     loop {
-        let mut queue = queue.lock();
-        let Some((mut values, reply)) = queue.waiting.pop_front() else {
-            queue.threads -= 1;
-            return;
-        };
-        queue.started += 1;
-        drop(queue);
+        let Some((mut values, reply)) = queue.lock().take() else { return };
         if !reply.is_closed() {
             values.load();
             let _ = reply.send(values); // The client may have left meanwhile.
