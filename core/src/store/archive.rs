@@ -14,7 +14,7 @@ use alloc::sync::Arc;
 use bytes::Bytes;
 
 use super::Store;
-use super::mvcc::{Archive, Kind, Recent, Revision, Values};
+use super::mvcc::{Archive, Kind, Recent, Record, Revision, Stored, Values};
 use super::rows::{RowKey, hash_of};
 
 /// The key of a pair's row in the durable copy.
@@ -47,6 +47,23 @@ impl Store {
     #[must_use]
     pub fn cached_bytes(&self) -> u64 {
         self.space.cached_bytes().unwrap_or(0)
+    }
+
+    /// Returns the records that are not evicted, oldest first, including tombstones and those of
+    /// an unfinished entry. For diagnostics: this visits every record.
+    pub fn records_in_memory(&self) -> impl Iterator<Item = (Revision, &Record)> {
+        let records = self.space.records_from(Revision { main: 0, sub: 0 });
+        records.filter_map(|(at, stored)| match stored {
+            Stored::Held(record) => Some((at, record)),
+            Stored::Archived(_) => None,
+        })
+    }
+
+    /// Returns the key that changed at `at`, unless compaction has removed that record.
+    #[must_use]
+    pub fn key_at(&self, at: Revision) -> Option<&[u8]> {
+        let (next, stored) = self.space.records_from(at).next()?;
+        (next == at).then(|| stored.key())
     }
 
     /// Offers the values that a client's read has loaded to the cache. This is optional. Returns

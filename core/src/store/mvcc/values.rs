@@ -78,6 +78,11 @@ impl Values {
         self.load.as_ref().is_some_and(|load| !load.wanted.is_empty())
     }
 
+    /// Returns the records that [`Self::load`] will read.
+    pub fn requested(&self) -> impl Iterator<Item = Revision> {
+        self.load.iter().flat_map(|load| &load.wanted).map(|wanted| wanted.at)
+    }
+
     /// Reads the requested values. This blocks on the disk, so do not hold the store.
     pub fn load(&mut self) {
         if let Some(load) = &mut self.load {
