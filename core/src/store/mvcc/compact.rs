@@ -35,6 +35,9 @@ pub struct Removal {
     compacted: Option<i64>,
     /// The newest compact revision up to which removal is finished.
     finished: Option<i64>,
+    /// The compact revision when the store was loaded. Its rows may come from the middle of a
+    /// sweep, so any history below this may be missing.
+    loaded: Option<i64>,
     /// The running sweep's target revision, and the next change to visit.
     sweep: Option<(i64, Revision)>,
     /// The readers that delay removal.
@@ -59,7 +62,7 @@ impl Removal {
             finished <= compacted,
             "Z1: removed up to {finished:?}, compacted at {compacted:?}"
         );
-        let mut removal = Self { compacted, finished, ..Self::default() };
+        let mut removal = Self { compacted, finished, loaded: compacted, ..Self::default() };
         if let Some(compacted) = compacted.filter(|compacted| finished < Some(*compacted)) {
             removal.pins.seal(compacted);
         }
@@ -74,9 +77,9 @@ impl Removal {
         self.finished
     }
 
-    /// The compact revision up to which removal has begun.
+    /// The compact revision up to which removal may have begun.
     fn begun(&self) -> Option<i64> {
-        self.sweep.map(|(target, _)| target).or(self.finished)
+        self.sweep.map(|(target, _)| target).or(self.finished).max(self.loaded)
     }
 
     /// Whether all records that were live at revision `at` are still stored.

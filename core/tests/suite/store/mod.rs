@@ -8,6 +8,7 @@ mod leases;
 mod many_keys;
 mod members;
 mod model;
+mod replaced;
 mod rows;
 mod rules;
 mod txn;
