@@ -4,6 +4,8 @@
 
 use std::fmt;
 
+use super::overlaps::Overlaps;
+
 macro_rules! counters {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
         /// Something that is counted. The names are part of stored plans.
@@ -344,6 +346,34 @@ counters! {
     Revealed = "histories told more",
     /// Histories that the second judge confirmed.
     SecondOpinions = "second opinions",
+    /// Values that left memory, in plans with a value cache.
+    ValuesEvicted = "values evicted",
+    /// Loads of evicted values.
+    Loads = "loads",
+    /// Attempts to get another thread for a load that was still queued.
+    LoadsRetried = "loads retried",
+    /// Loads that were not offered to a full cache.
+    CacheBypasses = "cache bypasses",
+    /// Loads that were in progress when a snapshot replaced the store.
+    LoadsAcrossInstalls = "loads across installs",
+    /// Loads that read a corrupted record.
+    CorruptedReads = "corrupted reads",
+    /// Processes that exited because of an injected read error.
+    ReadErrorExits = "exits on read errors",
+    /// Responses that were partly read when a snapshot replaced the store.
+    ResponsesAcrossInstalls = "responses across installs",
+    /// Responses that were completed although their revision was compacted meanwhile.
+    ResponsesAcrossCompactions = "responses past compaction",
+    /// Responses that failed because compaction removed their unread values.
+    ResponsesCompacted = "responses compacted",
+    /// Responses whose client disconnected.
+    ResponsesAbandoned = "responses abandoned",
+    /// Outgoing snapshots that started while an entry was suspended.
+    SnapshotsMidEntry = "snapshots begun mid-entry",
+    /// Steps of suspended entries that a received snapshot waited for.
+    InstallsMidEntry = "steps before an install",
+    /// Backups that started while an entry was suspended.
+    BackupsMidEntry = "backups begun mid-entry",
 }
 
 impl Counter {
@@ -360,11 +390,14 @@ impl Counter {
 
 /// How often each thing happened.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Counters([u64; Counter::ALL.len()]);
+pub struct Counters {
+    counts: [u64; Counter::ALL.len()],
+    pub(crate) overlaps: Overlaps,
+}
 
 impl Default for Counters {
     fn default() -> Self {
-        Self([0; Counter::ALL.len()])
+        Self { counts: [0; Counter::ALL.len()], overlaps: Overlaps::default() }
     }
 }
 
@@ -376,20 +409,27 @@ impl Counters {
 
     /// Adds `times`.
     pub fn add(&mut self, what: Counter, times: u64) {
-        self.0[what as usize] += times;
+        self.counts[what as usize] += times;
     }
 
     /// The present count.
     #[must_use]
     pub fn get(&self, what: Counter) -> u64 {
-        self.0[what as usize]
+        self.counts[what as usize]
     }
 
     /// Adds the counts of other runs.
     pub fn merge(&mut self, other: &Self) {
-        for (mine, theirs) in self.0.iter_mut().zip(&other.0) {
+        for (mine, theirs) in self.counts.iter_mut().zip(&other.counts) {
             *mine += theirs;
         }
+        self.overlaps.merge(&other.overlaps);
+    }
+
+    /// Returns how many runs had each pair of activities in progress on one member.
+    #[must_use]
+    pub fn overlaps(&self) -> &Overlaps {
+        &self.overlaps
     }
 
     /// The counters that are 0, but for those of locks, which no seed draws.

@@ -7,6 +7,7 @@ pub(crate) mod ddmin;
 pub(crate) mod fast_map;
 pub mod fate;
 pub(crate) mod ids;
+pub mod overlaps;
 pub(crate) mod panics;
 pub(crate) mod spec;
 pub mod time;

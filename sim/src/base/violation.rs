@@ -194,6 +194,12 @@ invariants! {
     Assertion = "assertion",
     /// Members make progress: after the faults, a leader is elected and every client is served.
     Liveness = "liveness",
+    /// The cache evicts only values that the backend has, and shrinks to its capacity.
+    ValueCache = "value cache",
+    /// Loads start in order, a slow one does not hold up others, and a failed one stops the member.
+    Loads = "value loads",
+    /// An entry that is applied in steps is atomic, and has the same effects as in one step.
+    SteppedApply = "stepped apply",
 }
 
 impl fmt::Display for Invariant {

@@ -58,6 +58,7 @@ pub fn run_many(args: &SweepArgs) -> Answer {
     bar.finish_and_clear();
     if args.counters || tally.failures.is_empty() {
         show(&tally.counters);
+        show(tally.counters.overlaps());
     }
     tally.failures.iter().for_each(|failure| say!("{failure}"));
     say!("{}", totals(&tally, start.elapsed()));

@@ -4,19 +4,24 @@
 //! keeps every entry that the backend has not synced. An incoming snapshot replaces the store
 //! before any later entry is applied.
 
+use std::fmt;
+
 use prost::Message as _;
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
 use quorate_core::member::Input;
 use quorate_core::raft::Entry;
 use quorate_core::request::{Answer, requester_of};
-use quorate_core::store::{Effects, Store};
+use quorate_core::store::{Effects, Revision, Row, Store};
 use quorate_core::types::{LeaseId, LogId};
 use quorate_core::watch::WatchInput;
 
 use super::checker::{AppliedEntry, Check};
 use super::hooks::Hooks;
-use super::{Cluster, Name, membership, releases, router, snapshotter, sweeper, values, watch_hub};
+use super::{
+    Cluster, Name, activities, backend_reads, membership, releases, router, snapshotter, sweeper,
+    values, watch_hub,
+};
 use crate::base::counters::Counter;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::raft_model::State;
@@ -26,11 +31,21 @@ use crate::plan::types::{Actor, Moment};
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let Some(boot) = cluster.hosts[member].boot() else { return Ok(()) };
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
-    if running.applier.values().is_waiting() && values::read_fails(cluster, hooks, member) {
-        return Ok(());
+    let delays_install = running.applier.is_suspended() && running.snapshots.install.is_some();
+    cluster.out.add(Counter::InstallsMidEntry, u64::from(delays_install));
+    if running.applier.values().is_waiting() {
+        let index = running.store.applied().index.next();
+        if backend_reads::exit_if_disk_fails(cluster, hooks, member) {
+            return Ok(());
+        }
+        let purpose = format_args!("entry {index}");
+        if let Err(error) =
+            backend_reads::load_in(cluster, member, purpose, |it| it.applier.values())
+        {
+            backend_reads::exit(cluster, hooks, member, error);
+        }
     }
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
-    running.applier.values().load();
     let mut entries = std::mem::take(&mut running.entries);
     let before = running
         .snapshots
@@ -50,6 +65,8 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
         running.entries.splice(..0, entries.drain(applied..));
         running.consensus.apply_progressed();
         cluster.wake_after(member, Actor::Applier, values::step_pause(cluster, member));
+        activities::observe(cluster, member);
+        hooks.moment(cluster, member, Moment::Suspends);
     }
     Ok(())
 }
@@ -61,12 +78,14 @@ fn apply_all(
     member: usize,
     entries: &[Entry],
 ) -> Result<usize, Violation> {
-    let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(0) };
-    let line = format_args!("{} apply {first}..{last}", Name(member));
-    let numbers = [member as u64, first.index.0, last.index.0, last.term.0];
-    cluster.out.trace.numbers(cluster.now, &numbers, line);
+    let Some(last) = entries.last() else { return Ok(0) };
+    let resumes = cluster.hosts[member].as_running().is_some_and(|it| it.applier.is_suspended());
     let (mut effects, mut applied) = (Effects::default(), 0);
     for entry in entries {
+        // A suspended entry has lines of its own.
+        if applied == usize::from(resumes) {
+            trace_entries(cluster, member, entry, last);
+        }
         let Some(more) = apply_one(cluster, hooks, member, entry)? else { break };
         applied += 1;
         effects.answers.extend(more.answers);
@@ -85,6 +104,36 @@ fn apply_all(
     }
     hooks.moment(cluster, member, Moment::Applies);
     Ok(applied)
+}
+
+fn trace_entries(cluster: &mut Cluster, member: usize, first: &Entry, last: &Entry) {
+    let line = format_args!("{} apply {first}..{last}", Name(member));
+    let numbers = [member as u64, first.index.0, last.index.0, last.term.0];
+    cluster.out.trace.numbers(cluster.now, &numbers, line);
+}
+
+/// Traces why an entry is suspended, and what it has changed so far.
+fn trace_suspension(cluster: &mut Cluster, member: usize, entry: &Entry) {
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let is_waiting = running.applier.values().is_waiting();
+    let reason = if is_waiting { "to load values" } else { "at its step limit" };
+    let (index, changes) = (entry.index, Unfinished(&running.store));
+    let line = format_args!("{} suspends entry {index} {reason}, {changes}", Name(member));
+    cluster.out.trace.numbers(cluster.now, &[member as u64, index.0], line);
+}
+
+/// Displays the changes of a store's suspended entry.
+struct Unfinished<'a>(&'a Store);
+
+impl fmt::Display for Unfinished<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let main = self.0.revision() + 1;
+        let keys = (0..u32::MAX).map_while(|sub| self.0.key_at(Revision { main, sub }));
+        match keys.enumerate().last() {
+            Some((sub, key)) => write!(f, "after change {} ({})", sub + 1, key.escape_ascii()),
+            None => f.write_str("before its first change"),
+        }
+    }
 }
 
 /// Applies one entry at a time, so that the state after each of them is checked. Returns `None` if
@@ -118,15 +167,27 @@ fn apply_one(
     } else {
         0
     };
-    let before = takes_steps.then(|| visible(&running.store));
-    let entries = std::slice::from_ref(entry);
-    let step = running.applier.step(&mut running.store, entries, is_awaited, |_, _| {});
-    if step.entries == 0 {
-        if before != Some(visible(&running.store)) {
-            let what = format!("{} exposes a part of {entry}", Name(member));
-            return Err(Violation { invariant: Invariant::ReplicaEquality, what });
+    let before = takes_steps.then(|| Visible::of(&running.store));
+    let (entries, resumes) = (std::slice::from_ref(entry), running.applier.is_suspended());
+    let step = || running.applier.step(&mut running.store, entries, is_awaited, |_, _| {});
+    let step = match backend_reads::step(step) {
+        Ok(step) => step,
+        Err(error) => {
+            backend_reads::exit(cluster, hooks, member, error);
+            return Ok(None);
         }
-        return Ok(None);
+    };
+    let (name, index) = (Name(member), entry.index);
+    if step.entries == 0 {
+        let change = before.and_then(|before| Visible::of(&running.store).change_since(&before));
+        trace_suspension(cluster, member, entry);
+        let Some(change) = change else { return Ok(None) };
+        let what = format!("{name} has not finished entry {index}, but readers see {change}");
+        return Violation::of(Invariant::ReplicaEquality, what);
+    }
+    if resumes {
+        let line = format_args!("{name} finishes entry {index}");
+        cluster.out.trace.numbers(cluster.now, &[member as u64, index.0], line);
     }
     if running.store.v2_next_end() != ended {
         running.v2_ends.look_again();
@@ -166,9 +227,40 @@ fn apply_one(
 }
 
 /// The state that readers see without naming a revision, which an unfinished entry must not change.
-fn visible(store: &Store) -> impl PartialEq + use<> {
-    let attached = |(id, _)| (id, store.keys_of(id).map(<[u8]>::to_vec).collect::<Vec<_>>());
-    (store.position_row(), store.keys(), store.leases().map(attached).collect::<Vec<_>>())
+struct Visible {
+    revision: i64,
+    keys: usize,
+    attached: Vec<(LeaseId, Vec<String>)>,
+    position: Row,
+}
+
+impl Visible {
+    fn of(store: &Store) -> Self {
+        let keys = |id| store.keys_of(id).map(|key| String::from_utf8_lossy(key).into()).collect();
+        Self {
+            revision: store.revision(),
+            keys: store.keys(),
+            attached: store.leases().map(|(id, _)| (id, keys(id))).collect(),
+            position: store.position_row(),
+        }
+    }
+
+    fn change_since(&self, before: &Self) -> Option<String> {
+        let mut leases = self.attached.iter().zip(&before.attached);
+        Some(if self.revision != before.revision {
+            format!("revision {}; expected {}", self.revision, before.revision)
+        } else if self.keys != before.keys {
+            format!("{} keys; expected {}", self.keys, before.keys)
+        } else if self.attached.len() != before.attached.len() {
+            format!("{} leases; expected {}", self.attached.len(), before.attached.len())
+        } else if let Some(((id, keys), (_, old))) = leases.find(|(now, before)| now != before) {
+            format!("the keys {keys:?} on lease {id}; expected {old:?}")
+        } else if self.position != before.position {
+            "a new applied index, checksum, size or feature level; expected no change".to_owned()
+        } else {
+            return None;
+        })
+    }
 }
 
 fn pass_effects(

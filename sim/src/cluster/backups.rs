@@ -5,10 +5,10 @@ use std::task::Poll;
 use quorate_core::store::{Backup, BackupStep, HashStep, KvHash, Store, Values};
 use quorate_core::types::{LeaseId, Seconds};
 
-use super::Cluster;
 use super::hooks::Hooks;
 use super::timeline::Phase;
-use super::values;
+use super::{Cluster, Name, backend_reads, values};
+use crate::base::counters::Counter;
 use crate::base::time::{MILLI, Micros};
 
 /// Backups begin in such a span of time, and none begins in the next one.
@@ -52,9 +52,15 @@ pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
         cluster.timeline.phase == Phase::Safety && (cluster.now / PAUSE).is_multiple_of(2);
     let values = values::new(cluster);
     let Some(running) = cluster.hosts[member].running() else { return };
-    let Some(under_way) = &mut running.backup else {
+    let Some(mut under_way) = running.backup.take() else {
         if !may_begin {
             return;
+        }
+        if running.applier.is_suspended() {
+            let (name, index) = (Name(member), running.store.applied().index.next());
+            let line = format_args!("{name} begins a backup while entry {index} is suspended");
+            cluster.out.trace.event(cluster.now, line);
+            cluster.out.count(Counter::BackupsMidEntry);
         }
         let content = Content::of(&running.store);
         running.backup = content.map(|content| BackupUnderWay {
@@ -65,22 +71,25 @@ pub fn back_up(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
         });
         return;
     };
-    let step = if cluster.timeline.phase == Phase::Safety { STEP } else { usize::MAX };
-    under_way.values.load();
-    let step = under_way.backup.step_with(&running.store, step, &mut under_way.values);
-    let Poll::Ready(step) = step else { return };
-    match step {
-        BackupStep::Counting => {}
-        BackupStep::Replaced => running.backup = None,
-        BackupStep::Part(part, _) => under_way.file.extend(part),
-        BackupStep::Done => {
-            let done = running.backup.take().expect("it was there a moment ago");
-            cluster.report(hooks.checker.on_backup(
+    let budget = if cluster.timeline.phase == Phase::Safety { STEP } else { usize::MAX };
+    let BackupUnderWay { backup, values, .. } = &mut under_way;
+    let loaded = backend_reads::load(cluster, member, "a backup", values);
+    let Some(running) = cluster.hosts[member].running() else { return };
+    let step = || backup.step_with(&running.store, budget, values);
+    match loaded.and_then(|()| backend_reads::step(step)) {
+        Err(error) => return backend_reads::exit(cluster, hooks, member, error),
+        Ok(Poll::Pending | Poll::Ready(BackupStep::Counting)) => {}
+        Ok(Poll::Ready(BackupStep::Part(part, _))) => under_way.file.extend(part),
+        Ok(Poll::Ready(BackupStep::Replaced)) => return,
+        Ok(Poll::Ready(BackupStep::Done)) => {
+            let BackupUnderWay { file, content, .. } = under_way;
+            return cluster.report(hooks.checker.on_backup(
                 cluster,
                 member,
-                &done.file.into(),
-                &done.content,
+                &file.into(),
+                &content,
             ));
         }
     }
+    running.backup = Some(under_way);
 }

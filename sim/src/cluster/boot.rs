@@ -25,8 +25,10 @@ use super::host::{KeepAliveStreams, Process, Running, Stage};
 use super::inbox::Inputs;
 use super::lifecycle::Lifecycle;
 use super::links::{self, SILENT_CONNECTIONS};
+use super::loader::Loader;
 use super::passwords::PendingLogIns;
 use super::preallocator::Preallocator;
+use super::slow_readers::SlowReaders;
 use super::snapshotter::Snapshots;
 use super::v2_expiry::{self, V2Ends};
 use super::watch_hub::{self, HubActor};
@@ -209,6 +211,8 @@ fn assemble(
         entries: Vec::new(),
         applier: values::applier(cluster, member),
         loads: values::SlowLoads::default(),
+        loader: Loader::new(&cluster.plan.settings),
+        corrupted: None,
         image: Image::new(None),
         history,
         held,
@@ -229,6 +233,7 @@ fn assemble(
         tokens: Tokens::new(TOKEN_TTL),
         log_ins: PendingLogIns::new(),
         open_pages: BTreeMap::new(),
+        readers: SlowReaders::new(),
         calls: VecDeque::new(),
         member_changes: 0,
         limits,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_core::actors::{CompactionInput, CompactionStep, Dispatch, Round};
 use quorate_core::api::etcdserverpb::{Compare, RangeRequest, WatchResponse};
 use quorate_core::api::wire::Command;
-use quorate_core::api::{Credentials, Login, Refusal};
+use quorate_core::api::{Credentials, Failure, Login, Refusal};
 use quorate_core::member::Input;
 use quorate_core::raft::{Entry, Envelope};
 use quorate_core::request::{Answer, Request as Question};
@@ -20,9 +20,12 @@ use quorate_core::watch::WatchInput;
 
 use super::Cluster;
 use super::backups::Content;
+use super::cache::CacheChange;
 use super::hooks::CallResult;
+use super::loader::LoadDecision;
 use super::reply::Reply;
 use super::router::CallOrigin;
+use super::slow_readers::SlowRead;
 use crate::base::violation::Violation;
 use crate::cluster::raft_model::{State, Turn};
 
@@ -132,6 +135,12 @@ observations! {
     fn on_first_apply(member: usize, applied: &AppliedEntry);
     /// A store has applied an entry, was loaded, or was replaced by a snapshot.
     fn on_store_change(member: usize);
+    /// A member has run an eviction step, or offered values to its cache.
+    fn on_cache_change(member: usize, change: &CacheChange);
+    /// The core has made a decision about a client's load.
+    fn on_load(member: usize, decision: LoadDecision);
+    /// A slow reader has received its whole response, or an error.
+    fn on_slow_read(member: usize, read: &SlowRead, result: &Result<(), Failure>);
     /// The applier wakes consensus.
     fn on_apply_wakeup(member: usize);
     /// A member accepts the snapshot chunk at this offset.

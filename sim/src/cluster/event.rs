@@ -157,6 +157,36 @@ pub enum Event {
     },
     /// The time of the faults is over; after that: the progress of the cluster is checked.
     Inspect,
+    /// A client's load or a slowly read response continues.
+    Read {
+        /// The member.
+        host: usize,
+        /// Which start of its process.
+        boot: u64,
+        /// What happens.
+        event: ReadEvent,
+    },
+}
+
+/// An event of the load or the slow reader with the given number.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReadEvent {
+    /// A thread for loads has started.
+    ThreadStarts,
+    /// The retry timer of a load expires.
+    LoadIsLate(u64),
+    /// A load reads the backend.
+    LoadReads(u64),
+    /// A load returns its values.
+    LoadReturns(u64),
+    /// The request of a slow reader takes its next step.
+    RequestResumes(u32),
+    /// A client has read a piece of its response.
+    ClientReads(u32),
+    /// A client disconnects.
+    ClientLeaves(u32),
+    /// A response may no longer delay compaction.
+    PinExpires(u32),
 }
 
 /// Where an event happens.
@@ -189,9 +219,9 @@ impl Event {
         match *self {
             Self::Turn { host, actor, .. } => Location::Actor(host, actor),
             Self::Tick { host, .. } => Location::Actor(host, Actor::Consensus),
-            Self::PageTaken { host, .. } | Self::PasswordChecked { host, .. } => {
-                Location::Actor(host, Actor::Router)
-            }
+            Self::PageTaken { host, .. }
+            | Self::PasswordChecked { host, .. }
+            | Self::Read { host, .. } => Location::Actor(host, Actor::Router),
             Self::Deliver(_)
             | Self::Signal(_)
             | Self::JoinTick { .. }

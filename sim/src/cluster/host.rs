@@ -7,7 +7,7 @@ use quorate_core::actors::{AutoCompaction, Comparison, Connections, Consensus, I
 use quorate_core::raft::{Entry, RoleKind, View};
 use quorate_core::router::{Limits, Route, Waiters};
 use quorate_core::startup::{Admission, Started};
-use quorate_core::store::{Applier, Batch, Held, Image, Store};
+use quorate_core::store::{Applier, Batch, Held, Image, Revision, Store};
 use quorate_core::tokens::Tokens;
 use quorate_core::types::{Index, LeaseId, RequestId};
 use quorate_core::wal::{FileOp, Unsynced, Wal, Write};
@@ -17,10 +17,12 @@ use super::consensus::Arrival;
 use super::inbox::Inputs;
 use super::lifecycle::Lifecycle;
 use super::links::PeerLink;
+use super::loader::Loader;
 use super::passwords::PendingLogIns;
 use super::planner::Startup;
 use super::preallocator::Preallocator;
 use super::router::{CallOrigin, PendingCall};
+use super::slow_readers::SlowReaders;
 use super::snapshotter::Snapshots;
 use super::v2_expiry::V2Ends;
 use super::values::SlowLoads;
@@ -154,6 +156,9 @@ pub struct Running {
     pub entries: Vec<Entry>,
     pub applier: Applier,
     pub loads: SlowLoads,
+    pub loader: Loader,
+    /// A record that this process cannot read correctly, and how often it has loaded it.
+    pub corrupted: Option<(Revision, u32)>,
     pub image: Image,
     /// What the store reads again from its durable copy.
     pub history: Arc<History>,
@@ -177,6 +182,7 @@ pub struct Running {
     pub tokens: Tokens,
     pub log_ins: PendingLogIns,
     pub open_pages: OpenPages,
+    pub readers: SlowReaders,
     pub calls: VecDeque<PendingCall>,
     /// How many changes of the members it was asked for, and has not answered.
     pub member_changes: usize,

@@ -18,8 +18,8 @@ use super::hooks::{CallResult, Hooks};
 use super::member_time::MemberTime;
 use super::router::CallOrigin;
 use super::{
-    Cluster, Name, backups, compactor, corruption_check, membership, process, releases, v2_expiry,
-    values, watch_hub,
+    Cluster, Name, activities, backups, compactor, corruption_check, membership, process, releases,
+    v2_expiry, values, watch_hub,
 };
 use crate::base::counters::Counter;
 use crate::base::ids::id;
@@ -53,8 +53,12 @@ pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: u64)
     let Some(view) = cluster.hosts[member].view() else { return Ok(()) };
     compactor::step(cluster, hooks, member, CompactionInput::Tick(Ticks(ticks)));
     corruption_check::tick(cluster, member, ticks);
-    values::tick(cluster, member);
+    activities::observe(cluster, member);
+    values::tick(cluster, hooks, member);
     backups::back_up(cluster, hooks, member);
+    if cluster.hosts[member].process.is_none() {
+        return Ok(()); // A read error has stopped it.
+    }
     releases::tick(cluster, hooks, member);
     v2_expiry::tick(cluster, member, ticks);
     step_publish(cluster, member, PublishInput::Tick(Ticks(ticks)));

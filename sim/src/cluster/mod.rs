@@ -10,11 +10,14 @@
 //!
 //! The cluster does not depend on faults, workloads or invariants. It calls them through [`Hooks`].
 
+mod activities;
 pub mod admission;
 pub mod applied_history;
 mod applier;
+mod backend_reads;
 pub mod backups;
 pub mod boot;
+pub mod cache;
 mod call_outcomes;
 pub mod checker;
 pub mod compactor;
@@ -31,6 +34,7 @@ mod late_responses;
 mod ledger;
 pub mod lifecycle;
 pub mod links;
+pub mod loader;
 pub mod log_model;
 mod lost_backend;
 pub mod member_time;
@@ -47,11 +51,12 @@ pub mod releases;
 pub mod reply;
 mod responses;
 pub mod router;
+pub mod slow_readers;
 mod snapshotter;
 mod sweeper;
 pub mod timeline;
 pub mod v2_expiry;
-mod values;
+pub mod values;
 pub mod wal_writer;
 pub mod watch_hub;
 

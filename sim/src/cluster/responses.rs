@@ -6,7 +6,7 @@ use quorate_core::types::Term;
 
 use super::hooks::{CallResult, Hooks};
 use super::router::CallOrigin;
-use super::{CLUSTER, Cluster, compactor, lifecycle, v2_expiry};
+use super::{CLUSTER, Cluster, compactor, lifecycle, slow_readers, v2_expiry};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 
@@ -36,6 +36,7 @@ pub fn respond(
         CallOrigin::Compaction(number) => {
             compactor::on_response(cluster, hooks, member, number, told);
         }
+        CallOrigin::SlowRead(number) => slow_readers::respond(cluster, hooks, member, number, told),
         CallOrigin::V2End => v2_expiry::on_response(cluster, member, told.is_err()),
         CallOrigin::MemberChange => {
             if let Some(running) = cluster.hosts[member].running() {

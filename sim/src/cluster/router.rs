@@ -9,14 +9,20 @@ use quorate_core::request::{Answer, Request as Question};
 use quorate_core::router::{
     Admission, Call, Caller, MemberState, Next, Request, Route, WaitLimits,
 };
+use quorate_core::store::Values;
 use quorate_core::types::RequestId;
 
+use super::event::{Event, ReadEvent};
 use super::hooks::Hooks;
+use super::loader::{self, Purpose, Waiter};
 use super::timeline::Phase;
-use super::{Cluster, Name, disk_space, feature_levels, lifecycle, passwords, responses, values};
+use super::{
+    Cluster, Name, backend_reads, disk_space, feature_levels, lifecycle, passwords, responses,
+    slow_readers, values,
+};
 use crate::base::counters::Counter;
 use crate::base::spec;
-use crate::base::time::Micros;
+use crate::base::time::{Micros, TICK};
 use crate::base::violation::{Invariant, Violation};
 use crate::plan::types::{Actor, Stream};
 
@@ -59,6 +65,8 @@ pub enum CallOrigin {
     V2(u32, u64),
     /// The member itself: it ends such keys.
     V2End,
+    /// The slow reader with this number.
+    SlowRead(u32),
 }
 
 impl CallOrigin {
@@ -71,6 +79,7 @@ impl CallOrigin {
             | Self::Observer
             | Self::MemberChange
             | Self::FieldRead(_)
+            | Self::SlowRead(_)
             | Self::InvalidRequest(_)
             | Self::Roles(_)
             | Self::Signed(..)
@@ -142,7 +151,10 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
     let is_linearizable = is_linearizable_read(&call.request);
     let route = match call.admission(state) {
         Admission::Enter if !ready && must_wait(&call) => {
-            let what = format!("{} serves a client before it is ready", Name(member));
+            let what = format!(
+                "{} served a client before it was ready; expected the request to wait",
+                Name(member)
+            );
             return cluster.fail(Violation { invariant: Invariant::AnswersHold, what });
         }
         Admission::Enter => {
@@ -189,15 +201,47 @@ pub fn advance(
         Next::Look => look_at_store(cluster, hooks, member, origin, route, false),
         Next::Verify => passwords::await_password(cluster, hooks, member, origin, route),
         Next::Send => hooks.callers.on_page(cluster, hooks.checker, member, origin, route),
+        Next::Done if matches!(origin, CallOrigin::SlowRead(_)) => {
+            responses::respond(cluster, hooks, member, origin, Ok(route.finish()));
+        }
         Next::Done => {
             let mut response = route.finish();
-            values::fill(&running.store, &mut response);
-            responses::respond(cluster, hooks, member, origin, Ok(response));
+            let result = values::fill(&running.store, &mut response).map(|loaded| {
+                backend_reads::trace(cluster, member, Purpose(origin), &loaded);
+                response
+            });
+            responses::respond(cluster, hooks, member, origin, result.map_err(Failure::from));
         }
     }
 }
 
-/// Loads the values that a call waits for, now or at a later tick.
+/// Schedules an event for the current process of a member.
+pub fn schedule(cluster: &mut Cluster, member: usize, delay: Micros, event: ReadEvent) {
+    if let Some(boot) = cluster.hosts[member].boot() {
+        cluster.schedule_after(delay, Event::Read { host: member, boot, event });
+    }
+}
+
+/// Continues a load or a response. They stall with the router.
+pub fn on_read_event(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, event: ReadEvent) {
+    if cluster.hosts[member].is_stalled(Actor::Router) {
+        return schedule(cluster, member, values::within_faults(cluster, TICK), event);
+    }
+    match event {
+        ReadEvent::ThreadStarts => loader::take(cluster, hooks, member),
+        ReadEvent::LoadIsLate(load) => loader::retry(cluster, hooks, member, load),
+        ReadEvent::LoadReads(load) => loader::read(cluster, hooks, member, load),
+        ReadEvent::LoadReturns(load) => loader::finish(cluster, hooks, member, load),
+        ReadEvent::ClientReads(reader) => {
+            slow_readers::send(cluster, hooks, member, reader, Values::deferred());
+        }
+        ReadEvent::RequestResumes(reader) => slow_readers::resume(cluster, hooks, member, reader),
+        ReadEvent::ClientLeaves(reader) => slow_readers::disconnect(cluster, member, reader),
+        ReadEvent::PinExpires(reader) => slow_readers::unpin(cluster, member, reader),
+    }
+}
+
+/// Loads the values that a call waits for, now or later.
 fn load(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -205,15 +249,20 @@ fn load(
     origin: CallOrigin,
     mut route: Route,
 ) {
+    if cluster.plan.settings.load_threads > 0 {
+        let values = std::mem::take(route.values());
+        return loader::push(cluster, hooks, member, Waiter::Call(origin, Box::new(route)), values);
+    }
     let is_slow = values::is_slow(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return };
     if is_slow {
         running.loads.calls.push((origin, route));
+    } else if let Err(error) = values::load_for_call(cluster, hooks, member, origin, route) {
+        return backend_reads::exit(cluster, hooks, member, error);
     } else {
-        values::load_for_call(&mut running.store, &mut route);
-        requeue(cluster, member, PendingCall::Admitted(origin, route));
+        cluster.wake_after(member, Actor::Router, pause_of_reads(cluster));
     }
-    values::read_fails(cluster, hooks, member);
+    backend_reads::exit_if_disk_fails(cluster, hooks, member);
 }
 
 /// Reads one page. A call that `lacks_index` is a linearizable read that has just come.
@@ -228,14 +277,29 @@ fn look_at_store(
     let Some(running) = cluster.hosts[member].running() else { return };
     let (view, tokens) = (running.view, &mut running.tokens);
     let find = |token: &TokenId| tokens.find(token);
-    if let Err(refusal) = route.look(&running.store, find, || view, &running.limits) {
-        return responses::respond(cluster, hooks, member, origin, Err(refusal.into()));
+    let mut limits = running.limits;
+    if let CallOrigin::SlowRead(_) = origin {
+        limits.page = limits.page.min(slow_readers::STEP_KEYS);
+    }
+    match backend_reads::step(|| route.look(&running.store, find, || view, &limits)) {
+        Ok(Ok(())) => {}
+        Ok(Err(refusal)) => {
+            return responses::respond(cluster, hooks, member, origin, Err(refusal.into()));
+        }
+        Err(error) => {
+            // Queued, so that its client notices the exit.
+            running.calls.push_back(PendingCall::Admitted(origin, route));
+            return backend_reads::exit(cluster, hooks, member, error);
+        }
     }
     if lacks_index && route.next() != Next::Ask {
         cluster.report(hooks.checker.on_local_read(cluster, member));
     }
     if route.next() == Next::Look {
         cluster.out.count(Counter::SteppedReads);
+        if let CallOrigin::SlowRead(number) = origin {
+            return slow_readers::suspend(cluster, member, number, route);
+        }
         requeue(cluster, member, PendingCall::Admitted(origin, route));
     } else {
         advance(cluster, hooks, member, origin, route);

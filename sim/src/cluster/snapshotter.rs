@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::task::Poll;
 
 use quorate_core::member::Input;
 use quorate_core::snap::{IncomingId, Kept, Order, OutgoingId, Piece, SnapshotFiles, SnapshotRoom};
@@ -17,13 +18,14 @@ use super::checker::Check;
 use super::hooks::Hooks;
 use super::timeline::Phase;
 use super::{
-    CLUSTER, Cluster, Name, lost_backend, membership, releases, sweeper, values, wal_writer,
-    watch_hub,
+    CLUSTER, Cluster, Name, activities, backend_reads, lost_backend, membership, releases, sweeper,
+    values, wal_writer, watch_hub,
 };
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::raft_model::State;
+use crate::env::archive::ReadError;
 use crate::plan::types::{Actor, Moment};
 
 /// The snapshotter of one process.
@@ -99,15 +101,6 @@ impl Snapshots {
         self.snapshotter.holds_store()
     }
 
-    /// Whether a piece begins where the last one of the same snapshot ended.
-    fn follows(&mut self, piece: &Piece) -> bool {
-        let Piece { incoming, chunk, .. } = piece;
-        let place = Some((*incoming, chunk.offset));
-        let follows = chunk.offset == 0 || self.received == place;
-        self.received = Some((*incoming, chunk.end()));
-        follows
-    }
-
     pub fn order(&mut self, orders: Vec<Order>) {
         self.orders.extend(orders);
     }
@@ -151,7 +144,10 @@ fn finish_keeping(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
     if let Input::Kept { kept: Kept::Whole(_), .. } = input
         && !durable
     {
-        let what = format!("{} relies on a snapshot that is not durable", Name(member));
+        let what = format!(
+            "{} reported a snapshot as persisted with unsynced writes; expected an fsync first",
+            Name(member)
+        );
         return Violation::of(Invariant::Durability, what);
     }
     running.inbox.push(input);
@@ -182,26 +178,18 @@ fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check 
         match snapshots.orders.pop_front() {
             None => return Ok(()),
             Some(order @ Order::Capture { outgoing, offset, .. }) => {
-                let Snapshots { snapshotter, values, orders, .. } = snapshots;
-                values.load();
-                let captured = snapshotter.capture_with(&running.store, outgoing, offset, values);
-                if values.is_waiting() {
-                    orders.push_front(order);
-                    cluster.wake_after(
-                        member,
-                        Actor::Snapshotter,
-                        values::step_pause(cluster, member),
-                    );
-                    return Ok(());
+                match capture(cluster, member, outgoing, offset) {
+                    Ok(Poll::Ready(())) => {}
+                    Ok(Poll::Pending) => {
+                        if let Some(running) = cluster.hosts[member].running() {
+                            running.snapshots.orders.push_front(order);
+                        }
+                        let pause = values::step_pause(cluster, member);
+                        cluster.wake_after(member, Actor::Snapshotter, pause);
+                        return Ok(());
+                    }
+                    Err(error) => backend_reads::exit(cluster, hooks, member, error),
                 }
-                let spoils = spoils(cluster, member, outgoing, offset);
-                let running = cluster.hosts[member].running().expect("it has captured");
-                let captured = captured.map(|it| if spoils { spoiled(it) } else { it });
-                captured.into_iter().for_each(|captured| running.inbox.push(captured));
-                cluster.out.add(Counter::SnapshotsSpoilt, u64::from(spoils));
-                cluster.out.add(Counter::SnapshotsBegun, u64::from(offset == 0));
-                cluster.out.count(Counter::SnapshotParts);
-                cluster.wake(member, Actor::Consensus);
             }
             Some(Order::Release { outgoing, .. }) => snapshots.snapshotter.release(outgoing),
             Some(Order::Keep(piece)) => keep_part(cluster, hooks, member, &piece, &mut ops)?,
@@ -209,7 +197,7 @@ fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check 
                 snapshots.snapshotter.forget(snapshot, &mut ops);
                 if snapshots.holds_store() {
                     let what = format!(
-                        "{} still holds the store of discarded snapshot {snapshot}",
+                        "{} still holds the store of discarded snapshot {snapshot}; expected none",
                         Name(member)
                     );
                     return Violation::of(Invariant::NothingKept, what);
@@ -223,6 +211,39 @@ fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check 
     Ok(())
 }
 
+/// Passes the next chunk of an outgoing snapshot to consensus, or requests its values.
+fn capture(
+    cluster: &mut Cluster,
+    member: usize,
+    outgoing: OutgoingId,
+    offset: u64,
+) -> Result<Poll<()>, ReadError> {
+    let running = cluster.hosts[member].running().expect("it has an order");
+    if offset == 0 && !running.snapshots.values.is_waiting() && running.applier.is_suspended() {
+        let (name, index) = (Name(member), running.store.applied().index.next());
+        cluster.log(format_args!("{name} begins a snapshot while entry {index} is suspended"));
+        cluster.out.count(Counter::SnapshotsMidEntry);
+    }
+    backend_reads::load_in(cluster, member, "a snapshot", |it| &mut it.snapshots.values)?;
+    let spoils = spoils(cluster, member, outgoing, offset);
+    let running = cluster.hosts[member].running().expect("it has an order");
+    let Snapshots { snapshotter, values, .. } = &mut running.snapshots;
+    let captured =
+        backend_reads::step(|| snapshotter.capture_with(&running.store, outgoing, offset, values))?;
+    if values.is_waiting() {
+        activities::observe(cluster, member);
+        return Ok(Poll::Pending);
+    }
+    if let Some(captured) = captured {
+        running.inbox.push(if spoils { spoiled(captured) } else { captured });
+    }
+    cluster.out.add(Counter::SnapshotsSpoilt, u64::from(spoils));
+    cluster.out.add(Counter::SnapshotsBegun, u64::from(offset == 0));
+    cluster.out.count(Counter::SnapshotParts);
+    cluster.wake(member, Actor::Consensus);
+    Ok(Poll::Ready(()))
+}
+
 fn keep_part(
     cluster: &mut Cluster,
     hooks: &mut Hooks,
@@ -233,8 +254,13 @@ fn keep_part(
     let room = room_for_snapshot(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let snapshots = &mut running.snapshots;
-    if !snapshots.follows(piece) {
-        let what = format!("{} accepts {} after a gap", Name(member), piece.chunk);
+    let received = snapshots.received.filter(|(incoming, _)| *incoming == piece.incoming);
+    let (offset, expected) = (piece.chunk.offset, received.map_or(0, |(_, end)| end));
+    snapshots.received = Some((piece.incoming, piece.chunk.end()));
+    if offset != 0 && offset != expected {
+        let name = Name(member);
+        let what =
+            format!("{name} accepted a snapshot chunk at byte {offset}; expected {expected}");
         return Violation::of(Invariant::ReplicaEquality, what);
     }
     let (unkept, damage) = snapshots.snapshotter.keep(piece, room, ops);
@@ -246,10 +272,17 @@ fn keep_part(
     cluster.out.add(Counter::SnapshotsWithoutRoom, u64::from(lacks_room));
     hooks.checker.on_snapshot_chunk(cluster, member, piece.chunk.offset)?;
     let Some(damage) = damage else { return Ok(()) };
-    let line = format!("{} refuses {}: {damage}", Name(member), piece.chunk);
-    cluster.log(format_args!("{line}"));
+    let name = Name(member);
+    cluster.log(format_args!("{name} refuses {}: {damage}", piece.chunk));
+    if !is_sound {
+        return Ok(());
+    }
     // The network does not damage messages, so what was sent was wrong.
-    if is_sound { Violation::of(Invariant::ReplicaEquality, line) } else { Ok(()) }
+    let what = format!(
+        "{name} rejected the chunk at byte {offset} from n{} ({damage}); expected a valid snapshot",
+        piece.from
+    );
+    Violation::of(Invariant::ReplicaEquality, what)
 }
 
 /// Whether a member spoils a part that it sends.
@@ -288,6 +321,10 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     let Some(running) = host.running() else { return Ok(()) };
     let (_, told) = quorate_core::actors::install(&mut running.store, ready);
     std::mem::replace(&mut running.history, history).clear();
+    running.readers.on_install();
+    let loads = running.loads.len() + running.loader.len();
+    cluster.out.add(Counter::LoadsAcrossInstalls, loads as u64);
+    cluster.out.add(Counter::ResponsesAcrossInstalls, running.readers.responses() as u64);
     let state = State::from(&running.store);
     running.image.clear();
     running.batches.clear();

@@ -6,8 +6,9 @@ use quorate_core::store::{Left, Store};
 
 use super::hooks::Hooks;
 use super::timeline::Phase;
-use super::{Cluster, Name};
+use super::{Cluster, Name, backend_reads, cache, values};
 use crate::base::counters::Counter;
+use crate::env::archive::ReadError;
 use crate::plan::types::{Actor, Moment};
 
 /// Lets the sweeper run if there is something to remove.
@@ -21,10 +22,9 @@ pub fn wake_sweeper(cluster: &mut Cluster, member: usize) {
 
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let budget = (cluster.plan.settings.compaction_batch_limit as usize).max(1);
-    let hashes = cluster.plan.settings.compaction_hashes;
     let Some(running) = cluster.hosts[member].running() else { return };
     if running.store.has_to_archive() {
-        let visited = running.store.archive(budget);
+        let visited = cache::evict(cluster, hooks, member, budget);
         cluster.out.add(Counter::ChangesArchived, visited as u64);
         allow_for_pause(cluster, visited);
         wake_sweeper(cluster, member);
@@ -34,10 +34,15 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if !running.store.has_to_sweep() {
         return;
     }
-    if hashes && running.store.hash_compaction(budget) {
-        allow_for_pause(cluster, budget);
-        return wake_sweeper(cluster, member);
+    match hash(cluster, member, budget) {
+        Ok(false) => {}
+        Ok(true) => {
+            allow_for_pause(cluster, budget);
+            return wake_sweeper(cluster, member);
+        }
+        Err(error) => return backend_reads::exit(cluster, hooks, member, error),
     }
+    let Some(running) = cluster.hosts[member].running() else { return };
     let swept = running.store.sweep(budget);
     let gone = swept.rows.len();
     running.image.push(swept.rows);
@@ -55,6 +60,21 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     }
     cluster.wake_after(member, Actor::Storage, cluster.plan.settings.backend_batch_interval);
     hooks.moment(cluster, member, Moment::Sweeps);
+}
+
+/// Takes a step of the hash that precedes removal. Returns whether it needs another.
+fn hash(cluster: &mut Cluster, member: usize, budget: usize) -> Result<bool, ReadError> {
+    let mut values = values::new(cluster);
+    while cluster.plan.settings.compaction_hashes
+        && let Some(running) = cluster.hosts[member].running()
+        && backend_reads::step(|| running.store.hash_compaction_with(budget, &mut values))?
+    {
+        if !values.is_waiting() || cluster.out.verdict.is_some() {
+            return Ok(true);
+        }
+        backend_reads::load(cluster, member, "the hash of a compaction", &mut values)?;
+    }
+    Ok(false)
 }
 
 /// A plan can make steps so small that a long history takes half a minute. So the pause of a step that has `done`

@@ -1,28 +1,36 @@
-//! Tiny value caches, and the slow or failing backend reads that they cause.
+//! Tiny value caches, and the slow steps and loads that they cause.
 //!
 //! Each process draws its own limits, so replicas apply the same entries in different steps and
 //! with different values in memory. Other actors run before and after each load.
 
 use std::sync::Arc;
 
+use quorate_core::api::Refusal;
 use quorate_core::router::{Response, Route};
-use quorate_core::store::{Applier, InParts, Recent, Store, Values};
+use quorate_core::store::{Applier, InParts, Recent, Revision, Store, Values};
 
 use super::hooks::Hooks;
+use super::loader::Purpose;
 use super::router::{CallOrigin, PendingCall};
 use super::timeline::Phase;
-use super::{Cluster, Name, process};
+use super::{Cluster, backend_reads, cache, watch_hub};
 use crate::base::time::Micros;
-use crate::env::archive::History;
+use crate::env::archive::{History, ReadError};
 use crate::plan::types::{Actor, Limit};
 
 const UNLIMITED: u64 = u32::MAX as u64;
 
-/// The slow loads of one process. They finish at later ticks, in any order.
+/// The slow loads that are not queued (`loader.rs`). They finish at later ticks, in any order.
 #[derive(Debug, Default)]
 pub struct SlowLoads {
     pub calls: Vec<(CallOrigin, Route)>,
     pub hub: Option<Values>,
+}
+
+impl SlowLoads {
+    pub fn len(&self) -> usize {
+        self.calls.len() + usize::from(self.hub.is_some())
+    }
 }
 
 /// Returns a limit of the current process of `member`, if the plan has a value cache.
@@ -56,11 +64,16 @@ pub fn new(cluster: &Cluster) -> Values {
     if cluster.plan.settings.value_cache { Values::deferred() } else { Values::default() }
 }
 
+/// Returns the bytes that a range loads before it responds.
+pub fn eager_bytes(cluster: &Cluster, member: usize) -> Option<u64> {
+    let bytes = cluster.plan.settings.eager_response_bytes;
+    limit(cluster, member, bytes, "eager bytes", &[0, 100, UNLIMITED, UNLIMITED])
+}
+
 /// Returns the values of a new call.
 pub fn of_call(cluster: &Cluster, member: usize) -> Values {
-    let bytes = cluster.plan.settings.eager_response_bytes;
-    match limit(cluster, member, bytes, "eager bytes", &[0, 100, UNLIMITED, UNLIMITED]) {
-        Some(bytes) => Values::deferred().streaming_after(bytes as u32),
+    match eager_bytes(cluster, member) {
+        Some(bytes) => Values::deferred().streaming_after(bytes.min(UNLIMITED) as u32),
         None => Values::default(),
     }
 }
@@ -89,23 +102,28 @@ pub fn is_slow(cluster: &Cluster, member: usize) -> bool {
 /// Returns the time until the next step of an unfinished entry.
 pub fn step_pause(cluster: &Cluster, member: usize) -> Micros {
     let span = || 100 << cluster.fate("step pause").of(cluster.now).below(9);
-    if is_slow(cluster, member) { span() } else { 1 }
+    let delay = match cluster.plan.settings.apply_step_delay {
+        0 => 1,
+        max => within_faults(cluster, cluster.fate("step delay").of(cluster.now).below(max)),
+    };
+    if is_slow(cluster, member) { span().max(delay) } else { delay }
 }
 
-/// Stops the process if its disk is failing. Returns whether it did.
-pub fn read_fails(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> bool {
-    let fails = !cluster.hosts[member].failing.is_empty();
-    if fails {
-        cluster.log(format_args!("{} exits: input/output error in a backend read", Name(member)));
-        process::crash(cluster, hooks, member, false);
-    }
-    fails
+/// Whether the leader has truncated entries that a member lacks.
+pub fn needs_snapshot(cluster: &Cluster, member: usize) -> bool {
+    let leader = cluster.leader().and_then(|leader| cluster.hosts[leader].view());
+    let views = cluster.hosts[member].view().zip(leader);
+    views.is_some_and(|(own, leader)| own.last.index < leader.base.index)
+}
+
+/// Shortens a delay so that it ends with the faults.
+pub fn within_faults(cluster: &Cluster, delay: Micros) -> Micros {
+    delay.min(cluster.plan.settings.duration.saturating_sub(cluster.now)).max(1)
 }
 
 /// Finishes some of the slow loads.
-pub fn tick(cluster: &mut Cluster, member: usize) {
-    let is_idle = |loads: &SlowLoads| loads.calls.is_empty() && loads.hub.is_none();
-    if cluster.hosts[member].as_running().is_none_or(|running| is_idle(&running.loads)) {
+pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    if cluster.hosts[member].as_running().is_none_or(|running| running.loads.len() == 0) {
         return;
     }
     let mut fate = cluster.fate("load ends").of(member as u64).of(cluster.now);
@@ -114,34 +132,58 @@ pub fn tick(cluster: &mut Cluster, member: usize) {
         fate = fate.named("next");
         !has_faults || fate.below(4) == 0
     };
+    // Where loads have threads, that of the hub stalls with it.
+    let hub_runs =
+        cluster.plan.settings.load_threads == 0 || !cluster.hosts[member].is_stalled(Actor::Hub);
     let Some(running) = cluster.hosts[member].running() else { return };
-    for (origin, mut route) in running.loads.calls.extract_if(.., |_| finishes()) {
-        load_for_call(&mut running.store, &mut route);
-        running.calls.push_back(PendingCall::Admitted(origin, route));
+    let calls: Vec<_> = running.loads.calls.extract_if(.., |_| finishes()).collect();
+    let hub = running.loads.hub.take_if(|_| hub_runs && finishes());
+    let mut result = Ok(());
+    for (origin, route) in calls {
+        result = result.and(load_for_call(cluster, hooks, member, origin, route));
     }
-    if let Some(values) = running.loads.hub.take_if(|_| finishes()) {
-        running.hub.load(values);
+    if let Some(values) = hub {
+        result = result.and(watch_hub::load(cluster, member, values));
         cluster.wake(member, Actor::Hub);
     }
     cluster.wake(member, Actor::Router);
+    if let Err(error) = result {
+        backend_reads::exit(cluster, hooks, member, error);
+    }
 }
 
-pub fn load_for_call(store: &mut Store, route: &mut Route) {
-    route.values().load();
-    store.cache(route.values());
+/// Loads and caches the values of a call, and returns the call to the router's queue.
+pub fn load_for_call(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    origin: CallOrigin,
+    mut route: Route,
+) -> Result<(), ReadError> {
+    let result = backend_reads::load(cluster, member, Purpose(origin), route.values());
+    cache::admit(cluster, hooks, member, route.values());
+    if let Some(running) = cluster.hosts[member].running() {
+        running.calls.push_back(PendingCall::Admitted(origin, route));
+    }
+    result
 }
 
-/// Loads the values that a range has left in the store, as the server does while it sends them.
-pub fn fill(store: &Store, response: &mut Response) {
-    fn all(store: &Store, found: &mut impl InParts) {
-        let mut values = Values::deferred();
-        while found.fill(store, 100, &mut values).expect("the read is pinned") {
+/// Loads the values that a range has left in the store, for a client that reads them at once.
+/// Returns their revisions. See `slow_readers.rs` for other clients.
+pub fn fill(store: &Store, response: &mut Response) -> Result<Vec<Revision>, Refusal> {
+    fn all(store: &Store, found: &mut impl InParts) -> Result<Vec<Revision>, Refusal> {
+        let (mut values, mut loaded) = (Values::deferred(), Vec::new());
+        while found.fill(store, 100, &mut values)? {
+            loaded.extend(values.requested());
             values.load();
         }
+        Ok(loaded)
     }
     if let Response::Range(found) = response {
-        all(store, found);
+        all(store, found)
     } else if let Response::Txn(found) = response {
-        all(store, found);
+        all(store, found)
+    } else {
+        Ok(Vec::new())
     }
 }

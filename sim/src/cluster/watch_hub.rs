@@ -13,11 +13,12 @@ use quorate_core::watch::{Audience, Fetch, Fetched, Hub, Settings, WatchInput};
 
 use super::checker::Check;
 use super::hooks::Hooks;
-use super::{CLUSTER, Cluster, Name, values};
+use super::{CLUSTER, Cluster, Name, backend_reads, values};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::time::{Micros, TICK};
 use crate::base::violation::{Invariant, Violation};
+use crate::env::archive::ReadError;
 use crate::plan::types::{Actor, Moment};
 
 /// More than a client of a plan ever has in progress.
@@ -109,10 +110,9 @@ impl HubActor {
         opens
     }
 
-    /// Loads the values that the next chunk of history needs.
-    pub fn load(&mut self, mut values: Values) {
-        values.load();
-        self.watching.loaded(values);
+    /// Whether a watcher is catching up.
+    pub fn has_unsynced(&self) -> bool {
+        self.watching.hub().counts().slow > 0
     }
 
     /// The inputs that it has not handled yet.
@@ -228,6 +228,15 @@ fn wake_hub(cluster: &mut Cluster, member: usize) {
     }
 }
 
+/// Loads the values that the next chunk of history needs.
+pub fn load(cluster: &mut Cluster, member: usize, mut values: Values) -> Result<(), ReadError> {
+    backend_reads::load(cluster, member, "watchers", &mut values)?;
+    if let Some(running) = cluster.hosts[member].running() {
+        running.hub.watching.loaded(values);
+    }
+    Ok(())
+}
+
 pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     running.hub.prepare();
@@ -238,25 +247,36 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let hub = &mut running.hub;
     let defers_loads = cluster.plan.settings.value_cache;
     let store = Weighed { store: &running.store, defers_loads, excess: Cell::default() };
-    let dispatch = hub.watching.drain(&mut inputs, &store);
+    let dispatch = match backend_reads::step(|| hub.watching.drain(&mut inputs, &store)) {
+        Ok(dispatch) => dispatch,
+        Err(error) => {
+            backend_reads::exit(cluster, hooks, member, error);
+            return Ok(());
+        }
+    };
     let taken = offered - inputs.len();
     let left_work =
         !dispatch.more && hub.watching.drain(&mut inputs, &store) != Dispatch::default();
     hub.inputs = inputs;
     if let Some((bytes, most)) = store.excess.get() {
-        let what =
-            format!("{} reads {bytes} bytes of history at once; the limit is {most}", Name(member));
+        let what = format!(
+            "{} read {bytes} bytes of history at once; expected at most {most}",
+            Name(member)
+        );
         return Violation::of(Invariant::BoundedMemory, what);
     }
     hooks.checker.on_hub_turn(cluster, member, taken, &dispatch)?;
     if left_work {
-        let what = format!("the watch hub of {} goes idle with work pending", Name(member));
+        let what = format!(
+            "the watch hub of {} went idle, but another step had output; expected none",
+            Name(member)
+        );
         return Violation::of(Invariant::WorkIsDone, what);
     }
     let is_slow = defers_loads && values::is_slow(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let hub = &mut running.hub;
-    let behind = hub.watching.hub().counts().slow > 0;
+    let behind = hub.has_unsynced();
     if behind {
         hub.behind_at = Some(cluster.now);
     }
@@ -265,7 +285,10 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     match hub.watching.take_load() {
         Some(values) if is_slow => running.loads.hub = Some(values),
         Some(values) => {
-            hub.load(values);
+            if let Err(error) = load(cluster, member, values) {
+                backend_reads::exit(cluster, hooks, member, error);
+                return Ok(());
+            }
             goes_on = true;
         }
         None => {}

@@ -8,12 +8,14 @@
 //!
 //! Not here: what a crash leaves of the copy (`env/backend.rs`).
 
+use std::fmt;
+use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use quorate_core::store::{
-    Archive, Batch, Recent, Revision, SnapshotFile, Store, pair_at, pair_key,
+    Archive, Batch, Recent, Revision, SnapshotFile, Store, Values, pair_at, pair_key,
 };
 
 use crate::env::backend::DurableStore;
@@ -28,6 +30,24 @@ pub struct History {
     snapshot: Mutex<Option<SnapshotFile<Bytes>>>,
     written: AtomicI64,
     reads: AtomicU64,
+    /// The records that were ever corrupted, with the number of further reads that find them so.
+    corrupted: Mutex<Vec<(Revision, u32)>>,
+}
+
+/// An injected error that stops a member.
+#[derive(Clone, Copy, Debug)]
+pub enum ReadError {
+    Io,
+    Corrupted(Revision),
+}
+
+impl fmt::Display for ReadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Io => f.write_str("input/output error in a backend read"),
+            Self::Corrupted(at) => write!(f, "a record of revision {} is corrupted", at.main),
+        }
+    }
 }
 
 impl History {
@@ -67,6 +87,30 @@ impl History {
         *self.rows() = DurableStore::default();
     }
 
+    /// Runs a load, in which a number of reads of one record may be corrupted. Other reads are
+    /// never affected, because the invariants make some.
+    pub(crate) fn load(&self, values: &mut Values, corruption: Option<(Revision, u32)>) {
+        self.corrupted().extend(corruption);
+        values.load();
+        if let Some((_, reads)) = self.corrupted().last_mut() {
+            *reads = 0;
+        }
+    }
+
+    fn corrupted(&self) -> MutexGuard<'_, Vec<(Revision, u32)>> {
+        self.corrupted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn records(&self, from: Revision, max: usize) -> Vec<(Revision, Bytes)> {
+        if let Some(file) = &*self.snapshot() {
+            return file.read(from, max).expect("the snapshot was validated");
+        }
+        let rows = self.rows();
+        let pairs = rows.synced_from(pair_key(from));
+        let pairs = pairs.filter_map(|(key, row)| Some((pair_at(key)?, row)));
+        pairs.take(max).map(|(at, row)| (at, row.clone())).collect()
+    }
+
     fn snapshot(&self) -> MutexGuard<'_, Option<SnapshotFile<Bytes>>> {
         self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -97,14 +141,28 @@ impl Archive for History {
         self.written.load(Ordering::Relaxed)
     }
 
-    fn read(&self, from: Revision, most: usize) -> Vec<(Revision, Bytes)> {
+    fn read(&self, from: Revision, max: usize) -> Vec<(Revision, Bytes)> {
         self.reads.fetch_add(1, Ordering::Relaxed);
-        if let Some(file) = &*self.snapshot() {
-            return file.read(from, most).expect("the snapshot was validated");
+        let mut records = self.records(from, max);
+        if let Some((corrupted, reads @ 1..)) = self.corrupted().last_mut()
+            && let Some((_, record)) = records.iter_mut().find(|(at, _)| at == corrupted)
+            && let Some((last, rest)) = record.split_last()
+        {
+            // The record usually still decodes, so only its hash reveals the change.
+            *record = [rest, &[last ^ 1]].concat().into();
+            *reads -= 1;
         }
-        let rows = self.rows();
-        let pairs = rows.synced_from(pair_key(from));
-        let pairs = pairs.filter_map(|(key, row)| Some((pair_at(key)?, row)));
-        pairs.take(most).map(|(at, row)| (at, row.clone())).collect()
+        records
+    }
+
+    fn lost(&self, at: Revision) -> ! {
+        let is_injected = self.corrupted().iter().any(|(corrupted, _)| *corrupted == at);
+        assert!(
+            is_injected,
+            "a member exited because it could not load record {at} from an intact backend that is \
+             written up to revision {}; expected the load to succeed",
+            self.written()
+        );
+        resume_unwind(Box::new(ReadError::Corrupted(at)))
     }
 }

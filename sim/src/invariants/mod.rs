@@ -27,6 +27,7 @@ mod latency;
 mod lease_grace;
 mod lease_requests;
 pub mod liveness;
+mod loads;
 mod maintenance;
 mod monotonic_revision;
 mod permissions;
@@ -45,7 +46,9 @@ mod restart;
 mod restore;
 mod retention;
 mod snapshot_transfer;
+mod stepped_apply;
 mod v2_keys;
+mod value_cache;
 mod wakeups;
 mod watch_progress;
 mod wording;
@@ -85,6 +88,9 @@ pub fn all(machines: usize) -> impl Checker + Send {
         .and(bounded_queues::BoundedQueues)
         .and(require_leader::RequireLeader::default())
         .and(watch_progress::WatchProgress::default())
+        .and(value_cache::ValueCache)
+        .and(loads::Loads::default())
+        .and(stepped_apply::SteppedApply::default())
 }
 
 #[cfg(test)]

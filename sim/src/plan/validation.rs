@@ -162,6 +162,7 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
         | "apply_step_keys"
         | "eager_response_bytes"
         | "event_load_bytes"
+        | "apply_step_delay"
         | "slow_loads" => needs(all.value_cache, "value-cache on"),
         "recent_changes" => needs(all.recent_changes > 0 || !all.value_cache, "value-cache off"),
         "range_probe_every" | "v2_requests" => {
@@ -170,6 +171,9 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
         "feature_rollbacks" => needs(all.feature_levels, "feature-levels on"),
         "base_level_count" => needs(all.feature_levels, "feature-levels on")
             .and(needs(all.base_level_count <= all.machines() as u64, "that many machines")),
+        "read_error_every" => {
+            needs(all.value_cache && !all.require_success, "value-cache on and require-success off")
+        }
         "manual_alarms" => needs(all.invalid_requests, "invalid-requests on"),
         "token_probes" | "retry_auth_changes" => needs(all.auth, "auth on"),
         "unfenced_writes" | "repeated_lock_requests" => needs(all.lock_clients > 0, "lock-clients"),

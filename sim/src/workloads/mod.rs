@@ -11,6 +11,7 @@ pub mod invalid;
 mod locks;
 pub mod operator;
 mod range_probes;
+mod slow_reads;
 pub mod tokens;
 pub mod v2;
 
@@ -22,6 +23,7 @@ use quorate_core::watch::{Ending, StreamId};
 
 use self::clients::{Clients, identity, range_streams};
 use self::locks::LockCalls;
+use self::slow_reads::SlowReads;
 use crate::cluster::Cluster;
 use crate::cluster::checker::{Checker, ClientCall};
 use crate::cluster::hooks::{CallResult, Callers};
@@ -34,6 +36,7 @@ use crate::cluster::timeline::Phase;
 pub struct Workloads {
     pub clients: Clients,
     pub locks: LockCalls,
+    slow_reads: SlowReads,
     /// The number of the last interval in which the operator requested a downgrade.
     downgrades: u64,
 }
@@ -45,7 +48,7 @@ impl Workloads {
         clients.open_clients(cluster);
         locks.clients.open_lock_clients(cluster);
         locks.observers.open_election_observers(cluster);
-        Self { clients, locks, downgrades: 0 }
+        Self { clients, locks, slow_reads: SlowReads::default(), downgrades: 0 }
     }
 
     /// Delivers a client's call. Returns the member if the call is a linearizable range.
@@ -82,6 +85,7 @@ impl Workloads {
         } else {
             self.clients.reply(cluster, origin, Reply::NoMember);
         }
+        self.slow_reads.start_sometimes(cluster, number);
         asks.then_some(member)
     }
 

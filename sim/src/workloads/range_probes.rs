@@ -45,7 +45,8 @@ pub fn read_fields_sometimes(
     cluster.submit(member, CallOrigin::FieldRead(number), call);
 }
 
-fn draw(fate: Fate, newest: i64) -> RangeRequest {
+/// Draws a range with any options.
+pub fn draw(fate: Fate, newest: i64) -> RangeRequest {
     let number = |name: &str, below: u64| fate.named(name).below(below).cast_signed();
     let key = key_name(fate.named("key").below(KEYS) as u8);
     let range_end = match number("end", 6) {

@@ -12,6 +12,7 @@
 //! exhaust       everything that can happen to a small cluster
 //! startup       stale directories, forced clusters, interrupted startups
 //! failover      which failures of a leader end before the election timeout
+//! reads         slow readers, loads, read errors and suspended entries
 //! locks         clients with locks
 //! page          the picture of a run
 //! ```
@@ -30,6 +31,7 @@ mod mad;
 mod page;
 mod plans;
 mod raw;
+mod reads;
 mod regressions;
 mod replay;
 mod shrinking;

@@ -16,6 +16,8 @@ fn a_thousand_seeds_hold_and_leave_nothing_untried() {
     let missing = tally.counters.missing();
     let names: Vec<&str> = missing.iter().map(|counter| counter.name()).collect();
     assert!(names.is_empty(), "never happened in {} runs: {}", tally.runs, names.join(", "));
+    let overlaps = tally.counters.overlaps();
+    assert_eq!(overlaps.missing(), [], "{overlaps}");
     let unset: Vec<String> = tally.fields.unset().collect();
     assert!(unset.is_empty(), "no plan has set {}", unset.join(", "));
 }

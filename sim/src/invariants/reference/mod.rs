@@ -7,6 +7,7 @@
 mod keys;
 mod members;
 mod reload;
+mod slow_reads;
 mod txn;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +19,7 @@ use quorate_core::api::etcdserverpb::{
 };
 use quorate_core::api::wire::command::Action;
 use quorate_core::api::wire::{Command, v2_change};
-use quorate_core::api::{Refusal, Response};
+use quorate_core::api::{Failure, Refusal, Response};
 use quorate_core::request::Answer;
 use quorate_core::store::{Effects, Fact, Span, Store};
 use quorate_core::types::{Index, LeaseId, LogId, RequestId, Seconds, Term};
@@ -29,6 +30,7 @@ use super::permissions::is_denial;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::cluster::slow_readers::SlowRead;
 use crate::invariants::wording;
 
 /// The model.
@@ -311,6 +313,19 @@ impl Checker for Reference {
         }
         self.reload_sometimes(cluster, member, entry.index.0);
         Ok(())
+    }
+
+    fn on_slow_read(
+        &mut self,
+        cluster: &Cluster,
+        member: usize,
+        read: &SlowRead,
+        result: &Result<(), Failure>,
+    ) -> Check {
+        if self.wrong.is_some() {
+            return Ok(()); // The model has stopped.
+        }
+        slow_reads::check(&self.keys, cluster, member, read, result)
     }
 
     fn on_close(&mut self, _: &Cluster) -> Check {

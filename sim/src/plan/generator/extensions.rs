@@ -5,6 +5,9 @@ use crate::plan::types::Plan;
 
 impl Plan {
     pub(super) fn with_extensions(self) -> Self {
-        self.with_degraded_failover().with_mixed_levels().with_lost_quorum_backends()
+        self.with_degraded_failover()
+            .with_mixed_levels()
+            .with_lost_quorum_backends()
+            .with_overlaps()
     }
 }

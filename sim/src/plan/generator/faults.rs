@@ -85,7 +85,7 @@ const ACTORS: [Actor; 8] = [
 
 /// Moments that any fault may wait for. The last six are drawn in `store_replacement.rs`,
 /// `membership.rs`, `removed_segments.rs`, `lost_renewals.rs` and `long_stalls.rs`.
-const MOMENTS: &[Moment] = Moment::ALL.split_at(Moment::ALL.len() - 6).0;
+const MOMENTS: &[Moment] = Moment::ALL.split_at(Moment::Replaces as usize).0;
 
 impl Draw {
     pub(super) fn faults(&mut self) {
@@ -334,6 +334,8 @@ impl Draw {
             | Moment::Reconfigures
             | Moment::Removes
             | Moment::Completes
+            | Moment::Suspends
+            | Moment::Loads
             | Moment::AsksLeases => 1,
             Moment::Votes => 2,
             Moment::Keeps => 6,
@@ -356,6 +358,8 @@ impl Draw {
             | Moment::Reconfigures
             | Moment::Removes
             | Moment::Completes
+            | Moment::Suspends
+            | Moment::Loads
             | Moment::AsksLeases => Who::Anyone,
             Moment::Accepts
             | Moment::Votes

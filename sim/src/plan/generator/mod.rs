@@ -57,6 +57,7 @@ mod mixed_levels;
 mod needed_members;
 mod operations;
 mod ops;
+mod overlaps;
 mod preallocator;
 mod regrant;
 mod removed_learners;

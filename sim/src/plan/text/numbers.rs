@@ -220,6 +220,7 @@ impl Numbers {
             auto_compaction_retention: whole_ticks(self.history_kept),
             corrupt_check_interval: whole_ticks(self.comparison),
             lose_any_backend: false,
+            load_threads: 0,
             ..self.decode_renamed()
         };
         if self.oddities >= VALUE_CACHES {

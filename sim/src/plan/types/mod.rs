@@ -122,6 +122,10 @@ words! {
         AsksLeases = "forwards-leases",
         /// The last part of a snapshot has come, and is not stored yet.
         Completes = "receives-last-chunk",
+        /// An entry was suspended between two steps.
+        Suspends = "suspends",
+        /// A client's load of evicted values was queued. Needs `load-threads` or `slow-read-every`.
+        Loads = "loads",
     }
 }
 

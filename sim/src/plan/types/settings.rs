@@ -163,6 +163,11 @@ settings! {
         eager_response_bytes: Limit = Limit::Fixed(128 << 10), Drawn(COUNT);
         /// Bytes of previous values that an entry loads for watchers.
         event_load_bytes: Limit = Limit::Fixed(16 << 20), Drawn(POSITIVE);
+        /// Maximum threads that serve the queue of clients' loads; 0 for no limit, and a queue only
+        /// for slow readers.
+        load_threads: u64 = 64, COUNT;
+        /// How long an unread response delays the removal of compacted values.
+        response_pin_timeout: Micros = 60 * SECOND, POSITIVE_TIME;
         /// Time between checkpoints of remaining TTLs.
         lease_checkpoint_interval: Micros = 300 * SECOND, TICKS;
     }
@@ -218,6 +223,11 @@ settings! {
         range_step_delay: Micros = 0, TIME;
         /// Some backend reads and apply steps are slow. Needs `value-cache`.
         slow_loads: bool = false, Switch;
+        /// Maximum time between two steps of an entry or of a snapshot chunk. Needs `value-cache`.
+        apply_step_delay: Micros = 0, TIME;
+        /// One in N loads fails or reads a corrupted record, except in the last second; 0 for none.
+        /// A member that exits is restarted. Needs `value-cache`.
+        read_error_every: u64 = 0, COUNT;
         /// Some processes accept only a few pending requests.
         small_request_queues: bool = false, Switch;
         /// With some seeds, disks are nearly full at times, if `quota-bytes` is lowered.
@@ -242,6 +252,9 @@ settings! {
         /// Time that a client takes to read from a keep-alive stream; `0s` renews with single
         /// requests.
         keep_alive_read_delay: Micros = 0, TIME;
+        /// One in N operations is accompanied by a range whose client reads slowly or never; 0 for
+        /// none.
+        slow_read_every: u64 = 0, COUNT;
         /// One in N watch streams requires a leader; 0 for none.
         require_leader_every: u64 = 0, COUNT;
         /// Client C authenticates as user `uC`, and permissions are checked.

@@ -193,6 +193,18 @@ mod tests {
     }
 
     #[test]
+    fn evictions_loads_and_steps_are_kinds_in_the_lane_of_their_member() {
+        let lines = [
+            "0.000005 n2 evicts k01 (revision 2)",
+            "0.000006 n2 suspends entry 6 to load values, before its first change",
+            "0.000007 n2 loads k01 (revision 2) for request #3 of c0",
+        ];
+        let events = read(&lines.map(str::to_owned), 3);
+        assert_eq!(events.kinds, ["evicts", "suspends", "loads"].map(|it| Kind(it.into(), false)));
+        assert!(events.list.iter().all(|event| event.lane == Some(1)));
+    }
+
+    #[test]
     fn numbers_follow_their_word() {
         let text = "operation 125 (client 1) was after operation 7; n2 and n2, not in0";
         assert_eq!(numbers_after(text, "operation "), [125, 7]);

@@ -92,6 +92,7 @@ impl World {
             Event::Start { host } => boot::start(cluster, hooks, host)?,
             Event::Stopped { host, boot }
             | Event::PageTaken { host, boot, .. }
+            | Event::Read { host, boot, .. }
             | Event::PasswordChecked { host, boot, .. }
                 if !cluster.is_alive(host, boot) => {}
             Event::Stopped { host, .. } => process::crash(cluster, hooks, host, false),
@@ -101,6 +102,7 @@ impl World {
             Event::PasswordChecked { host, attempt, .. } => {
                 passwords::password_checked(cluster, hooks, host, attempt);
             }
+            Event::Read { host, event, .. } => router::on_read_event(cluster, hooks, host, event),
             Event::Turn { host, boot, actor } => cluster.run_actor(hooks, host, boot, actor)?,
             Event::Tick { host, boot, timer } => {
                 consensus::tick(cluster, hooks, host, boot, timer)?;

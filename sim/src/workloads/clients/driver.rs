@@ -370,6 +370,7 @@ impl Clients {
             CallOrigin::Observer
             | CallOrigin::MemberChange
             | CallOrigin::FieldRead(_)
+            | CallOrigin::SlowRead(_)
             | CallOrigin::InvalidRequest(_)
             | CallOrigin::Roles(_)
             | CallOrigin::Signed(..)

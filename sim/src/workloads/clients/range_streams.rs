@@ -102,11 +102,21 @@ impl Clients {
         let Some(store) = cluster.hosts[member].store() else { return };
         let found = store.find(&RangeRequest { revision, ..range.clone() }, None, usize::MAX);
         let Ok(Step::Done(found)) = found else { return }; // It was compacted just now.
-        let (told, whole) = ((kvs, last.more, last.count), found.response());
-        if told != (whole.kvs.clone(), whole.more, whole.count) {
+        let whole = found.response();
+        if (&kvs, last.more, last.count) != (&whole.kvs, whole.more, whole.count) {
+            let equal = kvs.iter().zip(&whole.kvs).take_while(|(one, other)| one == other).count();
+            let describe = |kvs: &[KeyValue], count: i64, more: bool| {
+                let differing = kvs.get(equal).map_or_else(String::new, |kv| {
+                    let (key, value) = (kv.key.escape_ascii(), kv.value.escape_ascii());
+                    format!(", with {key}=\"{value}\" of revision {}", kv.mod_revision)
+                });
+                format!("{} of {count} keys (more={more}){differing}", kvs.len())
+            };
             let what = format!(
-                "{} streams {told:?}, but a single read returns {whole:?}: {range:?} at {revision}",
-                Name(member)
+                "{} streamed {} for request #{number} at revision {revision}; expected {}",
+                Name(member),
+                describe(&kvs, last.count, last.more),
+                describe(&whole.kvs, whole.count, whole.more)
             );
             cluster.fail(Violation { invariant: Invariant::ReadFields, what });
         }

@@ -317,7 +317,11 @@ impl Streams {
         let statuses = take_in(&mut client_stream.watchers, &told, now);
         let Some(Link { id, member, .. }) = client_stream.link else { return };
         if reused {
-            let what = format!("n{} reuses watch ID {} on {id}", member + 1, told.watch_id);
+            let what = format!(
+                "n{} reused watch ID {} on {id}; expected a new ID",
+                member + 1,
+                told.watch_id
+            );
             return cluster.fail(Violation { invariant: Invariant::WatchIds, what });
         }
         // No record would have it. Only progress is told to a stream as a whole.
@@ -325,7 +329,7 @@ impl Streams {
             let invariant =
                 if told.created { Invariant::WatchCreated } else { Invariant::WatchCancel };
             let what = format!(
-                "n{} sends {id} a response for unknown watch {}",
+                "n{} sent {id} a response for unknown watch {}; expected its creation first",
                 member + 1,
                 told.watch_id
             );

@@ -20,7 +20,9 @@ impl LockClients {
     pub fn check_removed(&mut self, cluster: &mut Cluster, place: &Place, at: i64) {
         let held = self.holder(&place.key);
         if let Some(held) = held.filter(|held| held.token() <= at) {
-            let what = format!("{held} held a lock, but an abandoned call deleted its key");
+            let what = format!(
+                "{held} held a lock, but an abandoned call deleted its key; expected it to stay"
+            );
             cluster.fail(Violation { invariant: Invariant::OneHolder, what });
         }
     }
@@ -37,7 +39,11 @@ pub fn check_nothing_left(cluster: &mut Cluster, call: &LockCall) {
         return; // An earlier call has made the key, and its client may rely on it.
     }
     if has_pair(cluster, call.member, &place.key, |kv| kv.mod_revision == place.written) {
-        let what = format!("{place:?} still exists after its call finished");
+        let what = format!(
+            "n{} still has the key {:?} of an abandoned lock call; expected its deletion",
+            call.member + 1,
+            place.key
+        );
         cluster.fail(Violation { invariant: Invariant::NothingLeft, what });
     }
 }

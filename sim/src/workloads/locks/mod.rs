@@ -259,7 +259,9 @@ impl LockCalls {
                         let line = format_args!("lock call {id} fails: {code:?}, {text}");
                         cluster.log(line);
                         if text.ends_with("leader changed") && work.place().is_some() {
-                            let what = format!("lock call {id} fails because the leader changed");
+                            let what = format!(
+                                "lock call {id} failed on a leader change; expected a retry"
+                            );
                             cluster.fail(Violation { invariant: Invariant::Liveness, what });
                             return;
                         }
@@ -280,8 +282,9 @@ impl LockCalls {
                             kv.create_revision == created
                         })
                     {
-                        let what =
-                            format!("{key:?} (revision {created}) still leads after resigning");
+                        let what = format!(
+                            "{key:?} (revision {created}) remains after Resign; expected no key"
+                        );
                         cluster.fail(Violation { invariant: Invariant::NothingLeft, what });
                     }
                     if let Some(client) = client {
@@ -314,7 +317,9 @@ impl LockCalls {
         let Steps::Work(work) = &mut call.steps else { return true };
         match work.next() {
             Next::Admit(_) if call.is_given_up => {
-                let what = format!("lock call {id} begins after its client disconnected");
+                let what = format!(
+                    "lock call {id} began after its client left; expected it to be canceled"
+                );
                 cluster.fail(Violation { invariant: Invariant::NothingLeft, what });
                 return false;
             }
@@ -368,7 +373,8 @@ impl LockCalls {
     ) {
         let Some(call) = self.open.get(&id) else { return };
         if call.is_given_up {
-            let what = format!("lock call {id} keeps waiting after its client disconnected");
+            let what =
+                format!("lock call {id} waits after its client left; expected it to be canceled");
             return cluster.fail(Violation { invariant: Invariant::Thrift, what });
         }
         if call.watches.as_ref().is_some_and(|(_, open)| *open == requests) {
@@ -415,7 +421,9 @@ impl LockCalls {
         if message.canceled {
             let before = std::mem::replace(&mut call.compacted, message.compact_revision);
             if message.compact_revision > 0 && before == message.compact_revision {
-                let what = format!("lock call {id} watches again from before revision {before}");
+                let what = format!(
+                    "lock call {id} watched compacted history twice; expected revision {before} or later"
+                );
                 cluster.fail(Violation { invariant: Invariant::Thrift, what });
             }
             self.close_lock_watches(cluster, id);

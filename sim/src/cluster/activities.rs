@@ -1,0 +1,28 @@
+//! Reads from a member's state which long-running activities it has in progress.
+
+use super::Cluster;
+use crate::base::ids::id;
+use crate::base::overlaps::Activity;
+
+/// Records the activities that overlap now. This follows each turn of consensus, and the start of
+/// an activity that may finish before the next one.
+pub fn observe(cluster: &mut Cluster, member: usize) {
+    let Some(running) = cluster.hosts[member].as_running() else { return };
+    let store = &running.store;
+    cluster.out.counters.overlaps.observe(|activity| match activity {
+        Activity::Apply => running.applier.is_suspended(),
+        Activity::Load => running.loads.len() + running.loader.len() > 0,
+        Activity::Response => running.readers.responses() + running.open_pages.len() > 0,
+        Activity::Watch => running.hub.has_unsynced(),
+        Activity::Evict => store.has_to_archive(),
+        Activity::Compact => store.has_to_sweep(),
+        Activity::Backup => running.backup.is_some(),
+        Activity::Send => running.snapshots.captures() > 0,
+        Activity::Install => running.snapshots.install.is_some() || running.snapshots.refills(),
+        Activity::Members => {
+            running.member_changes > 0
+                || store.configuration().is_joint()
+                || store.is_learner(id(member))
+        }
+    });
+}

@@ -1,0 +1,218 @@
+//! The threads that load values for clients, driven by the core's [`LoadQueue`] as in the server.
+//!
+//! Time passes before a thread starts, before it reads, and before it returns the values. So a
+//! compaction, an eviction or a snapshot install can come at each of these points.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::{fmt, mem};
+
+use quorate_core::router::Route;
+use quorate_core::store::{CacheBypass, LoadQueue, QueuedLoad, Values};
+
+use super::event::ReadEvent;
+use super::hooks::Hooks;
+use super::router::{self, CallOrigin};
+use super::{Cluster, activities, backend_reads, cache, slow_readers, values};
+use crate::base::counters::Counter;
+use crate::base::time::{Micros, SECOND};
+use crate::plan::types::{Moment, Settings};
+
+/// The loads of one process, numbered in the order of their arrival.
+#[derive(Debug)]
+pub struct Loader {
+    queue: LoadQueue<u64>,
+    bypass: CacheBypass,
+    loads: BTreeMap<u64, Load>,
+    next: u64,
+}
+
+#[derive(Debug)]
+struct Load {
+    waiter: Waiter,
+    values: Values,
+    queued: QueuedLoad,
+}
+
+/// What continues after a load.
+#[derive(Debug)]
+pub enum Waiter {
+    Call(CallOrigin, Box<Route>),
+    SlowReader(u32),
+}
+
+/// A decision of the core about a load, for the invariants.
+#[derive(Clone, Copy, Debug)]
+pub enum LoadDecision {
+    Queued(u64, QueuedLoad),
+    Retried(u64, Option<QueuedLoad>),
+    /// An idle thread takes this load, or exits.
+    Taken(Option<u64>),
+    Bypassed,
+    Offered {
+        found_cache_full: bool,
+    },
+}
+
+impl Loader {
+    pub fn new(settings: &Settings) -> Self {
+        let queue = LoadQueue::new(max_threads(settings));
+        Self { queue, bypass: CacheBypass::default(), loads: BTreeMap::new(), next: 0 }
+    }
+
+    /// Returns the number of unfinished loads.
+    pub fn len(&self) -> usize {
+        self.loads.len()
+    }
+
+    /// Returns the calls that wait for a load.
+    pub fn calls(&self) -> impl Iterator<Item = CallOrigin> {
+        self.loads.values().map(|load| load.waiter.origin())
+    }
+}
+
+impl Waiter {
+    fn origin(&self) -> CallOrigin {
+        match self {
+            Self::Call(origin, _) => *origin,
+            Self::SlowReader(number) => CallOrigin::SlowRead(*number),
+        }
+    }
+}
+
+/// Displays the call that a load is for.
+pub struct Purpose(pub CallOrigin);
+
+impl fmt::Display for Purpose {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let CallOrigin::Client(client, number) = self.0 {
+            write!(f, "request #{number} of c{client}")
+        } else if let CallOrigin::SlowRead(number) = self.0 {
+            write!(f, "slow reader {number}")
+        } else {
+            f.write_str("a background request")
+        }
+    }
+}
+
+pub fn max_threads(settings: &Settings) -> NonZeroUsize {
+    NonZeroUsize::new(settings.load_threads as usize).unwrap_or(NonZeroUsize::MAX)
+}
+
+/// Queues a load.
+pub fn push(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    waiter: Waiter,
+    values: Values,
+) {
+    let Some(loader) = loader(cluster, member) else { return };
+    let (number, queued) = (loader.next, loader.queue.push(loader.next));
+    loader.next += 1;
+    loader.loads.insert(number, Load { waiter, values, queued });
+    cluster.report(hooks.checker.on_load(cluster, member, LoadDecision::Queued(number, queued)));
+    activities::observe(cluster, member);
+    wait(cluster, member, number, queued);
+    hooks.moment(cluster, member, Moment::Loads);
+}
+
+/// Retries a load that has not finished in time.
+pub fn retry(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64) {
+    let Some(loader) = loader(cluster, member) else { return };
+    let Some(load) = loader.loads.get_mut(&number) else { return };
+    let queued = loader.queue.retry(load.queued);
+    load.queued = queued.unwrap_or(load.queued);
+    cluster.report(hooks.checker.on_load(cluster, member, LoadDecision::Retried(number, queued)));
+    if let Some(queued) = queued {
+        cluster.out.count(Counter::LoadsRetried);
+        wait(cluster, member, number, queued);
+    }
+}
+
+fn wait(cluster: &mut Cluster, member: usize, number: u64, queued: QueuedLoad) {
+    if queued.starts_thread {
+        let delay = cluster.plan.settings.scheduling_delay;
+        router::schedule(cluster, member, delay, ReadEvent::ThreadStarts);
+    }
+    let delay = (queued.retry_after.as_micros() as Micros).max(1);
+    router::schedule(cluster, member, delay, ReadEvent::LoadIsLate(number));
+}
+
+/// Gives an idle thread its next load.
+pub fn take(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
+    let Some(next) = loader(cluster, member).map(|loader| loader.queue.take()) else { return };
+    cluster.report(hooks.checker.on_load(cluster, member, LoadDecision::Taken(next)));
+    if let Some(number) = next {
+        router::schedule(cluster, member, latency(cluster, member), ReadEvent::LoadReads(number));
+    }
+}
+
+/// Reads the backend.
+pub fn read(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64) {
+    if backend_reads::exit_if_disk_fails(cluster, hooks, member) {
+        return;
+    }
+    let Some(mut load) = remove(cluster, member, number) else { return };
+    let read =
+        backend_reads::load(cluster, member, Purpose(load.waiter.origin()), &mut load.values);
+    if let Some(loader) = loader(cluster, member) {
+        loader.loads.insert(number, load);
+    }
+    if let Err(error) = read {
+        return backend_reads::exit(cluster, hooks, member, error);
+    }
+    router::schedule(cluster, member, latency(cluster, member), ReadEvent::LoadReturns(number));
+}
+
+/// Offers the loaded values to the cache, and repeats the step that requested them.
+pub fn finish(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, number: u64) {
+    let Some(Load { waiter, values, .. }) = remove(cluster, member, number) else { return };
+    take(cluster, hooks, member);
+    offer(cluster, hooks, member, &values);
+    match waiter {
+        Waiter::Call(origin, mut route) => {
+            *route.values() = values;
+            router::advance(cluster, hooks, member, origin, *route);
+        }
+        Waiter::SlowReader(reader) => slow_readers::send(cluster, hooks, member, reader, values),
+    }
+}
+
+fn offer(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, values: &Values) {
+    let is_free = cluster.fate("store lock").of(member as u64).of(cluster.now).below(8) > 0;
+    let Some(bypass) = loader(cluster, member).map(|it| mem::take(&mut it.bypass)) else { return };
+    let mut decision = LoadDecision::Bypassed;
+    bypass.offer(|| {
+        let was_full = is_free.then(|| cache::admit(cluster, hooks, member, values));
+        decision = LoadDecision::Offered { found_cache_full: was_full == Some(true) };
+        was_full
+    });
+    if let Some(loader) = loader(cluster, member) {
+        loader.bypass = bypass;
+    }
+    cluster.out.add(Counter::CacheBypasses, u64::from(matches!(decision, LoadDecision::Bypassed)));
+    cluster.report(hooks.checker.on_load(cluster, member, decision));
+}
+
+/// Returns the time of half a load. Slow loads are most frequent and longest before a snapshot, so
+/// that they span its install.
+fn latency(cluster: &Cluster, member: usize) -> Micros {
+    let (settings, fate) = (&cluster.plan.settings, cluster.fate("load latency").of(cluster.now));
+    let may_be_long = settings.slow_loads && cluster.now + 2 * SECOND < settings.duration;
+    if may_be_long && fate.named("long").below(3) == 0 && values::needs_snapshot(cluster, member) {
+        1 + fate.below(3 * SECOND / 2)
+    } else if values::is_slow(cluster, member) {
+        values::within_faults(cluster, 100 << fate.below(12))
+    } else {
+        1
+    }
+}
+
+fn remove(cluster: &mut Cluster, member: usize, number: u64) -> Option<Load> {
+    loader(cluster, member)?.loads.remove(&number)
+}
+
+fn loader(cluster: &mut Cluster, member: usize) -> Option<&mut Loader> {
+    Some(&mut cluster.hosts[member].running()?.loader)
+}

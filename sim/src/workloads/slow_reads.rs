@@ -1,0 +1,78 @@
+//! Clients that request large ranges from any member, and then read slowly or not at all.
+
+use quorate_core::api::etcdserverpb::request_op::Request as Op;
+use quorate_core::api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
+use quorate_core::router::Request;
+
+use super::{operator, range_probes};
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, SECOND};
+use crate::cluster::slow_readers::{self, Pace};
+use crate::cluster::timeline::Phase;
+use crate::cluster::{Cluster, values};
+
+/// The slow readers of a run.
+#[derive(Debug, Default)]
+pub struct SlowReads {
+    count: u32,
+}
+
+impl SlowReads {
+    /// Sometimes starts a reader alongside the call with this number.
+    pub fn start_sometimes(&mut self, cluster: &mut Cluster, call: u32) {
+        let every = cluster.plan.settings.slow_read_every;
+        if every == 0 || cluster.timeline.phase != Phase::Safety {
+            return;
+        }
+        let fate = cluster.fate("slow read").of(u64::from(call));
+        let any = fate.named("member").below(cluster.hosts.len() as u64) as usize;
+        let lagging = (0..cluster.hosts.len()).find(|it| values::needs_snapshot(cluster, *it));
+        if let Some(member) = lagging.filter(|_| fate.named("hash").below(8 * every) == 0) {
+            // A hash also takes many loads, and must notice that a snapshot replaced its store.
+            operator::send(cluster, member, Request::HashKv(0));
+        }
+        let member = lagging.filter(|_| fate.named("lagging").below(2) == 0).unwrap_or(any);
+        if fate.below(every) == 0
+            && let Some(store) = cluster.hosts[member].store()
+        {
+            self.count += 1;
+            let call = operator::root_call(cluster, request(fate, store.revision()));
+            slow_readers::submit(cluster, member, self.count, call, pace(fate));
+        }
+    }
+}
+
+fn request(fate: Fate, newest: i64) -> Request {
+    // A member that will need a snapshot serves only serializable reads.
+    let serializable = fate.named("linearizable").below(4) > 0;
+    let range = |index| {
+        let any = RangeRequest { serializable, ..range_probes::draw(fate.of(index), newest) };
+        if fate.of(index).named("options").below(4) == 0 {
+            return any;
+        }
+        // Only a plain range leaves values in the store.
+        let (key, range_end, revision) = (any.key, vec![0].into(), any.revision);
+        let limit = 2 * any.limit;
+        RangeRequest { key, range_end, limit, revision, serializable, ..Default::default() }
+    };
+    if fate.named("txn").below(3) > 0 {
+        return Request::Range(range(0));
+    }
+    let operation = |index| RequestOp { request: Some(Op::RequestRange(range(index))) };
+    Request::Txn(TxnRequest {
+        compare: range_probes::draw_compares(fate, newest),
+        success: (0..3).map(operation).collect(),
+        failure: (3..5).map(operation).collect(),
+    })
+}
+
+fn pace(fate: Fate) -> Pace {
+    let piece_bytes = [1, 100, 400, 2000][fate.named("piece").below(4) as usize];
+    let pause = Some((2 * MILLI) << fate.named("pause").below(8));
+    let timeout = Some(fate.named("timeout").below(3 * SECOND));
+    match fate.named("pace").below(8) {
+        0 => Pace { piece_bytes, pause: None, timeout },
+        1 => Pace { piece_bytes, pause, timeout },
+        _ => Pace { piece_bytes, pause, timeout: None },
+    }
+}

@@ -1,0 +1,100 @@
+//! Slow readers, loads, read errors and suspended entries, and how a replay shows them.
+
+use std::sync::mpsc;
+
+use quorate_sim::base::counters::{Counter, Counters};
+use quorate_sim::base::fate::Fate;
+use quorate_sim::plan::types::{Limit, Plan};
+use quorate_sim::run::{Engine, simulate};
+
+/// One member without a cache, whose client overwrites, reads and compacts three keys.
+fn plan(settings: &str) -> Plan {
+    let round = [
+        "txn then put k1 size 90 ; put k2 size 90 ; put k3 size 90 end",
+        "compact back 0",
+        "range k1..",
+        "put k1 size 90 prev",
+    ];
+    let ops = (1..=120).zip(round.iter().cycle());
+    let ops: Vec<_> = ops.map(|(n, op)| format!("op {n} client 0 think 30ms {op}")).collect();
+    let text = format!(
+        "quorate plan 3; members 1; duration 5s; value-cache-bytes 0; eager-response-bytes 0; \
+         apply-step-keys 2; backend-batch-interval 5ms; {settings};"
+    );
+    (text.replace(';', "\n") + &ops.join("\n")).parse().unwrap()
+}
+
+fn run(plan: Plan) -> Counters {
+    let outcome = simulate(plan.clone(), Engine::Raw, None, None);
+    assert_eq!(outcome.verdict, Ok(()), "{:?}", plan.settings);
+    outcome.counters
+}
+
+#[test]
+fn a_replay_names_the_keys_and_entries_of_evictions_loads_and_steps() {
+    let (sender, lines) = mpsc::channel();
+    let reader = Box::new(move |line: &str| sender.send(line.to_owned()).unwrap());
+    let traced = simulate(plan("seed 1"), Engine::Raw, None, Some(reader));
+    assert_eq!(traced.hash, simulate(plan("seed 1"), Engine::Raw, None, None).hash);
+    let lines: Vec<String> = lines.try_iter().collect();
+    for expected in [
+        "n1 suspends entry 4 at its step limit, after change 2 (k02)",
+        "n1 finishes entry 4",
+        "n1 evicts k01 (revision 2), k02 (revision 2), k03 (revision 2)",
+        "n1 loads k01 (revision 2), k02 (revision 2), k03 (revision 2) for request #3 of c0",
+        "n1 suspends entry 6 to load values, before its first change",
+        "n1 loads k01 (revision 2) for entry 6",
+    ] {
+        assert!(
+            lines.iter().any(|line| line.ends_with(expected)),
+            "{expected}: {:#?}",
+            &lines[..150]
+        );
+    }
+}
+
+#[test]
+fn compaction_fails_a_slow_reader_only_after_its_pin_expires() {
+    let sweep = |timeout: &str| {
+        let mut counters = Counters::default();
+        for seed in 1..=4 {
+            let settings =
+                format!("seed {seed}; slow-read-every 1; response-pin-timeout {timeout}");
+            counters.merge(&run(plan(&settings)));
+        }
+        counters
+    };
+    let pinned = sweep("60s");
+    assert!(pinned.get(Counter::ResponsesAcrossCompactions) > 0);
+    assert!(pinned.get(Counter::ResponsesAbandoned) > 0);
+    assert_eq!(pinned.get(Counter::ResponsesCompacted), 0);
+    let expired = sweep("10ms");
+    assert!(expired.get(Counter::ResponsesCompacted) > 0);
+}
+
+#[test]
+fn a_member_exits_on_read_errors_and_recovers() {
+    let counters = run(plan("read-error-every 5; load-threads 1"));
+    assert!(counters.get(Counter::CorruptedReads) > 0);
+    assert!(counters.get(Counter::ReadErrorExits) > 0);
+    assert_eq!(counters.get(Counter::Restarts), counters.get(Counter::ReadErrorExits));
+}
+
+#[test]
+fn the_settings_of_reads_work_in_any_combination() {
+    for seed in 1..=16 {
+        let mut plan = plan(&format!("seed {seed}"));
+        let on = |name| Fate::new(seed, name).below(2) == 0;
+        let limit = |name| if on(name) { Limit::Random } else { Limit::Fixed(1 << 32) };
+        let it = &mut plan.settings;
+        (it.members, it.value_cache) = (if on("members") { 3 } else { 1 }, seed % 4 > 0);
+        (it.value_cache_bytes, it.apply_step_keys) = (limit("cache"), limit("steps"));
+        (it.eager_response_bytes, it.event_load_bytes) = (limit("eager"), limit("events"));
+        (it.slow_loads, it.backups, it.compaction_hashes) = (on("slow"), on("backups"), on("hash"));
+        (it.load_threads, it.slow_read_every) = (on("threads").into(), on("readers").into());
+        it.read_error_every = 20 * u64::from(on("errors"));
+        it.apply_step_delay = 5000 * u64::from(on("delay"));
+        it.recent_changes = if on("recent") { 2 } else { 10_000 };
+        run(plan);
+    }
+}
