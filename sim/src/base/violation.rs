@@ -75,17 +75,17 @@ invariants! {
     /// Each operation appears to take effect at one instant between its request and its response.
     Linearizability = "linearizability",
     /// A range returns exactly the key-values that its revision, limit, filters and order select.
-    ReadFields = "range results" formerly "a read finds what it asks for",
+    RangeResults = "range results" formerly "a read finds what it asks for",
     /// An invalid request is rejected with etcd's error.
-    Refusals = "invalid requests are rejected" formerly "what cannot be is refused",
+    Rejections = "invalid requests are rejected" formerly "what cannot be is refused",
     /// A response reflects all writes that completed before its request, and what it reports as
     /// done is done.
-    AnswersHold = "accurate responses" formerly "an answer holds",
+    AccurateResponses = "accurate responses" formerly "an answer holds",
     /// An entry has the effects that its request specifies, atomically, and is rejected only for a
     /// documented reason.
     EntryEffects = "apply matches the reference model" formerly "an entry does what it asks for",
     /// A store that is reloaded from its backend equals the original.
-    RowsSuffice = "state survives a reload" formerly "a store is what its rows make",
+    Reload = "state survives a reload" formerly "a store is what its rows make",
     /// The first response to a watcher confirms its creation.
     WatchCreated = "watch created",
     /// The watchers of a stream have distinct IDs, and a member never assigns one twice.
@@ -119,7 +119,7 @@ invariants! {
     /// A watcher whose next revision is compacted is canceled with the compact revision.
     WatchCompaction = "watch compaction",
     /// A stream that requires a leader is closed when its member has none, and only then.
-    LedStreams = "require-leader streams" formerly "a stream ends without a leader",
+    RequireLeader = "require-leader streams" formerly "a stream ends without a leader",
     /// A lease does not expire before its TTL.
     LeaseLives = "no early lease expiry" formerly "lease lives for its time",
     /// A new leader gives each lease its remaining TTL plus an election timeout.
@@ -130,7 +130,7 @@ invariants! {
     /// An expired or revoked lease cannot be renewed.
     LeaseStaysDead = "no renewal after expiry" formerly "dead lease is not renewed",
     /// A lease that is not renewed expires within a bounded time.
-    LeaseEnds = "lease expiry" formerly "lease ends",
+    LeaseExpires = "lease expiry" formerly "lease ends",
     /// The keys of an expired or revoked lease are deleted.
     LeaseTakesKeys = "lease expiry deletes its keys" formerly "keys of a dead lease are gone",
     /// The expiry of a lease deletes only the keys attached to it.
@@ -148,11 +148,11 @@ invariants! {
     /// A member's queues stay within their limits, however slowly they are read.
     BoundedMemory = "bounded memory",
     /// A client reads and writes exactly what its permissions at that log index allow.
-    Rights = "permissions" formerly "rights",
+    Permissions = "permissions" formerly "rights",
     /// Automatic compaction keeps the configured history, and removes older history.
     Retention = "retention",
     /// The corruption check finds no difference between correct members.
-    SameKeys = "corruption check" formerly "same keys",
+    CorruptionCheck = "corruption check" formerly "same keys",
     /// A backup can be restored, and equals its member's state at one instant.
     Backups = "backups",
     /// Successive quorums overlap, and only members that have the log become voters.
@@ -164,30 +164,30 @@ invariants! {
     /// support them. The version decreases only in a downgrade.
     ClusterVersion = "cluster version and feature level" formerly "version of the cluster",
     /// A leader steps down within two election timeouts of losing contact with its quorum.
-    LeaderIsHeard = "CheckQuorum" formerly "a leader hears a quorum",
+    CheckQuorum = "CheckQuorum" formerly "a leader hears a quorum",
     /// A leader steps down if its WAL stalls for three election timeouts, or its store for 3 s
     /// longer.
     LeaderKeepsUp = "a stalled leader steps down" formerly "a leader keeps up",
     /// In a healthy cluster, the leader changes only by a leadership transfer.
     LeaderStays = "leader stability" formerly "a healthy leader stays",
     /// Without faults, every valid request succeeds.
-    CallsSucceed = "availability" formerly "without faults every call succeeds",
+    Availability = "availability" formerly "without faults every call succeeds",
     /// In a healthy cluster, the target of a leadership transfer becomes the leader.
-    HandoverHappens = "leadership transfer completes" formerly "who is asked to lead does",
+    TransferCompletes = "leadership transfer completes" formerly "who is asked to lead does",
     /// A write during a leadership transfer succeeds, or is rejected without effect.
-    HandoverKeepsWrites = "leadership transfer loses no write" formerly "a hand-over loses no write",
+    TransferKeepsWrites = "leadership transfer loses no write" formerly "a hand-over loses no write",
     /// A voter campaigns after an election timeout without its leader. It does so earlier exactly
     /// if all of the leader's peer URLs refuse connections, and then in its turn.
-    Patience = "election timing" formerly "nobody turns away from a leader",
+    ElectionTiming = "election timing" formerly "nobody turns away from a leader",
     /// Members limit their retries, and a healthy cluster does only the work that requests require.
-    Thrift = "no unnecessary work" formerly "no work without a reason",
+    Efficiency = "no unnecessary work" formerly "no work without a reason",
     /// A member that is able to respond does so promptly. Without faults, the median request takes
     /// no longer than its messages and fsyncs.
-    Promptness = "request latency" formerly "calls are prompt",
+    Latency = "request latency" formerly "calls are prompt",
     /// A thread that reports being idle has no work left.
-    WorkIsDone = "no missed wakeup" formerly "who rests has nothing to do",
+    NoMissedWakeup = "no missed wakeup" formerly "who rests has nothing to do",
     /// An idle member holds nothing that only work in progress needs.
-    NothingKept = "no resource leak" formerly "nothing is kept without a reason",
+    NoLeak = "no resource leak" formerly "nothing is kept without a reason",
     /// A component that is simulated alone keeps the guarantee that the verdict names.
     SmallWorlds = "component guarantee" formerly "a part does what its model says",
     /// No assertion fails, and nothing panics.

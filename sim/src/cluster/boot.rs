@@ -133,7 +133,7 @@ pub fn open_store(
     Ok(())
 }
 
-/// Tells the oracle what a member has read.
+/// Tells the Raft checker what a member has read.
 fn check_log(
     cluster: &mut Cluster,
     member: usize,

@@ -109,11 +109,11 @@ observations! {
     fn on_inputs(member: usize, inputs: &[Input]);
     /// Consensus has handled its inputs. No output has been passed on yet.
     fn on_round(member: usize, turn: &Turn, round: &Round, ticked: bool);
-    /// Consensus requests a WAL write, which the oracle has not seen yet.
+    /// Consensus requests a WAL write, which the Raft checker has not seen yet.
     fn before_write(member: usize, write: &Write);
-    /// The oracle has recorded that write.
+    /// The Raft checker has recorded that write.
     fn on_write(member: usize, turn: &Turn, write: &Write);
-    /// The oracle has recorded a turn that changed something. Its messages are sent next.
+    /// The Raft checker has recorded a turn that changed something. Its messages are sent next.
     fn on_outputs(member: usize, turn: &Turn, round: &Round);
     /// A member sends a peer message, whose encoding hashes to `digest`.
     fn on_send(member: usize, envelope: &Envelope, digest: u64);

@@ -61,7 +61,7 @@ fn step_comparison(cluster: &mut Cluster, member: usize, input: ComparisonInput)
             ComparisonOutput::Compared(_) => {}
             ComparisonOutput::Differs(wrong) => {
                 let what = format!("{} finds that the keyspace of {wrong} differs", Name(member));
-                cluster.fail(Violation { invariant: Invariant::SameKeys, what });
+                cluster.fail(Violation { invariant: Invariant::CorruptionCheck, what });
             }
         }
     }

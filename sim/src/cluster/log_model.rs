@@ -1,7 +1,7 @@
-//! A model of one member's log and hard state, as the oracle sees them: terms and hashes, no
+//! A model of one member's log and hard state, as the Raft checker sees them: terms and hashes, no
 //! commands.
 //!
-//! The oracle applies every write that a member asks for to such a model. So it knows what the
+//! The Raft checker applies every write that a member asks for to such a model. So it knows what the
 //! member's disk must hold without reading it.
 //!
 //! Not here: what is checked with it (`invariants/raft/mod.rs`).

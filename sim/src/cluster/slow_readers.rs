@@ -305,7 +305,7 @@ fn remove(cluster: &mut Cluster, member: usize, number: u32) -> Option<SlowRead>
             "{} held {hidden} pins for slow reader {number} that no timeout releases; expected none",
             Name(member)
         );
-        cluster.fail(Violation { invariant: Invariant::NothingKept, what });
+        cluster.fail(Violation { invariant: Invariant::NoLeak, what });
     }
     Some(read)
 }

@@ -200,7 +200,7 @@ fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check 
                         "{} still holds the store of discarded snapshot {snapshot}; expected none",
                         Name(member)
                     );
-                    return Violation::of(Invariant::NothingKept, what);
+                    return Violation::of(Invariant::NoLeak, what);
                 }
             }
         }

@@ -96,7 +96,7 @@ impl Phase {
     /// The invariant that is broken if the phase does not end in time.
     pub fn invariant(self) -> Invariant {
         match self {
-            Self::Lapsing(_) => Invariant::LeaseEnds,
+            Self::Lapsing(_) => Invariant::LeaseExpires,
             Self::Watching(..) => Invariant::WatchReliable,
             Self::Safety
             | Self::Leader(_)

@@ -271,7 +271,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
             "the watch hub of {} went idle, but another step had output; expected none",
             Name(member)
         );
-        return Violation::of(Invariant::WorkIsDone, what);
+        return Violation::of(Invariant::NoMissedWakeup, what);
     }
     let is_slow = defers_loads && values::is_slow(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };

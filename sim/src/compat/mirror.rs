@@ -76,12 +76,30 @@ macro_rules! mirror {
     };
 }
 
-/// Mirrors an enum of names, which must be the first variants of the current one.
+/// Mirrors an enum of names. The current one begins with the same variants, in the same order.
 macro_rules! names {
-    ($(#[$meta:meta])* $name:ident = $current:path, by $method:ident { $($variant:ident,)+ }) => {
-        mirror! { $(#[$meta])* enum $name = $current { $($variant,)+ } }
+    ($(#[$meta:meta])* $name:ident = $current:path, by $method:ident {
+        $($variant:ident $(=> $renamed:ident)?,)+
+    }) => {
+        $(#[$meta])*
+        pub enum $name {
+            $($variant,)+
+        }
 
-        $(const _: () = assert!($name::$variant as usize == <$current>::$variant as usize);)+
+        $(names!(@same_index $name::$variant, $current, $($renamed)? $variant);)+
+
+        impl Mirror for $name {
+            type Current = $current;
+
+            fn up(self) -> $current {
+                <$current>::ALL[self as usize]
+            }
+
+            fn down(current: $current) -> Result<Self, PlanError> {
+                let found = Self::ALL.get(current as usize).copied();
+                found.ok_or_else(|| PlanError::not_in_format2(current.name()))
+            }
+        }
 
         impl $name {
             pub const ALL: &[Self] = &[$(Self::$variant,)+];
@@ -90,6 +108,9 @@ macro_rules! names {
                 <$current>::ALL[self as usize].$method()
             }
         }
+    };
+    (@same_index $released:path, $current:path, $variant:ident $($former:ident)?) => {
+        const _: () = assert!($released as usize == <$current>::$variant as usize);
     };
 }
 

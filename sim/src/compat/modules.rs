@@ -155,7 +155,7 @@ pub mod judge {
         counters: &mut Counters,
         reveal: impl FnOnce(&[Operation]) -> Vec<Operation>,
     ) -> Result<(), Violation> {
-        released(checker::judge(history, &current(plan), &mut counters.0, reveal))
+        released(checker::check(history, &current(plan), &mut counters.0, reveal))
     }
 
     pub fn explain(

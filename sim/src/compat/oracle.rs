@@ -17,7 +17,7 @@ use crate::invariants::raft;
 type Check = Result<(), Violation>;
 
 #[derive(Debug)]
-pub struct Oracle(raft::Oracle);
+pub struct Oracle(raft::RaftChecker);
 
 macro_rules! delegate {
     ($($name:ident($this:ty $(, $arg:ident: $type:ty)*) -> $result:ty;)+) => {
@@ -50,7 +50,7 @@ impl Oracle {
     }
 
     pub fn new(sizes: (usize, usize), hard: HardState, founding: &Entry) -> Self {
-        Self(raft::Oracle::new(sizes, hard, founding))
+        Self(raft::RaftChecker::new(sizes, hard, founding))
     }
 
     pub fn log(&self, member: usize) -> &LogModel {

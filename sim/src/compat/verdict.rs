@@ -18,15 +18,19 @@ names! {
     Invariant = violation::Invariant, by format2_name {
         ElectionSafety, LeaderAppendOnly, LogMatching, LeaderCompleteness, CommitRule,
         StateMachineSafety, NoRegress, Durability, AppliedIsCommitted, AppliedOnce, ReplicaEquality,
-        RevisionMonotonicity, Linearizability, ReadFields, Refusals, AnswersHold, EntryEffects,
-        RowsSuffice, WatchCreated, WatchIds, WatchFilter, WatchOrdered, WatchUnique, WatchAtomic,
-        WatchBookmarkable, WatchResumable, WatchReliable, WatchProgress, WatchIsCreate, WatchPrevKv,
-        WatchContent, WatchFragment, WatchCancel, WatchCompaction, LedStreams, LeaseLives,
-        LeaseGrace, OwnCheckpoint, LeaseStaysDead, LeaseEnds, LeaseTakesKeys, LeaseSparesKeys,
-        OneHolder, Fenced, TrueLeader, NothingLeft, MemberMustStart, BoundedMemory, Rights,
-        Retention, SameKeys, Backups, Membership, JoinsByQuorum, ClusterVersion, LeaderIsHeard,
-        LeaderKeepsUp, LeaderStays, CallsSucceed, HandoverHappens, HandoverKeepsWrites, Patience,
-        Thrift, Promptness, WorkIsDone, NothingKept, SmallWorlds, Assertion, Liveness,
+        RevisionMonotonicity, Linearizability, ReadFields => RangeResults, Refusals => Rejections,
+        AnswersHold => AccurateResponses, EntryEffects, RowsSuffice => Reload, WatchCreated,
+        WatchIds, WatchFilter, WatchOrdered, WatchUnique, WatchAtomic, WatchBookmarkable,
+        WatchResumable, WatchReliable, WatchProgress, WatchIsCreate, WatchPrevKv, WatchContent,
+        WatchFragment, WatchCancel, WatchCompaction, LedStreams => RequireLeader, LeaseLives,
+        LeaseGrace, OwnCheckpoint, LeaseStaysDead, LeaseEnds => LeaseExpires, LeaseTakesKeys,
+        LeaseSparesKeys, OneHolder, Fenced, TrueLeader, NothingLeft, MemberMustStart, BoundedMemory,
+        Rights => Permissions, Retention, SameKeys => CorruptionCheck, Backups, Membership,
+        JoinsByQuorum, ClusterVersion, LeaderIsHeard => CheckQuorum, LeaderKeepsUp, LeaderStays,
+        CallsSucceed => Availability, HandoverHappens => TransferCompletes,
+        HandoverKeepsWrites => TransferKeepsWrites, Patience => ElectionTiming,
+        Thrift => Efficiency, Promptness => Latency, WorkIsDone => NoMissedWakeup,
+        NothingKept => NoLeak, SmallWorlds, Assertion, Liveness,
     }
 }
 

@@ -144,8 +144,8 @@ impl Checker for Availability {
         };
         if !excused {
             let invariant = match handed_over && call.writes {
-                true => Invariant::HandoverKeepsWrites,
-                false => Invariant::CallsSucceed,
+                true => Invariant::TransferKeepsWrites,
+                false => Invariant::Availability,
             };
             let since = cluster.now - call.since;
             let what = format!(
@@ -184,7 +184,7 @@ fn check_lease_question(cluster: &Cluster, call: &JudgedCall, new_files: Micros)
             Span(took),
             Span(most)
         );
-        return Violation::of(Invariant::Promptness, what);
+        return Violation::of(Invariant::Latency, what);
     }
     Ok(())
 }

@@ -136,7 +136,7 @@ impl Checker for Efficiency {
             Span(span),
             asked.together
         );
-        Violation::of(Invariant::Thrift, what)
+        Violation::of(Invariant::Efficiency, what)
     }
 
     fn on_write(&mut self, cluster: &Cluster, member: usize, turn: &Turn, write: &Write) -> Check {
@@ -160,7 +160,7 @@ impl Checker for Efficiency {
             let (now, receiver) = (cluster.time_of(member), &cluster.hosts[index_of(to)]);
             if offset == 0 && cluster.is_stable() && receiver.process.is_none() {
                 let what = format!("{} starts a snapshot for n{to}, which is down", Name(member));
-                return Violation::of(Invariant::Thrift, what);
+                return Violation::of(Invariant::Efficiency, what);
             }
             let key = (member, cluster.hosts[member].boots, to);
             let new = || Begun { first: now, applied, ..Begun::default() };
@@ -181,7 +181,7 @@ impl Checker for Efficiency {
                     Name(member),
                     Span(span)
                 );
-                return Violation::of(Invariant::Thrift, what);
+                return Violation::of(Invariant::Efficiency, what);
             }
         }
         Ok(())
@@ -197,7 +197,7 @@ impl Checker for Efficiency {
         if is_due {
             let (from, to) = (Name(member), Name(peer));
             let what = format!("{from} dials {to} although they are connected");
-            return Violation::of(Invariant::Thrift, what);
+            return Violation::of(Invariant::Efficiency, what);
         }
         Ok(())
     }
@@ -219,7 +219,7 @@ impl Checker for Efficiency {
             peace.sent,
             Span(span)
         );
-        Violation::of(Invariant::Thrift, what)
+        Violation::of(Invariant::Efficiency, what)
     }
 }
 
@@ -261,7 +261,7 @@ impl Efficiency {
                 wording::sends(envelope),
                 Name(member)
             );
-            return Violation::of(Invariant::Thrift, what);
+            return Violation::of(Invariant::Efficiency, what);
         }
         Ok(())
     }
@@ -339,7 +339,7 @@ impl Efficiency {
                     entry.index,
                     wording::brief(&command)
                 );
-                return Violation::of(Invariant::Thrift, what);
+                return Violation::of(Invariant::Efficiency, what);
             }
         }
         Ok(())

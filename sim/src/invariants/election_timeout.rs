@@ -71,7 +71,7 @@ impl ElectionTimeout {
             Span(silence),
             Span(limit)
         );
-        Violation::of(Invariant::Patience, what)
+        Violation::of(Invariant::ElectionTiming, what)
     }
 }
 
@@ -133,7 +133,7 @@ impl Checker for ElectionTimeout {
             Span(silence),
             Span(least)
         );
-        Violation::of(Invariant::Patience, what)
+        Violation::of(Invariant::ElectionTiming, what)
     }
 }
 

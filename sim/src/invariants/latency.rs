@@ -87,7 +87,7 @@ impl Latency {
                     Span(*median),
                     Span(most)
                 );
-                return Violation::of(Invariant::Promptness, what);
+                return Violation::of(Invariant::Latency, what);
             }
         }
         Ok(())

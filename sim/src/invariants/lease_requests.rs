@@ -66,7 +66,7 @@ impl Checker for LeaseRequests {
                      expected at least {committed}, the commit index when it arrived",
                     Name(member)
                 );
-                return Violation::of(Invariant::AnswersHold, what);
+                return Violation::of(Invariant::AccurateResponses, what);
             }
         }
         Ok(())
@@ -115,7 +115,7 @@ impl Checker for LeaseRequests {
                 Span(waited),
                 Span(limit)
             );
-            return Violation::of(Invariant::Promptness, what);
+            return Violation::of(Invariant::Latency, what);
         }
         Ok(())
     }

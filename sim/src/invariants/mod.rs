@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn an_added_invariant_keeps_its_state_and_runs_after_the_others() {
-        let mut cluster = Cluster::new(Plan::draw(1), raft::Oracle::new, None);
+        let mut cluster = Cluster::new(Plan::draw(1), raft::RaftChecker::new, None);
         let mut checker = all(cluster.hosts.len()).and(OneReplyAtATime::default());
         for (now, boot, revision, violated) in [
             (1, 1, 7, None),

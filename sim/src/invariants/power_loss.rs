@@ -80,7 +80,7 @@ impl PowerLoss {
             Stage::Waiting(_) => 2,
             Stage::Running(_) => 3,
         };
-        // Until it is read, the oracle does not know what is in another directory.
+        // Until it is read, the Raft checker does not know what is in another directory.
         if (host.data_lost && stage < 3) || !self.note(member, (kind, stage)) {
             return Ok(());
         }

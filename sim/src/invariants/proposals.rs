@@ -64,7 +64,7 @@ impl Checker for Proposals {
                  pending request",
                 Name(member)
             );
-            return Violation::of(Invariant::NothingKept, what);
+            return Violation::of(Invariant::NoLeak, what);
         }
         Ok(())
     }
@@ -81,5 +81,5 @@ fn denied(id: RequestId) -> Violation {
         "request {id} was applied, but n{} reported to its client that it was never proposed",
         id.member
     );
-    Violation { invariant: Invariant::AnswersHold, what }
+    Violation { invariant: Invariant::AccurateResponses, what }
 }

@@ -59,7 +59,7 @@ impl Checker for Quota {
             Name(member),
             wal.spare
         );
-        Violation::of(Invariant::AnswersHold, what)
+        Violation::of(Invariant::AccurateResponses, what)
     }
 }
 

@@ -39,7 +39,7 @@ impl Checker for Rejections {
                     wording::brief(told),
                     wording::brief(&request)
                 );
-                return Violation::of(Invariant::Refusals, what);
+                return Violation::of(Invariant::Rejections, what);
             }
         }
         Ok(())

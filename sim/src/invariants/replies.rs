@@ -87,7 +87,7 @@ impl Checker for Replies {
         cluster.out.tally(Counter::AnswersJudged, 1);
         if let Some(what) = contradiction(question, fact) {
             let what = format!("{} responds to operation {number} and {what}", Name(member));
-            return Violation::of(Invariant::AnswersHold, what);
+            return Violation::of(Invariant::AccurateResponses, what);
         }
         Ok(())
     }
@@ -133,7 +133,7 @@ impl Replies {
                 ),
                 wording::brief(&keys)
             );
-            return Violation::of(Invariant::AnswersHold, what);
+            return Violation::of(Invariant::AccurateResponses, what);
         }
         Ok(())
     }
@@ -157,7 +157,7 @@ fn check_refusal(
              it to apply entry {newest} first, which may grant the permission",
             Name(member)
         );
-        return Violation::of(Invariant::AnswersHold, what);
+        return Violation::of(Invariant::AccurateResponses, what);
     }
     Ok(())
 }
@@ -219,7 +219,7 @@ fn check_header(member: usize, reply: &Reply) -> Check {
             CLUSTER.0,
             id(member)
         );
-        return Violation::of(Invariant::AnswersHold, what);
+        return Violation::of(Invariant::AccurateResponses, what);
     }
     Ok(())
 }

@@ -43,7 +43,7 @@ impl Checker for RequireLeader {
         let Some(what) = streams.judge(&self.offered[..taken], &dispatch.endings) else {
             return Ok(());
         };
-        Violation::of(Invariant::LedStreams, format!("{} {what}", Name(member)))
+        Violation::of(Invariant::RequireLeader, format!("{} {what}", Name(member)))
     }
 }
 

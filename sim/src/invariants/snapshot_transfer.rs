@@ -101,7 +101,7 @@ impl Checker for SnapshotTransfer {
                  expected an acknowledgment",
                 Name(member)
             );
-            return Violation::of(Invariant::Promptness, what);
+            return Violation::of(Invariant::Latency, what);
         }
         last.unanswered += u32::from(last.is_kept || may_speak);
         Ok(())
@@ -132,7 +132,7 @@ impl Checker for SnapshotTransfer {
                     Span(idle),
                     Span(least)
                 );
-                Violation::of(Invariant::Thrift, what)
+                Violation::of(Invariant::Efficiency, what)
             }
         }
     }

@@ -45,7 +45,7 @@ impl Checker for Wakeups {
                      soon as its read index was applied",
                     Name(member)
                 );
-                Violation::of(Invariant::Promptness, what)
+                Violation::of(Invariant::Latency, what)
             }
         }
     }

@@ -63,7 +63,7 @@ impl Campaigns {
                 Span(now.usable_since(last)),
                 Span(timeout)
             );
-            return Violation::of(Invariant::Patience, what);
+            return Violation::of(Invariant::ElectionTiming, what);
         }
         Ok(())
     }

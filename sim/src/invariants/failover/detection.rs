@@ -98,7 +98,7 @@ impl Detection {
             Span(LIMIT),
             self.describe(cluster, member, leader)
         );
-        Violation::of(Invariant::Patience, what)
+        Violation::of(Invariant::ElectionTiming, what)
     }
 
     /// The real state of a peer, for a verdict.

@@ -156,7 +156,7 @@ impl Follower {
                 Span(cluster.plan.settings.election_timeout)
             )
         };
-        Violation::of(Invariant::Patience, what)
+        Violation::of(Invariant::ElectionTiming, what)
     }
 }
 
@@ -228,7 +228,7 @@ impl Checker for Failover {
         } else {
             return Ok(());
         };
-        Violation::of(Invariant::Patience, what)
+        Violation::of(Invariant::ElectionTiming, what)
     }
 
     fn on_turn_end(

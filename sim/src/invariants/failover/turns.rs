@@ -71,7 +71,7 @@ impl Turns {
                 self.cause,
                 Span(self.wait)
             );
-            return Violation::of(Invariant::Patience, what);
+            return Violation::of(Invariant::ElectionTiming, what);
         }
         if has_campaigned {
             (self.since, self.wait) = (now, self.cycle);
@@ -82,7 +82,7 @@ impl Turns {
                 "{name} is a {} after {}; expected a {}",
                 turn.after.role, self.cause, self.role
             );
-            return Violation::of(Invariant::Patience, what);
+            return Violation::of(Invariant::ElectionTiming, what);
         }
         Ok(())
     }

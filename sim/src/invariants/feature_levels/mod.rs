@@ -193,7 +193,7 @@ fn is_rejected_unread(answer: &Answer) -> bool {
 
 fn mismatch(member: usize, action: &str, number: u32, expected: Expected) -> Check {
     let invariant = if matches!(expected, Expected::Invalid) {
-        Invariant::Refusals
+        Invariant::Rejections
     } else {
         Invariant::ClusterVersion
     };

@@ -140,7 +140,7 @@ fn lease_rule(broken: lease::Rule) -> Invariant {
     match broken {
         lease::Rule::EndedEarly => Invariant::LeaseLives,
         lease::Rule::RenewedDead => Invariant::LeaseStaysDead,
-        lease::Rule::Overdue => Invariant::LeaseEnds,
+        lease::Rule::Overdue => Invariant::LeaseExpires,
         lease::Rule::KeyLeft => Invariant::LeaseTakesKeys,
         lease::Rule::KeyTaken => Invariant::LeaseSparesKeys,
     }

@@ -34,7 +34,7 @@ pub fn history(records: Vec<Record>) -> Result<History, Violation> {
 }
 
 /// Judges what clients saw. `reveal` fills in the outcomes that the log knows.
-pub fn judge(
+pub fn check(
     history: &History,
     plan: &Plan,
     counters: &mut Counters,

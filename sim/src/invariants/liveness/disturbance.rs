@@ -158,7 +158,7 @@ fn check_leads(cluster: &mut Cluster, leader: usize, asked: usize, last: Index) 
             Name(leader),
             Name(asked)
         );
-        cluster.fail(Violation { invariant: Invariant::HandoverHappens, what });
+        cluster.fail(Violation { invariant: Invariant::TransferCompletes, what });
     }
 }
 

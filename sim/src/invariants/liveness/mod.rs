@@ -94,7 +94,7 @@ impl Liveness {
             }
             let (phase, left) = (cluster.timeline.phase, leaks::leftover(cluster, workloads));
             if let (Phase::Settling(_), Some(left)) = (phase, left) {
-                return Violation::of(Invariant::NothingKept, format!("{left}; {what}"));
+                return Violation::of(Invariant::NoLeak, format!("{left}; {what}"));
             }
             let unlisted = lifecycle::unlisted(cluster);
             if !unlisted.is_empty() {

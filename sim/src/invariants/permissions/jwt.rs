@@ -50,7 +50,7 @@ impl Permissions {
                 wording::brief(told)
             ),
         };
-        Violation::of(Invariant::Rights, what)
+        Violation::of(Invariant::Permissions, what)
     }
 
     fn are_checked(&self, cluster: &Cluster, member: usize) -> bool {
@@ -81,7 +81,7 @@ impl Permissions {
                 Name(member),
                 wording::contrast(&told, &expected)
             );
-            return Violation::of(Invariant::Rights, what);
+            return Violation::of(Invariant::Permissions, what);
         }
         Ok(())
     }

@@ -97,7 +97,7 @@ impl Checker for Permissions {
             cluster.out.tally(Counter::CommandsRefused, 1);
             let Some(what) = wrong_refusal(&before, command, leased, *why) else { return Ok(()) };
             return Violation::of(
-                Invariant::Rights,
+                Invariant::Permissions,
                 format!("entry {index} is rejected with {what}"),
             );
         }
@@ -110,7 +110,7 @@ impl Checker for Permissions {
             };
             if let Some(why) = why {
                 let what = format!("entry {index} was applied although {why}");
-                return Violation::of(Invariant::Rights, what);
+                return Violation::of(Invariant::Permissions, what);
             }
         }
         if let Action::Auth(AuthCommand { change: Some(change) }) = action {
@@ -121,13 +121,16 @@ impl Checker for Permissions {
                     "the auth change in entry {index} succeeds; expected one of the errors \
                      {reasons:?}"
                 );
-                return Violation::of(Invariant::Rights, what);
+                return Violation::of(Invariant::Permissions, what);
             }
             let mut users = before;
             users.change(change, store.auth().revision());
             let tried = || trials::wrong_permit(store, &users, cluster.fate("trials").of(index));
             if let Some(what) = users.difference(store).or_else(tried) {
-                return Violation::of(Invariant::Rights, format!("after entry {index}, {what}"));
+                return Violation::of(
+                    Invariant::Permissions,
+                    format!("after entry {index}, {what}"),
+                );
             }
             self.states.insert(index, users);
             cluster.out.tally(Counter::RightsChanged, 1);
@@ -165,7 +168,7 @@ impl Checker for Permissions {
                 "operation {number} is proposed on behalf of {}",
                 wording::contrast(&named, &shown)
             );
-            return Violation::of(Invariant::Rights, what);
+            return Violation::of(Invariant::Permissions, what);
         }
         Ok(())
     }
@@ -201,7 +204,7 @@ impl Checker for Permissions {
             && let Some(why) = denied(&users, login, touched)
         {
             let what = format!("{} served a read at entry {index} although {why}", Name(member));
-            return Violation::of(Invariant::Rights, what);
+            return Violation::of(Invariant::Permissions, what);
         }
         Ok(())
     }
@@ -232,7 +235,7 @@ impl Checker for Permissions {
                 Name(member),
                 login.user
             );
-            return Violation::of(Invariant::Rights, what);
+            return Violation::of(Invariant::Permissions, what);
         }
         Ok(())
     }
@@ -253,7 +256,7 @@ impl Checker for Permissions {
                 Name(member),
                 login.user
             );
-            return Violation::of(Invariant::Rights, what);
+            return Violation::of(Invariant::Permissions, what);
         }
         Ok(())
     }
@@ -278,7 +281,7 @@ impl Checker for Permissions {
                      read that key",
                     Name(member)
                 );
-                return Violation::of(Invariant::Rights, what);
+                return Violation::of(Invariant::Permissions, what);
             }
         }
         Ok(())
@@ -293,7 +296,7 @@ fn check_own(member: usize, told: &CallResult) -> Check {
             "{} rejects its own internal request with \"{why}\"; expected it to need no permission",
             Name(member)
         );
-        return Violation::of(Invariant::Rights, what);
+        return Violation::of(Invariant::Permissions, what);
     }
     Ok(())
 }

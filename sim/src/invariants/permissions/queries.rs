@@ -102,7 +102,7 @@ impl Permissions {
                 wording::brief(&request),
                 wording::contrast(&told, &expected)
             );
-            return Violation::of(Invariant::Rights, what);
+            return Violation::of(Invariant::Permissions, what);
         }
         Ok(())
     }

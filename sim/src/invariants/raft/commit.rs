@@ -4,7 +4,7 @@
 
 use quorate_core::types::{Index, NodeId, Term};
 
-use super::{Check, Oracle, Turn, index_of};
+use super::{Check, RaftChecker, Turn, index_of};
 use crate::base::spec;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::log_model::EntryDigest;
@@ -18,7 +18,7 @@ pub struct Committed {
     pub by: Term,
 }
 
-impl Oracle {
+impl RaftChecker {
     pub(super) fn on_commit(&mut self, member: usize, turn: &Turn) -> Check {
         let commit = turn.after.commit;
         if turn.led() {

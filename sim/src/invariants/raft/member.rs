@@ -10,7 +10,7 @@ use crate::base::violation::{Invariant, Violation};
 use crate::cluster::log_model::{LogModel, LogWrite};
 use crate::invariants::wording;
 
-/// What the oracle knows of a member. It survives a crash, as the disk does.
+/// What the Raft checker knows of a member. It survives a crash, as the disk does.
 #[derive(Debug)]
 pub struct MemberModel {
     member: usize,

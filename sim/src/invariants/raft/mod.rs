@@ -46,7 +46,7 @@ type Check = Result<(), Violation>;
 
 /// The models of all members, and what they have in common.
 #[derive(Debug)]
-pub struct Oracle {
+pub struct RaftChecker {
     members: Vec<MemberModel>,
     contacts: Vec<Contact>,
     voters: Voters,
@@ -61,7 +61,7 @@ pub struct Oracle {
     candidacies: votes::Candidacies,
 }
 
-impl Oracle {
+impl RaftChecker {
     /// Begins with members whose logs hold only the founding entry, and with further `machines` whose
     /// logs are empty.
     #[must_use]
@@ -211,7 +211,7 @@ impl Oracle {
     }
 }
 
-impl RaftModel for Oracle {
+impl RaftModel for RaftChecker {
     fn log(&self, member: usize) -> &LogModel {
         &self.members[member].requested
     }
@@ -349,7 +349,7 @@ impl RaftModel for Oracle {
                 let what = format!(
                     "n{n} still leads term {term} two election timeouts after losing its quorum"
                 );
-                return Violation::of(Invariant::LeaderIsHeard, what);
+                return Violation::of(Invariant::CheckQuorum, what);
             }
             let [log, store] = contact.standstill(&turn.after);
             let limit = 3 * election + TICK;

@@ -15,12 +15,12 @@ use quorate_core::raft::{RoleKind, View};
 use super::*;
 
 /// Three members, a machine in reserve, and the last write of each.
-struct Cluster(Oracle, [u64; 4]);
+struct Cluster(RaftChecker, [u64; 4]);
 
 impl Cluster {
     fn new() -> Self {
         let hard = HardState { term: Term(1), vote: None };
-        Self(Oracle::new((3, 4), hard, &founding()), [0; 4])
+        Self(RaftChecker::new((3, 4), hard, &founding()), [0; 4])
     }
 
     /// A member asks for a write, and it becomes durable.

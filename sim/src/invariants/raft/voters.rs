@@ -1,4 +1,4 @@
-//! Who counts, as the oracle sees it: from the entries that members write.
+//! Who counts, as the Raft checker sees it: from the entries that members write.
 //!
 //! ```text
 //!   index@term of an entry --> the configuration in it       newest one that a member's log holds

@@ -104,7 +104,7 @@ impl Checker for RangeOptions {
                     &RangeResponse { header: None, ..expected }
                 )
             );
-            return Violation::of(Invariant::ReadFields, what);
+            return Violation::of(Invariant::RangeResults, what);
         }
         Ok(())
     }
@@ -145,7 +145,7 @@ fn check_compares(
             wording::brief(&compares),
             !told
         );
-        return Violation::of(Invariant::ReadFields, what);
+        return Violation::of(Invariant::RangeResults, what);
     }
     Ok(())
 }

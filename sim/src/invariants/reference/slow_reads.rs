@@ -54,7 +54,7 @@ pub fn check(
     };
     difference.map_or(Ok(()), |what| {
         let what = format!("{} sent slow reader {} {what}", Name(member), read.number);
-        Violation::of(Invariant::ReadFields, what)
+        Violation::of(Invariant::RangeResults, what)
     })
 }
 

@@ -83,7 +83,7 @@ const ACTORS: [Actor; 8] = [
     Actor::Hub,
 ];
 
-/// Moments that any fault may wait for. The last six are drawn in `store_replacement.rs`,
+/// Moments that any fault may wait for. The last six are drawn in `backend_replacement.rs`,
 /// `membership.rs`, `removed_segments.rs`, `lost_renewals.rs` and `long_stalls.rs`.
 const MOMENTS: &[Moment] = Moment::ALL.split_at(Moment::Replaces as usize).0;
 

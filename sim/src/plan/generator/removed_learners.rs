@@ -9,7 +9,7 @@
 //!
 //! Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
 //!
-//! Not here: other changes at the same moment (`together.rs`).
+//! Not here: other changes at the same moment (`concurrent_changes.rs`).
 
 use super::Draw;
 use crate::base::fate::Fate;

@@ -32,7 +32,7 @@ use crate::cluster::{
 use crate::faults::Faults;
 use crate::invariants;
 use crate::invariants::liveness::Liveness;
-use crate::invariants::raft::Oracle;
+use crate::invariants::raft::RaftChecker;
 use crate::plan::types::{Moment, Plan};
 use crate::run::Outcome;
 use crate::workloads::{self, Workloads};
@@ -60,7 +60,7 @@ impl World {
     pub fn new(plan: Plan, planted: Option<Bug>, reader: Option<Reader>) -> Self {
         Bug::activate(planted);
         let mut invariants = Box::new(invariants::all(plan.settings.machines()));
-        let mut cluster = Cluster::new(plan, Oracle::new, reader);
+        let mut cluster = Cluster::new(plan, RaftChecker::new, reader);
         admission::start_all(&mut cluster, invariants.as_mut());
         let faults = Faults::new(&cluster.plan);
         crate::faults::schedule_faults(&mut cluster);
@@ -291,7 +291,7 @@ fn take_history(cluster: &mut Cluster, mut workloads: Workloads) -> Result<Histo
 fn check_history(cluster: &mut Cluster, history: &History) -> Check {
     let reveal = |record: &[Operation]| cluster.ledger.outcomes.reveal(record, cluster.now);
     let check =
-        || invariants::history::judge(history, &cluster.plan, &mut cluster.out.counters, reveal);
+        || invariants::history::check(history, &cluster.plan, &mut cluster.out.counters, reveal);
     catch_unwind(AssertUnwindSafe(check)).unwrap_or_else(|panic| Err(assertion(panic.as_ref())))
 }
 

@@ -375,7 +375,7 @@ impl LockCalls {
         if call.is_given_up {
             let what =
                 format!("lock call {id} waits after its client left; expected it to be canceled");
-            return cluster.fail(Violation { invariant: Invariant::Thrift, what });
+            return cluster.fail(Violation { invariant: Invariant::Efficiency, what });
         }
         if call.watches.as_ref().is_some_and(|(_, open)| *open == requests) {
             return;
@@ -424,7 +424,7 @@ impl LockCalls {
                 let what = format!(
                     "lock call {id} watched compacted history twice; expected revision {before} or later"
                 );
-                cluster.fail(Violation { invariant: Invariant::Thrift, what });
+                cluster.fail(Violation { invariant: Invariant::Efficiency, what });
             }
             self.close_lock_watches(cluster, id);
         } else {

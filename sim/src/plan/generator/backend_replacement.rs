@@ -1,4 +1,4 @@
-//! Crashes while a snapshot replaces the durable copy of a store, after any of its steps.
+//! Crashes after each step of replacing a backend with a snapshot.
 //!
 //! There are only a few such steps, and faults that wait for other moments hardly ever hit one. All
 //! of it is drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed

@@ -1,4 +1,4 @@
-//! Changes of the members that operators ask for at the same moment.
+//! Concurrent membership changes.
 //!
 //! ```text
 //!   remove 1 \                                      each was checked before the other took effect, and

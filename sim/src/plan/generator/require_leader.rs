@@ -1,4 +1,4 @@
-//! Clients that leave a member without a leader, instead of waiting there for events.
+//! Watch streams that require a leader.
 //!
 //! Not here: what their members owe them (`invariants/require_leader.rs`).
 
@@ -10,7 +10,7 @@ const LED: u32 = 250_000;
 
 impl Draw {
     /// Lets every second stream of some plans need a leader.
-    pub(super) fn led_streams(&mut self) {
+    pub(super) fn require_leader(&mut self) {
         let settings = &mut self.settings;
         // Where every call must succeed, nobody may be refused for want of a leader.
         let may_refuse = !settings.require_success && !settings.has_availability_check();

@@ -1,4 +1,4 @@
-//! Members whose key space is lost while their log is whole.
+//! Members that lose their backend, but not their WAL.
 //!
 //! Drawn as fates of their own (`base/fate.rs`), so that they do not change what else a seed draws.
 
@@ -16,7 +16,7 @@ const MOST: u64 = 3;
 
 impl Draw {
     /// Adds such faults to a few runs. The former release refuses to start without its key space.
-    pub(super) fn lost_stores(&mut self) {
+    pub(super) fn lost_backends(&mut self) {
         let fate = Fate::new(self.settings.seed, "lost stores");
         let settings = &self.settings;
         if settings.members == 1

@@ -15,7 +15,7 @@ const RUNS: u32 = 30_000;
 
 impl Draw {
     /// Adds them to a few runs.
-    pub(super) fn second_falls(&mut self) {
+    pub(super) fn power_loss_after_start(&mut self) {
         let fate = Fate::new(self.settings.seed, "second falls");
         if !fate.happens(self.density.of(RUNS)) {
             return;

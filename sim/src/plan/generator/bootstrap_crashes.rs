@@ -1,4 +1,4 @@
-//! Members that go down while they still found their cluster, or just have.
+//! Members that crash during the bootstrap, or just after it.
 //!
 //! ```text
 //!   start --> files of a new directory --> who takes part --> a leader --> clients
@@ -21,7 +21,7 @@ const MOST: u64 = 6;
 
 impl Draw {
     /// Adds such faults to a few runs.
-    pub(super) fn first_second(&mut self) {
+    pub(super) fn bootstrap_crashes(&mut self) {
         let fate = Fate::new(self.settings.seed, "first second");
         if !fate.happens(self.density.of(RUNS)) {
             return;

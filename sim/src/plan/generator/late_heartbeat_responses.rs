@@ -1,4 +1,4 @@
-//! A leader whose consensus wakes up with old echoes and new reads, while another member leads.
+//! A deposed leader resumes with old heartbeat responses and new reads.
 //!
 //! ```text
 //!   leader     asks a quorum | stalled ....................... | echoes and reads are waiting: may it answer?
@@ -22,7 +22,7 @@ const ROUND: u64 = 8;
 
 impl Draw {
     /// Adds as many such stalls as there is time for.
-    pub(super) fn late_echoes(&mut self) {
+    pub(super) fn late_heartbeat_responses(&mut self) {
         let fate = Fate::new(self.settings.seed, "late echoes");
         if self.profile != Profile::Stale || !fate.happens(self.density.of(SHARE)) {
             return;

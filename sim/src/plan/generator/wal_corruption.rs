@@ -1,4 +1,4 @@
-//! Members whose logs are damaged again before they have come as far as they were.
+//! Members whose WAL is corrupted again before they have caught up.
 //!
 //! ```text
 //!   store far behind --> rot: entries are lost that were acknowledged --> the leader brings some back
@@ -20,7 +20,7 @@ const MOST: u64 = 5;
 
 impl Draw {
     /// Adds such faults to a few runs.
-    pub(super) fn damaged_logs(&mut self) {
+    pub(super) fn wal_corruption(&mut self) {
         let fate = Fate::new(self.settings.seed, "damaged logs");
         if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
             return;

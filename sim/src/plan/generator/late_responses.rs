@@ -1,4 +1,4 @@
-//! Answers of the leader that come so late that their asker has been started again.
+//! Responses of the leader that arrive after the requesting member has restarted.
 //!
 //! Each process counts its questions from the beginning, so an answer to the one before it looks like one to its own
 //! question. Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
@@ -15,7 +15,7 @@ const RUNS: u32 = 100_000;
 
 impl Draw {
     /// Adds them to some runs, and members that are killed now and then.
-    pub(super) fn late_answers(&mut self) {
+    pub(super) fn late_responses(&mut self) {
         let fate = Fate::new(self.settings.seed, "late answers");
         if self.settings.members < 2 || !fate.happens(self.density.of(RUNS)) {
             return;

@@ -1,4 +1,4 @@
-//! Members whose logs are damaged twice, and that have got nothing back meanwhile.
+//! Members whose WAL is corrupted twice, without any recovery in between.
 //!
 //! ```text
 //!   rot: entries are lost --> it hears leaders, and no leader hears it --> rot again: what had it promised?
@@ -9,7 +9,7 @@
 //!
 //! Drawn as fates of its own (`base/fate.rs`), so that it does not change what else a seed draws.
 //!
-//! Not here: damage while entries come back (`damaged_logs.rs`).
+//! Not here: damage while entries come back (`wal_corruption.rs`).
 
 use super::Draw;
 use crate::base::fate::Fate;
@@ -21,7 +21,7 @@ const RUNS: u32 = 60_000;
 
 impl Draw {
     /// Adds such a member to a few runs.
-    pub(super) fn damaged_twice(&mut self) {
+    pub(super) fn wal_corrupted_twice(&mut self) {
         let fate = Fate::new(self.settings.seed, "damaged twice");
         if self.settings.members < 3 || !fate.happens(self.density.of(RUNS)) {
             return;
