@@ -10,9 +10,9 @@ use crate::base::time::{Micros, SECOND};
 /// The verbs of file operations, and of other routine work. Any other line changes a member's state.
 const FILE_OPERATIONS: [&str; 7] =
     ["create", "write", "sync", "sync-dir", "rename", "remove", "preallocates:"];
-const ROUTINE: [&str; 12] = [
+const ROUTINE: [&str; 13] = [
     "send", "receive", "request", "answers", "persist", "durable", "apply", "applied", "stores",
-    "stored", "hub:", "tells",
+    "stored", "hub:", "tells", "speaks",
 ];
 
 /// A line of a trace.

@@ -237,6 +237,11 @@ impl Summary {
 
 fn wrap(line: &str) -> Vec<String> {
     let (width, mut lines) = (WIDTH - LABEL_WIDTH - 1, Vec::<String>::new());
+    // Values are padded with dots, which would crowd out what tells them apart.
+    let mut line = line.to_owned();
+    while line.contains("....") {
+        line = line.replace("....", "...");
+    }
     for word in line.split_whitespace().map(|word| truncate(word, width)) {
         match lines.last_mut() {
             Some(last) if last.len() + word.len() < width => last.extend([" ", &word]),

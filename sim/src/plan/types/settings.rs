@@ -226,7 +226,8 @@ settings! {
         /// Maximum time between two steps of an entry or of a snapshot chunk. Needs `value-cache`.
         apply_step_delay: Micros = 0, TIME;
         /// One in N loads fails or reads a corrupted record, except in the last second; 0 for none.
-        /// A member that exits is restarted. Needs `value-cache`.
+        /// A member that exits is restarted. The playground injects only failures.
+        /// Needs `value-cache`.
         read_error_every: u64 = 0, COUNT;
         /// Some processes accept only a few pending requests.
         small_request_queues: bool = false, Switch;

@@ -168,8 +168,14 @@ pub fn shrink_while(
     let tried = BTreeSet::new();
     let mut shrinker =
         Shrinker { plan, format, outcome, keeps, tried, runs: 0, accepted: 0, budget, start, each };
+    // Even if the rounds do not finish, some time remains for the settings.
+    shrinker.budget.time = budget.time / 4 * 3;
+    shrinker.use_small_segments();
     shrinker.rounds();
     let complete = !shrinker.is_spent();
+    shrinker.budget = budget;
+    shrinker.simplify_settings();
+    shrinker.use_default_segments();
     let Shrinker { plan, outcome, runs, .. } = shrinker;
     let shrunk = Shrunk { plan, violation: None, before, runs, took: start.elapsed(), complete };
     Some((shrunk, outcome))

@@ -4,10 +4,26 @@ use super::Shrinker;
 use crate::base::ddmin::ddmin;
 use crate::plan::types::Settings;
 
-/// These stay, or have their own steps, which make them small instead.
-const SIZES: [&str; 4] = ["seed", "members", "clients", "duration"];
+/// These stay, or have their own steps.
+const SIZES: [&str; 5] = ["seed", "members", "clients", "duration", "wal_segment_bytes"];
+const SMALL_SEGMENT: u64 = 64 << 10;
 
 impl Shrinker<'_> {
+    /// Files of the default size make a short run 50 times as slow, so shrinking uses small ones.
+    pub(super) fn use_small_segments(&mut self) {
+        self.attempt_segments(self.plan.settings.wal_segment_bytes.min(SMALL_SEGMENT));
+    }
+
+    pub(super) fn use_default_segments(&mut self) {
+        self.attempt_segments(Settings::DEFAULT.wal_segment_bytes);
+    }
+
+    fn attempt_segments(&mut self, bytes: u64) {
+        let mut candidate = self.plan.clone();
+        candidate.settings.wal_segment_bytes = bytes;
+        self.attempt(candidate);
+    }
+
     pub(super) fn simplify_settings(&mut self) {
         let mut changed = self.plan.settings.differences(&Settings::DEFAULT);
         changed.retain(|setting| !SIZES.contains(&setting.field));
