@@ -128,7 +128,7 @@ impl Catalog {
                     self.bugs[bug].breaks.extend(rest.split_whitespace().map(String::from));
                 }
                 ("seed", Some(bug)) => {
-                    self.bugs[bug].seed = Some(rest.parse().map_err(|_| invalid())?)
+                    self.bugs[bug].seed = Some(rest.parse().map_err(|_| invalid())?);
                 }
                 ("needs", Some(bug)) if rest == "locks" => self.bugs[bug].needs_locks = true,
                 ("origin", Some(bug)) => self.bugs[bug].about += &format!(" Origin: {rest}."),

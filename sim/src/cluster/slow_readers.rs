@@ -286,7 +286,7 @@ fn finish(
     let name = Name(member);
     match &result {
         Ok(()) => {
-            cluster.log(format_args!("{name} completes its response to slow reader {number}"))
+            cluster.log(format_args!("{name} completes its response to slow reader {number}"));
         }
         Err(why) => cluster.log(format_args!("{name} fails slow reader {number}: {why}")),
     }

@@ -25,8 +25,9 @@ fn plan(settings: &str) -> Plan {
 }
 
 fn run(plan: Plan) -> Counters {
-    let outcome = simulate(plan.clone(), Engine::Raw, None, None);
-    assert_eq!(outcome.verdict, Ok(()), "{:?}", plan.settings);
+    let settings = plan.settings.clone();
+    let outcome = simulate(plan, Engine::Raw, None, None);
+    assert_eq!(outcome.verdict, Ok(()), "{settings:?}");
     outcome.counters
 }
 

@@ -116,7 +116,7 @@ impl<'a> Parser<'a> {
             "expect" => return plan.expect.read(&mut words),
             _ if *format == Format::V2 => numbers.read(keyword, &mut words)?,
             "workload" => {
-                self.workload = Number(1..=workload::MAX_OPERATIONS).parse(words.word()?)?
+                self.workload = Number(1..=workload::MAX_OPERATIONS).parse(words.word()?)?;
             }
             _ => (find_setting(keyword)?.parse)(&mut plan.settings, &words.rest())?,
         }

@@ -241,7 +241,7 @@ impl World {
             Violation::of(Invariant::Liveness, what)
         });
         let verdict =
-            verdict.and_then(|()| workloads.locks.observers.judge(&cluster.ledger.applied));
+            verdict.and_then(|()| workloads.locks.observers.check(&cluster.ledger.applied));
         let history = take_history(&mut cluster, workloads);
         let verdict = verdict
             .and_then(|()| check_history(&mut cluster, history.as_ref().map_err(Clone::clone)?))

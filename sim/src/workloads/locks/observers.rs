@@ -73,7 +73,7 @@ impl ElectionObservers {
     }
 
     /// O2.
-    pub fn judge(&self, history: &AppliedHistory) -> Check {
+    pub fn check(&self, history: &AppliedHistory) -> Check {
         for name in NAMES {
             let leaders = if self.news.is_empty() { Vec::new() } else { leaders(name, history) };
             let of_name = |news: &&News| name_of(news.observer) == name;
@@ -82,7 +82,7 @@ impl ElectionObservers {
                 if !leaders.iter().any(led) {
                     let what = format!(
                         "observer {observer} received the wrong leader {leader:?} at revision \
-                         {revision}"
+                         {revision}; expected a candidate that was the oldest by then"
                     );
                     return Violation::of(Invariant::TrueLeader, what);
                 }
@@ -180,7 +180,8 @@ impl LockCalls {
         let leaves = state.call.filter(|_| state.knows_last);
         if !is_news || skips {
             let why = if skips { "but missed the previous value" } else { "twice or out of order" };
-            let what = format!("observer {observer} received {leader:?} {why}");
+            let what =
+                format!("observer {observer} received {leader:?} {why}; expected each value once");
             cluster.fail(Violation { invariant: Invariant::TrueLeader, what });
         }
         self.observers.news.push(News { observer, revision, leader });
