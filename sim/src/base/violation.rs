@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::time::{Micros, Span};
+
 macro_rules! invariants {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal $(formerly $old:literal)?,)+) => {
         /// What must hold in every run.
@@ -222,6 +224,18 @@ impl Violation {
     #[must_use]
     pub fn is_shrinkable(&self) -> bool {
         self.invariant != Invariant::SmallWorlds
+    }
+
+    /// Notes when a violation happened that is reported only at the end of the run.
+    pub(crate) fn at(self, time: Micros) -> Self {
+        Self { what: format!("at {}: {}", Span(time), self.what), ..self }
+    }
+
+    /// The time at which it happened, if it was reported later.
+    #[must_use]
+    pub fn time(&self) -> Option<Micros> {
+        let Span(time) = self.what.strip_prefix("at ")?.split_once(':')?.0.parse().ok()?;
+        Some(time)
     }
 
     /// Shorthand for a failed check.

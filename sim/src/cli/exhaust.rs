@@ -1,7 +1,7 @@
 //! `quorate-sim exhaust`: tries everything that can happen to a small cluster.
 
 use std::time::Instant;
-use std::{fs, thread};
+use std::{env, fs, thread};
 
 use clap::Args;
 use quorate_sim::base::bug::{Bug, bug_variable};
@@ -44,8 +44,11 @@ pub fn exhaust(args: &ExhaustArgs) -> Answer {
     let took = begun.elapsed().as_secs_f64();
     say!("{states} states, {} searches, {took:.1} s{}", asked.len(), memory());
     let Some((violation, path)) = failure else { return Ok(true) };
-    // Only a plan can be shrunk and drawn as a timeline.
-    let next = format!("make sweep SEEDS=1..1001{}", bug_variable(args.planted));
+    let bounds = env::args().skip(2).collect::<Vec<_>>().join(" ");
+    let bounds = args.planted.map_or(bounds.clone(), |bug| {
+        bounds.replace("--bug=", "--bug ").replace(&format!("--bug {bug}"), "")
+    });
+    let next = format!("make exhaust BOUNDS='{}'{}", bounds.trim(), bug_variable(args.planted));
     say!("\n{}", Summary::of_steps(&violation, &path, next));
     Ok(false)
 }

@@ -9,7 +9,7 @@ use quorate_sim::base::trace::Reader;
 use quorate_sim::plan::text::Format;
 use quorate_sim::plan::types::Plan;
 use quorate_sim::report::page::Recorder;
-use quorate_sim::report::skipped::skipped_faults;
+use quorate_sim::report::skipped::skipped_lines;
 use quorate_sim::report::summary::{Replay, Summary};
 use quorate_sim::run::simulate_cluster;
 use quorate_sim::run::small_worlds::{SmallWorld, WorldFailure};
@@ -115,7 +115,7 @@ fn show_cluster(args: &RunArgs, plan: &Plan) -> Result<Outcome, CliError> {
     if outcome.verdict.is_err() {
         say!("shrink: make shrink {}", args.make_variables());
     } else if is_file {
-        args.source.warn(&skipped_faults(plan, &recorder.take()));
+        args.source.warn(&skipped_lines(plan, &recorder.take()));
     }
     Ok(outcome)
 }

@@ -80,6 +80,8 @@ fn apply_all(
 ) -> Result<usize, Violation> {
     let Some(last) = entries.last() else { return Ok(0) };
     let resumes = cluster.hosts[member].as_running().is_some_and(|it| it.applier.is_suspended());
+    let compacted = |cluster: &Cluster| cluster.hosts[member].store().map(Store::compact_revision);
+    let compacted_before = compacted(cluster);
     let (mut effects, mut applied) = (Effects::default(), 0);
     for entry in entries {
         // A suspended entry has lines of its own.
@@ -101,6 +103,9 @@ fn apply_all(
     }
     if let Some(last) = entries[..applied].last() {
         pass_effects(cluster, hooks, member, last.id(), effects)?;
+    }
+    if compacted(cluster) > compacted_before {
+        hooks.moment(cluster, member, Moment::Compacts);
     }
     hooks.moment(cluster, member, Moment::Applies);
     Ok(applied)

@@ -60,7 +60,10 @@ fn step_comparison(cluster: &mut Cluster, member: usize, input: ComparisonInput)
             ComparisonOutput::Compared(2..) => cluster.out.count(Counter::Comparisons),
             ComparisonOutput::Compared(_) => {}
             ComparisonOutput::Differs(wrong) => {
-                let what = format!("{} finds that the keyspace of {wrong} differs", Name(member));
+                let what = format!(
+                    "{} finds that the hash of n{wrong} differs; expected equal hashes",
+                    Name(member)
+                );
                 cluster.fail(Violation { invariant: Invariant::CorruptionCheck, what });
             }
         }

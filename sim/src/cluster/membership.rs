@@ -45,7 +45,7 @@ pub fn members_changed(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) 
 /// Whether some member that this one can reach knows that it was removed. Then it is told so, as
 /// soon as it dials.
 fn is_turned_away(cluster: &Cluster, member: usize) -> bool {
-    cluster.plan.settings.spare_machines > 0
+    cluster.may_reconfigure
         && (0..cluster.hosts.len()).any(|by| {
             cluster.hosts[by].store().is_some_and(|store| store.has_removed(id(member)))
                 && cluster.network.is_open(member, by)

@@ -86,7 +86,7 @@ use crate::base::time::Micros;
 use crate::base::trace::{Reader, Trace};
 use crate::base::violation::Violation;
 use crate::env::network::Network;
-use crate::plan::types::{Actor, Plan};
+use crate::plan::types::{Actor, FaultKind, Plan};
 
 /// The id of the cluster in every run.
 pub const CLUSTER: ClusterId = ClusterId(0xc1);
@@ -94,6 +94,8 @@ pub const CLUSTER: ClusterId = ClusterId(0xc1);
 /// The system under test, and the records of what it has done.
 pub struct Cluster {
     pub plan: Plan,
+    /// Whether the plan can change the membership.
+    pub may_reconfigure: bool,
     pub now: Micros,
     pub hosts: Vec<Host>,
     member_times: Vec<MemberTime>,
@@ -119,6 +121,8 @@ impl Cluster {
         let (members, machines) = (plan.settings.members as usize, plan.settings.machines());
         let hard = HardState { term: Term(1), vote: None };
         Self {
+            may_reconfigure: machines > members
+                || plan.faults.iter().any(|it| matches!(it.what, FaultKind::Members(..))),
             now: 0,
             hosts: (0..machines).map(|host| Host::new(host >= members)).collect(),
             network: Network::with_settings(&plan.settings),

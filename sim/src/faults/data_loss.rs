@@ -50,7 +50,7 @@ pub fn rot(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: Files
 /// being founded, no member may: those that have not joined yet need a quorum of those that
 /// have.
 fn is_spared(cluster: &Cluster, member: usize) -> bool {
-    if cluster.plan.settings.spare_machines > 0 {
+    if cluster.may_reconfigure {
         return !quorum_guard::can_lose(cluster, member);
     }
     let lost = Host::has_lost_data;
@@ -91,7 +91,7 @@ fn would_found_again(cluster: &Cluster, member: usize) -> bool {
 /// of a cluster that may grow: with that copy it would lead at once, before anybody could refuse it.
 pub fn copy_directory(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     process::crash(cluster, hooks, member, false);
-    let alone = cluster.plan.settings.spare_machines > 0 && cluster.raft_model.has_one_voter();
+    let alone = cluster.may_reconfigure && cluster.raft_model.has_one_voter();
     let host = &mut cluster.hosts[member];
     host.copy = (!alone).then(|| Box::new(host.data.clone()));
     host.copy_is_rotten = host.rotten;

@@ -158,7 +158,7 @@ fn check_shortest(cluster: &Cluster, facts: &[Fact]) -> Check {
     });
     match granted {
         Some((id, ttl)) if settings.old_release_member + settings.old_release_count == 0 => {
-            let what = format!("lease {id} is granted for {ttl} s; the minimum is {shortest} s");
+            let what = format!("lease {id} is granted for {ttl}; the minimum is {shortest} s");
             Violation::of(Invariant::LeaseGrace, what)
         }
         Some(_) | None => Ok(()),

@@ -49,7 +49,7 @@ impl Checker for Maintenance {
             Ok(Response::HashKv(hash)) => self.wrong_hash(hash),
             Ok(Response::Members(list)) => {
                 let named = list.members.iter().map(|member| member.id);
-                let changed = cluster.plan.settings.spare_machines > 0;
+                let changed = cluster.may_reconfigure;
                 let all = changed || named.eq((0..cluster.hosts.len()).map(|member| id(member).0));
                 (!all).then(|| {
                     (
@@ -79,7 +79,7 @@ impl Checker for Maintenance {
             // A leader that is kept busy ends leases that nobody has.
             Err(Failure::Refused(Refusal::LeaseNotFound)) => None,
             // Operators ask for what cannot be as well.
-            Err(Failure::Refused(_)) if cluster.plan.settings.spare_machines > 0 => None,
+            Err(Failure::Refused(_)) if cluster.may_reconfigure => None,
             Err(Failure::Refused(Refusal::InvalidTarget | Refusal::DowngradeRuns)) => None,
             other @ (Ok(_) | Err(Failure::Refused(_))) => Some((
                 Invariant::Assertion,

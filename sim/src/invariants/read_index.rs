@@ -121,6 +121,6 @@ impl ReadIndexes {
             return;
         };
         let violation = Violation { invariant: Invariant::AccurateResponses, what };
-        self.wrong.get_or_insert(violation);
+        self.wrong.get_or_insert(violation.at(cluster.now));
     }
 }

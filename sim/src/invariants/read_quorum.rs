@@ -45,7 +45,7 @@ impl ReadQuorum {
 
     /// A member is about to write, which may change who counts for it.
     pub fn note_former_voters(&mut self, cluster: &Cluster, member: usize, write: &Write) {
-        if cluster.plan.settings.spare_machines > 0 && !write.entries.is_empty() {
+        if cluster.may_reconfigure && !write.entries.is_empty() {
             let counts = cluster.raft_model.configuration_of(member);
             match self.former.iter_mut().find(|it| it.0 == member && it.1 == *counts) {
                 Some((.., until)) => *until = cluster.now,

@@ -14,7 +14,7 @@ const CONTEXT: usize = 70;
 /// Lists members, as in `n1, n3`.
 pub fn members(ids: impl IntoIterator<Item = NodeId>) -> String {
     let names: Vec<String> = ids.into_iter().map(|id| format!("n{id}")).collect();
-    if names.is_empty() { "no member".to_owned() } else { names.join(", ") }
+    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
 /// Lists the voters of a configuration.

@@ -10,7 +10,7 @@ use super::types::{
     Fault, FaultKind, Op, Plan, Put, Request, Setting, Settings, Target, Trigger, Txn, TxnOp, Who,
 };
 use crate::base::fate::ALWAYS;
-use crate::base::time::{MILLI, Micros, Span};
+use crate::base::time::{MILLI, Micros, SECOND, Span, TICK};
 
 /// The simulator numbers its own requests from here on, and renewals after their operation.
 const MAX_OP_NUMBER: u32 = 999_999;
@@ -143,10 +143,13 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
     let all = &plan.settings;
     let is_default = (setting.is_equal)(all, &Settings::DEFAULT);
     let needs = |is_met: bool, what| require!(is_default || is_met, "needs {what}");
-    let latency = if all.machines() > 1 { all.latency } else { 0 };
-    let commit = latency.saturating_mul(2).saturating_add(all.fsync_latency);
-    let outlasts_commit =
-        |time| require!(time > commit, "must exceed a round trip and an fsync ({})", Span(commit));
+    let latency = if all.machines() > 1 { all.latency.saturating_add(all.jitter) } else { 0 };
+    let round_trip = latency.saturating_add(all.scheduling_delay).saturating_mul(2);
+    let commit = [round_trip, all.disk_write_latency, all.fsync_latency, TICK];
+    let commit = commit.into_iter().fold(0, Micros::saturating_add);
+    let outlasts_commit = |time| {
+        require!(time > commit, "must exceed a round trip, an fsync and a tick ({})", Span(commit))
+    };
     match setting.field {
         "election_timeout" => outlasts_commit(all.election_timeout).and(require!(
             all.election_timeout / 5 >= all.heartbeat_interval,
@@ -176,14 +179,27 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
         }
         "manual_alarms" => needs(all.invalid_requests, "invalid-requests on"),
         "token_probes" | "retry_auth_changes" => needs(all.auth, "auth on"),
-        "unfenced_writes" | "repeated_lock_requests" => needs(all.lock_clients > 0, "lock-clients"),
-        "lock_clients" | "election_observers" => needs(!all.auth, "auth off"),
+        "unfenced_writes" | "repeated_lock_requests" | "election_observers" => {
+            needs(all.lock_clients > 0, "lock-clients")
+        }
+        "lock_clients" => needs(!all.auth, "auth off"),
         "old_release_member" => {
             needs(all.old_release_member <= all.machines() as u64, "that many machines")
         }
         "old_release_count" => needs(all.old_release_count <= all.members, "that many members"),
-        "availability_check" | "catchup_check" => needs(all.machines() >= 3, "three members"),
-        "require_success" => needs(plan.faults.is_empty(), "a plan without faults"),
+        "availability_check" => needs(all.machines() >= 3, "three members"),
+        "catchup_check" => needs(all.machines() >= 3, "three members").and(needs(
+            all.snapshot_count.max(all.snapshot_catchup_entries) <= 100,
+            "snapshot-count and snapshot-catchup-entries of at most 100",
+        )),
+        "expiry_check_ttl" => {
+            needs(all.lease_checkpoint_interval <= SECOND, "lease-checkpoint-interval 1s")
+        }
+        "bandwidth" => needs(all.bandwidth >= 1000, "at least 1000 bytes per second"),
+        "publish_attributes" => needs(all.spare_machines == 0, "spare-machines 0"),
+        "require_success" => {
+            needs(plan.faults.is_empty() && !all.has_alarms(), "a plan without faults or alarms")
+        }
         _ => Ok(()),
     }
 }
@@ -199,6 +215,16 @@ fn check_member(member: u8, settings: &Settings) -> Valid {
 fn check_start(start: Micros, settings: &Settings) -> Valid {
     let (earliest, end) = (Span(start), Span(settings.duration));
     require!(start <= end.0, "cannot start before {earliest}, after the plan's duration of {end}")
+}
+
+/// A message or an fsync that has begun stays slow after its fault, and must not use up the time
+/// for recovery.
+fn check_delay(delay: Micros) -> Valid {
+    require!(
+        delay <= 8 * SECOND,
+        "one message or fsync would take {}; the limit is 8s",
+        Span(delay)
+    )
 }
 
 fn check_time(time: Micros) -> Valid {
@@ -227,8 +253,13 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
     let rate = |rate| require!((1..=ALWAYS).contains(rate), "a rate is 1 to {ALWAYS} millionths");
     match kind {
         Crash(_) | PowerLoss(_) | Stop(_) | Pause(_) | Stall(..) | FailingDisk(_) | FullDisk(_)
-        | Strangers(_) | Members(..) => Ok(()),
-        SlowDisk(_, factor) => require!(*factor > 0, "the factor must be at least 1"),
+        | Strangers(_) => Ok(()),
+        Members(..) => require!(
+            settings.spare_machines > 0 || !settings.invalid_requests,
+            "needs spare-machines, or invalid-requests off"
+        ),
+        SlowDisk(_, factor) => require!(*factor > 0, "the factor must be at least 1")
+            .and(check_delay(settings.fsync_latency.saturating_mul(u64::from(*factor)))),
         LoseStore(_) if settings.lose_any_backend => Ok(()),
         Wipe(target) | LoseStore(target) | OldCopy(target) | Rot(target, _) => require!(
             machines >= 3 && *target != Target::All,
@@ -247,7 +278,7 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
         }
         Loss(_, millionths) | Duplicate(_, millionths) => has_peers().and(rate(millionths)),
         Reorder(_, millionths, by) | Delay(_, millionths, by) => {
-            has_peers().and(rate(millionths)).and(check_time(*by))
+            has_peers().and(rate(millionths)).and(check_delay(*by))
         }
         Undialled(_) | Moved(_) | OneWay(_) => {
             has_peers().and(require!(settings.peer_connections, "needs peer-connections on"))

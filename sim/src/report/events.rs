@@ -10,10 +10,13 @@ use crate::base::time::{Micros, SECOND};
 /// The verbs of file operations, and of other routine work. Any other line changes a member's state.
 const FILE_OPERATIONS: [&str; 7] =
     ["create", "write", "sync", "sync-dir", "rename", "remove", "preallocates:"];
-const ROUTINE: [&str; 13] = [
+const ROUTINE: [&str; 14] = [
     "send", "receive", "request", "answers", "persist", "durable", "apply", "applied", "stores",
-    "stored", "hub:", "tells", "speaks",
+    "stored", "hub:", "tells", "speaks", "removes",
 ];
+
+/// What an idle member keeps repeating.
+const IDLE: [&str; 2] = ["heartbeat", "removes 0 rows"];
 
 /// A line of a trace.
 #[derive(Clone, Copy)]
@@ -29,6 +32,7 @@ pub struct Event<'a> {
 pub struct Subjects {
     members: BTreeSet<u64>,
     keys: BTreeSet<u64>,
+    actors: Vec<&'static str>,
     operations: BTreeSet<u64>,
 }
 
@@ -55,7 +59,7 @@ impl<'a> Event<'a> {
 }
 
 /// The numbers that follow `prefix` where it starts a word.
-fn numbers(text: &str, prefix: &str) -> impl Iterator<Item = u64> {
+pub fn numbers(text: &str, prefix: &str) -> impl Iterator<Item = u64> {
     text.match_indices(prefix).filter_map(move |(at, _)| {
         let digits = text[at + prefix.len()..].split(|it: char| !it.is_ascii_digit()).next()?;
         digits.parse().ok().filter(|_| !text[..at].ends_with(char::is_alphanumeric))
@@ -66,6 +70,10 @@ impl Subjects {
     pub fn of(verdict: &str, events: &[Event<'_>]) -> Self {
         let mut subjects = Self {
             members: numbers(verdict, "n").collect(),
+            actors: ["lock ", "observer "]
+                .into_iter()
+                .filter(|it| verdict.split_inclusive(' ').any(|word| word == *it))
+                .collect(),
             keys: numbers(verdict, "k").take(4).collect(),
             operations: numbers(verdict, "operation ").chain(numbers(verdict, "#")).collect(),
         };
@@ -104,11 +112,13 @@ impl Subjects {
         add_last(3, &is_involved);
         let is_involved = |it: &Event<'_>| is_involved(it) && !FILE_OPERATIONS.contains(&it.verb());
         add_last(4, &|it| it.names("#", &self.operations));
+        // Lock clients and observers have no operations in the plan.
+        add_last(4, &|it| self.actors.iter().any(|actor| it.text.starts_with(actor)));
         add_last(1, &|it| it.verb() == "leads");
         add_last(4, &|it| it.names("#", &writes));
         add_last(2, &|it| is_involved(it) && it.names("k", &self.keys));
         add_last(6, &|it| is_involved(it) && !ROUTINE.contains(&it.verb()));
-        add_last(12, &|it| is_involved(it) && !it.text.contains("heartbeat"));
+        add_last(12, &|it| is_involved(it) && !IDLE.iter().any(|idle| it.text.contains(idle)));
         chosen.into_iter().map(|index| events[index].line).collect()
     }
 }

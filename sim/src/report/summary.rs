@@ -5,9 +5,10 @@
 
 use std::fmt;
 
-use super::events::{Event, Subjects};
+use super::events::{Event, Subjects, numbers};
 use super::page::Recorder;
 use crate::base::bug::{Bug, bug_variable};
+use crate::base::time::SECOND;
 use crate::base::violation::Violation;
 use crate::plan::types::{Plan, Settings};
 use crate::run::small_worlds::{SmallWorld, WorldFailure};
@@ -16,6 +17,7 @@ use crate::run::{Engine, Outcome, simulate_cluster};
 use crate::search::origin::Origin;
 use crate::search::shrink::Size;
 use crate::search::sweep::{Failure, Tally};
+use crate::workloads::clients::driver::SESSIONS_PER_CLIENT;
 
 /// The maximum length of a summary.
 pub const MAX_LINES: usize = 40;
@@ -70,7 +72,8 @@ impl Replay {
     fn of_cluster(&self, violation: &Violation, outcome: &Outcome, trace: &[String]) -> Summary {
         // A history is checked after the run, but its explanation says when it became illegal.
         let explanation = outcome.explanation(&self.plan);
-        let until = explanation.as_ref().map_or(outcome.simulated, |it| it.until.0);
+        let until = explanation.as_ref().map(|it| it.until.0).or(violation.time());
+        let until = until.unwrap_or(outcome.simulated);
         let actual = explanation.map_or(violation.what.clone(), |it| conflict(&it.to_string()));
         let events = trace.iter().filter_map(|line| Event::parse(line));
         let events: Vec<Event<'_>> = events.take_while(|event| event.at <= until).collect();
@@ -86,7 +89,11 @@ impl Replay {
         summary.faults(&events);
         let subjects = Subjects::of(&actual, &events);
         let selected = subjects.select(&events, summary.remaining());
-        summary.list(format!("Last events of {}:", subjects.names()), &selected);
+        let (names, seconds) = (subjects.names(), until as f64 / SECOND as f64);
+        summary.list(
+            format!("Last events of {names}, up to the failure at {seconds:.6} s:"),
+            &selected,
+        );
         summary
     }
 
@@ -118,7 +125,13 @@ fn guarantee(violation: &Violation) -> (&'static str, &'static str) {
 /// The first two paragraphs of an explanation: the anomaly, and the operations that prove it.
 fn conflict(explanation: &str) -> String {
     let paragraphs: Vec<&str> = explanation.split("\n\n").take(2).collect();
-    paragraphs.join("\n").trim_start_matches("It cannot be: ").to_owned()
+    let mut text = paragraphs.join("\n").trim_start_matches("It cannot be: ").to_owned();
+    // A history numbers sessions, and a trace numbers clients.
+    for session in numbers(explanation, "client ") {
+        let client = session / SESSIONS_PER_CLIENT;
+        text = text.replace(&format!("client {session} sent"), &format!("c{client} sent"));
+    }
+    text
 }
 
 impl Summary {
@@ -197,9 +210,11 @@ impl Summary {
         while lines.iter().map(Vec::len).sum::<usize>() > max_lines
             && let Some(longest) = lines.iter_mut().max_by_key(|wrapped| wrapped.len())
         {
-            longest.pop();
-            if let Some(last) = longest.last_mut() {
-                last.push('…');
+            // Its end has the response or the expected value.
+            let removed = longest.len() - if longest.len() > 3 { 3 } else { 1 };
+            longest.remove(removed);
+            if let Some(before) = longest[..removed].last_mut().filter(|it| !it.ends_with('…')) {
+                before.push('…');
             }
         }
         let labels = std::iter::once(label).chain(std::iter::repeat(""));

@@ -83,11 +83,16 @@ fn a_line_that_cannot_mean_what_it_says_is_an_error_in_format_3_and_a_warning_be
         ("election-timeout 100ms", "election 100ms"),
         ("client-timeout 0s", "patience 0s"),
         ("watch-progress-interval 105ms", "progress 105ms"),
+        ("expiry-check-ttl 12", "lease-checkpoint 300s\nlong-lease 12"),
+        ("catchup-check on", "discard 1000\nrace 1"),
         ("backups 2", "backups 2"),
         ("unfenced-writes on", "unfenced 1"),
     ] {
         assert!(parse(3, new).expect_err(new).ends_with(new));
-        assert!(parse(2, old).unwrap().warnings.concat().ends_with(old), "{old}");
+        assert!(
+            parse(2, old).unwrap().warnings.concat().ends_with(old.lines().last().unwrap()),
+            "{old}"
+        );
     }
 }
 
@@ -175,5 +180,22 @@ fn every_form_of_every_request_reads_back() {
         let text = format!("{head}op {number} client 0 think 1ms {form}\n");
         let plan = text.parse::<Plan>().unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(plan.to_string(), text);
+    }
+}
+
+#[test]
+fn simple_plans_pass_and_do_what_they_say() {
+    for (lines, counter) in [
+        ("fault at 3s for 1s members leader remove", Counter::MembersRemoved),
+        ("fault at 3s for 1s members 2 add", Counter::Answered),
+        ("fault when anyone compacts for 1s crash it", Counter::Crashes),
+        ("op client 0 think 2s watch s2 k0..\nop client 0 pace s2 60s", Counter::WatchEvents),
+        ("catchup-check on\nsnapshot-count 100\nsnapshot-catchup-entries 100", Counter::Races),
+        ("expiry-check-ttl 12\nlease-checkpoint-interval 1s", Counter::LeasesExpired),
+    ] {
+        let plan = parse(3, &format!("workload 80\n{lines}")).unwrap().plan;
+        let outcome = simulate(plan, Engine::Raw, None, None);
+        assert_eq!(outcome.verdict, Ok(()), "{lines}");
+        assert!(outcome.counters.get(counter) > 0, "{lines}");
     }
 }

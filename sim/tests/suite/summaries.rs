@@ -70,7 +70,5 @@ fn a_run_warns_of_faults_that_had_no_effect() {
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let (code, _, warnings) = simulator(&["run", "--plan", &file("idle.plan", &utf16)]);
     assert_eq!((code, warnings.lines().count()), (0, 2), "{warnings}");
-    assert!(
-        warnings.contains("at that time: fault 1 ") && warnings.contains("triggered: fault 2 ")
-    );
+    assert!(warnings.contains("at that time: fault 1 ") && warnings.contains("duration: fault 2 "));
 }

@@ -201,7 +201,18 @@ impl Checker for Failover {
         Ok(())
     }
 
-    fn on_round(&mut self, _: &Cluster, _: usize, _: &Turn, round: &Round, _: bool) -> Check {
+    fn on_round(
+        &mut self,
+        _: &Cluster,
+        member: usize,
+        turn: &Turn,
+        round: &Round,
+        _: bool,
+    ) -> Check {
+        // A member that has won its own pre-vote is already in the term that its rivals request.
+        if turn.after.role == RoleKind::Candidate && turn.after.term > turn.before.term {
+            self.followers[member].requests.values_mut().for_each(|open| open.may_deny = true);
+        }
         self.has_campaigned =
             round.sends.iter().any(|it| matches!(it.message, Message::RequestPreVote { .. }));
         Ok(())

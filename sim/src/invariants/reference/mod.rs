@@ -308,10 +308,14 @@ impl Checker for Reference {
         applied: &AppliedEntry,
     ) -> Check {
         let AppliedEntry { entry, command, effects, .. } = *applied;
+        let was_right = self.wrong.is_none();
         if let Some(store) = cluster.hosts[member].store() {
             self.check(entry.id(), command, effects, store);
         }
         self.reload_sometimes(cluster, member, entry.index.0);
+        if was_right {
+            self.wrong = self.wrong.take().map(|violation| violation.at(cluster.now));
+        }
         Ok(())
     }
 

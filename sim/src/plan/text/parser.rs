@@ -182,6 +182,9 @@ fn find_setting(keyword: &str) -> Read<&'static Setting> {
         |it: &&Setting| strsim::osa_distance(&it.keyword(), &keyword.to_lowercase()) <= 2;
     Err(match renamed.or_else(|| Settings::ALL.iter().find(is_similar)) {
         Some(setting) => format!("unknown setting; did you mean {}?", setting.keyword()),
+        None if Numbers::KEYWORDS.iter().any(|(old, _)| *old == keyword) => {
+            "this setting is from format 2; docs/plans.md lists its successors".to_owned()
+        }
         None => "unknown setting; see docs/plans.md".to_owned(),
     })
 }

@@ -8,16 +8,16 @@ use crate::base::time::{Micros, SECOND, Span, TICK};
 /// The longest duration in a plan. Sums and products of such durations cannot overflow.
 pub const MAX_TIME: Micros = 24 * 3600 * SECOND;
 /// The largest count or size. It fits a `usize` on every platform, so runs are the same on all.
-const MAX_COUNT: u64 = 1 << 31;
+pub const MAX_COUNT: u64 = 1 << 31;
 
 pub const ANY: Number = Number(0..=u64::MAX);
 pub const COUNT: Number = Number(0..=MAX_COUNT);
 pub const POSITIVE: Number = Number(1..=MAX_COUNT);
-pub const TIME: Time = Time { min: 0, step: 1 };
-pub const POSITIVE_TIME: Time = Time { min: 1, step: 1 };
+pub const TIME: Time = Time { min: 0, max: MAX_TIME, step: 1 };
+pub const POSITIVE_TIME: Time = Time { min: 1, ..TIME };
 /// The core counts time in whole ticks.
-pub const TICKS: Time = Time { min: TICK, step: TICK };
-pub const TICKS_OR_NEVER: Time = Time { min: 0, step: TICK };
+pub const TICKS: Time = Time { min: TICK, step: TICK, ..TIME };
+pub const TICKS_OR_NEVER: Time = Time { min: 0, ..TICKS };
 
 pub trait Domain {
     type Value;
@@ -78,7 +78,15 @@ impl Domain for Sectors {
 
 pub struct Time {
     min: Micros,
+    max: Micros,
     step: Micros,
+}
+
+impl Time {
+    /// Limits a time that must fit the deadlines for recovery after the faults.
+    pub const fn up_to(self, seconds: u64) -> Self {
+        Self { max: seconds * SECOND, ..self }
+    }
 }
 
 impl Domain for Time {
@@ -86,7 +94,12 @@ impl Domain for Time {
 
     fn find(&self, word: &str) -> Option<Micros> {
         let Span(time) = word.parse().ok()?;
-        ((self.min..=MAX_TIME).contains(&time) && time.is_multiple_of(self.step)).then_some(time)
+        ((self.min..=self.max).contains(&time) && time.is_multiple_of(self.step)).then_some(time)
+    }
+
+    fn parse(&self, word: &str) -> Result<Micros, String> {
+        word.parse::<Span>()?;
+        self.find(word).ok_or_else(|| format!("expected {}", self.describe()))
     }
 
     fn print(&self, value: Micros) -> String {
@@ -94,7 +107,7 @@ impl Domain for Time {
     }
 
     fn describe(&self) -> String {
-        let range = format!("{} to {}", Span(self.min), Span(MAX_TIME));
+        let range = format!("{} to {}", Span(self.min), Span(self.max));
         if self.step == 1 { range } else { format!("{range}, in steps of {}", Span(self.step)) }
     }
 }

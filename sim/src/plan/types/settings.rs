@@ -5,8 +5,8 @@
 //! default of a new setting must leave existing plans as they are.
 
 use super::domain::{
-    ANY, COUNT, Domain, Drawn, Number, OneOf, POSITIVE, POSITIVE_TIME, Sectors, Switch, TICKS,
-    TICKS_OR_NEVER, TIME,
+    ANY, COUNT, Domain, Drawn, MAX_COUNT, Number, OneOf, POSITIVE, POSITIVE_TIME, Sectors, Switch,
+    TICKS, TICKS_OR_NEVER, TIME,
 };
 use super::words;
 use crate::base::time::{MILLI, Micros, SECOND};
@@ -93,9 +93,9 @@ settings! {
         /// Time between heartbeats.
         heartbeat_interval: Micros = 100 * MILLI, TICKS;
         /// Time without a leader after which a member may campaign.
-        election_timeout: Micros = SECOND, TICKS;
-        /// Followers campaign early when the leader's port refuses connections. Needs `peer-
-        /// connections`.
+        election_timeout: Micros = SECOND, TICKS.up_to(5);
+        /// Followers campaign early when the leader's port refuses connections. Needs
+        /// `peer-connections`.
         fast_failover: bool = true, Switch;
         /// Applied entries between Raft log truncations.
         snapshot_count: u64 = 10_000, COUNT;
@@ -123,7 +123,7 @@ settings! {
         /// Bytes of peer messages queued for consensus.
         peer_inbox_bytes: u64 = 64 << 20, POSITIVE;
         /// Bytes of client requests that may wait at a member.
-        pending_request_bytes: u64 = 512 << 20, POSITIVE;
+        pending_request_bytes: u64 = 512 << 20, Number(1000..=MAX_COUNT);
         /// Pending requests from which proposals are batched; 0 for never.
         batching_threshold: u64 = 32, COUNT;
         /// Forwarded requests per member that the leader remembers, to drop duplicates.
@@ -133,13 +133,13 @@ settings! {
         /// Size of a WAL segment.
         wal_segment_bytes: u64 = 8 << 20, Sectors;
         /// Time before applied changes are written to the backend.
-        backend_batch_interval: Micros = 3 * SECOND, POSITIVE_TIME;
+        backend_batch_interval: Micros = 3 * SECOND, POSITIVE_TIME.up_to(5);
         /// Minimum time between fsyncs of the backend.
-        backend_sync_interval: Micros = 3 * SECOND, POSITIVE_TIME;
+        backend_sync_interval: Micros = 3 * SECOND, POSITIVE_TIME.up_to(5);
         /// Changes that one step of a compaction examines.
         compaction_batch_limit: u64 = 1000, POSITIVE;
         /// Pause between those steps.
-        compaction_sleep_interval: Micros = 10 * MILLI, POSITIVE_TIME;
+        compaction_sleep_interval: Micros = 10 * MILLI, POSITIVE_TIME.up_to(1);
         /// Members remember the hashes of compactions.
         compaction_hashes: bool = true, Switch;
         /// Age at which the leader compacts history; `0s` for never.
@@ -173,7 +173,7 @@ settings! {
     }
     "Watches" {
         /// Unread bytes in a stream at which its watchers start to lag.
-        watch_queue_bytes: u64 = 2 << 20, POSITIVE;
+        watch_queue_bytes: u64 = 2 << 20, Number(4..=MAX_COUNT);
         /// Size at which a watch response takes no further revision.
         watch_response_bytes: u64 = 256 << 10, COUNT;
         /// Size from which a response is fragmented, if the watcher allows it.
@@ -202,8 +202,8 @@ settings! {
         bandwidth: u64 = 0, COUNT;
         /// Members dial each other. Otherwise all links are always connected.
         peer_connections: bool = true, Switch;
-        /// Member that can dial its peers, but cannot be dialed; 0 for none. Needs `peer-
-        /// connections`.
+        /// Member that can dial its peers, but cannot be dialed; 0 for none. Needs
+        /// `peer-connections`.
         undialable_member: u64 = 0, Number(0..=7);
         /// Unreachable peer URLs of each member, before the working one. Needs `peer-connections`.
         dead_peer_urls: u64 = 0, Number(0..=8);
@@ -218,13 +218,13 @@ settings! {
         /// Delayed steps of threads, per million.
         thread_stall_rate: u64 = 0, Number(0..=1_000_000);
         /// Time that each step of the watch hub takes.
-        watch_hub_delay: Micros = 0, TIME;
+        watch_hub_delay: Micros = 0, TIME.up_to(1);
         /// Time between two steps of a request.
-        range_step_delay: Micros = 0, TIME;
+        range_step_delay: Micros = 0, TIME.up_to(1);
         /// Some backend reads and apply steps are slow. Needs `value-cache`.
         slow_loads: bool = false, Switch;
         /// Maximum time between two steps of an entry or of a snapshot chunk. Needs `value-cache`.
-        apply_step_delay: Micros = 0, TIME;
+        apply_step_delay: Micros = 0, TIME.up_to(1);
         /// One in N loads fails or reads a corrupted record, except in the last second; 0 for none.
         /// A member that exits is restarted. The playground injects only failures.
         /// Needs `value-cache`.
@@ -252,13 +252,13 @@ settings! {
         client_failover: bool = true, Switch;
         /// Time that a client takes to read from a keep-alive stream; `0s` renews with single
         /// requests.
-        keep_alive_read_delay: Micros = 0, TIME;
+        keep_alive_read_delay: Micros = 0, TIME.up_to(5);
         /// One in N operations is accompanied by a range whose client reads slowly or never; 0 for
         /// none.
         slow_read_every: u64 = 0, COUNT;
         /// One in N watch streams requires a leader; 0 for none.
         require_leader_every: u64 = 0, COUNT;
-        /// Client C authenticates as user `uC`, and permissions are checked.
+        /// Allows the operations on users and roles. `log-in` authenticates client C as `uC`.
         auth: bool = false, Switch;
         /// Each new token is used at once on all other members.
         token_probes: bool = false, Switch;
@@ -300,17 +300,18 @@ settings! {
         /// Members run mixed etcd versions, and an operator requests a downgrade this often; `0s`
         /// for never.
         downgrade_interval: Micros = 0, TIME;
-        /// Some downgrade requests are sent twice.
+        /// Some requests of `downgrade-interval` are sent twice.
         duplicate_downgrades: bool = false, Switch;
     }
     "Further checks" {
-        /// Every request must succeed. Only for plans without faults.
+        /// Once there is a leader, every valid request must succeed.
+        /// Only for plans without faults.
         require_success: bool = false, Switch;
         /// After the faults, a partitioned follower must catch up while clients write.
         catchup_check: bool = false, Switch;
         /// TTL in seconds of a lease that must expire after the faults, while the leader keeps
         /// changing; 0 for none.
-        expiry_check_ttl: u64 = 0, Number(0..=60);
+        expiry_check_ttl: u64 = 0, Number(0..=12);
         /// After the faults, clients of the other members must not notice a partitioned follower,
         /// leadership transfers, and then the named event.
         availability_check: AvailabilityCheck = AvailabilityCheck::Off, OneOf(AvailabilityCheck::ALL, AvailabilityCheck::word);

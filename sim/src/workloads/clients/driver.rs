@@ -29,6 +29,8 @@ const PROBES: u32 = 1_000_000;
 /// Renewals of a keeper are numbered from here, so many for each operation.
 const RENEWALS: u32 = 2_000_000;
 const RENEWALS_EACH: u32 = 100;
+/// Each client numbers its sessions in a range of this size.
+pub const SESSIONS_PER_CLIENT: u64 = 100_000;
 /// The lease that all clients renew, if they ask for all kinds of things, and its TTL in seconds.
 const SHARED_LEASE: i64 = 78;
 const SHARED_TTL: i64 = 3;
@@ -208,7 +210,7 @@ impl Clients {
         let credentials = identity::credentials(cluster, &self.list, client, &call);
         let keepers = self.planned..self.probers();
         let caller = &mut self.list[client];
-        let session = client as u64 * 100_000 + caller.sessions;
+        let session = client as u64 * SESSIONS_PER_CLIENT + caller.sessions;
         let asked =
             OpenCall { number, session, invoked: cluster.now, request: record::request(&call) };
         cluster.out.count(Counter::Calls);

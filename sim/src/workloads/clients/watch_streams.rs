@@ -15,7 +15,7 @@ use quorate_core::watch::{StreamId, WatchId, WatchInput};
 use super::watcher::{Watcher, WatcherStatus};
 use super::{Client, identity};
 use crate::base::counters::Counter;
-use crate::base::time::Micros;
+use crate::base::time::{Micros, SECOND};
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Checker;
 use crate::cluster::event::Event;
@@ -417,8 +417,11 @@ impl Streams {
     pub fn hurry_streams(&mut self, cluster: &mut Cluster, revision: i64) {
         let pace = cluster.plan.settings.scheduling_delay;
         let mut due = Vec::new();
-        for client_stream in self.streams.values_mut() {
-            client_stream.pace = pace;
+        for (&(client, stream), client_stream) in &mut self.streams {
+            // The next read of a very slow client could come after the deadline.
+            if std::mem::replace(&mut client_stream.pace, pace) > SECOND {
+                cluster.schedule_after(pace, Event::ReadStream { client, stream });
+            }
             let Some(Link { id, member, .. }) = client_stream.link else { continue };
             let early =
                 client_stream.cancel(|watcher| watcher.waits_for_later(revision), cluster.now);
