@@ -161,7 +161,7 @@ impl Generator {
         if let Some(bug) = planted {
             plan = plan.with_lock_clients_for(bug);
         }
-        // A released bug keeps its plans, so that a seed that found it still does.
+        // A released bug keeps its plans, so that its recorded seed rarely changes.
         if !planted.is_some_and(Bug::is_in_format2) {
             plan = plan.with_variations().with_fast_failover();
             if self == Self::Current {
