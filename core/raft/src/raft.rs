@@ -280,9 +280,10 @@ impl<E: LogEntry, M> Raft<E, M> {
         self.receiver.is_recovering()
     }
 
-    /// Sets whether a node in [`InitialState::recover_from`] may be asked for a snapshot.
+    /// Sets whether a node may be asked for a snapshot, even one that
+    /// [`InitialState::recover_from`] did not list.
     pub fn allow_recovery_source(&mut self, id: NodeId, allowed: bool) {
-        self.receiver.allow_recovery_source(id, allowed);
+        self.receiver.allow_recovery_source(id, allowed && id != self.node.id());
     }
 }
 

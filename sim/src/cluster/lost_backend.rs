@@ -12,6 +12,9 @@ use crate::base::ids::id;
 /// Tells a member without a store which others know the question.
 pub fn tell_who_may_be_asked(cluster: &mut Cluster, member: usize) {
     for other in (0..cluster.hosts.len()).filter(|other| *other != member) {
+        if cluster.hosts[other].in_reserve {
+            continue;
+        }
         let release = (!cluster.is_former(other)).then_some(Release::FIRST);
         if let Some(running) = cluster.hosts[member].running() {
             running.inbox.push(Input::Runs(id(other), release));

@@ -250,3 +250,18 @@ fn the_verdict_of_a_small_world_begins_with_its_guarantee() {
     assert_eq!(first, format!("migration from etcd: {}", broken.guarantee().unwrap()));
     assert!(second.contains("; expected "), "{verdict}");
 }
+
+#[test]
+fn a_lost_backend_is_fetched_from_a_member_that_a_lagging_peer_did_not_list() {
+    for lines in [
+        "seed 861115382; members 1; add-learner 2 power-loss 12; add 3; remove 3 crash 21 \
+         overlap 9; add 4; outage 3 disk-full 511; add 2; remove 1; outage 3 disk-full 15; add \
+         3 overlap 0; add-learner 1 crash 33 overlap 4; power-cut 2 power-loss 36 overlap 36; \
+         lose-any-backend 4",
+        "seed 861118599; members 1; add 2 overlap 25; lose-any-backend 1 power-loss 8 overlap \
+         64; power-cut 2 disk-full 3; remove 1 power-loss 25 overlap 0; add 3 disk-full 15 \
+         overlap 25; lose-backend 2 crash 5 overlap 9; outage 1 crash 7",
+    ] {
+        assert!(!events(&plan(lines)).contains("restoring a backup"), "{lines}");
+    }
+}

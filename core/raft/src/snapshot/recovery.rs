@@ -38,6 +38,10 @@ impl Recovery {
     pub fn allow_source(&mut self, id: NodeId, allowed: bool) {
         if allowed {
             self.excluded.remove(&id);
+            // The initial list may come from a lagging node, and lack the only one with the state.
+            if !self.peers.contains(&id) {
+                self.peers.push(id);
+            }
         } else {
             self.excluded.insert(id);
         }

@@ -6,8 +6,10 @@
 use std::collections::BTreeSet;
 
 use quorate_core::link::{self, ConnectionId, PROTOCOLS};
+use quorate_core::member::Input;
 use quorate_core::startup::{Deferral, Evidence, HandshakeError, Hello, Start};
 use quorate_core::types::{NodeId, Ticks};
+use quorate_core::version;
 
 use super::cluster::Cluster;
 use super::member::{Member, Remote};
@@ -157,6 +159,10 @@ fn connect(cluster: &mut Cluster, at: usize, to: usize, attempt: u64) {
         let (ours, theirs) = cluster.pair(from, machine).expect("both accepted the handshake");
         let peer = theirs.identity.member;
         ours.connections.insert((peer, own), Remote { machine, boot: theirs.boot, id });
+        // The release in a handshake tells a member without a keyspace that it may ask this peer.
+        if ours.store.members().is_empty() {
+            ours.inbox.push(Input::Runs(peer, Some(version::Release::FIRST)));
+        }
         for replaced in ours.processes.on_open(peer, own, process(theirs)) {
             close(ours, peer, replaced);
         }

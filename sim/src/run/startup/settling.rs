@@ -101,7 +101,7 @@ impl Pending {
         let voters = members.values().filter(|it| !it.is_learner).map(|it| NodeId(it.id));
         let (found, expected) = (store.configuration(), Configuration::of(voters));
         if *found != expected {
-            return Err(format!("has the voters {found}; expected {expected}"));
+            return Err(format!("has \"{found}\"; expected \"{expected}\""));
         }
         let (found, expected) = (store.members().len(), members.len());
         if found != expected {
