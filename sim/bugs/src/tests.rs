@@ -64,7 +64,6 @@ fn an_edit_that_does_not_apply_is_reported() {
         ("in core commit\n- self.quorum &&\nin core commit\n- && self", "overlaps test.bugs:4"),
         ("bug two words", "unexpected line"),
         ("seed soon", "unexpected line"),
-        ("about One.\nbug first\nabout Two.", "already defines a bug first"),
         ("- 1", "unexpected line"),
     ] {
         let error = apply(edit).unwrap_err().to_string();
@@ -82,4 +81,11 @@ fn every_bug_needs_an_edit_and_a_description() {
         catalog.check_complete().unwrap_err().to_string(),
         "bug absent has no edit in sim/bugs\nerror: bug terse has no description in sim/bugs"
     );
+}
+
+#[test]
+fn a_name_belongs_to_one_bug() {
+    let twice = "bug first\nabout One.\nbug first\nabout Two.";
+    let error = Catalog::new([]).parse("test.bugs", twice).unwrap_err();
+    assert_eq!(error.to_string(), "test.bugs:4: test.bugs already defines a bug first");
 }
