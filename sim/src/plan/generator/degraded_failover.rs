@@ -3,9 +3,7 @@
 
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
-use crate::plan::types::{
-    Actor, Fault, FaultKind, Files, MemberOp, Moment, Plan, Target, Trigger, Who,
-};
+use crate::plan::types::{Actor, FaultKind, Files, MemberOp, Moment, Plan, Target, Trigger, Who};
 
 /// So many of a million plans with connections or membership changes.
 const PLANS: u32 = 300_000;
@@ -31,7 +29,7 @@ impl Plan {
         if has_spare {
             let learner =
                 FaultKind::Members(Target::Member(members as u8 + 1), MemberOp::AddLearner);
-            self.add_fault(quarter / 2, MILLI, learner);
+            self.add_fault_at(quarter / 2, MILLI, learner);
         }
         for episode in 1..4 {
             let (fate, at) = (fate.of(episode), episode * quarter);
@@ -39,7 +37,7 @@ impl Plan {
             match fate.below(if has_spare { 4 } else { 2 }) {
                 0 => self.kill_during_wal_repair(at, follower),
                 1 => self.kill_during_backend_recovery(at, follower),
-                _ => self.add_fault(at, self.settings.election_timeout, KILL_LEADER),
+                _ => self.add_fault_at(at, self.settings.election_timeout, KILL_LEADER),
             }
         }
         self
@@ -48,15 +46,18 @@ impl Plan {
     fn kill_during_wal_repair(&mut self, at: Micros, follower: u8) {
         let target = Target::Member(follower);
         // Only entries that have not reached the backend can be lost.
-        self.add_fault(at.saturating_sub(SECOND), SECOND, FaultKind::Stall(target, Actor::Storage));
-        self.add_fault(at, RESTART, FaultKind::Rot(target, Files::Entries));
+        self.add_fault_at(
+            at.saturating_sub(SECOND),
+            SECOND,
+            FaultKind::Stall(target, Actor::Storage),
+        );
+        self.add_fault_at(at, RESTART, FaultKind::Rot(target, Files::Entries));
         // The next leader announces itself, and dies before it can resend the lost entries.
-        self.add_fault(at, RESTART, FaultKind::Crash(Target::All));
+        self.add_fault_at(at, RESTART, FaultKind::Crash(Target::All));
         let stall = FaultKind::Stall(Target::It, Actor::Consensus);
         for (moment, what) in [(Moment::Leads, stall), (Moment::Syncs, KILL_LEADER)] {
             let when = Trigger::Nth { who: Who::Leader, moment, nth: 1, after: at + RESTART };
-            let id = self.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(1);
-            self.faults.push(Fault { id, when, lasts: self.settings.election_timeout, what });
+            self.add_fault(when, self.settings.election_timeout, what);
         }
     }
 
@@ -65,8 +66,12 @@ impl Plan {
         // With a complete WAL, the follower would rebuild its backend alone.
         settings.snapshot_count = settings.snapshot_count.min(8);
         settings.snapshot_catchup_entries = settings.snapshot_catchup_entries.min(8);
-        self.add_fault(at, RESTART, FaultKind::LoseStore(target));
-        self.add_fault(at + RESTART + MILLI, SECOND, FaultKind::Stall(target, Actor::Snapshotter));
-        self.add_fault(at + SECOND / 2, self.settings.election_timeout, KILL_LEADER);
+        self.add_fault_at(at, RESTART, FaultKind::LoseStore(target));
+        self.add_fault_at(
+            at + RESTART + MILLI,
+            SECOND,
+            FaultKind::Stall(target, Actor::Snapshotter),
+        );
+        self.add_fault_at(at + SECOND / 2, self.settings.election_timeout, KILL_LEADER);
     }
 }

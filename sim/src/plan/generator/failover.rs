@@ -5,7 +5,7 @@
 
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros};
-use crate::plan::types::{Fault, FaultKind, InFlight, Plan, Target, Trigger};
+use crate::plan::types::{FaultKind, InFlight, Plan, Target, Trigger};
 
 impl Plan {
     pub(super) fn with_fast_failover(mut self) -> Self {
@@ -18,7 +18,7 @@ impl Plan {
         for fate in (0..episodes).map(|episode| fate.of(episode)) {
             let at = fate.named("at").below(self.settings.duration / MILLI) * MILLI;
             if fate.named("kind").below(3) == 0 {
-                self.add_fault(at, span(fate, 1000), FaultKind::Crash(Target::Leader));
+                self.add_fault_at(at, span(fate, 1000), FaultKind::Crash(Target::Leader));
             } else {
                 self.flap(at, fate);
             }
@@ -34,15 +34,15 @@ impl Plan {
             let peer = (member + 1 + fate.named("peer").below(members - 1)) % members;
             let (member, peer) = (member as u8 + 1, peer as u8 + 1);
             let cut = FaultKind::Cut(vec![(member, peer), (peer, member)], InFlight::Drops);
-            self.add_fault(at, span(fate, 250), cut);
+            self.add_fault_at(at, span(fate, 250), cut);
             at += span(fate.named("next"), 600);
         }
     }
 
-    pub(super) fn add_fault(&mut self, at: Micros, lasts: Micros, what: FaultKind) {
+    /// Adds a fault, unless it would begin after the workload.
+    pub(super) fn add_fault_at(&mut self, at: Micros, lasts: Micros, what: FaultKind) {
         if at < self.settings.duration {
-            let id = self.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(1);
-            self.faults.push(Fault { id, when: Trigger::At(at), lasts, what });
+            self.add_fault(Trigger::At(at), lasts, what);
         }
     }
 }

@@ -21,7 +21,7 @@ impl Plan {
         for fate in [fate.of(0), fate.of(1)] {
             let at = fate.below(self.settings.duration / MILLI) * MILLI;
             let lasts = (10 + fate.named("lasts").below(500)) * MILLI;
-            self.add_fault(at, lasts, FaultKind::LoseStore(Target::All));
+            self.add_fault_at(at, lasts, FaultKind::LoseStore(Target::All));
         }
         self
     }

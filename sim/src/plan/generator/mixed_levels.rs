@@ -23,12 +23,12 @@ impl Plan {
         let (last, machines) = (settings.members as u8, settings.machines() as u8);
         let quarter = settings.duration / 4 / MILLI;
         let learner = FaultKind::Members(Target::Member(last + 1), MemberOp::AddLearner);
-        self.add_fault(quarter / 2 * MILLI, MILLI, learner);
+        self.add_fault_at(quarter / 2 * MILLI, MILLI, learner);
         for member in last..=machines {
             let fate = fate.of(member.into());
             let latest = if member == last { quarter / 2 } else { 2 * quarter };
             let (at, lasts) = (quarter + fate.below(latest), 20 + fate.named("lasts").below(400));
-            self.add_fault(at * MILLI, lasts * MILLI, FaultKind::Crash(Target::Member(member)));
+            self.add_fault_at(at * MILLI, lasts * MILLI, FaultKind::Crash(Target::Member(member)));
         }
         for op in &mut self.ops {
             if let Request::Put(put) = &op.request

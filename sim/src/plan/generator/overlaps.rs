@@ -9,7 +9,7 @@
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{
-    Actor, Delete, Fault, FaultKind, Keys, Moment, Op, Plan, Put, PutLease, Request, RevisionRef,
+    Actor, Delete, FaultKind, Keys, Moment, Op, Plan, Put, PutLease, Request, RevisionRef,
     Settings, Stream, Target, Trigger, Txn, TxnOp, Watch, Who,
 };
 
@@ -71,10 +71,6 @@ fn force_snapshot(plan: &mut Plan, at: Micros, fate: Fate) -> Micros {
     let may_lose_backend = old_release_member + old_release_count == 0
         && plan.settings.spare_machines == 0
         && !plan.settings.bootstrap;
-    let mut add = |when, lasts, what| {
-        let id = plan.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(1);
-        plan.faults.push(Fault { id, when, lasts, what });
-    };
     let number = 1 + fate.named("member").below(members) as u8;
     let (member, away) = (Target::Member(number), millis(fate, "away", 600, 1200));
     let on = |moment, after| Trigger::Nth { who: Who::Member(number), moment, nth: 1, after };
@@ -84,19 +80,27 @@ fn force_snapshot(plan: &mut Plan, at: Micros, fate: Fate) -> Micros {
     match fate.named("actor").below(6) {
         0 | 1 => {
             start = on(Moment::Suspends, at);
-            add(start, longer, stall(Actor::Applier));
+            plan.add_fault(start, longer, stall(Actor::Applier));
         }
-        2 => add(on(Moment::Loads, at + away / 2), longer - away / 2, stall(Actor::Router)),
-        3 => add(on(Moment::CatchesUp, at), longer, stall(Actor::Hub)),
+        2 => plan.add_fault(
+            on(Moment::Loads, at + away / 2),
+            longer - away / 2,
+            stall(Actor::Router),
+        ),
+        3 => plan.add_fault(on(Moment::CatchesUp, at), longer, stall(Actor::Hub)),
         _ => {}
     }
-    add(start, away, super::Draw::cut_off(member));
+    plan.add_fault(start, away, super::Draw::cut_off(member));
     if fate.named("slow install").below(3) > 0 {
-        add(on(Moment::Installs, at), millis(fate, "install", 500, 1500), stall(Actor::Storage));
+        plan.add_fault(
+            on(Moment::Installs, at),
+            millis(fate, "install", 500, 1500),
+            stall(Actor::Storage),
+        );
         if may_lose_backend {
             // That member may request a snapshot from the one that is still installing.
             let other = Target::Member(number % members as u8 + 1);
-            add(on(Moment::Installs, at), 20 * MILLI, FaultKind::LoseStore(other));
+            plan.add_fault(on(Moment::Installs, at), 20 * MILLI, FaultKind::LoseStore(other));
         }
     }
     at + away

@@ -199,6 +199,14 @@ pub struct Plan {
     pub expect: Expect,
 }
 
+impl Plan {
+    /// Appends a fault with the next unused number.
+    pub(crate) fn add_fault(&mut self, when: Trigger, lasts: Micros, what: FaultKind) {
+        let id = self.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(1);
+        self.faults.push(Fault { id, when, lasts, what });
+    }
+}
+
 /// Something that goes wrong.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]

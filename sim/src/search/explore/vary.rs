@@ -45,7 +45,6 @@ fn change_fault(plan: &mut Plan, generator: Generator, random: &mut Random) {
         0 => random.below(plan.settings.duration / MILLI + 1) * MILLI,
         _ => near + random.below(NEAR / MILLI) * MILLI,
     };
-    let next = plan.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(1);
     let fault = &mut plan.faults[place];
     match random.below(5) {
         0 => drop(plan.faults.remove(place)),
@@ -53,9 +52,9 @@ fn change_fault(plan: &mut Plan, generator: Generator, random: &mut Random) {
         2 => *begin_mut(&mut fault.when) = time,
         3 => fault.when = moment(begin(fault), generator, random),
         _ => {
-            let mut again = Fault { id: next, ..fault.clone() };
-            *begin_mut(&mut again.when) = time;
-            plan.faults.push(again);
+            let Fault { mut when, lasts, what, .. } = fault.clone();
+            *begin_mut(&mut when) = time;
+            plan.add_fault(when, lasts, what);
         }
     }
 }
