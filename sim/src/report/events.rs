@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use super::numbers::numbers;
 use crate::base::time::{Micros, SECOND};
 
 /// The verbs of file operations, and of other routine work. Any other line changes a member's state.
@@ -56,14 +57,6 @@ impl<'a> Event<'a> {
     fn names(&self, prefix: &str, wanted: &BTreeSet<u64>) -> bool {
         numbers(self.text, prefix).any(|number| wanted.contains(&number))
     }
-}
-
-/// The numbers that follow `prefix` where it starts a word.
-pub fn numbers(text: &str, prefix: &str) -> impl Iterator<Item = u64> {
-    text.match_indices(prefix).filter_map(move |(at, _)| {
-        let digits = text[at + prefix.len()..].split(|it: char| !it.is_ascii_digit()).next()?;
-        digits.parse().ok().filter(|_| !text[..at].ends_with(char::is_alphanumeric))
-    })
 }
 
 impl Subjects {

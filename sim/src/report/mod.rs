@@ -2,6 +2,7 @@
 
 #[cfg(not(target_family = "wasm"))]
 mod events;
+mod numbers;
 pub mod page;
 #[cfg(not(target_family = "wasm"))]
 pub mod skipped;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::events::{Event, numbers};
+use super::events::Event;
+use super::numbers::numbers;
 use crate::plan::types::{Fault, Plan, Request};
 
 /// Describes the lines of a plan that had no effect in the run with this trace.

@@ -5,7 +5,8 @@
 
 use std::fmt;
 
-use super::events::{Event, Subjects, numbers};
+use super::events::{Event, Subjects};
+use super::numbers::numbers;
 use super::page::Recorder;
 use crate::base::bug::{Bug, bug_variable};
 use crate::base::time::SECOND;

@@ -137,19 +137,6 @@ fn verb_kind(verb: &str, lane: Option<usize>) -> &str {
     }
 }
 
-/// The numbers in a text that come right after `word`, each once.
-pub(super) fn numbers_after(text: &str, word: &str) -> Vec<u64> {
-    let mut found = Vec::new();
-    for (place, _) in text.match_indices(word) {
-        let begins = text[..place].chars().next_back().is_none_or(|c| !c.is_alphanumeric());
-        let rest = &text[place + word.len()..];
-        let digits = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
-        let number = rest[..digits].parse().ok().filter(|number| begins && !found.contains(number));
-        found.extend(number);
-    }
-    found
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -202,12 +189,5 @@ mod tests {
         let events = read(&lines.map(str::to_owned), 3);
         assert_eq!(events.kinds, ["evicts", "suspends", "loads"].map(|it| Kind(it.into(), false)));
         assert!(events.list.iter().all(|event| event.lane == Some(1)));
-    }
-
-    #[test]
-    fn numbers_follow_their_word() {
-        let text = "operation 125 (client 1) was after operation 7; n2 and n2, not in0";
-        assert_eq!(numbers_after(text, "operation "), [125, 7]);
-        assert_eq!(numbers_after(text, "n"), [2]);
     }
 }

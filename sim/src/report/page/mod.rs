@@ -35,6 +35,7 @@ use crate::base::trace::Reader;
 use crate::base::violation::Violation;
 use crate::plan::text::Format;
 use crate::plan::types::Plan;
+use crate::report::numbers::numbers;
 use crate::run::Outcome;
 
 /// Longer texts of keys and values are cut.
@@ -161,8 +162,8 @@ fn verdict(violation: &Violation) -> Value {
     json!({
         "invariant": violation.invariant.name(),
         "what": violation.what,
-        "ops": lines::numbers_after(&violation.what, "operation "),
-        "members": lines::numbers_after(&violation.what, "n"),
+        "ops": numbers(&violation.what, "operation ").collect::<Vec<_>>(),
+        "members": numbers(&violation.what, "n").collect::<Vec<_>>(),
     })
 }
 

@@ -9,8 +9,9 @@
 
 use serde::Serialize;
 
-use super::lines::{Event, Events, numbers_after};
+use super::lines::{Event, Events};
 use crate::base::time::Micros;
+use crate::report::numbers::numbers;
 
 /// A time in which a member had one role: lane, from, to, term, role.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -62,9 +63,9 @@ fn next(state: &State, text: &str) -> State {
             let role = ROLES.into_iter().find(|role| text.split(' ').nth(1) == Some(role));
             State { term: stated(), role: role.unwrap_or(state.role) }
         }
-        "opens" | "persist" => match numbers_after(text, "term=").first() {
-            Some(term) if *term != state.term || state.role == STARTING => {
-                State { term: *term, role: "follower" }
+        "opens" | "persist" => match numbers(text, "term=").next() {
+            Some(term) if term != state.term || state.role == STARTING => {
+                State { term, role: "follower" }
             }
             Some(_) | None => state.clone(),
         },
@@ -80,8 +81,8 @@ pub(super) fn faults(events: &Events, end: Micros) -> Vec<Fault> {
         if let Some(begun) = begun(event, end) {
             open.push(faults.len());
             faults.push(begun);
-        } else if let Some(id) = numbers_after(&event.text, "end fault ").first() {
-            let place = open.iter().position(|place| faults[*place].0 == *id);
+        } else if let Some(id) = numbers(&event.text, "end fault ").next() {
+            let place = open.iter().position(|place| faults[*place].0 == id);
             if let Some(place) = place.map(|place| open.swap_remove(place)) {
                 faults[place].2 = event.at;
             }
@@ -97,7 +98,7 @@ fn begun(event: &Event, end: Micros) -> Option<Fault> {
     let (text, hits) = text.split_once(", hits ").unwrap_or((text, ""));
     let what = text.split_once(" for ").and_then(|(_, what)| what.split_once(' '));
     let what = what.map_or(text, |(_, what)| what).to_owned();
-    Some(Fault(number.parse().ok()?, event.at, end, what, numbers_after(hits, "n")))
+    Some(Fault(number.parse().ok()?, event.at, end, what, numbers(hits, "n").collect()))
 }
 
 #[cfg(test)]
