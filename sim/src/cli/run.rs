@@ -53,17 +53,22 @@ pub fn run_one(args: &RunArgs) -> Answer {
     let world_failure = WorldFailure::of_plan(&plan, args.planted)
         .map(|failure| (failure, simulate_cluster(plan.clone(), args.engine, args.planted, None)))
         .filter(|(_, cluster)| cluster.verdict.is_ok());
-    let outcome = match world_failure {
-        Some((failure, cluster)) => show_world(args, failure, cluster)?,
-        None => show_cluster(args, &plan)?,
+    let (outcome, summary) = match world_failure {
+        Some((failure, cluster)) => {
+            let summary = Summary::of_world(&failure, plan.settings.seed, args.planted);
+            (show_world(args, failure, cluster)?, Some(summary))
+        }
+        None => {
+            let (outcome, trace) = show_cluster(args, &plan)?;
+            let replay = Replay::new(plan, args.source.origin(), args.engine, args.planted);
+            let summary = replay.summary_of(&outcome, &trace);
+            (outcome, summary)
+        }
     };
     if let Some(file) = &args.history {
         write_history(&outcome, file)?;
     }
-    if outcome.verdict.is_err()
-        && let Some(summary) =
-            Replay::new(plan, args.source.origin(), args.engine, args.planted).summary()
-    {
+    if let Some(summary) = summary {
         say!("\n{summary}");
     }
     Ok(outcome.verdict.is_ok())
@@ -97,27 +102,26 @@ fn show_world(
     Ok(cluster)
 }
 
-fn show_cluster(args: &RunArgs, plan: &Plan) -> Result<Outcome, CliError> {
+/// Runs the cluster, and returns its outcome and trace.
+fn show_cluster(args: &RunArgs, plan: &Plan) -> Result<(Outcome, Vec<String>), CliError> {
     if !args.quiet {
         show(&plan.text(Format::V3));
     }
-    let (recorder, mut reader) = (Recorder::default(), args.printer());
-    let is_file = matches!(args.source.origin(), Origin::File(_));
-    if args.html.is_some() || is_file {
-        reader = Some(recorder.reader(reader));
-    }
+    let recorder = Recorder::default();
+    let reader = Some(recorder.reader(args.printer()));
     let outcome = simulate_cluster(plan.clone(), args.engine, args.planted, reader);
     say!("{outcome}");
     if let Some(explanation) = outcome.explanation(plan) {
         say!("\n{explanation}\n");
     }
     args.write_page(|command| recorder.page(plan, command, &outcome))?;
+    let trace = recorder.take();
     if outcome.verdict.is_err() {
         say!("shrink: make shrink {}", args.make_variables());
-    } else if is_file {
-        args.source.warn(&skipped_lines(plan, &recorder.take()));
+    } else if matches!(args.source.origin(), Origin::File(_)) {
+        args.source.warn(&skipped_lines(plan, &trace));
     }
-    Ok(outcome)
+    Ok((outcome, trace))
 }
 
 impl RunArgs {

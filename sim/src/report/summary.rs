@@ -63,14 +63,16 @@ impl Replay {
         let recorder = Recorder::default();
         let reader = Some(recorder.reader(None));
         let outcome = simulate_cluster(self.plan.clone(), self.engine, self.planted, reader);
-        if let Err(violation) = &outcome.verdict {
-            return Some(self.of_cluster(violation, &outcome, &recorder.take()));
-        }
-        let failure = WorldFailure::of_plan(&self.plan, self.planted)?;
-        Some(Summary::of_world(&failure, self.plan.settings.seed, self.planted))
+        self.summary_of(&outcome, &recorder.take()).or_else(|| {
+            let failure = WorldFailure::of_plan(&self.plan, self.planted)?;
+            Some(Summary::of_world(&failure, self.plan.settings.seed, self.planted))
+        })
     }
 
-    fn of_cluster(&self, violation: &Violation, outcome: &Outcome, trace: &[String]) -> Summary {
+    /// Summarizes a run of the cluster that is already recorded. Returns `None` if it passed.
+    #[must_use]
+    pub fn summary_of(&self, outcome: &Outcome, trace: &[String]) -> Option<Summary> {
+        let violation = outcome.verdict.as_ref().err()?;
         // A history is checked after the run, but its explanation says when it became illegal.
         let explanation = outcome.explanation(&self.plan);
         let until = explanation.as_ref().map(|it| it.until.0).or(violation.time());
@@ -95,7 +97,7 @@ impl Replay {
             format!("Last events of {names}, up to the failure at {seconds:.6} s:"),
             &selected,
         );
-        summary
+        Some(summary)
     }
 
     /// Suggests shrinking if that is worthwhile and possible, and otherwise the timeline page.
