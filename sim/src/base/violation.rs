@@ -212,14 +212,23 @@ impl fmt::Display for Invariant {
 
 /// An invariant that does not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Violation {
-    /// Which.
+    /// The invariant.
     pub invariant: Invariant,
-    /// What was seen, and what would be right.
+    /// What happened, and what was expected.
     pub what: String,
+    /// When it happened, if the run continued and reported it only at the end.
+    pub time: Option<Micros>,
 }
 
 impl Violation {
+    /// A violation that ends its run.
+    #[must_use]
+    pub fn new(invariant: Invariant, what: String) -> Self {
+        Self { invariant, what, time: None }
+    }
+
     /// Whether the cluster's plan can be shrunk to this failure. Small worlds do not use that plan.
     #[must_use]
     pub fn is_shrinkable(&self) -> bool {
@@ -228,19 +237,12 @@ impl Violation {
 
     /// Notes when a violation happened that is reported only at the end of the run.
     pub(crate) fn at(self, time: Micros) -> Self {
-        Self { what: format!("at {}: {}", Span(time), self.what), ..self }
-    }
-
-    /// The time at which it happened, if it was reported later.
-    #[must_use]
-    pub fn time(&self) -> Option<Micros> {
-        let Span(time) = self.what.strip_prefix("at ")?.split_once(':')?.0.parse().ok()?;
-        Some(time)
+        Self { what: format!("at {}: {}", Span(time), self.what), time: Some(time), ..self }
     }
 
     /// Shorthand for a failed check.
     pub(crate) fn of<T>(invariant: Invariant, what: String) -> Result<T, Self> {
-        Err(Self { invariant, what })
+        Err(Self::new(invariant, what))
     }
 }
 

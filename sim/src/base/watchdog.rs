@@ -111,7 +111,7 @@ fn look(runs: &mut Vec<Watched>, looked: &mut Looked, used: Option<Duration>) ->
     let report =
         runs.iter().filter(|run| run.still >= PATIENCE).find_map(|run| run.report.upgrade())?;
     let what = format!("a step has not finished after {PATIENCE} s: probably an infinite loop");
-    Some(report(Violation { invariant: Invariant::Liveness, what }))
+    Some(report(Violation::new(Invariant::Liveness, what)))
 }
 
 impl Watched {

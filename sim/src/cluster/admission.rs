@@ -302,7 +302,7 @@ pub fn is_heard(cluster: &mut Cluster, hooks: &mut Hooks, from: usize, to: usize
     let heard = outcomes.iter().all(|(_, outcome)| *outcome == Some(Ok(())));
     if heard && removed {
         let what = format!("{} accepts messages from removed member {}", Name(to), Name(from));
-        cluster.fail(Violation { invariant: Invariant::Membership, what });
+        cluster.fail(Violation::new(Invariant::Membership, what));
     }
     if let Some(process) = cluster.hosts[to].process.as_mut().filter(|_| heard) {
         process.met[from] = boot;

@@ -114,7 +114,7 @@ fn draw_error(
             Name(member),
             Records(&running.store, &[at])
         );
-        cluster.fail(Violation { invariant: Invariant::Loads, what });
+        cluster.fail(Violation::new(Invariant::Loads, what));
     }
     Ok(Some((at, u32::MAX)))
 }

@@ -64,7 +64,7 @@ fn step_comparison(cluster: &mut Cluster, member: usize, input: ComparisonInput)
                     "{} finds that the hash of n{wrong} differs; expected equal hashes",
                     Name(member)
                 );
-                cluster.fail(Violation { invariant: Invariant::CorruptionCheck, what });
+                cluster.fail(Violation::new(Invariant::CorruptionCheck, what));
             }
         }
     }

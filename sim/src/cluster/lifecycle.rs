@@ -108,7 +108,7 @@ pub fn on_response(cluster: &mut Cluster, member: usize, origin: CallOrigin, tol
 pub fn check_publication(cluster: &mut Cluster, member: usize, answer: &Answer) {
     if *answer == Answer::Failed(Unavailable::TooManyRequests) {
         let what = format!("{} throttles the publication of its own name", Name(member));
-        cluster.fail(Violation { invariant: Invariant::Liveness, what });
+        cluster.fail(Violation::new(Invariant::Liveness, what));
     }
 }
 

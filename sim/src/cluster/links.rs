@@ -119,7 +119,7 @@ pub fn route(cluster: &mut Cluster, member: usize, to: usize) -> Route {
     if cluster.network.connections.is_unanswered(end) {
         let (from, to) = (Name(member), Name(to));
         let what = format!("{from} sends to {to} on a connection whose handshake did not complete");
-        cluster.fail(Violation { invariant: Invariant::Liveness, what });
+        cluster.fail(Violation::new(Invariant::Liveness, what));
     }
     Route::Over(end)
 }

@@ -155,7 +155,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
                 "{} served a client before it was ready; expected the request to wait",
                 Name(member)
             );
-            return cluster.fail(Violation { invariant: Invariant::AccurateResponses, what });
+            return cluster.fail(Violation::new(Invariant::AccurateResponses, what));
         }
         Admission::Enter => {
             Route::new(call, guarded, &limits).map_err(Failure::from).and_then(|mut route| {

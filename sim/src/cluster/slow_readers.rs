@@ -200,7 +200,7 @@ fn reserve(cluster: &mut Cluster, member: usize, bytes: usize) -> Result<Reserva
              expected it to {expected} it",
             Name(member)
         );
-        cluster.fail(Violation { invariant: Invariant::BoundedMemory, what });
+        cluster.fail(Violation::new(Invariant::BoundedMemory, what));
     }
     Ok(reserved?)
 }
@@ -305,7 +305,7 @@ fn remove(cluster: &mut Cluster, member: usize, number: u32) -> Option<SlowRead>
             "{} held {hidden} pins for slow reader {number} that no timeout releases; expected none",
             Name(member)
         );
-        cluster.fail(Violation { invariant: Invariant::NoLeak, what });
+        cluster.fail(Violation::new(Invariant::NoLeak, what));
     }
     Some(read)
 }

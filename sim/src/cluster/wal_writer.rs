@@ -173,7 +173,7 @@ fn begin_plan(cluster: &mut Cluster, member: usize) {
     if let Some(op) = removal {
         let what =
             format!("{} delays the acknowledgment of a WAL write until after {op}", Name(member));
-        cluster.fail(Violation { invariant: Invariant::Latency, what });
+        cluster.fail(Violation::new(Invariant::Latency, what));
     }
 }
 

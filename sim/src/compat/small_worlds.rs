@@ -24,6 +24,7 @@ mirror! {
         world: SmallWorld,
         violation: Violation,
         steps: Vec<String>,
+        actual: String,
     }
 }
 

@@ -62,7 +62,7 @@ impl Mirror for Violation {
     type Current = violation::Violation;
 
     fn up(self) -> Self::Current {
-        Self::Current { invariant: self.invariant.up(), what: self.what }
+        Self::Current::new(self.invariant.up(), self.what)
     }
 
     fn down(current: Self::Current) -> Result<Self, PlanError> {

@@ -154,7 +154,7 @@ impl Checker for Availability {
                 Name(member),
                 Span(since)
             );
-            return Err(Violation { invariant, what });
+            return Err(Violation::new(invariant, what));
         }
         Ok(())
     }

@@ -90,7 +90,7 @@ impl Checker for Maintenance {
             )),
         };
         if let Some((invariant, what)) = wrong {
-            return Err(Violation { invariant, what: format!("{} {what}", Name(member)) });
+            return Err(Violation::new(invariant, format!("{} {what}", Name(member))));
         }
         Ok(())
     }

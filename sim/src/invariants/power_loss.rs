@@ -92,9 +92,9 @@ impl PowerLoss {
             let mut data = host.data.clone();
             data.lose_power(host.process.as_ref(), fate.of(nth));
             let checked = self.check_remains(cluster, member, data, before.take());
-            before = checked.map_err(|Violation { invariant, what }| {
+            before = checked.map_err(|Violation { invariant, what, .. }| {
                 let what = format!("if {} lost power now: {what}", Name(member));
-                Violation { invariant, what }
+                Violation::new(invariant, what)
             })?;
         }
         Ok(())

@@ -81,5 +81,5 @@ fn denied(id: RequestId) -> Violation {
         "request {id} was applied, but n{} reported to its client that it was never proposed",
         id.member
     );
-    Violation { invariant: Invariant::AccurateResponses, what }
+    Violation::new(Invariant::AccurateResponses, what)
 }

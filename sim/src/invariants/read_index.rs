@@ -120,7 +120,7 @@ impl ReadIndexes {
         } else {
             return;
         };
-        let violation = Violation { invariant: Invariant::AccurateResponses, what };
+        let violation = Violation::new(Invariant::AccurateResponses, what);
         self.wrong.get_or_insert(violation.at(cluster.now));
     }
 }

@@ -75,7 +75,7 @@ impl Replay {
         let violation = outcome.verdict.as_ref().err()?;
         // A history is checked after the run, but its explanation says when it became illegal.
         let explanation = outcome.explanation(&self.plan);
-        let until = explanation.as_ref().map(|it| it.until.0).or(violation.time());
+        let until = explanation.as_ref().map(|it| it.until.0).or(violation.time);
         let until = until.unwrap_or(outcome.simulated);
         let actual = explanation.map_or(violation.what.clone(), |it| conflict(&it.to_string()));
         let events = trace.iter().filter_map(|line| Event::parse(line));
@@ -187,7 +187,7 @@ impl Summary {
         };
         let guarantee =
             failure.world.guarantee().map_or(guarantee(&failure.violation), |it| (name, it));
-        Self::new(guarantee, failure.actual(), next).with_steps(&failure.steps)
+        Self::new(guarantee, &failure.actual, next).with_steps(&failure.steps)
     }
 
     /// Replaces the next command.

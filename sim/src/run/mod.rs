@@ -120,7 +120,7 @@ pub fn simulate_cluster(
             Engine::Madsim => engine::mad::run(world, seed),
         };
         // Added after the trace is complete, so that its hash does not depend on line numbers.
-        if let Err(Violation { invariant: Invariant::Assertion, what }) = &mut outcome.verdict {
+        if let Err(Violation { invariant: Invariant::Assertion, what, .. }) = &mut outcome.verdict {
             *what = panics::with_location(what);
         }
         outcome

@@ -20,10 +20,6 @@ use crate::plan::types::Plan;
 use crate::run::has_small_worlds;
 use crate::run::startup::StartupPlan;
 
-/// In a verdict, these precede and follow what the world observed.
-const VIOLATED: &str = "\n  violated: ";
-const SHRINK: &str = "\n  shrink: make startup";
-
 /// A simulation that is independent of the cluster.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -44,6 +40,8 @@ pub struct WorldFailure {
     pub violation: Violation,
     /// The steps that led to the failure.
     pub steps: Vec<String>,
+    /// What the world observed: the verdict without its guarantee and commands.
+    pub actual: String,
 }
 
 /// Runs the model worlds of a seed, and its startup plan.
@@ -91,8 +89,13 @@ impl SmallWorld {
     ///
     /// # Errors
     /// A check of the world fails.
-    pub fn run(self, seed: u64, mut reader: Option<Reader>) -> Result<(), Violation> {
-        let result = match self {
+    pub fn run(self, seed: u64, reader: Option<Reader>) -> Result<(), Violation> {
+        self.check(seed, reader).map_err(|actual| self.violation(seed, &actual))
+    }
+
+    /// Like [`Self::run`], but the error is only what the world observed.
+    fn check(self, seed: u64, mut reader: Option<Reader>) -> Result<(), String> {
+        match self {
             Self::Model((_, world)) => panics::catch(|| match reader {
                 Some(reader) => with_reader(reader, || world(seed)),
                 None => world(seed),
@@ -102,16 +105,22 @@ impl SmallWorld {
                 if let Some(reader) = &mut reader {
                     plan.to_string().lines().for_each(reader);
                 }
-                plan.run(reader).map_err(|it| {
-                    format!("{}{SHRINK} SEED={seed}{}", it.what, bug_variable(Bug::active()))
-                })
+                plan.run(reader).map_err(|violation| violation.what)
+            }
+        }
+    }
+
+    fn violation(self, seed: u64, actual: &str) -> Violation {
+        let guarantee =
+            self.guarantee().map(|it| format!("{it}\n  violated: ")).unwrap_or_default();
+        let shrink = match self {
+            Self::Model(_) => String::new(),
+            Self::Startup => {
+                format!("\n  shrink: make startup SEED={seed}{}", bug_variable(Bug::active()))
             }
         };
-        result.or_else(|found| {
-            let guarantee =
-                self.guarantee().map(|it| format!("{it}{VIOLATED}")).unwrap_or_default();
-            Violation::of(Invariant::SmallWorlds, format!("{}: {guarantee}{found}", self.name()))
-        })
+        let what = format!("{}: {guarantee}{actual}{shrink}", self.name());
+        Violation::new(Invariant::SmallWorlds, what)
     }
 }
 
@@ -126,29 +135,22 @@ impl WorldFailure {
 
     /// Replays the first of `worlds` that fails.
     pub fn find(worlds: impl IntoIterator<Item = SmallWorld>, seed: u64) -> Option<Self> {
-        let (world, violation) = worlds.into_iter().find_map(|world| {
+        let (world, actual) = worlds.into_iter().find_map(|world| {
             let name = world.name();
             let bug = bug_variable(Bug::active());
             let _guard = watchdog::watch(move |violation| {
                 format!("{name}: {violation}\n  replay: make sim SEED={seed} WORLD='{name}'{bug}")
             });
-            Some((world, world.run(seed, None).err()?))
+            Some((world, world.check(seed, None).err()?))
         })?;
         let (sender, steps) = mpsc::channel();
         let replayed =
-            world.run(seed, Some(Box::new(move |step| _ = sender.send(step.to_owned()))));
-        assert_eq!(replayed.as_ref(), Err(&violation), "the world is not deterministic");
+            world.check(seed, Some(Box::new(move |step| _ = sender.send(step.to_owned()))));
+        assert_eq!(replayed.as_ref(), Err(&actual), "the world is not deterministic");
         let mut steps: Vec<String> = steps.try_iter().collect();
         // Earlier runs of the world passed, and share no state with the last one.
         steps.drain(..steps.iter().rposition(|step| step.starts_with(NEW_RUN)).unwrap_or(0));
-        Some(Self { world, violation, steps })
-    }
-
-    /// What the world observed, without its guarantee and commands.
-    pub(crate) fn actual(&self) -> &str {
-        let what = self.violation.what.as_str();
-        let what = what.split_once(VIOLATED).map_or(what, |(_, rest)| rest);
-        what.split_once(SHRINK).map_or(what, |(actual, _)| actual)
+        Some(Self { world, violation: world.violation(seed, &actual), steps, actual })
     }
 
     /// An HTML page with the verdict, the `command` that reproduces it, and the steps.

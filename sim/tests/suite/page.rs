@@ -18,7 +18,7 @@ fn page(seed: u64, engine: Engine) -> (String, Outcome) {
     let mut outcome = simulate(plan.clone(), engine, None, Some(recorder.reader(None)));
     let what = "operation 2 was invoked after operation 1 (put \"</script>\") had returned";
     let what = what.to_owned();
-    outcome.verdict = Err(Violation { invariant: Invariant::Linearizability, what });
+    outcome.verdict = Err(Violation::new(Invariant::Linearizability, what));
     (recorder.page(&plan, ORIGIN, &outcome), outcome)
 }
 

@@ -68,7 +68,7 @@ fn a_failure_has_only_the_steps_of_the_run_that_failed() {
 fn a_failed_assertion_in_the_cluster_has_its_location() {
     for engine in Engine::ALL {
         let verdict = simulate(Plan::draw(3), engine, None, Some(failing_reader(50))).verdict;
-        assert_eq!(verdict, Err(Violation { invariant: Invariant::Assertion, what: message() }));
+        assert_eq!(verdict, Err(Violation::new(Invariant::Assertion, message())));
     }
 }
 

@@ -38,7 +38,7 @@ fn a_failed_replay_ends_with_its_summary() {
 fn a_summary_keeps_both_sides_of_a_long_comparison_and_the_last_steps() {
     let what = format!("left: {0}\nright: {0}", "välue ".repeat(5000));
     let steps: Vec<String> = (0..100).map(|step| format!("step\n{step}")).collect();
-    let violation = Violation { invariant: Invariant::Assertion, what };
+    let violation = Violation::new(Invariant::Assertion, what);
     let summary = Summary::of_steps(&violation, &steps, "make it".to_owned()).to_string();
     assert_eq!(summary.lines().count(), MAX_LINES);
     assert!(summary.lines().all(|line| line.chars().count() <= 120));

@@ -76,7 +76,7 @@ fn check_locks(history: &History) -> Result<lock::Counters, Broken> {
 }
 
 fn violation((invariant, finding): Broken) -> Violation {
-    Violation { invariant, what: finding.to_string() }
+    Violation::new(invariant, finding.to_string())
 }
 
 /// How early a lease may end: by as much as some clock is fast or jumps ahead. Clocks that are slow

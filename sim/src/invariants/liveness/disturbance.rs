@@ -158,7 +158,7 @@ fn check_leads(cluster: &mut Cluster, leader: usize, asked: usize, last: Index) 
             Name(leader),
             Name(asked)
         );
-        cluster.fail(Violation { invariant: Invariant::TransferCompletes, what });
+        cluster.fail(Violation::new(Invariant::TransferCompletes, what));
     }
 }
 

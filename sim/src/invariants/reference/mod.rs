@@ -96,7 +96,7 @@ impl Reference {
         self.is_downgrading = store.version().target.is_some();
         if let Some(what) = difference {
             let what = format!("applying entry {index}, {}: {what}", wording::brief(action));
-            self.doubt(Violation { invariant: Invariant::EntryEffects, what });
+            self.doubt(Violation::new(Invariant::EntryEffects, what));
         }
     }
 

@@ -30,7 +30,7 @@ impl Reference {
                 "a snapshot of n{} at entry {index} does not restore the same state: {what}",
                 member + 1
             );
-            self.doubt(Violation { invariant: Invariant::Reload, what });
+            self.doubt(Violation::new(Invariant::Reload, what));
         }
     }
 }

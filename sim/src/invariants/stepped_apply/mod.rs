@@ -62,12 +62,12 @@ impl Checker for SteppedApply {
         }
         let stores = self.stores.get_or_insert_with(|| Box::new(Stores::new(fate)));
         let batch = mem::take(&mut self.batch);
-        stores.apply(&batch, fate).map_err(|what| Violation {
-            invariant: Invariant::SteppedApply,
-            what: format!(
+        stores.apply(&batch, fate).map_err(|what| {
+            let what = format!(
                 "a store that applied entries {} to {} in steps of {} keys {what}",
                 batch[0].index, applied.entry.index, stores.applier.budget
-            ),
+            );
+            Violation::new(Invariant::SteppedApply, what)
         })
     }
 }

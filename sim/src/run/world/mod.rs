@@ -80,7 +80,7 @@ impl World {
         self.cluster.report(result.unwrap_or_else(|panic| Err(assertion(panic.as_ref()))));
         if self.cluster.now > self.cluster.plan.settings.duration + GRACE {
             let what = format!("the run has not ended {GRACE} us after the faults");
-            self.cluster.fail(Violation { invariant: Invariant::Liveness, what });
+            self.cluster.fail(Violation::new(Invariant::Liveness, what));
         }
     }
 
@@ -296,5 +296,5 @@ fn check_history(cluster: &mut Cluster, history: &History) -> Check {
 }
 
 fn assertion(panic: &(dyn Any + Send)) -> Violation {
-    Violation { invariant: Invariant::Assertion, what: panic_message(panic) }
+    Violation::new(Invariant::Assertion, panic_message(panic))
 }

@@ -183,7 +183,7 @@ impl Table {
             Cause::Remove(id) => Event::Remove(id),
         };
         let effects = panics::catch(|| next.step(event))
-            .map_err(|panic| Violation { invariant: Invariant::Assertion, what: panic })?;
+            .map_err(|panic| Violation::new(Invariant::Assertion, panic))?;
         let sends = effects.sends.into_iter().map(|envelope| self.number_message(envelope));
         let sends = sends.collect();
         Ok(Step { next: self.number_node(next)?, sends, shown: effects.shown })

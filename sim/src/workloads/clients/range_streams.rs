@@ -118,7 +118,7 @@ impl Clients {
                 describe(&kvs, last.count, last.more),
                 describe(&whole.kvs, whole.count, whole.more)
             );
-            cluster.fail(Violation { invariant: Invariant::RangeResults, what });
+            cluster.fail(Violation::new(Invariant::RangeResults, what));
         }
     }
 }

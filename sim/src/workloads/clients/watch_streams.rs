@@ -322,7 +322,7 @@ impl Streams {
                 member + 1,
                 told.watch_id
             );
-            return cluster.fail(Violation { invariant: Invariant::WatchIds, what });
+            return cluster.fail(Violation::new(Invariant::WatchIds, what));
         }
         // No record would have it. Only progress is told to a stream as a whole.
         if statuses.is_empty() && (told.created || told.canceled || told.watch_id != -1) {
@@ -333,7 +333,7 @@ impl Streams {
                 member + 1,
                 told.watch_id
             );
-            return cluster.fail(Violation { invariant, what });
+            return cluster.fail(Violation::new(invariant, what));
         }
         if more {
             cluster.schedule_after(pace, Event::ReadStream { client, stream });

@@ -23,7 +23,7 @@ impl LockClients {
             let what = format!(
                 "{held} held a lock, but an abandoned call deleted its key; expected it to stay"
             );
-            cluster.fail(Violation { invariant: Invariant::OneHolder, what });
+            cluster.fail(Violation::new(Invariant::OneHolder, what));
         }
     }
 }
@@ -44,7 +44,7 @@ pub fn check_nothing_left(cluster: &mut Cluster, call: &LockCall) {
             call.member + 1,
             place.key
         );
-        cluster.fail(Violation { invariant: Invariant::NothingLeft, what });
+        cluster.fail(Violation::new(Invariant::NothingLeft, what));
     }
 }
 

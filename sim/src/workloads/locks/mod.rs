@@ -262,7 +262,7 @@ impl LockCalls {
                             let what = format!(
                                 "lock call {id} failed on a leader change; expected a retry"
                             );
-                            cluster.fail(Violation { invariant: Invariant::Liveness, what });
+                            cluster.fail(Violation::new(Invariant::Liveness, what));
                             return;
                         }
                     }
@@ -285,7 +285,7 @@ impl LockCalls {
                         let what = format!(
                             "{key:?} (revision {created}) remains after Resign; expected no key"
                         );
-                        cluster.fail(Violation { invariant: Invariant::NothingLeft, what });
+                        cluster.fail(Violation::new(Invariant::NothingLeft, what));
                     }
                     if let Some(client) = client {
                         self.tell_asker(cluster, client, told);
@@ -320,7 +320,7 @@ impl LockCalls {
                 let what = format!(
                     "lock call {id} began after its client left; expected it to be canceled"
                 );
-                cluster.fail(Violation { invariant: Invariant::NothingLeft, what });
+                cluster.fail(Violation::new(Invariant::NothingLeft, what));
                 return false;
             }
             Next::Admit(_) => work.admitted(Ok(())), // A refusal follows as its answer.
@@ -375,7 +375,7 @@ impl LockCalls {
         if call.is_given_up {
             let what =
                 format!("lock call {id} waits after its client left; expected it to be canceled");
-            return cluster.fail(Violation { invariant: Invariant::Efficiency, what });
+            return cluster.fail(Violation::new(Invariant::Efficiency, what));
         }
         if call.watches.as_ref().is_some_and(|(_, open)| *open == requests) {
             return;
@@ -424,7 +424,7 @@ impl LockCalls {
                 let what = format!(
                     "lock call {id} watched compacted history twice; expected revision {before} or later"
                 );
-                cluster.fail(Violation { invariant: Invariant::Efficiency, what });
+                cluster.fail(Violation::new(Invariant::Efficiency, what));
             }
             self.close_lock_watches(cluster, id);
         } else {

@@ -182,7 +182,7 @@ impl LockCalls {
             let why = if skips { "but missed the previous value" } else { "twice or out of order" };
             let what =
                 format!("observer {observer} received {leader:?} {why}; expected each value once");
-            cluster.fail(Violation { invariant: Invariant::TrueLeader, what });
+            cluster.fail(Violation::new(Invariant::TrueLeader, what));
         }
         self.observers.news.push(News { observer, revision, leader });
         if let Some(call) = leaves {
