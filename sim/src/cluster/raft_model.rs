@@ -17,30 +17,30 @@ use crate::base::violation::Violation;
 
 /// Records what members write, send and apply, and checks Raft's safety properties as it does.
 pub trait RaftModel: Send {
-    /// The log of a member, with all that it has asked its disk to write.
+    /// A member's log, including the writes that are not yet durable.
     fn log(&self, member: usize) -> &LogModel;
 
-    /// How many entries are committed.
+    /// The number of committed entries.
     fn committed(&self) -> u64;
 
-    /// How often the voters have changed.
+    /// The number of changes to the set of voters.
     fn voters_changed(&self) -> u64;
 
-    /// The sets of voters that count, or soon may: what is in some log may still be committed.
+    /// The voter sets that are in effect, or are in some log and may still be committed.
     fn voter_sets(&self) -> Vec<&BTreeSet<NodeId>>;
 
-    /// Whether one member is a quorum by itself, as of the last configuration that was committed.
+    /// Whether the last committed configuration has a single voter.
     fn has_one_voter(&self) -> bool;
 
-    /// How many terms had a leader.
+    /// The number of terms that had a leader.
     fn terms_led(&self) -> u64;
 
-    /// A member has restarted, and has read this log. `promised`: the last entry that it knows to have
-    /// acknowledged, if the log lacks some up to there.
+    /// A member has restarted, and recovered the log `back` from its WAL. If that log lacks
+    /// acknowledged entries, `promised` is the last of them.
     fn on_start(&mut self, member: usize, back: LogModel, promised: Option<LogId>) -> Check;
 
-    /// What a member would find if it were started now. `mended`: it would have to mend its log first, or
-    /// is about to.
+    /// Checks the log that a member would recover if it started now. `mended` says that the WAL
+    /// was corrupted, so that the rules of [`Self::on_mended`] apply.
     fn check_disk(
         &self,
         member: usize,
@@ -49,41 +49,39 @@ pub trait RaftModel: Send {
         mended: bool,
     ) -> Check;
 
-    /// A member has restarted after its data directory was lost or replaced. From here on its disk
-    /// holds this log.
+    /// A member has restarted with the log `back`, after its data directory was lost or replaced.
     fn on_loss(&mut self, member: usize, back: LogModel);
 
-    /// A member has restarted with a mended log. `promised`: the last entry that it knows to have
-    /// acknowledged, if the log lacks some up to there.
+    /// Like [`Self::on_start`], after the repair of a corrupted WAL, which may have lost entries.
     fn on_mended(&mut self, member: usize, back: LogModel, promised: Option<LogId>) -> Check;
 
-    /// Whether a member has surely voted or followed a leader.
+    /// Whether a member has persisted a term after the bootstrap, so it has voted or followed a leader.
     fn has_promised(&self, member: usize) -> bool;
 
-    /// Whether the term of a member is on its disk, with its vote.
+    /// Whether a member's current hard state is durable.
     fn has_durable_term(&self, member: usize) -> bool;
 
-    /// Who counts, by the log that a member has asked to write.
+    /// The latest configuration in a member's log.
     fn configuration_of(&self, member: usize) -> &Configuration;
 
-    /// A member asked for a write. Returns how many entries it replaces.
+    /// A member has requested a WAL write. Returns the number of entries that it overwrites.
     fn on_write(&mut self, member: usize, write: &Write, turn: &Turn) -> Result<usize, Violation>;
 
-    /// A member has got the receipt for all writes up to `number`. `disk` tells whether they are
-    /// really durable.
+    /// A member has been told that its writes up to `number` are durable. `disk` says whether they
+    /// really are.
     fn on_receipt(&mut self, member: usize, number: u64, disk: bool) -> Check;
 
-    /// A message leaves.
+    /// A member sends a message.
     fn on_send(&mut self, member: usize, envelope: &Envelope) -> Check;
 
-    /// A turn of consensus is over. Its writes were reported before.
+    /// The consensus actor has finished a turn, whose writes were already reported.
     fn on_turn(&mut self, member: usize, turn: &Turn) -> Check;
 
-    /// Messages of these `senders` are handled in a turn.
+    /// A turn handles messages from these `senders`.
     fn on_heard(&mut self, member: usize, senders: &mut dyn Iterator<Item = NodeId>);
 
-    /// A turn is over, and time may have passed for the member. A leader gives up after two election timeouts
-    /// without a quorum, and after three without its disk.
+    /// Checks, after a turn, that a leader has stepped down after two election timeouts without a
+    /// quorum, or three without a completed WAL write.
     fn on_contact(&mut self, member: usize, turn: &Turn, ticked: bool, election: Ticks) -> Check;
 
     /// A snapshot has replaced a store.
@@ -95,37 +93,37 @@ pub trait RaftModel: Send {
     /// A store has applied up to `index`.
     fn on_state(&mut self, member: usize, index: Index, state: State) -> Check;
 
-    /// A store was loaded from its durable copy or from a snapshot.
+    /// A store was loaded from its backend or from a snapshot.
     fn on_load(&mut self, member: usize, index: Index, state: State) -> Check;
 
-    /// The same for a store that would be loaded.
+    /// Like [`Self::on_load`], for the store that a member would load if it started now.
     fn check_load(&self, member: usize, index: Index, state: State) -> Check;
 }
 
-/// What a turn of a consensus actor changed.
+/// A member's Raft state around one turn of its consensus actor.
 #[derive(Clone, Copy, Debug)]
 pub struct Turn {
-    /// Before.
+    /// The state before the turn.
     pub before: View,
-    /// After.
+    /// The state after the turn.
     pub after: View,
 }
 
 impl Turn {
-    /// Whether the member led the same term before and after it.
+    /// Whether the member was the leader of one term throughout.
     pub(crate) fn led(&self) -> bool {
         self.before.role == RoleKind::Leader
             && self.after.role == RoleKind::Leader
             && self.before.term == self.after.term
     }
 
-    /// Whether the member led and its commit index moved.
+    /// Whether the member advanced the commit index as the leader.
     #[must_use]
     pub fn committed(&self) -> bool {
         self.led() && self.after.commit > self.before.commit
     }
 
-    /// Whether the member took another role than that of a leader.
+    /// Whether the member changed to a role other than leader.
     #[must_use]
     pub fn changed_role(&self) -> bool {
         self.before.role != self.after.role && self.after.role != RoleKind::Leader
@@ -138,7 +136,7 @@ impl Turn {
     }
 }
 
-/// Stands for the whole state of a store.
+/// A digest of a store's state, for comparing members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct State {
     /// The rolling hash of all effects.
@@ -147,12 +145,12 @@ pub struct State {
     pub revision: i64,
     /// The oldest revision that may be read.
     pub compact_revision: i64,
-    /// The hash of the key space as etcd computes it, at some entries.
+    /// The result of HashKV, at the indexes where it is computed.
     pub kv: Option<u32>,
 }
 
-/// Whether the key space is hashed after this entry: all members agree on that. A hash takes as long as
-/// the history is, so there are the fewer the longer the log is.
+/// Whether all members compute HashKV after this entry. Its cost grows with the history, so the
+/// interval grows with the log.
 fn is_hashed(index: u64) -> bool {
     index.is_multiple_of((index.next_power_of_two() / 8).max(8))
 }
@@ -160,8 +158,8 @@ fn is_hashed(index: u64) -> bool {
 fn hash_kv(store: &Store) -> u32 {
     match store.hash_kv(0, None, usize::MAX) {
         Ok(HashStep::Done(done)) => done.hash,
-        Ok(HashStep::More(_)) => panic!("there is no more than everything"),
-        Err(refusal) => panic!("the present can be hashed: {refusal}"),
+        Ok(HashStep::More(_)) => panic!("a hash without a budget completes in one step"),
+        Err(error) => panic!("cannot hash the current revision: {error}"),
     }
 }
 
