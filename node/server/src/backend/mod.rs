@@ -133,13 +133,7 @@ impl Storage {
 
     /// Replaces all rows by those of a received snapshot.
     pub fn refill(&mut self, cluster: ClusterId, file: &Path) -> Result<(), StorageError> {
-        let (mut refill, steps) = Refill::begin(cluster);
-        steps.into_iter().try_for_each(|step| self.step(step))?;
-        let mut parts = snapshot::Parts::open(file)?;
-        while let Some(part) = parts.next(refill.blocks())? {
-            self.step(refill.part(part)?)?;
-        }
-        refill.end()?.into_iter().try_for_each(|step| self.step(step))
+        for_each_refill_step(cluster, file, |step| self.step(step))
     }
 
     fn step(&mut self, step: RefillStep) -> Result<(), StorageError> {
@@ -251,6 +245,21 @@ impl Storage {
     pub fn sync(&self) -> Result<(), StorageError> {
         Ok(self.database.persist(PersistMode::SyncAll)?)
     }
+}
+
+/// Runs the steps that replace a backend with the snapshot in `file`.
+fn for_each_refill_step(
+    cluster: ClusterId,
+    file: &Path,
+    mut run: impl FnMut(RefillStep) -> Result<(), StorageError>,
+) -> Result<(), StorageError> {
+    let (mut refill, steps) = Refill::begin(cluster);
+    steps.into_iter().try_for_each(&mut run)?;
+    let mut parts = snapshot::Parts::open(file)?;
+    while let Some(part) = parts.next(refill.blocks())? {
+        run(refill.part(part)?)?;
+    }
+    refill.end()?.into_iter().try_for_each(run)
 }
 
 /// The options of a new keyspace. One that exists keeps its own.

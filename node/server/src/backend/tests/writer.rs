@@ -15,11 +15,11 @@ use quorate_core::api::wire::command::Action;
 use quorate_core::raft::Entry;
 use quorate_core::random::Random;
 use quorate_core::snap::file_name;
-use quorate_core::store::{Image, Loader, Row, Store};
+use quorate_core::store::{Image, Loader, RefillStep, Row, Store};
 use quorate_core::types::{ClusterId, Index, LogId, Term};
 
 use super::{scratch, written};
-use crate::backend::{Recovery, Storage, journal, read_snapshot};
+use crate::backend::{Recovery, Storage, for_each_refill_step, journal, read_snapshot};
 
 const ROOT: &str = "QUORATE_TEST_STORE";
 const SEED: &str = "QUORATE_TEST_SEED";
@@ -237,13 +237,7 @@ impl Life {
 
     fn sync(&mut self) {
         self.storage.sync().unwrap();
-        let journal = journal::list(&self.storage.path).unwrap().pop().unwrap();
-        let synced = self.root.join("synced");
-        // Renamed, so that a kill leaves the copy whole. The engine keeps 64 MiB of zeros behind
-        // it.
-        let bytes = fs::read(&journal).unwrap();
-        fs::write(synced.join("draft"), &bytes[..written(&bytes)]).unwrap();
-        fs::rename(synced.join("draft"), synced.join(journal.file_name().unwrap())).unwrap();
+        record_sync(&self.root, &self.storage);
         self.note("synced");
     }
 
@@ -259,14 +253,38 @@ impl Life {
             bytes.extend(&chunk.bytes);
             !chunk.last
         } {}
-        fs::write(&file, bytes).unwrap();
+        fs::write(self.root.join("draft"), bytes).unwrap();
+        fs::rename(self.root.join("draft"), &file).unwrap();
         self.note("refill");
-        self.storage.refill(CLUSTER, &file).unwrap();
+        install(&self.root, &mut self.storage, &file);
         self.store = read_snapshot(CLUSTER, &file, self.store.applied()).unwrap();
         self.note("written");
         self.sync();
         fs::remove_file(file).unwrap();
     }
+}
+
+/// Copies the newest journal, which was just synced. A power loss keeps these pages.
+fn record_sync(root: &Path, storage: &Storage) {
+    let journal = journal::list(&storage.path).unwrap().pop().unwrap();
+    let synced = root.join("synced");
+    // Renamed, so that a kill leaves the copy whole. fjall pads the journal with 64 MiB of zeros.
+    let bytes = fs::read(&journal).unwrap();
+    fs::write(synced.join("draft"), &bytes[..written(&bytes)]).unwrap();
+    fs::rename(synced.join("draft"), synced.join(journal.file_name().unwrap())).unwrap();
+}
+
+/// Runs the steps of `Storage::refill`, and records each sync before the step that relies on it.
+fn install(root: &Path, storage: &mut Storage, file: &Path) {
+    let run = |step| {
+        let is_sync = step == RefillStep::Sync;
+        storage.step(step)?;
+        if is_sync {
+            record_sync(root, storage);
+        }
+        Ok(())
+    };
+    for_each_refill_step(CLUSTER, file, run).unwrap();
 }
 
 /// What a start does with a store that was being replaced: the snapshot is still there.
@@ -277,7 +295,7 @@ fn resume(root: &Path, storage: &mut Storage) -> Store {
         u64::from_str_radix(&file.file_stem().unwrap().to_string_lossy()[..16], 16).unwrap();
     let store =
         read_snapshot(CLUSTER, &file, LogId { index: Index(index), term: Term(1) }).unwrap();
-    storage.refill(CLUSTER, &file).unwrap();
+    install(root, storage, &file);
     store
 }
 
