@@ -59,7 +59,9 @@ pub use self::response::Response;
 pub use self::room::{DiskRoom, Past, Room, USUAL_QUOTA, quota};
 pub use self::route::{Next, Route};
 pub use self::waiters::{WaitLimits, Waiters};
-pub use crate::limits::{Reservation, ResponseBudget};
+#[allow(deprecated)]
+pub use crate::compat::response_budget::{Reservation, ResponseBudget};
+pub use crate::limits::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
 
 /// A call of the API, and its caller.
 #[derive(Clone, PartialEq, Debug)]

@@ -17,7 +17,7 @@ DOORS=(
   'quorate_core::wal::plan::Wal::plan'
   'quorate_core::store::apply::*::act'
   'quorate_core::watch::actor::Watching::step'
-  'quorate_core::router::route::Route::look'
+  'quorate_core::router::route::Route::look_within'
 )
 DIR=$(mktemp -d)
 trap 'rm -rf "$DIR"' EXIT

@@ -4,7 +4,7 @@ mod auth_queue;
 mod connections;
 mod large_requests;
 mod queue_load;
-mod responses;
+mod response_memory;
 
 pub use auth_queue::{Attempt, Crowded, LogIns, Source};
 pub use connections::{Connections, Entered, Full, Shares, TooFew};
@@ -12,4 +12,4 @@ pub use large_requests::{
     RECEIVING_BYTES, RECEIVING_TIME, REQUEST_WINDOW, Receiving, Room, Ticket, UNREAD_BYTES,
 };
 pub use queue_load::Load;
-pub use responses::{Reservation, ResponseBudget};
+pub use response_memory::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};

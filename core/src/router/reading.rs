@@ -7,6 +7,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use core::mem;
 
+use prost::Message as _;
+
 use super::route::{LogIn, Stage};
 use super::{Response, V2Get, V2Wait};
 use crate::api::etcdserverpb::downgrade_request::DowngradeAction;
@@ -19,8 +21,8 @@ use crate::api::wire::command::Action;
 use crate::api::{Method, Refusal, Response as Applied, Subject, Unavailable, short_header, wire};
 use crate::raft::View;
 use crate::store::{
-    Cursor, HashCursor, HashStep, KvHash, Step, Store, StreamCursor, StreamStep, Target, TxnCursor,
-    TxnStep, Values, alarm_name,
+    Cursor, HashCursor, HashStep, InParts, KvHash, Step, Store, StreamCursor, StreamStep, Target,
+    TxnCursor, TxnStep, Values, alarm_name,
 };
 use crate::types::{LeaseId, LeaseLife};
 use crate::version::Release;
@@ -100,6 +102,42 @@ impl Reading {
         }
     }
 
+    /// Whether the client has received nothing yet.
+    pub fn can_restart(&self) -> bool {
+        !matches!(self, Self::Stream(_, Some(cursor)) if cursor.has_sent())
+    }
+
+    /// Drops the progress of a read, and the stage that its last step returned.
+    pub fn restart(&mut self, next: Option<Stage>) {
+        if let Some(Stage::Send(_, range, _)) = next {
+            *self = Self::Stream(range, None);
+        } else if let Self::Range(_, cursor) = self {
+            *cursor = None;
+        } else if let Self::Stream(_, cursor) = self {
+            *cursor = None;
+        } else if let Self::Txn(_, cursor) = self {
+            *cursor = None;
+        }
+    }
+
+    /// Estimates the memory that a read of keys or leases needs, given the result of its last step.
+    pub fn needed_memory(&self, next: Option<&Stage>, values: &Values) -> usize {
+        match (self, next) {
+            (Self::Range(_, Some(cursor)), None) => cursor.expected_memory() + values.memory(),
+            (Self::Txn(_, Some(cursor)), None) => cursor.expected_memory() + values.memory(),
+            (Self::Stream(..), None) => values.memory(),
+            (Self::Stream(..), Some(Stage::Send(page, ..))) => page.stream_memory(),
+            (Self::Stream(..), Some(Stage::Done(Response::Range(page)))) => {
+                2 * page.encoded_len(None)
+            }
+            (_, Some(Stage::Done(Response::Range(found)))) => found.response_memory(),
+            (_, Some(Stage::Done(Response::Txn(found)))) => found.response_memory(),
+            (_, Some(Stage::Done(Response::TimeToLive(keys)))) => keys.encoded_len(),
+            (_, Some(Stage::Done(Response::Leases(leases)))) => leases.encoded_len(),
+            (_, Some(_) | None) => 0,
+        }
+    }
+
     /// Reads a page. Returns the next stage; none if another page follows.
     pub fn go_on(
         &mut self,
@@ -109,7 +147,8 @@ impl Reading {
         page: usize,
         values: &mut Values,
     ) -> Result<Option<Stage>, Refusal> {
-        let is_begun = matches!(self, Self::Range(_, Some(_)));
+        let is_begun = matches!(self, Self::Range(_, Some(_)) | Self::Stream(_, Some(_)))
+            && self.can_restart();
         match self.read(store, subject, view, page, values) {
             // A snapshot has replaced the store. Nothing is sent yet, so it begins anew (KV-10).
             Err(Refusal::Compacted) if is_begun => Ok(None),

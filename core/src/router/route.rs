@@ -32,9 +32,9 @@ use prost::Message as _;
 
 use super::access::Access;
 use super::reading::Reading;
-use super::{
-    Call, Caller, Limits, Request, Reservation, Response, ResponseBudget, Room, WaitLimits,
-};
+use super::{Call, Caller, Limits, Request, Response, Room, WaitLimits};
+#[allow(deprecated)]
+use super::{Reservation, ResponseBudget};
 use crate::api::etcdserverpb::{
     AlarmMember, AlarmType, LeaseKeepAliveResponse, LeaseTimeToLiveRequest, RangeRequest,
     ResponseHeader,
@@ -87,7 +87,8 @@ pub struct Route {
     /// The feature level at which its command is validated.
     level: FeatureLevel,
     values: Values,
-    /// The memory of an unfinished read.
+    /// Only for [`Route::reserve`].
+    #[allow(deprecated)]
     reservation: Reservation,
 }
 
@@ -133,6 +134,7 @@ impl Route {
     /// The first stage of an admitted call. Reads are checked here, commands in [`Route::ask`].
     /// `guarded` says whether this member knows that users are checked. If it is behind, commands
     /// are refused when they are applied.
+    #[allow(deprecated, reason = "it initializes `reservation`")]
     pub fn new(call: Call, guarded: bool, limits: &Limits) -> Result<Self, Refusal> {
         let own = matches!(call.caller, Caller::System | Caller::Health);
         let access = Access::new(call.caller);
@@ -150,6 +152,8 @@ impl Route {
     }
 
     /// Charges the unfinished result of a read to `budget`. Call it between two steps.
+    #[deprecated(since = "0.4.0", note = "use `Route::look_within`")]
+    #[allow(deprecated)]
     pub fn reserve(&mut self, budget: &ResponseBudget) -> Result<(), Unavailable> {
         let Stage::Read(reading) = &self.stage else { return Ok(()) };
         budget.grow(&mut self.reservation, reading.memory())
@@ -321,13 +325,27 @@ impl Route {
     /// Reads the store, one page at most, or checks a command before it is proposed. `find` looks a token up.
     /// `view` is asked while the store does not change: what the store has applied is committed in any
     /// later view.
-    #[inline(never)] // `make counts` finds it by its name.
     pub fn look(
         &mut self,
         store: &Store,
         find: impl FnOnce(&TokenId) -> Option<Login>,
         view: impl Fn() -> View,
         limits: &Limits,
+    ) -> Result<(), Refusal> {
+        self.look_within(store, find, view, limits, |_| true)
+    }
+
+    /// Like [`Route::look`], but calls `reserve` with the memory that a read needs until its client
+    /// has the response. If that returns false, the read drops its result. It starts over in the
+    /// next step, which the driver delays until the memory is available.
+    #[inline(never)] // `make counts` finds it by its name.
+    pub fn look_within(
+        &mut self,
+        store: &Store,
+        find: impl FnOnce(&TokenId) -> Option<Login>,
+        view: impl Fn() -> View,
+        limits: &Limits,
+        reserve: impl FnOnce(usize) -> bool,
     ) -> Result<(), Refusal> {
         let is_checked = self.permitted && matches!(self.stage, Stage::Propose(_));
         let goes_on = is_checked || (self.glance(store, &view) && self.permits(store, find)?);
@@ -337,11 +355,17 @@ impl Route {
         self.permitted = true;
         if let Stage::Propose(action) = &self.stage {
             self.kept = Some(kept_bytes(action, |key| store.value_len(key)));
-        } else if let Stage::Read(reading) = &mut self.stage
-            && let Some(stage) =
-                reading.go_on(store, self.access.subject(), view, limits.page, &mut self.values)?
-        {
-            self.stage = stage;
+        } else if let Stage::Read(reading) = &mut self.stage {
+            let can_restart = reading.can_restart();
+            let next =
+                reading.go_on(store, self.access.subject(), view, limits.page, &mut self.values)?;
+            let needed = reading.needed_memory(next.as_ref(), &self.values);
+            if can_restart && needed > 0 && !reserve(needed) {
+                reading.restart(next);
+                self.values.clear();
+            } else if let Some(stage) = next {
+                self.stage = stage;
+            }
         }
         Ok(())
     }

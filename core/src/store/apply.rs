@@ -33,7 +33,7 @@ use super::rows::{Row, Tally};
 use super::steps::Applier;
 use super::txn::Txn;
 use super::write::{Allowance, Context, Delete};
-use super::{Standing, Store};
+use super::{OmittedPairs, OmittedPrevious, Standing, Store};
 use crate::api::etcdserverpb::{LeaseRevokeRequest, PutRequest, ResponseHeader};
 use crate::api::wire::command::Action;
 use crate::api::wire::{Caller, Command, Configuration, LeaseEnd, Publish, V2Action};
@@ -123,7 +123,7 @@ pub(super) struct Started {
     pub entry: LogId,
     pub task: Task,
     pub allowance: Allowance,
-    request: Option<RequestId>,
+    pub request: Option<RequestId>,
     operation: Option<Operation>,
     is_physical: bool,
     /// The sums and hashes of the rows from earlier steps.
@@ -198,6 +198,11 @@ impl Store {
             response: Some(limits.response_bytes),
             events: limits.event_bytes,
             has_previous: true,
+            omits: limits.inline_bytes.is_some(),
+            inline_response: limits.inline_bytes.unwrap_or(0),
+            inline_events: limits.inline_bytes.unwrap_or(0),
+            omitted_pairs: OmittedPairs::default(),
+            omitted_previous: OmittedPrevious::default(),
         };
         let task = action.map_or(Ok(Task::Done(None)), |action| {
             self.permit_command(caller.as_ref(), &action)?;

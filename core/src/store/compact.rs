@@ -15,7 +15,7 @@
 //! - Y1. Rows leave the table in the order of removal, in the batches of [`Image`](super::Image):
 //!   at every batch boundary the table is the one after some step.
 //! - Y2. A physical compaction is answered when a synced batch says that removal has reached its
-//!   compact revision, and not before.
+//!   compact revision, and before that only if readers block removal.
 //!
 //! Not here: which records a compaction keeps (`mvcc/compact.rs`).
 

@@ -1,17 +1,24 @@
-//! Answers to physical compactions, which wait until removal is durable (KV-26).
+//! Holds the responses to physical compactions until the removal of history is durable (KV-26).
 //!
-//! Not here: removal (`compact.rs`).
+//! A reader can delay that removal for as long as its client takes. The responses then stop
+//! waiting, and the history is removed afterward.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use crate::request::Answer;
 use crate::types::RequestId;
+
+/// How long readers may delay a response. Most reads finish sooner.
+const MAX_BLOCKED: Duration = Duration::from_secs(1);
 
 /// The answers that wait (Y2 in `compact.rs`).
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Held {
     durable: Option<i64>,
     waiting: Vec<(i64, RequestId, Answer)>,
+    /// The first and the latest time at which removal was found blocked, while it is.
+    blocked: Option<(Duration, Duration)>,
 }
 
 impl Held {
@@ -30,9 +37,24 @@ impl Held {
         self.durable = self.durable.max(removed);
     }
 
+    /// Reports whether readers block removal, after each of its steps. `now` is any monotonic time.
+    pub fn note_blocked(&mut self, is_blocked: bool, now: Duration) {
+        let since = self.blocked.map_or(now, |(since, _)| since);
+        self.blocked = is_blocked.then_some((since, now));
+    }
+
+    /// Whether readers blocked the last step of removal.
+    #[must_use]
+    pub fn is_blocked(&self) -> bool {
+        self.blocked.is_some()
+    }
+
     /// Returns the answers that need not wait any more.
     pub fn release(&mut self) -> Vec<(RequestId, Answer)> {
-        let due = self.waiting.extract_if(.., |(revision, ..)| Some(*revision) <= self.durable);
+        let is_overdue = self.blocked.is_some_and(|(since, now)| now >= since + MAX_BLOCKED);
+        let is_due =
+            |(revision, ..): &mut (i64, _, _)| is_overdue || Some(*revision) <= self.durable;
+        let due = self.waiting.extract_if(.., is_due);
         due.map(|(_, id, answer)| (id, answer)).collect()
     }
 

@@ -18,6 +18,8 @@ use core::num::NonZeroUsize;
 use core::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use core::time::Duration;
 
+use super::Values;
+
 /// How long a load waits for a busy thread.
 const MAX_QUEUE_TIME: Duration = Duration::from_millis(5);
 /// The loads that bypass a full cache after each admission.
@@ -89,6 +91,11 @@ impl<T> LoadQueue<T> {
 pub struct CacheBypass(AtomicU8);
 
 impl CacheBypass {
+    /// Like [`Self::offer`], but values that are expensive to read again never bypass the cache.
+    pub fn offer_values(&self, values: &Values, admit: impl FnOnce() -> Option<bool>) {
+        if values.costly().is_empty() { self.offer(admit) } else { _ = admit() }
+    }
+
     /// Calls `admit` for a finished load, unless that load bypasses the cache. `admit` returns the
     /// result of [`Store::cache`](super::Store::cache), or `None` if the store is locked.
     pub fn offer(&self, admit: impl FnOnce() -> Option<bool>) {

@@ -46,6 +46,7 @@ mod load;
 mod loads;
 mod members;
 mod mvcc;
+mod omitted;
 mod operation;
 mod refill;
 mod rows;
@@ -80,12 +81,13 @@ pub use self::inline_apply::are_brief;
 pub use self::lease::Span;
 pub use self::load::Loader;
 pub use self::loads::{CacheBypass, LoadQueue, QueuedLoad};
-pub(crate) use self::mvcc::Selection;
 pub use self::mvcc::{
     Archive, Cursor, Detail, Events, Found, FoundTxn, Freeze, HashCursor, HashStep, InParts, Kind,
-    KvHash, Left, Pin, Recent, Record, Revision, Step, StreamCursor, StreamStep, TxnCursor,
-    TxnStep, Values, Written,
+    KvHash, LazyMessage, Left, PIECE_BYTES, Pin, Recent, Record, Revision, Step, StreamCursor,
+    StreamStep, TxnCursor, TxnStep, Values, ValuesRemoved, Written,
 };
+pub(crate) use self::mvcc::{Reference, Selection, sending_memory};
+pub use self::omitted::{OmittedPairs, OmittedPrevious};
 pub use self::operation::Operation;
 pub use self::refill::{Refill, RefillStep, position_key, position_of};
 pub use self::rows::{Damage, Row};

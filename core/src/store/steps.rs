@@ -19,8 +19,8 @@ use core::task::Poll;
 
 use super::apply::{Effects, Started};
 use super::lease::Detached;
-use super::write::Context;
-use super::{Operation, Store, Values};
+use super::write::{Allowance, Context};
+use super::{OmittedPairs, OmittedPrevious, Operation, Store, Values};
 use crate::entry::Entry;
 use crate::types::RequestId;
 
@@ -34,6 +34,9 @@ pub struct Applier {
     pub response_bytes: usize,
     /// The bytes of evicted values that an entry loads for its events, or 0 without watchers.
     pub event_bytes: usize,
+    /// If this is set, an entry loads no value for its events or its response. Each of them holds
+    /// up to this many bytes of cached values, and omits the others (see [`AppliedStep`]).
+    pub inline_bytes: Option<usize>,
     values: Values,
     suspended: Option<Box<(Started, Effects)>>,
 }
@@ -49,6 +52,10 @@ pub struct AppliedStep {
     /// Whether some event lacks its previous value. Watchers must then read these events from the
     /// store instead, so [close](crate::actors::Backlog::close) their backlog.
     pub lacks_previous: bool,
+    /// The key-values that responses omit, with [`Applier::inline_bytes`].
+    pub omitted_pairs: Vec<(RequestId, OmittedPairs)>,
+    /// The previous key-values that events omit, with [`Applier::inline_bytes`].
+    pub omitted_previous: OmittedPrevious,
     detached: Vec<Detached>,
 }
 
@@ -57,7 +64,7 @@ impl Applier {
     #[must_use]
     pub fn new(values: Values) -> Self {
         let (budget, response_bytes, event_bytes) = (usize::MAX, i32::MAX as usize, usize::MAX);
-        Self { budget, response_bytes, event_bytes, values, suspended: None }
+        Self { budget, response_bytes, event_bytes, inline_bytes: None, values, suspended: None }
     }
 
     /// The values to [load](Values::load) before the next step.
@@ -127,6 +134,7 @@ impl Applier {
             step.detached.extend(store.leases.commit());
             applied(store.finish(&started, outcome, (rows, events), effects));
             values.clear();
+            step.add_omitted(started, store);
         } else {
             started.hash_rows(&effects.rows[rows..]);
             let rows = split_off(&mut effects.rows, rows);
@@ -135,6 +143,22 @@ impl Applier {
             self.suspended = Some(Box::new((started, unfinished)));
         }
         spent
+    }
+}
+
+impl AppliedStep {
+    /// Pins the omitted values of an entry, before a later one can compact them.
+    fn add_omitted(&mut self, entry: Started, store: &Store) {
+        let Allowance { response, mut omitted_pairs, mut omitted_previous, .. } = entry.allowance;
+        if let Some(id) = entry.request.filter(|_| response.is_some() && !omitted_pairs.is_empty())
+        {
+            omitted_pairs.protect(store.space.pin());
+            self.omitted_pairs.push((id, omitted_pairs));
+        }
+        if !omitted_previous.is_empty() {
+            omitted_previous.protect(|| store.space.pin());
+            self.omitted_previous.append(omitted_previous);
+        }
     }
 }
 

@@ -31,7 +31,7 @@ use core::task::{Poll, ready};
 
 use super::Store;
 use super::apply::Outcome;
-use super::mvcc::{CompareCursor, Cursor, Found, InParts, Step, Window};
+use super::mvcc::{CompareCursor, Cursor, Found, Hold, InParts, Step, Window};
 use super::write::{Context, Delete, PAIR_BYTES};
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
@@ -190,7 +190,11 @@ impl Store {
         cx: &mut Context<'_>,
     ) -> Poll<OpResponse> {
         match operation {
-            Operation::Range(range) => self.range_of_txn(range, cx).map(OpResponse::ResponseRange),
+            Operation::Range(range) => {
+                let range = ready!(self.range_of_txn(range, cx));
+                cx.allowance.omitted_pairs.end_operation();
+                Poll::Ready(OpResponse::ResponseRange(range))
+            }
             Operation::Put(put) => self.write_put(put, cx).map(OpResponse::ResponsePut),
             Operation::Delete(delete) => {
                 self.write_delete(delete, cx).map(OpResponse::ResponseDeleteRange)
@@ -206,10 +210,15 @@ impl Store {
         }
         if found.is_none() && cx.allowance.reads_ranges {
             let window = Window { newest: self.space.head(), ..self.space.window() };
+            let inline = u32::try_from(cx.allowance.inline_response).unwrap_or(u32::MAX);
+            cx.values.hold = if cx.allowance.omits { Hold::Cached(inline) } else { Hold::All };
             match self.space.find_in(request, window, cursor.take(), &mut cx.budget, cx.values) {
-                Ok(Step::Done(all)) => {
+                Ok(Step::Done(mut all)) => {
                     let bytes = all.encoded_len(None) + all.pairs() * PAIR_BYTES;
-                    *found = cx.allowance.charge(bytes).then_some(all);
+                    if cx.allowance.charge(bytes) {
+                        cx.allowance.omit_if_large(&mut all.pairs);
+                        *found = Some(all);
+                    }
                 }
                 Ok(Step::More(next)) => {
                     *cursor = Some(next);

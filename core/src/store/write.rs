@@ -3,16 +3,19 @@
 //! A function that returns `Poll::Pending` has used up the step's budget or requested values. It is
 //! called again with the same arguments in the next step (`steps.rs`).
 //!
-//! A write reads the value that it replaces only if it keeps that value, or for the response or the
-//! watchers of this member. Those two have limits, which never affect the replicated state.
+//! A write reads the value that it replaces if it keeps that value. For the response and the
+//! watchers of this member, it either reads it too or omits it (`omitted.rs`). That choice and its
+//! limits never affect the replicated state.
 
 use alloc::vec::Vec;
 use core::mem;
 use core::task::{Poll, ready};
 
-use super::Store;
 use super::apply::Effects;
-use super::mvcc::{BYTES_PER_CHANGE, Kind, MAX_LOAD_COST, Put, Record, Revision, Stored, Values};
+use super::mvcc::{
+    BYTES_PER_CHANGE, Kind, MAX_LOAD_COST, Pairs, Put, Reference, Revision, Stored, Values, Written,
+};
+use super::{OmittedPairs, OmittedPrevious, Store};
 use crate::api::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, ResponseHeader,
 };
@@ -33,7 +36,7 @@ pub struct Context<'a> {
 }
 
 /// What one entry may still read for its client and for the watchers.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub struct Allowance {
     /// Whether the response includes the results of ranges, and previous key-values.
     pub reads_ranges: bool,
@@ -44,6 +47,13 @@ pub struct Allowance {
     pub events: usize,
     /// Whether every event so far has its previous value.
     pub has_previous: bool,
+    /// Whether the entry omits values instead of loading them.
+    pub omits: bool,
+    /// The bytes of cached values that the response and the events may then still hold.
+    pub inline_response: usize,
+    pub inline_events: usize,
+    pub omitted_pairs: OmittedPairs,
+    pub omitted_previous: OmittedPrevious,
 }
 
 /// A range delete in progress.
@@ -82,14 +92,50 @@ impl Allowance {
     }
 
     fn needs_previous(&self, prev_kv: bool) -> bool {
-        (prev_kv && self.reads_previous) || (self.events > 0 && self.has_previous)
+        !self.omits && ((prev_kv && self.reads_previous) || (self.events > 0 && self.has_previous))
     }
 
-    /// Returns a previous key-value for the response, if it is wanted and fits.
-    fn previous(&mut self, record: Option<&Record>) -> Option<KeyValue> {
-        let record = record.filter(|_| self.reads_previous)?;
-        self.charge(record.as_ref().len() + PAIR_BYTES).then(|| record.key_value())
+    /// Returns the key-value that a change `replaced`, if the response wants it and holds it.
+    fn previous(&mut self, change: &Written, replaced: Option<Reference>) -> Option<KeyValue> {
+        let (record, replaced) = change.previous.as_ref().zip(replaced)?;
+        if !self.reads_previous || !self.charge(replaced.field_len() + PAIR_BYTES) {
+            return None;
+        }
+        let holds = !self.omits
+            || (replaced.is_whole(record)
+                && !self.omitted_pairs.has_begun()
+                && take(&mut self.inline_response, replaced));
+        if !holds {
+            self.omitted_pairs.current().defer(replaced);
+        }
+        holds.then(|| record.key_value())
     }
+
+    /// Takes the key-values of a range, unless the response holds them.
+    pub fn omit_if_large(&mut self, pairs: &mut Pairs) {
+        match self.inline_response.checked_sub(pairs.bytes()) {
+            _ if !self.omits => {}
+            Some(left) if !pairs.has_deferred() => self.inline_response = left,
+            Some(_) | None => *self.omitted_pairs.current() = mem::take(pairs),
+        }
+    }
+
+    /// Decides whether the event of a change holds the key-value that it `replaced`.
+    fn previous_for_event(&mut self, change: &mut Written, replaced: Option<Reference>) {
+        let Some((record, replaced)) = change.previous.as_ref().zip(replaced) else { return };
+        let is_whole = replaced.is_whole(record);
+        if !self.omits || self.events == 0 {
+            self.has_previous &= is_whole;
+        } else if !(is_whole && take(&mut self.inline_events, replaced)) {
+            self.omitted_previous.push(change.at, replaced);
+            change.previous = None;
+        }
+    }
+}
+
+/// Subtracts the size of a record from `left`, if it fits.
+fn take(left: &mut usize, record: Reference) -> bool {
+    left.checked_sub(record.field_len()).map(|rest| *left = rest).is_some()
 }
 
 impl Delete {
@@ -149,10 +195,12 @@ impl Store {
         }
         let value = (!put.ignore_value).then_some(&*put.value);
         let lease = (!put.ignore_lease).then_some(put.lease);
-        let (written, is_whole) = self.space.put(Put { key: &put.key, value, lease }, cx.values);
-        cx.allowance.has_previous &= is_whole;
-        let prev_kv = cx.allowance.previous(written.previous.as_ref().filter(|_| put.prev_kv));
+        let (mut written, replaced) =
+            self.space.put(Put { key: &put.key, value, lease }, cx.values);
+        let prev_kv = cx.allowance.previous(&written, replaced.filter(|_| put.prev_kv));
         self.leases.follow(&written);
+        cx.allowance.previous_for_event(&mut written, replaced);
+        cx.allowance.omitted_pairs.end_operation();
         let bytes = put.key.len() + value.unwrap_or_else(|| written.record.view().value).len();
         cx.budget = cx.budget.saturating_sub(1 + bytes / BYTES_PER_CHANGE);
         cx.effects.put_bytes += bytes;
@@ -178,6 +226,7 @@ impl Store {
             ready!(self.delete_all(&victims, request.prev_kv.then_some(previous), cx));
             (*deleted, *next) = (*deleted + victims.live.len(), victims.next);
             if next.is_none() {
+                cx.allowance.omitted_pairs.end_operation();
                 let deleted = i64::try_from(*deleted).expect("keys fit in memory");
                 let (header, prev_kvs) = (self.write_header(), mem::take(previous));
                 return Poll::Ready(DeleteRangeResponse { header, deleted, prev_kvs });
@@ -196,17 +245,23 @@ impl Store {
             ready!(self.fetch_replaced(&victims.live, victims.load_bytes, cx));
         }
         for live in &victims.live {
-            let (mut written, is_whole) = self.space.delete(*live, cx.values);
-            cx.allowance.has_previous &= is_whole;
+            let (mut written, replaced) = self.space.delete(*live, cx.values);
             if let Some(previous) = &mut previous {
-                previous.extend(cx.allowance.previous(written.previous.as_ref()));
+                previous.extend(cx.allowance.previous(&written, replaced));
             }
             self.leases.follow(&written);
             if live.main == written.at.main {
                 // This transaction also put the key. Watchers get the value from before it (WA-9).
                 let first = self.space.first_change(written.record.key()).expect("it was put");
                 let first = cx.effects.events.len() - (written.at.sub - first) as usize;
-                written.previous.clone_from(&cx.effects.events[first].previous);
+                let (first, omitted) =
+                    (&cx.effects.events[first], &mut cx.allowance.omitted_previous);
+                written.previous.clone_from(&first.previous);
+                if let Some(reference) = omitted.get(first.at) {
+                    omitted.push(written.at, reference);
+                }
+            } else {
+                cx.allowance.previous_for_event(&mut written, replaced);
             }
             cx.effects.write(written);
         }

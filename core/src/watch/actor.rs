@@ -18,7 +18,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::limits::Load;
-use crate::store::{Store, Values};
+use crate::store::{OmittedPrevious, Store, Values};
 use crate::types::Ticks;
 use crate::watch::{
     Audience, Ending, Fetch, Fetched, Hub, Message, StreamId, WatchInput, WatchOutput,
@@ -34,7 +34,7 @@ pub trait StoreAccess {
     /// Reads the changes in a chunk of history that `audience` needs.
     fn read(&self, fetch: Fetch, audience: &Audience<'_>) -> WatchInput;
 
-    /// Like [`Self::read`]. Override it with [`Fetch::read_with`] to defer backend reads, and call
+    /// Like [`Self::read`]. Override it with [`Fetch::read_omitting`] to defer backend reads, and call
     /// [`Watching::take_load`] after each drain.
     fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, _values: &mut Values) -> Fetched {
         Fetched::Ready(self.read(fetch, audience))
@@ -116,6 +116,14 @@ impl Watching {
         dispatch
     }
 
+    /// Supplies the previous values that the changes of a [`WatchInput::Published`] omit. Call it in
+    /// the order of those inputs, before each is drained.
+    pub fn add_omitted(&mut self, omitted: OmittedPrevious) {
+        if !omitted.is_empty() {
+            self.hub.omitted.push_back(omitted);
+        }
+    }
+
     /// Takes the values that a fetch waits for. Load them, and return them to [`Self::loaded`].
     pub fn take_load(&mut self) -> Option<Values> {
         self.values.take_if(|values| values.is_waiting())
@@ -133,10 +141,10 @@ impl Watching {
     fn fetch(&mut self, store: &impl StoreAccess, dispatch: &mut Dispatch) {
         let (Some(fetch), Some(values)) = (self.wanted, &mut self.values) else { return };
         match store.read_with(fetch, &self.hub.audience(fetch), values) {
-            Fetched::Ready(past) => {
-                values.clear();
-                self.wanted = None;
-                self.step(past, dispatch);
+            Fetched::Ready(past) => self.deliver(past, dispatch),
+            Fetched::Omitting(past, omitted) => {
+                self.hub.fetched_omitted = omitted;
+                self.deliver(past, dispatch);
             }
             Fetched::Waiting => {}
             // Isolate the revision first, so that only the watchers that need it are canceled.
@@ -148,6 +156,12 @@ impl Watching {
                 self.step(WatchInput::Tick(Ticks(0)), dispatch); // Emits the cancellations.
             }
         }
+    }
+
+    fn deliver(&mut self, past: WatchInput, dispatch: &mut Dispatch) {
+        self.values.iter_mut().for_each(Values::clear);
+        self.wanted = None;
+        self.step(past, dispatch);
     }
 
     /// The hub, for metrics and invariants.

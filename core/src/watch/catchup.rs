@@ -98,7 +98,7 @@ impl Hub {
         );
         assert!(*to <= self.published, "C2: {to} is not published");
         self.sweep.fetching = false;
-        let mut batch = Batch::new(changes);
+        let mut batch = Batch::new(changes, core::mem::take(&mut self.fetched_omitted));
         let needs = self.next_unsynced(*to);
         if self.front().is_none_or(|front| front == *from) {
             let hits = self.swept.hits(keys(changes));

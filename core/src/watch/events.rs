@@ -20,17 +20,17 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-use super::message::Events;
+use super::message::{EncodedEvent, Events};
 use super::request::Filter;
 use crate::api::field_len;
-use crate::store::{Kind, Record, Written};
+use crate::store::{Kind, OmittedPrevious, Record, Reference, Written};
 
 /// Field 11 of `WatchResponse`: an event.
 const EVENT: u8 = 0x5a;
 /// The fields of `Event`: `type` (omitted for a put, whose value is zero), `kv` and `prev_kv`.
 const DELETE: [u8; 2] = [0x08, 0x01];
 const PAIR: u8 = 0x12;
-const PREVIOUS: u8 = 0x1a;
+pub const PREVIOUS: u8 = 0x1a;
 /// Fields of `KeyValue`.
 const KEY: u8 = 0x0a;
 const MOD: u8 = 0x18;
@@ -38,6 +38,7 @@ const MOD: u8 = 0x18;
 /// Ordered changes, with a cache of their encoded events.
 pub struct Batch<'a> {
     changes: &'a [Written],
+    omitted: OmittedPrevious,
     without_previous: Vec<Option<Bytes>>,
     with_previous: Vec<Option<Bytes>>,
 }
@@ -58,21 +59,27 @@ pub struct Lists<'a> {
 }
 
 impl<'a> Batch<'a> {
-    pub fn new(changes: &'a [Written]) -> Self {
+    pub fn new(changes: &'a [Written], omitted: OmittedPrevious) -> Self {
         let none = vec![None; changes.len()];
-        Self { changes, without_previous: none.clone(), with_previous: none }
+        Self { changes, omitted, without_previous: none.clone(), with_previous: none }
     }
 
-    fn event(&mut self, at: usize, previous: bool) -> Bytes {
+    fn event(&mut self, at: usize, previous: bool) -> EncodedEvent {
         let change = &self.changes[at];
         let before = change.previous.as_ref().filter(|_| previous);
+        let omitted = previous.then(|| self.omitted.get(change.at)).flatten();
         // Without a previous key-value, both encodings are identical.
-        let cached = if before.is_some() {
+        let cached = if before.is_some() || omitted.is_some() {
             &mut self.with_previous[at]
         } else {
             &mut self.without_previous[at]
         };
-        cached.get_or_insert_with(|| encode(change, before)).clone()
+        let bytes = cached.get_or_insert_with(|| encode(change, before, omitted)).clone();
+        EncodedEvent { bytes, omitted }
+    }
+
+    fn chunk(&self, first: i64, events: Vec<EncodedEvent>) -> Chunk {
+        Chunk { first, events: Events::new(events, || self.omitted.pin()) }
     }
 }
 
@@ -125,7 +132,7 @@ impl<'a> Lists<'a> {
         for at in self.wanted(changes, from, filter) {
             let main = changes[at].at.main;
             if !list.is_empty() && main != last && bytes >= self.limit {
-                chunks.push(Chunk { first, events: Events::new(core::mem::take(&mut list)) });
+                chunks.push(batch.chunk(first, core::mem::take(&mut list)));
                 bytes = 0;
             }
             if list.is_empty() {
@@ -137,7 +144,7 @@ impl<'a> Lists<'a> {
             last = main;
         }
         if !list.is_empty() {
-            chunks.push(Chunk { first, events: Events::new(list) });
+            chunks.push(batch.chunk(first, list));
         }
         chunks
     }
@@ -152,17 +159,19 @@ impl Filter {
     }
 }
 
-/// Encodes an event as a field of `WatchResponse`, in one exactly sized allocation.
-fn encode(change: &Written, before: Option<&Record>) -> Bytes {
+/// Encodes an event as a field of `WatchResponse`, in one exactly sized allocation. Its length
+/// includes the `omitted` key-value, which must follow it.
+fn encode(change: &Written, before: Option<&Record>, omitted: Option<Reference>) -> Bytes {
     let (delete, pair) = match change.record.kind() {
         Kind::Put => (&[][..], Pair::Stored(&change.record)),
         Kind::Tombstone => (&DELETE[..], Pair::Deleted(change.record.key(), change.at.main)),
     };
     let before = before.map(Pair::Stored);
     let inside = delete.len() + pair.field_len() + before.as_ref().map_or(0, Pair::field_len);
-    let mut out = Vec::with_capacity(field_len(inside));
+    let omitted = omitted.map_or(0, Reference::field_len);
+    let mut out = Vec::with_capacity(field_len(inside + omitted) - omitted);
     out.push(EVENT);
-    encode_varint(inside as u64, &mut out);
+    encode_varint((inside + omitted) as u64, &mut out);
     out.extend_from_slice(delete);
     pair.write(PAIR, &mut out);
     if let Some(before) = before {

@@ -6,7 +6,7 @@ use core::task::Poll;
 
 use super::synced::check_batch;
 use super::{Audience, Fetch, Past, WatchInput};
-use crate::store::{Events, Revision, Selection, Store, Values};
+use crate::store::{Events, OmittedPrevious, Revision, Selection, Store, Values};
 
 /// The result of one attempt at a fetch.
 #[derive(Debug)]
@@ -14,6 +14,8 @@ use crate::store::{Events, Revision, Selection, Store, Values};
 pub enum Fetched {
     /// The input for the hub.
     Ready(WatchInput),
+    /// The input for the hub, and the previous values that its changes omit.
+    Omitting(WatchInput, OmittedPrevious),
     /// Values must be loaded first.
     Waiting,
     /// The previous values to load exceed the limit at this revision and key.
@@ -26,7 +28,9 @@ impl Fetch {
     pub fn read(self, store: &Store, audience: &Audience<'_>) -> WatchInput {
         match self.read_with(|| store, audience, usize::MAX, &mut Values::default()) {
             Fetched::Ready(input) => input,
-            Fetched::Waiting | Fetched::Oversized(..) => unreachable!("it blocks and has no limit"),
+            Fetched::Omitting(..) | Fetched::Waiting | Fetched::Oversized(..) => {
+                unreachable!("it blocks and has no limit")
+            }
         }
     }
 
@@ -39,7 +43,30 @@ impl Fetch {
         max_previous: usize,
         values: &mut Values,
     ) -> Fetched {
+        self.read_limited(lock, audience, (max_previous, usize::MAX), values)
+    }
+
+    /// Like [`Self::read_with`], but the changes omit the previous values beyond `inline_bytes`, so
+    /// that no revision is too large.
+    pub fn read_omitting<S: Deref<Target = Store>>(
+        self,
+        lock: impl Fn() -> S,
+        audience: &Audience<'_>,
+        inline_bytes: usize,
+        values: &mut Values,
+    ) -> Fetched {
+        self.read_limited(lock, audience, (usize::MAX, inline_bytes), values)
+    }
+
+    fn read_limited<S: Deref<Target = Store>>(
+        self,
+        lock: impl Fn() -> S,
+        audience: &Audience<'_>,
+        (max_previous, inline_bytes): (usize, usize),
+        values: &mut Values,
+    ) -> Fetched {
         let Self { from, to, budget } = self;
+        let pin = lock().keyspace().pin();
         let (mut selection, mut visited) = (Selection::new(from, to, budget), Vec::new());
         let compacted = loop {
             let needs = |at: Revision, key: &[u8]| {
@@ -56,6 +83,8 @@ impl Fetch {
         if let Some((at, key)) = selection.exceeds(max_previous) {
             return Fetched::Oversized(at.main, key.to_vec());
         }
+        let mut omitted = selection.omit_previous(inline_bytes);
+        omitted.protect(|| pin);
         let Poll::Ready(Events { changes, next }) = selection.read(values) else {
             return Fetched::Waiting;
         };
@@ -64,6 +93,7 @@ impl Fetch {
         // bumped or etcd removed the tombstones.
         let whole = visited.iter().copied().filter(|at| at.main > compacted);
         check_batch(whole, from.max(compacted + 1), to);
-        Fetched::Ready(WatchInput::History(Past { from, changes, to }))
+        let past = WatchInput::History(Past { from, changes, to });
+        if omitted.is_empty() { Fetched::Ready(past) } else { Fetched::Omitting(past, omitted) }
     }
 }

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Protobuf encodes the head's fields before the events, so a response is the encoded head followed
-//! by the shared bytes. Building it encodes and copies no events.
+//! by the shared bytes. Building it encodes and copies no events. An event may omit its previous
+//! key-value, which each stream then loads as its client reads.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -15,15 +16,28 @@ use core::fmt;
 use bytes::{BufMut, Bytes};
 use prost::Message as _;
 
+use super::events::PREVIOUS;
 use crate::api::etcdserverpb::WatchResponse;
 use crate::api::mvccpb::Event;
 use crate::api::mvccpb::event::EventType;
+use crate::store::{LazyMessage, Pin, Reference, sending_memory};
 
 /// The events of a message, each as an encoded field of `WatchResponse`. Cloning shares them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Events {
     list: Arc<[Bytes]>,
+    /// Their encoded size, with the omitted values.
     bytes: usize,
+    /// For each event, the previous key-value that must follow it. `None` if no event omits one.
+    omitted: Option<Arc<[Option<Reference>]>>,
+    pin: Option<Pin>,
+}
+
+/// An encoded event, which ends before its previous key-value if it omits that.
+#[derive(Clone, Debug)]
+pub(super) struct EncodedEvent {
+    pub bytes: Bytes,
+    pub omitted: Option<Reference>,
 }
 
 /// One `WatchResponse`.
@@ -35,9 +49,20 @@ pub struct Message {
 }
 
 impl Events {
-    pub(super) fn new(list: Vec<Bytes>) -> Self {
-        let bytes = list.iter().map(Bytes::len).sum();
-        Self { list: list.into(), bytes }
+    /// `pin` protects the omitted values.
+    pub(super) fn new(events: Vec<EncodedEvent>, pin: impl FnOnce() -> Option<Pin>) -> Self {
+        let bytes = events.iter().map(EncodedEvent::len).sum();
+        let omits = events.iter().any(|event| event.omitted.is_some());
+        let omitted = omits.then(|| events.iter().map(|event| event.omitted).collect());
+        let list = events.into_iter().map(|event| event.bytes).collect();
+        Self { list, bytes, omitted, pin: omits.then(pin).flatten() }
+    }
+
+    fn iter(&self) -> impl Iterator<Item = EncodedEvent> {
+        self.list.iter().enumerate().map(|(position, bytes)| EncodedEvent {
+            bytes: bytes.clone(),
+            omitted: self.omitted.as_ref().and_then(|all| all[position]),
+        })
     }
 
     pub(super) fn len(&self) -> usize {
@@ -48,16 +73,22 @@ impl Events {
     /// part.
     pub(super) fn split(&self, limit: usize) -> Vec<Self> {
         let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for event in self.list.iter() {
+        for event in self.iter() {
             if !part.is_empty() && bytes + event.len() >= limit {
-                parts.push(Self::new(core::mem::take(&mut part)));
+                parts.push(Self::new(core::mem::take(&mut part), || self.pin.clone()));
                 bytes = 0;
             }
             bytes += event.len();
-            part.push(event.clone());
+            part.push(event);
         }
-        parts.push(Self::new(part));
+        parts.push(Self::new(part, || self.pin.clone()));
         parts
+    }
+}
+
+impl EncodedEvent {
+    pub fn len(&self) -> usize {
+        self.bytes.len() + self.omitted.map_or(0, Reference::field_len)
     }
 }
 
@@ -94,9 +125,52 @@ impl Message {
     }
 
     /// Returns the encoded events, each including its field tag and length.
+    ///
+    /// # Panics
+    /// If the message [omits values](Self::omits_values).
     #[must_use]
     pub fn segments(&self) -> &[Bytes] {
+        assert!(!self.omits_values(), "a message that omits values needs the store");
         self.events.as_ref().map_or(&[], |events| &events.list)
+    }
+
+    /// Returns the number of events.
+    #[must_use]
+    pub fn event_count(&self) -> usize {
+        self.events.as_ref().map_or(0, Events::len)
+    }
+
+    /// Whether some previous key-values are still in the store, so that only [`Self::to_lazy`] can
+    /// encode the message. That happens only if the driver passes omitted values to the hub.
+    #[must_use]
+    pub fn omits_values(&self) -> bool {
+        self.events.as_ref().is_some_and(|events| events.omitted.is_some())
+    }
+
+    /// Takes the guard that protects the omitted values from compaction.
+    pub fn take_pin(&mut self) -> Option<Pin> {
+        self.events.as_mut()?.pin.take()
+    }
+
+    /// Estimates the memory that [`Self::to_lazy`] takes while it is sent.
+    #[must_use]
+    pub fn lazy_memory(&self) -> usize {
+        let omitted = self.events.iter().flat_map(|events| events.omitted.as_deref()).flatten();
+        let largest = omitted.flatten().map(|reference| reference.field_len()).max();
+        2 * self.event_count() * LazyMessage::PART_BYTES
+            + sending_memory(self.encoded_len(), largest.unwrap_or(0))
+    }
+
+    /// Encodes the message, leaving the omitted values to be loaded while it is sent.
+    #[must_use]
+    pub fn to_lazy(&self) -> LazyMessage {
+        let mut message = LazyMessage::of(&self.head);
+        for EncodedEvent { bytes, omitted } in self.events.iter().flat_map(Events::iter) {
+            message.push_bytes(bytes);
+            omitted.into_iter().for_each(|reference| message.push_value(PREVIOUS, reference));
+        }
+        message.protect(self.events.as_ref().and_then(|events| events.pin.clone()));
+        message
     }
 
     /// The whole message, decoded. For traces and the simulator; the server sends the bytes.
@@ -125,6 +199,9 @@ impl fmt::Display for Message {
         }
         if !self.head.cancel_reason.is_empty() {
             write!(f, " because {:?}", self.head.cancel_reason)?;
+        }
+        if self.omits_values() {
+            return write!(f, ", {} with previous values to load", self.event_count());
         }
         let events = if self.events.is_some() { self.response().events } else { Vec::new() };
         events.iter().try_for_each(|event| write_event(f, event))

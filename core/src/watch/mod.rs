@@ -77,7 +77,7 @@ use crate::api::etcdserverpb::WatchResponse;
 use crate::api::{Header, Subject};
 use crate::planted::Bug;
 use crate::random::Random;
-use crate::store::Auth;
+use crate::store::{Auth, OmittedPrevious};
 use crate::types::{ClusterId, NodeId, Term, Ticks};
 
 /// The configuration of a hub.
@@ -158,6 +158,10 @@ pub struct Hub {
     sweep: Sweep,
     /// When each stream's next progress notifications are due.
     rounds: BTreeSet<(Ticks, StreamId)>,
+    /// The previous values that the changes omit which are about to be published, in order.
+    omitted: VecDeque<OmittedPrevious>,
+    /// The same for the next chunk of history.
+    fetched_omitted: OmittedPrevious,
     out: Vec<WatchOutput>,
 }
 
@@ -198,6 +202,8 @@ impl Hub {
             swept_with_previous: Index::default(),
             sweep: Sweep::default(),
             rounds: BTreeSet::new(),
+            omitted: VecDeque::new(),
+            fetched_omitted: OmittedPrevious::default(),
             out: Vec::new(),
             settings,
         }

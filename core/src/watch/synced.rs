@@ -15,7 +15,7 @@ use super::index::Hit;
 use super::message::{Events, Message};
 use super::{Filter, Hub, StreamId, WatcherId};
 use crate::api::etcdserverpb::WatchResponse;
-use crate::store::{Record, Revision, Written};
+use crate::store::{OmittedPrevious, Record, Revision, Written};
 
 impl Hub {
     /// Publishes `changes`, which must cover every revision after `published` up to `revision`.
@@ -23,7 +23,11 @@ impl Hub {
         let first = self.published + 1;
         check_batch(changes.iter().map(|change| change.at), first, revision);
         self.published = revision;
-        let mut batch = Batch::new(changes);
+        let mut omitted = OmittedPrevious::default();
+        while let Some(more) = self.omitted.pop_front_if(|it| it.ends_by(revision)) {
+            omitted.append(more);
+        }
+        let mut batch = Batch::new(changes, omitted);
         for Hit { positions, members } in self.synced.hits(keys(changes)) {
             let mut lists = Lists::new(&positions, self.message_limit());
             for id in members {

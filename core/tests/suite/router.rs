@@ -29,7 +29,8 @@ use quorate_testkit::store::harness::Node;
 /// A ready member of a healthy cluster.
 const READY: MemberState =
     MemberState { ready: true, led: true, outdated: false, learner: false, versions: Ok(()) };
-const LIMITS: Limits = Limits { lease_floor: Seconds(2), requests: RequestLimits::USUAL, page: 1 };
+pub const LIMITS: Limits =
+    Limits { lease_floor: Seconds(2), requests: RequestLimits::USUAL, page: 1 };
 
 fn id(n: u64) -> RequestId {
     RequestId { member: NodeId(1), boot: 1, n }
@@ -218,7 +219,7 @@ fn a_streamed_range_honors_or_rejects_every_option() {
 }
 
 #[test]
-fn a_streamed_range_goes_on_at_its_revision_until_that_is_compacted() {
+fn a_streamed_range_continues_at_its_revision_across_compactions() {
     let Request::Range(range) = everything(true) else { unreachable!("it is a range") };
     let mut store = store(&["a", "b", "c", "d"]);
     let (pages, last) =
@@ -232,7 +233,8 @@ fn a_streamed_range_goes_on_at_its_revision_until_that_is_compacted() {
     assert_eq!((shown, last.count, last.more), (vec![2, 3], 4, true));
     assert_eq!((pages.len(), last.header.unwrap().revision), (2, 5));
 
-    let compacted = send_pages(range, &mut store, |store| {
+    let Ok(Step::Done(expected)) = store.range(&range, None, usize::MAX) else { panic!() };
+    let (pages, last) = send_pages(range, &mut store, |store| {
         put(store, "a");
         let (index, revision) = (store.applied().index.next(), store.revision());
         let compaction = Action::Compact(CompactionRequest { revision, physical: false });
@@ -240,8 +242,10 @@ fn a_streamed_range_goes_on_at_its_revision_until_that_is_compacted() {
         let question = request::command(id(index.0).into(), compaction, Seconds(2), sizes);
         let Ok(Question::Propose(command)) = question else { panic!("a compaction is proposed") };
         store.apply(&[Entry { index, term: Term(1), command }]);
-    });
-    assert_eq!(compacted.err(), Some(Refusal::Compacted));
+        store.sweep(usize::MAX);
+    })
+    .unwrap();
+    assert!(pages.into_iter().chain([last]).flat_map(|page| page.kvs).eq(expected.kvs));
 }
 
 #[test]

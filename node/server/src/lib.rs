@@ -51,6 +51,7 @@ mod member;
 mod metrics;
 mod migration;
 mod peer;
+mod responses;
 mod server;
 mod shared_file;
 mod startup;

@@ -7,14 +7,13 @@ use prost::Message;
 use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::watch_request::RequestUnion;
 use quorate_core::api::etcdserverpb::*;
-use tonic::Code;
 
 use crate::common::raw::{Connection, Stream};
 use crate::common::{Client, Server, files, wait};
 
 /// The limit on the member's writable memory, including thread stacks and untouched pages.
 const CAP_KIB: u64 = 512 << 10;
-const KEYS: usize = 48;
+pub const KEYS: usize = 48;
 const VALUE: usize = 500_000;
 
 fn run_capped(member: &mut Server) {
@@ -25,12 +24,12 @@ fn run_capped(member: &mut Server) {
     member.run_command(shell);
 }
 
-fn value(n: usize) -> String {
+pub fn value(n: usize) -> String {
     format!("{n:02}").repeat(VALUE / 2)
 }
 
 /// Starts a member with 24 MB of values, none of which is in memory.
-async fn evicted(response_bytes: usize) -> (Server, Client) {
+pub async fn evicted(response_bytes: usize) -> (Server, Client) {
     let responses = format!("--response-memory-bytes={response_bytes}");
     let mut member = Server::single().with("--value-cache-bytes=0").with(&responses);
     run_capped(&mut member);
@@ -43,11 +42,11 @@ async fn evicted(response_bytes: usize) -> (Server, Client) {
     (member, client)
 }
 
-fn all() -> RangeRequest {
+pub fn all() -> RangeRequest {
     RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
 }
 
-fn delete_all(prev_kv: bool) -> DeleteRangeRequest {
+pub fn delete_all(prev_kv: bool) -> DeleteRangeRequest {
     DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv }
 }
 
@@ -56,19 +55,19 @@ fn txn(operations: impl IntoIterator<Item = Op>) -> TxnRequest {
     TxnRequest { success, ..Default::default() }
 }
 
-fn assert_whole(response: &RangeResponse) {
+pub fn assert_whole(response: &RangeResponse) {
     assert!(response.kvs.iter().map(|kv| kv.value.clone()).eq((0..KEYS).map(value)));
 }
 
 /// Sends a request on its own connection, and reads nothing.
-async fn send(member: &Server, method: &str, request: &impl Message) -> Stream {
+pub async fn send(member: &Server, method: &str, request: &impl Message) -> Stream {
     let mut stream = Connection::open(&member.client_url).await.stream(method).await;
     stream.send(request);
     stream.finish();
     stream
 }
 
-async fn watch(member: &Server, end: &'static str, prev_kv: bool) -> Stream {
+pub async fn watch(member: &Server, end: &'static str, prev_kv: bool) -> Stream {
     let (key, range_end) = ("k".into(), end.into());
     let create = WatchCreateRequest { key, range_end, prev_kv, ..Default::default() };
     let mut stream = Connection::open(&member.client_url).await.stream("Watch/Watch").await;
@@ -79,7 +78,7 @@ async fn watch(member: &Server, end: &'static str, prev_kv: bool) -> Stream {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unread_historical_ranges_stay_on_disk_and_survive_a_compaction() {
-    let (mut member, _) = evicted(1 << 20).await;
+    let (mut member, _) = evicted(128 << 20).await;
     member.kill();
     run_capped(&mut member);
     let mut client = member.client().await;
@@ -105,38 +104,53 @@ async fn unread_historical_ranges_stay_on_disk_and_survive_a_compaction() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn oversized_responses_fail_clearly_and_their_writes_take_effect() {
-    let (member, mut client) = evicted(4 << 20).await;
+async fn responses_larger_than_their_memory_are_complete() {
+    let (member, mut client) = evicted(1 << 20).await;
     let sorted = RangeRequest { sort_order: range_request::SortOrder::Descend.into(), ..all() };
-    let last = client.range(RangeRequest { limit: 1, ..sorted.clone() }).await.unwrap();
-    assert!(last.kvs[0].value == value(KEYS - 1));
-    let put = Op::RequestPut(PutRequest { key: "written".into(), ..Default::default() });
-    let ranges = vec![Op::RequestRange(all()); 100].into_iter().chain([put]);
-    let mut greedy = watch(&member, "l", true).await;
-    let (mut plain, mut narrow) =
-        (watch(&member, "l", false).await, watch(&member, "k02", true).await);
-    for error in [
-        client.range(sorted).await.map(drop),
-        client.kv.txn(txn(ranges)).await.map(drop),
-        client.kv.delete_range(delete_all(true)).await.map(drop),
-    ]
-    .map(Result::unwrap_err)
-    {
-        assert_eq!(error.code(), Code::ResourceExhausted);
-        assert!(error.message().contains("--response-memory-bytes"), "{error}");
+    for target in [range_request::SortTarget::Key, range_request::SortTarget::Value] {
+        let sorted = RangeRequest { sort_target: target.into(), ..sorted.clone() };
+        let mut response = client.range(sorted).await.unwrap();
+        response.kvs.reverse();
+        assert_whole(&response);
     }
-    let left: Vec<_> = client.all().await.kvs.into_iter().map(|kv| kv.key).collect();
-    assert_eq!(left, ["written"]);
+    assert_whole(&client.range(RangeRequest { min_mod_revision: 1, ..all() }).await.unwrap());
+    let put = Op::RequestPut(PutRequest { key: "written".into(), ..Default::default() });
+    let request = txn([Op::RequestRange(all()), put]);
+    let response = send(&member, "KV/Txn", &request).await.next::<TxnResponse>().await.unwrap();
+    let Some(response_op::Response::ResponseRange(range)) = &response.responses[0].response else {
+        panic!("not a range")
+    };
+    assert_whole(range);
 
-    let canceled: WatchResponse = greedy.next().await.unwrap();
-    assert!(canceled.canceled && canceled.cancel_reason.contains("--response-memory-bytes"));
-    assert_eq!(plain.next::<WatchResponse>().await.unwrap().events.len(), KEYS);
-    let events = narrow.next::<WatchResponse>().await.unwrap().events;
-    assert!(events.into_iter().map(|event| event.prev_kv.unwrap().value).eq((0..2).map(value)));
+    let revision = client.kv.delete_range(delete_all(false)).await.unwrap().into_inner();
+    let start_revision = revision.header.unwrap().revision;
+    let (key, range_end) = ("k".into(), "l".into());
+    let create =
+        WatchCreateRequest { key, range_end, prev_kv: true, start_revision, ..Default::default() };
+    let mut late = Connection::open(&member.client_url).await.stream("Watch/Watch").await;
+    late.send(&WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
+    assert!(late.next::<WatchResponse>().await.unwrap().created);
+    let events = late.next::<WatchResponse>().await.unwrap().events;
+    assert!(events.into_iter().map(|event| event.prev_kv.unwrap().value).eq((0..KEYS).map(value)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unread_lease_lists_hold_their_share_until_the_client_leaves() {
+async fn a_write_whose_response_exceeds_grpc_says_that_it_was_applied() {
+    let (_member, mut client) = evicted(1 << 20).await;
+    let ranges = vec![Op::RequestRange(all()); 100];
+    let large = (0..KEYS).map(|n| (format!("k{n:02}x"), value(n)));
+    for (key, value) in large {
+        client.put(&key, &value).await.unwrap();
+    }
+    let put = Op::RequestPut(PutRequest { key: "written".into(), ..Default::default() });
+    let error = client.kv.txn(txn(ranges.into_iter().chain([put]))).await.map(drop).unwrap_err();
+    assert_eq!(error.code(), tonic::Code::Internal);
+    assert!(error.message().contains("was applied"), "{error}");
+    assert!(client.get("written").await.unwrap().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lease_list_waits_for_the_memory_of_unread_ones() {
     let mut member = Server::single().with("--response-memory-bytes=5000000");
     run_capped(&mut member);
     let mut client = member.client().await;
@@ -151,12 +165,12 @@ async fn unread_lease_lists_hold_their_share_until_the_client_leaves() {
         stream.accepted().await.unwrap();
         unread.push(stream);
     }
-    let error = client.lease.lease_time_to_live(request).await.map(drop).unwrap_err();
-    assert_eq!(error.code(), Code::ResourceExhausted);
-    client.lease.lease_leases(LeaseLeasesRequest {}).await.expect("a small list is exempt");
+    let mut third = send(&member, "Lease/LeaseTimeToLive", &request).await;
+    let waits = || member.get("/metrics").1.contains("quorate_responses_waiting 1\n");
+    wait("the third list to wait", || waits().then_some(()));
+    client.lease.lease_leases(LeaseLeasesRequest {}).await.expect("a small list does not wait");
     drop(unread);
-    let fits = || member.post("/v3/lease/timetolive", r#"{"ID":7,"keys":true}"#).0 == 200;
-    wait("the memory to be released", || fits().then_some(()));
+    assert_eq!(third.next::<LeaseTimeToLiveResponse>().await.unwrap().keys.len(), 4);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -121,6 +121,7 @@ mod slow;
 mod snapshot;
 mod sockets;
 mod split_brain;
+mod stalled_clients;
 mod systemd;
 mod tls;
 mod turnover;

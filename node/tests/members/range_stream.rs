@@ -145,7 +145,7 @@ async fn rest(mut stream: Stream, first: RangeResponse) -> (RangeResponse, End) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_client_sees_one_revision_until_that_is_compacted() {
+async fn a_slow_client_sees_one_revision_even_if_that_is_compacted() {
     let mut server = Server::single();
     let client = filled(&mut server, 2000).await;
     let before = client.range(all()).await.unwrap();
@@ -160,11 +160,11 @@ async fn a_slow_client_sees_one_revision_until_that_is_compacted() {
     assert_eq!(end.message(), "");
     assert!(whole == before, "{} of {} pairs", whole.kvs.len(), before.kvs.len());
 
-    let compact = CompactionRequest { revision, physical: false };
+    let compact = CompactionRequest { revision, physical: true };
     client.kv.clone().compact(compact).await.unwrap();
-    let (part, end) = rest(compacted, beginning).await;
-    assert_eq!(end.message(), "etcdserver: mvcc: required revision has been compacted");
-    assert!(part.header.is_none() && before.kvs.starts_with(&part.kvs), "a part of the same");
+    let (whole, end) = rest(compacted, beginning).await;
+    assert_eq!(end.message(), "");
+    assert!(whole == before, "{} of {} pairs", whole.kvs.len(), before.kvs.len());
 }
 
 #[tokio::test(flavor = "multi_thread")]

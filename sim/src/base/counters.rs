@@ -374,6 +374,12 @@ counters! {
     InstallsMidEntry = "steps before an install",
     /// Backups that started while an entry was suspended.
     BackupsMidEntry = "backups begun mid-entry",
+    /// Reads that waited for response memory.
+    ResponsesDelayed = "responses delayed",
+    /// Responses that were canceled because their client had stalled.
+    ResponsesCanceled = "responses canceled",
+    /// Responses and watch messages whose values apply had left in the store.
+    ValuesOmitted = "values omitted",
 }
 
 impl Counter {

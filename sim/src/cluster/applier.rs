@@ -159,22 +159,22 @@ fn apply_one(
     if let Some(command) = &command {
         hooks.checker.before_first_apply(cluster, member, command)?;
     }
-    let event_bytes = values::event_bytes(cluster, member);
+    let inline_bytes = values::inline_bytes(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(None) };
     let ended = running.store.v2_next_end();
     // Checkers read the response and events of the member that applies an entry first.
     let is_awaited = |id| is_first || running.waiters.is_own(id);
     let is_watched = running.hub.backlog.is_open();
-    running.applier.event_bytes = if is_first {
-        usize::MAX
-    } else if is_watched {
-        event_bytes
-    } else {
-        0
-    };
+    running.applier.event_bytes = if is_first || is_watched { usize::MAX } else { 0 };
+    running.applier.inline_bytes = inline_bytes.filter(|_| !is_first);
     let before = takes_steps.then(|| Visible::of(&running.store));
     let (entries, resumes) = (std::slice::from_ref(entry), running.applier.is_suspended());
-    let step = || running.applier.step(&mut running.store, entries, is_awaited, |_, _| {});
+    let step = || {
+        let mut step = running.applier.step(&mut running.store, entries, is_awaited, |_, _| {});
+        cluster.out.add(Counter::ValuesOmitted, step.omitted_pairs.len() as u64);
+        values::complete_responses(&running.store, &mut step);
+        step
+    };
     let step = match backend_reads::step(step) {
         Ok(step) => step,
         Err(error) => {
@@ -199,6 +199,7 @@ fn apply_one(
     }
     let state = State::from(&running.store);
     let effects = step.effects;
+    running.hub.omitted.append(step.omitted_previous);
     if step.lacks_previous && is_watched {
         watch_hub::reopen_hub(cluster, member);
     }

@@ -233,7 +233,7 @@ fn assemble(
         tokens: Tokens::new(TOKEN_TTL),
         log_ins: PendingLogIns::new(),
         open_pages: BTreeMap::new(),
-        readers: SlowReaders::new(),
+        readers: SlowReaders::new(cluster.plan.settings.response_pin_timeout),
         calls: VecDeque::new(),
         member_changes: 0,
         limits,

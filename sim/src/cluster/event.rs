@@ -185,8 +185,8 @@ pub enum ReadEvent {
     ClientReads(u32),
     /// A client disconnects.
     ClientLeaves(u32),
-    /// A response may no longer delay compaction.
-    PinExpires(u32),
+    /// The member looks for clients that have stopped reading.
+    ClientsAreChecked,
 }
 
 /// Where an event happens.

@@ -183,7 +183,7 @@ fn offer(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, values: &Value
     let is_free = cluster.fate("store lock").of(member as u64).of(cluster.now).below(8) > 0;
     let Some(bypass) = loader(cluster, member).map(|it| mem::take(&mut it.bypass)) else { return };
     let mut decision = LoadDecision::Bypassed;
-    bypass.offer(|| {
+    bypass.offer_values(values, || {
         let was_full = is_free.then(|| cache::admit(cluster, hooks, member, values));
         decision = LoadDecision::Offered { found_cache_full: was_full == Some(true) };
         was_full

@@ -236,8 +236,8 @@ pub fn on_read_event(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ev
             slow_readers::send(cluster, hooks, member, reader, Values::deferred());
         }
         ReadEvent::RequestResumes(reader) => slow_readers::resume(cluster, hooks, member, reader),
-        ReadEvent::ClientLeaves(reader) => slow_readers::disconnect(cluster, member, reader),
-        ReadEvent::PinExpires(reader) => slow_readers::unpin(cluster, member, reader),
+        ReadEvent::ClientLeaves(reader) => slow_readers::disconnect(cluster, hooks, member, reader),
+        ReadEvent::ClientsAreChecked => slow_readers::check_clients(cluster, hooks, member),
     }
 }
 
@@ -281,7 +281,13 @@ fn look_at_store(
     if let CallOrigin::SlowRead(_) = origin {
         limits.page = limits.page.min(slow_readers::STEP_KEYS);
     }
-    match backend_reads::step(|| route.look(&running.store, find, || view, &limits)) {
+    let (readers, now) = (&mut running.readers, cluster.now);
+    let reserve = |bytes| match origin {
+        CallOrigin::SlowRead(number) => readers.reserve(number, bytes, now),
+        _ => true,
+    };
+    match backend_reads::step(|| route.look_within(&running.store, find, || view, &limits, reserve))
+    {
         Ok(Ok(())) => {}
         Ok(Err(refusal)) => {
             return responses::respond(cluster, hooks, member, origin, Err(refusal.into()));
@@ -298,7 +304,7 @@ fn look_at_store(
     if route.next() == Next::Look {
         cluster.out.count(Counter::SteppedReads);
         if let CallOrigin::SlowRead(number) = origin {
-            return slow_readers::suspend(cluster, member, number, route);
+            return slow_readers::suspend(cluster, hooks, member, number, route);
         }
         requeue(cluster, member, PendingCall::Admitted(origin, route));
     } else {

@@ -322,6 +322,7 @@ pub fn install(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check
     let (_, told) = quorate_core::actors::install(&mut running.store, ready);
     std::mem::replace(&mut running.history, history).clear();
     running.readers.on_install();
+    running.hub.was_store_replaced = true;
     let loads = running.loads.len() + running.loader.len();
     cluster.out.add(Counter::LoadsAcrossInstalls, loads as u64);
     cluster.out.add(Counter::ResponsesAcrossInstalls, running.readers.responses() as u64);

@@ -2,11 +2,13 @@
 //!
 //! A crash can come between any two steps. A read in progress pins the history that it needs.
 
+use std::time::Duration;
+
 use quorate_core::store::{Left, Store};
 
 use super::hooks::Hooks;
 use super::timeline::Phase;
-use super::{Cluster, Name, backend_reads, cache, values};
+use super::{Cluster, Name, backend_reads, cache, router, values};
 use crate::base::counters::Counter;
 use crate::env::archive::ReadError;
 use crate::plan::types::{Actor, Moment};
@@ -46,6 +48,9 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     let swept = running.store.sweep(budget);
     let gone = swept.rows.len();
     running.image.push(swept.rows);
+    running.held.note_blocked(swept.left == Left::Pinned, Duration::from_micros(cluster.now));
+    let unblocked = running.held.release();
+    router::answer(cluster, hooks, member, unblocked);
     cluster.log(format_args!("{} removes {gone} rows", Name(member)));
     cluster.out.count(Counter::SweepSteps);
     cluster.out.add(Counter::RowsRemoved, gone as u64);
@@ -64,7 +69,8 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
 
 /// Takes a step of the hash that precedes removal. Returns whether it needs another.
 fn hash(cluster: &mut Cluster, member: usize, budget: usize) -> Result<bool, ReadError> {
-    let mut values = values::new(cluster);
+    let loaded = cluster.hosts[member].running().and_then(|running| running.loads.hash.take());
+    let mut values = loaded.unwrap_or_else(|| values::new(cluster));
     while cluster.plan.settings.compaction_hashes
         && let Some(running) = cluster.hosts[member].running()
         && backend_reads::step(|| running.store.hash_compaction_with(budget, &mut values))?
@@ -73,6 +79,12 @@ fn hash(cluster: &mut Cluster, member: usize, budget: usize) -> Result<bool, Rea
             return Ok(true);
         }
         backend_reads::load(cluster, member, "the hash of a compaction", &mut values)?;
+        if values::is_slow(cluster, member)
+            && let Some(running) = cluster.hosts[member].running()
+        {
+            running.loads.hash = Some(values);
+            return Ok(true);
+        }
     }
     Ok(false)
 }

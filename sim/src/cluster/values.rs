@@ -6,8 +6,11 @@
 use std::sync::Arc;
 
 use quorate_core::api::Refusal;
+use quorate_core::request::Answer;
 use quorate_core::router::{Response, Route};
-use quorate_core::store::{Applier, InParts, Recent, Revision, Store, Values};
+use quorate_core::store::{
+    AppliedStep, Applier, InParts, OmittedPairs, Recent, Revision, Store, Values,
+};
 
 use super::hooks::Hooks;
 use super::loader::Purpose;
@@ -25,6 +28,8 @@ const UNLIMITED: u64 = u32::MAX as u64;
 pub struct SlowLoads {
     pub calls: Vec<(CallOrigin, Route)>,
     pub hub: Option<Values>,
+    /// Loaded for the next step of a compaction's hash. Entries are applied before that step.
+    pub hash: Option<Values>,
 }
 
 impl SlowLoads {
@@ -86,10 +91,23 @@ pub fn applier(cluster: &Cluster, member: usize) -> Applier {
     applier
 }
 
-/// Returns the bytes that an entry loads for watchers.
-pub fn event_bytes(cluster: &Cluster, member: usize) -> usize {
-    let bytes = cluster.plan.settings.event_load_bytes;
-    limit(cluster, member, bytes, "event bytes", &[1, UNLIMITED]).unwrap_or(UNLIMITED) as usize
+/// Returns the bytes of cached values that a response or the events of an entry hold, if entries
+/// omit the others.
+pub fn inline_bytes(cluster: &Cluster, member: usize) -> Option<usize> {
+    let bytes = cluster.plan.settings.inline_value_bytes;
+    limit(cluster, member, bytes, "event bytes", &[1, 150, UNLIMITED]).map(|bytes| bytes as usize)
+}
+
+/// Completes the responses that omit key-values, for clients that read them at once.
+pub fn complete_responses(store: &Store, step: &mut AppliedStep) {
+    for (id, omitted) in step.omitted_pairs.drain(..) {
+        let answer = step.effects.answers.iter_mut().find(|(other, _)| *other == id);
+        let Some((_, Answer::Applied(Ok(response)))) = answer else {
+            panic!("{id} omits key-values, but has no response")
+        };
+        let message = omitted.into_message(response).read_all(store).expect("it is pinned");
+        *response = OmittedPairs::decode(response, message);
+    }
 }
 
 /// Whether a step or load that starts now is slow. Slowness is a fault, and ends with the others.

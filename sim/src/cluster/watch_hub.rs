@@ -6,10 +6,14 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 
+use prost::Message as _;
 use quorate_core::actors::{Backlog, Dispatch, Load, StoreAccess, Watching};
-use quorate_core::store::{Store, Values, Written};
+use quorate_core::api::etcdserverpb::WatchResponse;
+use quorate_core::store::{OmittedPrevious, Store, Values, ValuesRemoved, Written};
 use quorate_core::types::{Term, Ticks};
-use quorate_core::watch::{Audience, Fetch, Fetched, Hub, Settings, WatchInput};
+use quorate_core::watch::{
+    Audience, Ending, Fetch, Fetched, Hub, Message, Settings, StreamId, WatchInput,
+};
 
 use super::checker::Check;
 use super::hooks::Hooks;
@@ -33,6 +37,12 @@ pub struct HubActor {
     inputs: VecDeque<WatchInput>,
     /// Counts the changes that wait for the hub.
     pub backlog: Backlog,
+    /// The previous values that the next changes to publish omit.
+    pub omitted: OmittedPrevious,
+    /// Whether this process has installed a snapshot.
+    pub was_store_replaced: bool,
+    /// The streams that have failed because their omitted values were gone.
+    failed: Vec<StreamId>,
     /// Ticks that have passed since the hub ran last.
     ticks: u64,
     /// What it was last told about the leader.
@@ -44,7 +54,8 @@ pub struct HubActor {
 /// A store that notes when it reads too much history in one step.
 struct Weighed<'a> {
     store: &'a Store,
-    defers_loads: bool,
+    /// The bytes of previous values that a read holds, if it defers its loads.
+    inline_bytes: Option<usize>,
     /// The bytes before the last revision of such a piece, and how many there may be.
     excess: Cell<Option<(usize, usize)>>,
 }
@@ -59,11 +70,13 @@ impl StoreAccess for Weighed<'_> {
     }
 
     fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
-        let read = match self.defers_loads {
-            true => fetch.read_with(|| self.store, audience, usize::MAX, values),
-            false => Fetched::Ready(self.read(fetch, audience)),
+        let read = match self.inline_bytes {
+            Some(bytes) => fetch.read_omitting(|| self.store, audience, bytes, values),
+            None => Fetched::Ready(self.read(fetch, audience)),
         };
-        if let Fetched::Ready(WatchInput::History(past)) = &read {
+        if let Fetched::Ready(WatchInput::History(past))
+        | Fetched::Omitting(WatchInput::History(past), _) = &read
+        {
             let last = past.changes.last().map_or(0, |change| change.at.main);
             let bytes = past
                 .changes
@@ -94,6 +107,9 @@ impl HubActor {
             inbox: VecDeque::new(),
             inputs: VecDeque::new(),
             backlog,
+            was_store_replaced: false,
+            failed: Vec::new(),
+            omitted: OmittedPrevious::default(),
             ticks: 0,
             leader: (Term(0), false),
             behind_at: None,
@@ -172,6 +188,10 @@ pub fn publish(
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let was_open = running.hub.backlog.is_open();
     let input = running.hub.backlog.hand_over(changes, &running.store);
+    let omitted = std::mem::take(&mut running.hub.omitted);
+    if input.is_some() {
+        running.hub.watching.add_omitted(omitted);
+    }
     let shut = was_open && !running.hub.backlog.is_open();
     cluster.out.add(Counter::BacklogsFull, u64::from(shut));
     let Some(input) = input else { return Ok(()) };
@@ -243,10 +263,10 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     let mut inputs = std::mem::take(&mut running.hub.inputs);
     let offered = inputs.len();
     hooks.checker.on_hub_inputs(cluster, member, &inputs)?;
+    let inline_bytes = values::inline_bytes(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let hub = &mut running.hub;
-    let defers_loads = cluster.plan.settings.value_cache;
-    let store = Weighed { store: &running.store, defers_loads, excess: Cell::default() };
+    let store = Weighed { store: &running.store, inline_bytes, excess: Cell::default() };
     let dispatch = match backend_reads::step(|| hub.watching.drain(&mut inputs, &store)) {
         Ok(dispatch) => dispatch,
         Err(error) => {
@@ -273,7 +293,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
         );
         return Violation::of(Invariant::NoMissedWakeup, what);
     }
-    let is_slow = defers_loads && values::is_slow(cluster, member);
+    let is_slow = inline_bytes.is_some() && values::is_slow(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let hub = &mut running.hub;
     let behind = hub.has_unsynced();
@@ -299,17 +319,71 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     if goes_on {
         wake_hub(cluster, member);
     }
-    for (stream, message) in dispatch.messages {
-        cluster.log(format_args!("{} tells {stream} {message}", Name(member)));
-        let (response, bytes) = (message.response(), message.encoded_len());
-        hooks.checker.on_hub_response(cluster, member, &response)?;
-        hooks.callers.on_watch_response(cluster, hooks.checker, member, stream, (response, bytes));
-    }
+    send_messages(cluster, hooks, member, dispatch.messages)?;
     for (stream, why) in dispatch.endings {
         hooks.callers.on_watch_end(cluster, stream, why);
     }
     if behind {
         hooks.moment(cluster, member, Moment::CatchesUp);
     }
+    Ok(())
+}
+
+/// Sends messages with their omitted values. As in the server, a stream whose values are gone fails.
+fn send_messages(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    messages: Vec<(StreamId, Message)>,
+) -> Check {
+    for (stream, message) in messages {
+        let Some(running) = cluster.hosts[member].running() else { break };
+        if running.hub.failed.contains(&stream) {
+            continue;
+        }
+        let response = if message.omits_values() {
+            cluster.out.count(Counter::ValuesOmitted);
+            match backend_reads::step(|| message.to_lazy().read_all(&running.store)) {
+                Ok(Ok(bytes)) => WatchResponse::decode(bytes).expect("it was just encoded"),
+                Ok(Err(removed)) => {
+                    fail_stream(cluster, hooks, member, stream, removed)?;
+                    continue;
+                }
+                Err(error) => {
+                    backend_reads::exit(cluster, hooks, member, error);
+                    break;
+                }
+            }
+        } else {
+            message.response()
+        };
+        cluster.log(format_args!("{} tells {stream} {message}", Name(member)));
+        hooks.checker.on_hub_response(cluster, member, &response)?;
+        let response = (response, message.encoded_len());
+        hooks.callers.on_watch_response(cluster, hooks.checker, member, stream, response);
+    }
+    Ok(())
+}
+
+fn fail_stream(
+    cluster: &mut Cluster,
+    hooks: &mut Hooks,
+    member: usize,
+    stream: StreamId,
+    why: ValuesRemoved,
+) -> Check {
+    let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
+    if !running.hub.was_store_replaced {
+        let what = format!(
+            "{} lost the previous values for {stream} without installing a snapshot; expected its \
+             pin to keep them",
+            Name(member)
+        );
+        return Violation::of(Invariant::WatchPrevKv, what);
+    }
+    running.hub.failed.push(stream);
+    cluster.log(format_args!("{} fails {stream}: {why}", Name(member)));
+    send(cluster, member, WatchInput::Close(stream));
+    hooks.callers.on_watch_end(cluster, stream, Ending::Stopped);
     Ok(())
 }

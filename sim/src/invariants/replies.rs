@@ -2,7 +2,7 @@
 //!
 //! - The keys of a lease are at least as new as any revision that was applied by then (LE-11).
 //! - No checkpoint shortens a renewed lease (LE-14).
-//! - After a physical compaction, the history is gone from the disk (KV-26).
+//! - After a physical compaction, the history is gone from the disk, unless a reader pins it (KV-26).
 //! - A lagging member denies no permission (AU-7).
 //! - The header names the member and the cluster (CL-4).
 //!
@@ -190,7 +190,11 @@ fn fact(cluster: &Cluster, member: usize, question: Question, reply: &Reply) -> 
         (
             Question::Removes(_),
             Reply::Compact(_) | Reply::Failed(Failure::Refused(Refusal::Compacted)),
-        ) => removed_on_disk(cluster, member),
+        ) => {
+            let has_readers =
+                cluster.hosts[member].store().is_some_and(|store| store.readers() > 0);
+            removed_on_disk(cluster, member).filter(|_| !has_readers)
+        }
         _ => None,
     }
 }

@@ -39,7 +39,7 @@ impl Checker for ValueCache {
         let SlowRead { number, preloaded, largest_load: (loaded, piece), .. } = *read;
         let eager = values::eager_bytes(cluster, member).unwrap_or(u64::MAX);
         let max = (piece / MIN_PAIR_BYTES).max(1);
-        let what = if is_plain_range(&read.request) && preloaded as u64 > eager {
+        let what = if is_range_with_values(&read.request) && preloaded as u64 > eager {
             format!("{preloaded} bytes before it responded; expected at most {eager}")
         } else if loaded > max {
             format!("{loaded} values for a piece of {piece} bytes; expected at most {max}")
@@ -56,11 +56,8 @@ impl Checker for ValueCache {
     }
 }
 
-/// Whether a request is a range of whole key-values, without sorting or filters.
-fn is_plain_range(request: &Request) -> bool {
-    let Request::Range(range) = request else { return false };
-    let RangeRequest { key, range_end, limit, revision, serializable, .. } = range.clone();
-    *range == RangeRequest { key, range_end, limit, revision, serializable, ..Default::default() }
+fn is_range_with_values(request: &Request) -> bool {
+    matches!(request, Request::Range(RangeRequest { keys_only: false, .. }))
 }
 
 fn check(cluster: &Cluster, member: usize, change: &CacheChange) -> Check {

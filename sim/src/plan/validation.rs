@@ -164,7 +164,7 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
         "value_cache_bytes"
         | "apply_step_keys"
         | "eager_response_bytes"
-        | "event_load_bytes"
+        | "inline_value_bytes"
         | "apply_step_delay"
         | "slow_loads" => needs(all.value_cache, "value-cache on"),
         "recent_changes" => needs(all.recent_changes > 0 || !all.value_cache, "value-cache off"),

@@ -50,7 +50,7 @@ fn request(fate: Fate, newest: i64) -> Request {
         if fate.of(index).named("options").below(4) == 0 {
             return any;
         }
-        // Only a plain range leaves values in the store.
+        // Most drawn ranges select too few keys to take many pieces.
         let (key, range_end, revision) = (any.key, vec![0].into(), any.revision);
         let limit = 2 * any.limit;
         RangeRequest { key, range_end, limit, revision, serializable, ..Default::default() }

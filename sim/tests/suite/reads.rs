@@ -9,6 +9,10 @@ use quorate_sim::run::{Engine, simulate};
 
 /// One member without a cache, whose client overwrites, reads and compacts three keys.
 fn plan(settings: &str) -> Plan {
+    plan_with_values(settings, 90)
+}
+
+fn plan_with_values(settings: &str, bytes: usize) -> Plan {
     let round = [
         "txn then put k1 size 90 ; put k2 size 90 ; put k3 size 90 end",
         "compact back 0",
@@ -21,7 +25,8 @@ fn plan(settings: &str) -> Plan {
         "quorate plan 3; members 1; duration 5s; value-cache-bytes 0; eager-response-bytes 0; \
          apply-step-keys 2; backend-batch-interval 5ms; {settings};"
     );
-    (text.replace(';', "\n") + &ops.join("\n")).parse().unwrap()
+    let ops = ops.join("\n").replace("size 90", &format!("size {bytes}"));
+    (text.replace(';', "\n") + &ops).parse().unwrap()
 }
 
 fn run(plan: Plan) -> Counters {
@@ -74,6 +79,18 @@ fn compaction_fails_a_slow_reader_only_after_its_pin_expires() {
 }
 
 #[test]
+fn large_responses_wait_for_memory_and_stalled_ones_lose_it_only_after_the_timeout() {
+    let run_with = |timeout| {
+        let settings = format!("slow-read-every 1; response-pin-timeout {timeout}");
+        run(plan_with_values(&settings, 900))
+    };
+    let (long, short) = (run_with("60s"), run_with("600ms"));
+    assert!(long.get(Counter::ResponsesDelayed) > 0);
+    assert_eq!(long.get(Counter::ResponsesCanceled), 0);
+    assert!(short.get(Counter::ResponsesCanceled) > 0);
+}
+
+#[test]
 fn a_member_exits_on_read_errors_and_recovers() {
     let counters = run(plan("read-error-every 5; load-threads 1"));
     assert!(counters.get(Counter::CorruptedReads) > 0);
@@ -90,7 +107,7 @@ fn the_settings_of_reads_work_in_any_combination() {
         let it = &mut plan.settings;
         (it.members, it.value_cache) = (if on("members") { 3 } else { 1 }, seed % 4 > 0);
         (it.value_cache_bytes, it.apply_step_keys) = (limit("cache"), limit("steps"));
-        (it.eager_response_bytes, it.event_load_bytes) = (limit("eager"), limit("events"));
+        (it.eager_response_bytes, it.inline_value_bytes) = (limit("eager"), limit("events"));
         (it.slow_loads, it.backups, it.compaction_hashes) = (on("slow"), on("backups"), on("hash"));
         (it.load_threads, it.slow_read_every) = (on("threads").into(), on("readers").into());
         it.read_error_every = 20 * u64::from(on("errors"));

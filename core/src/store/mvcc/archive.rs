@@ -150,7 +150,7 @@ impl KeySpace {
     /// Offers loaded values to the cache. Returns whether it was full.
     pub fn cache(&mut self, values: &Values) -> bool {
         let (Some(cache), Some(all)) = (&mut self.cache, &self.archiving) else { return false };
-        let loaded = values.loaded_from(&all.archive);
+        let loaded = values.loaded_from(&all.archive).map(|loaded| (loaded, values.costly()));
         loaded.is_some_and(|loaded| cache.admit(&mut self.records, loaded, all.archive.written()))
     }
 

@@ -15,7 +15,7 @@ use super::{Record, Revision};
 
 /// Evicting a shorter value would save less memory than its stub takes.
 const MIN_VALUE: u64 = 64;
-/// A load of more records is a scan, which must not displace other values.
+/// A load of more records is a scan, which displaces other values only for its costly ones.
 const MAX_POINT_READ: usize = 16;
 /// Evicting this many bytes costs one extra unit of a step's budget, for the hash.
 const BYTES_PER_UNIT: usize = 4096;
@@ -67,14 +67,18 @@ impl Cache {
     pub fn admit(
         &mut self,
         records: &mut Records,
-        loaded: &BTreeMap<Revision, Record>,
+        (loaded, costly): (&BTreeMap<Revision, Record>, &[Revision]),
         written: i64,
     ) -> bool {
         let is_full = !self.has_space(records, loaded.values().map(|it| it.as_ref().len()).sum());
         // If eviction is lagging, only help it to catch up.
-        let accepts = !self.is_overfull(records) && (!is_full || loaded.len() <= MAX_POINT_READ);
+        let accepts = !self.is_overfull(records);
+        let is_scan = is_full && loaded.len() > MAX_POINT_READ;
         for (at, record) in loaded {
-            if accepts && records.admit(*at, record) {
+            if accepts
+                && (!is_scan || costly.binary_search(at).is_ok())
+                && records.admit(*at, record)
+            {
                 let len = record.as_ref().len() as u64;
                 self.admitted.push_back((*at, len));
                 self.admitted_bytes += len;

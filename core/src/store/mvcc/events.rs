@@ -19,8 +19,11 @@ use alloc::vec::Vec;
 use core::iter;
 use core::task::{Poll, ready};
 
-use super::{Archive, BYTES_PER_CHANGE, KeySpace, Kind, Revision, Stored, Values, Written};
+use super::{
+    Archive, BYTES_PER_CHANGE, KeySpace, Kind, Reference, Revision, Stored, Values, Written,
+};
 use crate::api::Refusal;
+use crate::store::OmittedPrevious;
 
 /// The changes read in one step.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,10 +77,22 @@ impl Selection {
         })
     }
 
+    /// Leaves the previous key-values beyond the first `bytes` in the store.
+    pub fn omit_previous(&mut self, bytes: usize) -> OmittedPrevious {
+        let (mut omitted, mut total) = (OmittedPrevious::default(), 0);
+        for ((change, _), previous) in &mut self.changes {
+            total += previous.as_ref().map_or(0, |(_, stored)| stored.len());
+            if let Some((at, stored)) = previous.take_if(|_| total > bytes) {
+                omitted.push(*change, Reference::new(at, stored.len()));
+            }
+        }
+        omitted
+    }
+
     /// Returns the events, without needing the store. After a deferred load, select them again.
     pub fn read(self, values: &mut Values) -> Poll<Events> {
         let all = self.changes.iter().flat_map(|(new, previous)| iter::once(new).chain(previous));
-        ready!(values.fetch(self.archive.as_ref(), all.map(|(at, stored)| (*at, stored))));
+        ready!(values.fetch(self.archive.as_ref(), None, all.map(|(at, stored)| (*at, stored))));
         let record = |(at, stored): Version| match stored {
             Stored::Held(record) => record,
             Stored::Archived(_) => values.record(at, &stored).clone(),

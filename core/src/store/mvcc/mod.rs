@@ -43,7 +43,9 @@ mod events;
 mod hash;
 mod history;
 mod key_index;
+mod lazy_message;
 mod page;
+mod pairs;
 mod pins;
 mod range;
 mod range_result;
@@ -66,6 +68,8 @@ pub use self::compact::{Left, Removal};
 pub use self::compare::CompareCursor;
 pub use self::events::{Detail, Events, Selection};
 pub use self::hash::{HashCursor, HashStep, KvHash};
+pub use self::lazy_message::{LazyMessage, ValuesRemoved};
+pub use self::pairs::{PIECE_BYTES, Pairs, Reference, sending_memory};
 pub use self::pins::{Freeze, Pin};
 pub use self::range::{Cursor, Step};
 pub use self::range_result::{Found, InParts};
@@ -74,7 +78,7 @@ pub use self::read_txn::{TxnCursor, TxnStep};
 pub use self::record::{Kind, Record, View};
 pub use self::stored::Stored;
 pub use self::txn_result::FoundTxn;
-pub use self::values::{MAX_LOAD_COST, Values, blocking};
+pub use self::values::{Hold, MAX_LOAD_COST, Values, blocking};
 pub use self::window::Window;
 
 use self::archive::Archiving;
@@ -211,7 +215,7 @@ impl KeySpace {
     }
 
     /// Protects the currently readable history from removal until the pin is dropped.
-    fn pin(&self) -> Pin {
+    pub fn pin(&self) -> Pin {
         self.removal.pins.pin()
     }
 
@@ -293,31 +297,30 @@ impl KeySpace {
         self.records.has_evicted()
     }
 
-    /// Writes a new version of a key. Also returns whether `previous` has its value, which it lacks
-    /// if that is neither cached nor in `values`.
-    pub fn put(&mut self, put: Put<'_>, values: &Values) -> (Written, bool) {
+    /// Writes a new version of a key. Also returns a reference to the version that it replaces,
+    /// whose value `previous` lacks if that is neither cached nor in `values`.
+    pub fn put(&mut self, put: Put<'_>, values: &Values) -> (Written, Option<Reference>) {
         let at = self.next();
         let before = self.index.change(put.key, Change::put(at));
-        let before = before.map(|before| self.replaced(before, values));
-        let (previous, replaced) = before.unzip();
+        let (previous, replaced) = before.map(|before| self.replaced(before, values)).unzip();
         let is_whole = previous.as_ref().map(|record| record.as_ref().len()) == replaced;
         assert!(is_whole || put.value.is_some(), "{at} keeps a value that was not fetched");
         let view = next_version(at, put, previous.as_ref().map(Record::view));
         let record = Record::new(&view, &mut self.scratch);
         self.push(at, Stored::Held(record.clone()), replaced);
-        (Written { at, record, previous }, is_whole)
+        let reference = before.zip(replaced).map(|(at, len)| Reference::new(at, len));
+        (Written { at, record, previous }, reference)
     }
 
     /// Deletes the key whose latest version is at `live`. Returns the same as [`Self::put`].
-    pub fn delete(&mut self, live: Revision, values: &Values) -> (Written, bool) {
+    pub fn delete(&mut self, live: Revision, values: &Values) -> (Written, Option<Reference>) {
         let at = self.next();
         let (previous, replaced) = self.replaced(live, values);
         let before = self.index.change(previous.key(), Change::delete(at));
         assert_eq!(before, Some(live), "M3: {at} deletes a key that exists");
         let record = Record::new(&View::tombstone(previous.key()), &mut self.scratch);
         self.push(at, Stored::Held(record.clone()), Some(replaced));
-        let is_whole = previous.as_ref().len() == replaced;
-        (Written { at, record, previous: Some(previous) }, is_whole)
+        (Written { at, record, previous: Some(previous) }, Some(Reference::new(live, replaced)))
     }
 
     /// Returns as much of a key's latest record as is available, and its full length.

@@ -9,6 +9,9 @@
 //!                        Cursor carries it to the next step
 //! ```
 //!
+//! The walk collects references to most key-values. A small result is then loaded, and a large one
+//! is left to be loaded as its client reads (`pairs.rs`).
+//!
 //! The first step fixes the revision, and later steps read at that revision regardless of
 //! concurrent writes. A long read therefore locks the store only briefly each time.
 //!
@@ -20,20 +23,24 @@
 //!
 //! For a linearizable read, the caller first waits for ReadIndex (`member/reads.rs`).
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::mem;
 use core::task::{Poll, ready};
 
 use super::key_index::Walk;
 use super::pins::Pin;
-use super::range_result::{Found, Pairs};
+use super::range_result::Found;
 use super::record::Record;
-use super::sorter::{Order, Sorter};
-use super::{BYTES_PER_CHANGE, KeySpace, Revision, Values, Window};
+use super::sorter::{Match, Order, Sorter};
+use super::{Hold, KeySpace, MAX_LOAD_COST, Pairs, Reference, Revision, Stored, Values, Window};
 use crate::api::etcdserverpb::range_request::SortOrder;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::api::{KeyRange, Refusal};
 use crate::request::{check_range, has_revision_filters};
+
+/// The assumed size of a record without its value, until it is known.
+const KEY_ONLY_BYTES: usize = 100;
 
 /// The result of a step of a range read.
 #[derive(Debug)]
@@ -60,12 +67,11 @@ pub struct Cursor {
     /// The number of key-values that passed the filters.
     matched: usize,
     /// Matches that still need sorting.
-    sorter: Sorter,
+    sorter: Option<Box<Sorter>>,
     /// Matches in their final order.
     pairs: Pairs,
-    /// The total and the maximum size of the matches that were loaded or copied.
-    copied: usize,
-    largest_copy: usize,
+    /// The memory that the complete result will probably take.
+    expected: usize,
 }
 
 #[derive(Debug)]
@@ -136,7 +142,10 @@ impl KeySpace {
             }
             NextKey::Done => NextKey::Done,
         };
-        if matches!(cursor.next, NextKey::Done) && cursor.collect_sorted(&plan, budget) {
+        if matches!(cursor.next, NextKey::Done)
+            && cursor.collect_sorted(self, budget, values).is_ready()
+            && self.load_small(&mut cursor.pairs, budget, values)?
+        {
             cursor.pairs.protect(|| cursor.pin.take().unwrap_or_else(|| self.pin()));
             return Ok(Step::Done(cursor.finish(&plan)));
         }
@@ -152,9 +161,16 @@ impl KeySpace {
         let is_range = !matches!(plan.keys, KeyRange::One(_));
         let counted = at == self.head() && is_range;
         let now = if is_range { self.index.count(plan.keys) } else { 0 };
+        let keys = if plan.request.count_only { 0 } else { now };
+        let sorts_all = plan.sort.is_some_and(Order::is_by_value) && !plan.takes_first;
+        let (returned, sorted) =
+            (keys.min(plan.limit), if sorts_all { keys } else { keys.min(plan.limit) });
+        let key_bytes = if plan.request.keys_only { KEY_ONLY_BYTES } else { 0 };
+        let expected = returned * size_of::<Reference>()
+            + sorted * (key_bytes + plan.sort.map_or(0, |_| Sorter::MATCH_BYTES));
         // Preallocate when the size is predictable, because growing copies everything in one step.
-        let capacity =
-            if plan.filters || plan.request.count_only { 0 } else { now.min(plan.limit) };
+        let capacity = |keys| if plan.filters { 0 } else { keys };
+        let sorter = |order| Box::new(Sorter::new(order, plan.limit, capacity(sorted)));
         Ok(Cursor {
             at,
             current: window.newest,
@@ -163,10 +179,9 @@ impl KeySpace {
             count: if counted { now } else { 0 },
             counted,
             matched: 0,
-            sorter: Sorter::with_capacity(plan.sort.map_or(0, |_| capacity)),
-            pairs: Pairs::with_capacity(capacity),
-            copied: 0,
-            largest_copy: 0,
+            sorter: plan.sort.map(sorter),
+            pairs: Pairs::with_capacity(capacity(returned)),
+            expected,
         })
     }
 
@@ -214,60 +229,97 @@ impl KeySpace {
         values: &mut Values,
     ) -> Poll<usize> {
         let stored = self.records.get(at);
-        let whole = !plan.request.keys_only || plan.sorts_by_value();
-        // The number of later records that are needed, and the bytes that may still be loaded.
-        let (mut needed, mut eager) = (usize::MAX, usize::MAX);
-        if plan.sort.is_none() && !plan.filters {
-            if cursor.matched == plan.limit {
-                cursor.matched += 1; // It only shows that there are more.
-                return Poll::Ready(1);
-            }
-            needed = plan.limit - cursor.matched - 1;
-            if let Some(bytes) = values.eager_bytes.filter(|_| whole) {
-                eager = (bytes as usize).saturating_sub(cursor.copied);
-            }
-        }
-        if cursor.pairs.has_deferred() || (stored.is_archived() && stored.len() > eager) {
-            cursor.matched += 1;
-            cursor.pairs.defer(at, stored.len());
+        let is_plain = plan.sort.is_none() && !plan.filters;
+        if is_plain && cursor.matched == plan.limit {
+            cursor.matched += 1; // It only shows that there are more.
             return Poll::Ready(1);
         }
-        let suffices = |metadata: &&Record| !whole || !plan.accepts(metadata);
-        let (record, cost, is_loaded) = match stored.metadata().filter(suffices) {
-            Some(metadata) => (metadata, 1, false),
+        if is_plain && !plan.request.keys_only {
+            cursor.add_whole(plan, (at, stored), values);
+            return Poll::Ready(1);
+        }
+        let (metadata, cost) = match stored.metadata() {
+            Some(metadata) => (metadata, 1),
             None => {
-                let (ahead, budget) =
-                    (|| rest.ahead().take(needed), budget.min(eager / BYTES_PER_CHANGE));
-                let record = ready!(self.read((at, stored), ahead, budget, values));
-                (record, stored.load_cost(), stored.is_archived())
+                let needed = if is_plain { plan.limit - cursor.matched - 1 } else { usize::MAX };
+                let ahead = || rest.ahead().take(needed);
+                (ready!(self.read((at, stored), ahead, budget, values)), stored.load_cost())
             }
         };
-        if plan.accepts(record) {
-            let record = if whole { record.clone() } else { record.without_value() };
-            cursor.add(plan, record, is_loaded || !(whole || stored.is_archived()));
+        if !plan.accepts(metadata) {
+            return Poll::Ready(cost);
+        }
+        let key_only = plan.request.keys_only.then(|| metadata.without_value());
+        if let Some(sorter) = &mut cursor.sorter {
+            cursor.matched += 1;
+            sorter.add(Match { reference: Reference::new(at, stored.len()), key_only }, metadata);
+        } else if let Some(record) = key_only {
+            cursor.matched += 1;
+            if cursor.matched <= plan.limit {
+                cursor.pairs.copied += record.as_ref().len();
+                cursor.pairs.push_back(record);
+            }
+        } else {
+            cursor.add_whole(plan, (at, stored), values);
         }
         Poll::Ready(cost)
+    }
+
+    /// Replaces the references of a result that `values` allows it to hold. Returns whether the
+    /// result is final.
+    fn load_small(
+        &self,
+        pairs: &mut Pairs,
+        budget: &mut usize,
+        values: &mut Values,
+    ) -> Result<bool, Refusal> {
+        let is_cached = |it| self.referenced(it).is_ok_and(|stored| !stored.is_archived());
+        let loads = pairs.has_deferred()
+            && values.hold.allows(pairs.bytes())
+            && (!matches!(values.hold, Hold::Cached(_)) || pairs.references().all(is_cached));
+        while loads && pairs.has_deferred() {
+            if *budget == 0 || values.is_waiting() {
+                return Ok(false);
+            }
+            let cost = pairs.fill(self, (MAX_LOAD_COST.min(*budget), Stored::load_cost), values)?;
+            *budget = budget.saturating_sub(cost);
+        }
+        Ok(true)
     }
 }
 
 impl Cursor {
     /// Estimates the bytes that the read holds and does not share with the store.
     pub(crate) fn memory(&self) -> usize {
-        self.pairs.memory() + self.sorter.memory()
+        self.pairs.memory() + self.sorter.as_ref().map_or(0, |sorter| sorter.memory())
     }
 
-    fn add(&mut self, plan: &Plan<'_>, record: Record, is_copy: bool) {
+    /// Like [`Self::memory`], but for the end of the read.
+    pub(crate) fn expected_memory(&self) -> usize {
+        self.memory().max(self.expected)
+    }
+
+    /// Adds a match with its value to an unsorted result.
+    fn add_whole(
+        &mut self,
+        plan: &Plan<'_>,
+        (at, stored): (Revision, &Stored),
+        values: &mut Values,
+    ) {
         self.matched += 1;
-        if is_copy {
-            self.copied += record.as_ref().len();
-            self.largest_copy = self.largest_copy.max(record.as_ref().len());
-            // The sorter drops the matches beyond the limit.
-            self.pairs.copied = self.copied.min(self.largest_copy.saturating_mul(plan.limit));
+        if self.matched > plan.limit {
+            return;
         }
-        match plan.sort {
-            Some(order) => self.sorter.add(record, order, plan.limit),
-            None if self.matched <= plan.limit => self.pairs.push_back(record),
-            None => {}
+        let may_hold =
+            !self.pairs.has_deferred() && values.hold.allows(self.pairs.bytes() + stored.len());
+        match stored {
+            Stored::Held(record) if may_hold => {
+                self.pairs.push_back(record.clone());
+                values.count_hits(1);
+            }
+            Stored::Held(_) | Stored::Archived(_) => {
+                self.pairs.defer(Reference::new(at, stored.len()));
+            }
         }
     }
 
@@ -280,16 +332,27 @@ impl Cursor {
         self.counted && self.has_enough(plan)
     }
 
-    /// Moves up to `budget` records from the sorter to the result. Returns whether it is complete.
-    fn collect_sorted(&mut self, plan: &Plan<'_>, budget: &mut usize) -> bool {
-        let drops_values = plan.request.keys_only && plan.sorts_by_value();
-        while *budget > 0
-            && let Some(record) = self.sorter.take_last()
+    /// Moves the matches from the sorter to the result.
+    fn collect_sorted(
+        &mut self,
+        space: &KeySpace,
+        budget: &mut usize,
+        values: &mut Values,
+    ) -> Poll<()> {
+        let Some(sorter) = &mut self.sorter else { return Poll::Ready(()) };
+        while let Some(Match { reference, key_only }) =
+            ready!(sorter.take_last(space, budget, values))
         {
-            self.pairs.push_front(if drops_values { record.without_value() } else { record });
-            *budget -= 1;
+            match key_only {
+                Some(record) => {
+                    self.pairs.copied += record.as_ref().len();
+                    self.pairs.push_front(record);
+                }
+                None => self.pairs.defer_front(reference),
+            }
         }
-        self.sorter.is_empty()
+        self.sorter = None;
+        Poll::Ready(())
     }
 
     fn finish(self, plan: &Plan<'_>) -> Found {
@@ -329,9 +392,5 @@ impl<'a> Plan<'a> {
         let (request, view) = (self.request, record.view());
         inside(request.min_mod_revision, view.modified, request.max_mod_revision)
             && inside(request.min_create_revision, view.create, request.max_create_revision)
-    }
-
-    fn sorts_by_value(&self) -> bool {
-        self.sort.is_some_and(Order::is_by_value)
     }
 }

@@ -9,20 +9,15 @@
 //! A record is already an encoded `KeyValue`, so a response needs no decoding or re-encoding. The
 //! result releases each record as it is written out, because dropping a million references at the
 //! end would block the thread for 100 ms.
-//!
-//! A result may be larger than memory. It then lists only the revisions of its later records, whose
-//! lengths are known, and loads them as the client reads.
 
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::BufMut;
 use prost::Message;
-use prost::encoding::encode_varint;
 
+use super::pairs::{Pairs, encode_field, sending_memory};
 use super::record::Record;
-use super::{KeySpace, Pin, Revision, Values};
+use super::{LazyMessage, Pin, Stored, Values};
 use crate::api::etcdserverpb::{RangeResponse, ResponseHeader};
 use crate::api::mvccpb::KeyValue;
 use crate::api::{Refusal, field_len, short_header};
@@ -81,29 +76,11 @@ pub trait InParts {
 pub struct Found {
     /// The revision that was current when the read began.
     pub(super) revision: i64,
-    pub(super) pairs: Pairs,
+    pub(in crate::store) pairs: Pairs,
     /// Whether the limit truncated the result.
     pub(super) more: bool,
     /// The number of keys in the range, regardless of the limit.
     pub(super) count: i64,
-}
-
-/// Records in response order.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Pairs {
-    records: VecDeque<Record>,
-    deferred: Option<Box<Deferred>>,
-    /// The encoded size of all of them in the response.
-    bytes: usize,
-    /// The size of the records that are not shared with the store.
-    pub copied: usize,
-}
-
-/// The later records of a result, which are still in the store. Never empty.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-struct Deferred {
-    revisions: VecDeque<Revision>,
-    pin: Option<Pin>,
 }
 
 impl Found {
@@ -111,9 +88,35 @@ impl Found {
     #[must_use]
     pub fn response(&self) -> RangeResponse {
         assert!(!self.pairs.has_deferred(), "a streamed result must be filled first");
-        let kvs = self.pairs.records.iter().map(Record::key_value).collect();
+        let kvs = self.pairs.records().iter().map(Record::key_value).collect();
         let header = short_header(self.revision);
         RangeResponse { header, kvs, more: self.more, count: self.count }
+    }
+
+    /// Whether the result holds all its key-values, so that encoding it needs no store.
+    #[must_use]
+    pub fn is_loaded(&self) -> bool {
+        !self.pairs.has_deferred()
+    }
+
+    /// Encodes the response with `header`, leaving its values to be loaded while it is sent.
+    #[must_use]
+    pub fn into_message(self, header: Option<ResponseHeader>) -> LazyMessage {
+        let (front, back) = self.frame(header);
+        let mut message = LazyMessage::of(&front);
+        message.push_pairs(PAIR, self.pairs);
+        message.append(LazyMessage::of(&back));
+        message
+    }
+
+    /// Estimates the memory that the response takes while it is sent.
+    pub(crate) fn response_memory(&self) -> usize {
+        self.memory() + sending_memory(self.pairs.bytes(), self.pairs.largest())
+    }
+
+    /// Estimates the memory of a streamed range that begins with this page.
+    pub(crate) fn stream_memory(&self) -> usize {
+        sending_memory(usize::MAX, self.pairs.bytes())
     }
 
     /// Moves up to `budget` key-values to `out`. Returns whether none remain.
@@ -147,7 +150,7 @@ impl InParts for Found {
 
     fn encoded_len(&self, header: Option<ResponseHeader>) -> usize {
         let (front, back) = self.frame(header);
-        front.encoded_len() + self.pairs.bytes + back.encoded_len()
+        front.encoded_len() + self.pairs.bytes() + back.encoded_len()
     }
 
     fn take_part(
@@ -161,10 +164,8 @@ impl InParts for Found {
         let mut capacity = max;
         while let Some(record) = self.pairs.pop_front() {
             capacity = capacity.saturating_sub(encoded_pair_len(&record));
-            out.put_u8(PAIR);
-            encode_varint(record.as_ref().len() as u64, out);
-            out.put_slice(record.as_ref());
-            if self.pairs.records.front().is_some_and(|next| encoded_pair_len(next) > capacity) {
+            encode_field(PAIR, &record, out);
+            if self.pairs.records().front().is_some_and(|next| encoded_pair_len(next) > capacity) {
                 return false;
             }
         }
@@ -180,93 +181,16 @@ impl InParts for Found {
     }
 
     fn needs_values(&self) -> bool {
-        self.pairs.records.is_empty() && self.pairs.has_deferred()
+        self.pairs.records().is_empty() && self.pairs.has_deferred()
     }
 
     fn fill(&mut self, store: &Store, max: usize, values: &mut Values) -> Result<bool, Refusal> {
-        self.pairs.fill(&store.space, max, values)?;
+        self.pairs.fill(&store.space, (max, |it: &Stored| field_len(it.len())), values)?;
         Ok(self.pairs.has_deferred())
     }
 
     fn take_pin(&mut self) -> Option<Pin> {
-        self.pairs.deferred.as_mut()?.pin.take()
-    }
-}
-
-impl Pairs {
-    pub fn with_capacity(pairs: usize) -> Self {
-        Self { records: VecDeque::with_capacity(pairs), ..Self::default() }
-    }
-
-    pub fn len(&self) -> usize {
-        self.records.len() + self.deferred.as_ref().map_or(0, |rest| rest.revisions.len())
-    }
-
-    pub fn memory(&self) -> usize {
-        self.copied + self.len() * size_of::<Record>()
-    }
-
-    pub fn has_deferred(&self) -> bool {
-        self.deferred.is_some()
-    }
-
-    /// Appends a record of `len` bytes without reading it.
-    pub fn defer(&mut self, at: Revision, len: usize) {
-        let deferred = self.deferred.get_or_insert_with(|| {
-            let revisions = VecDeque::with_capacity(self.records.capacity() - self.records.len());
-            self.records.shrink_to_fit();
-            Box::new(Deferred { revisions, pin: None })
-        });
-        deferred.revisions.push_back(at);
-        self.bytes += field_len(len);
-    }
-
-    /// Protects the deferred records from compaction, if there are any.
-    pub fn protect(&mut self, pin: impl FnOnce() -> Pin) {
-        if let Some(deferred) = &mut self.deferred {
-            deferred.pin = Some(pin());
-        }
-    }
-
-    fn fill(&mut self, space: &KeySpace, max: usize, values: &mut Values) -> Result<(), Refusal> {
-        let Some(deferred) = &mut self.deferred else { return Ok(()) };
-        let (mut next, mut bytes) = (Vec::new(), 0);
-        for at in &deferred.revisions {
-            let stored = space.records.find(*at).ok_or(Refusal::Compacted)?;
-            bytes += field_len(stored.len());
-            if bytes > max && !next.is_empty() {
-                break;
-            }
-            next.push((*at, stored));
-        }
-        if values.fetch(space.backend(), next.iter().copied()).is_ready() {
-            deferred.revisions.drain(..next.len());
-            self.records.extend(next.iter().map(|(at, stored)| values.record(*at, stored).clone()));
-            self.deferred.take_if(|deferred| deferred.revisions.is_empty());
-        }
-        Ok(())
-    }
-
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub fn last(&self) -> Option<&Record> {
-        self.records.back()
-    }
-
-    pub fn push_back(&mut self, record: Record) {
-        self.bytes += encoded_pair_len(&record);
-        self.records.push_back(record);
-    }
-
-    pub fn push_front(&mut self, record: Record) {
-        self.bytes += encoded_pair_len(&record);
-        self.records.push_front(record);
-    }
-
-    fn pop_front(&mut self) -> Option<Record> {
-        self.records.pop_front().inspect(|record| self.bytes -= encoded_pair_len(record))
+        self.pairs.take_pin()
     }
 }
 

@@ -6,9 +6,8 @@
 //!                       [count]     only counted: the last page reports the total
 //! ```
 //!
-//! The client may pause indefinitely between pages, so the stream buffers and pins nothing. A slow
-//! client costs one page of memory and cannot delay compaction. If its revision is compacted, the
-//! stream fails (KV-37). `router.rs` handles flow control.
+//! A slow client costs one page of memory. Its cursor pins the history that it needs, so the stream
+//! fails only if a snapshot replaces the store (KV-37). `router.rs` handles flow control.
 //!
 //! Invariants:
 //! - G4. All pages are read at the revision fixed by the first step. Each key appears once, and
@@ -17,8 +16,8 @@
 use alloc::vec::Vec;
 use core::task::Poll;
 
-use super::range_result::{Found, Pairs};
-use super::{KeySpace, Values};
+use super::range_result::Found;
+use super::{KeySpace, Pairs, Pin, Values};
 use crate::api::etcdserverpb::RangeRequest;
 use crate::api::{KeyRange, Refusal};
 
@@ -49,6 +48,7 @@ pub struct StreamCursor {
     sent: usize,
     /// The number of keys counted after the limit was reached.
     beyond_limit: usize,
+    _pin: Pin,
 }
 
 impl KeySpace {
@@ -64,9 +64,11 @@ impl KeySpace {
         let window = self.window();
         let mut cursor = match cursor {
             Some(cursor) => cursor,
-            None => StreamCursor::new(window.pick(request.revision)?, window.newest),
+            None => StreamCursor::new(window.pick(request.revision)?, window.newest, self.pin()),
         };
-        window.pick(cursor.at)?; // It may have been compacted since.
+        if !self.removal.keeps(cursor.at) {
+            return Err(Refusal::Compacted); // The store was replaced between two steps.
+        }
         let pairs = self.next_page(request, &mut cursor, budget, values);
         let is_last = cursor.next.is_none();
         if !is_last && pairs.last().is_none() {
@@ -135,8 +137,13 @@ impl KeySpace {
 }
 
 impl StreamCursor {
-    fn new(at: i64, current: i64) -> Self {
-        Self { at, current, next: None, sent: 0, beyond_limit: 0 }
+    fn new(at: i64, current: i64, pin: Pin) -> Self {
+        Self { at, current, next: None, sent: 0, beyond_limit: 0, _pin: pin }
+    }
+
+    /// Whether an earlier step has returned a page.
+    pub(crate) fn has_sent(&self) -> bool {
+        self.sent > 0
     }
 }
 

@@ -18,7 +18,7 @@ use prost::Message;
 use prost::encoding::encode_varint;
 
 use super::range_result::{Found, InParts};
-use super::{Pin, Values};
+use super::{LazyMessage, Pin, Values, sending_memory};
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{ResponseHeader, ResponseOp, TxnResponse};
 use crate::api::{Refusal, field_len, short_header};
@@ -60,6 +60,30 @@ impl FoundTxn {
         };
         let responses = self.ranges.iter().map(operation).collect();
         TxnResponse { responses, ..self.front(self.header) }
+    }
+
+    /// See [`Found::is_loaded`].
+    #[must_use]
+    pub fn is_loaded(&self) -> bool {
+        self.ranges.iter().all(Found::is_loaded)
+    }
+
+    /// See [`Found::into_message`].
+    #[must_use]
+    pub fn into_message(self, header: Option<ResponseHeader>) -> LazyMessage {
+        let mut message = LazyMessage::of(&self.front(header));
+        for range in self.ranges {
+            let header = short_header(range.revision);
+            message.append(range.into_message(header).into_field(RANGE).into_field(OPERATION));
+        }
+        message
+    }
+
+    /// See [`Found::response_memory`].
+    pub(crate) fn response_memory(&self) -> usize {
+        let largest = self.ranges.iter().map(|range| range.pairs.largest()).max().unwrap_or(0);
+        let bytes = self.ranges.iter().map(|range| range.pairs.bytes()).sum();
+        self.memory() + sending_memory(bytes, largest)
     }
 
     /// The fields before the operations.

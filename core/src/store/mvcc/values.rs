@@ -19,6 +19,7 @@ use alloc::vec::Vec;
 use core::task::{Poll, ready};
 use core::{iter, mem};
 
+use super::records::Records;
 use super::{Archive, KeySpace, Record, Revision, Stored};
 use crate::store::archive::hash_of_pair;
 
@@ -30,6 +31,10 @@ const MAX_RUN: usize = 256;
 const RUN_PER_HIT: usize = 8;
 /// Reading past this many unwanted bytes costs about as much as a seek.
 const SEEK_BYTES: u64 = 4096;
+/// The backend reads whole blocks, and ends one with the record that takes it past this size.
+const BLOCK_BYTES: usize = 4096;
+/// A record is costly if its block has more than this many bytes.
+const COSTLY_BLOCK_BYTES: usize = 4 * BLOCK_BYTES;
 
 /// The evicted values that one operation has requested or loaded.
 ///
@@ -37,9 +42,30 @@ const SEEK_BYTES: u64 = 4096;
 #[derive(Debug, Default)]
 pub struct Values {
     is_deferred: bool,
-    /// The bytes that a range loads before it leaves the rest to `InParts::fill`.
-    pub(super) eager_bytes: Option<u32>,
+    pub(in crate::store) hold: Hold,
+    /// The values that responses found in memory.
+    hits: u32,
     load: Option<Box<Load>>,
+}
+
+/// The values that the result of a range holds. It refers to the others.
+#[derive(Clone, Copy, Debug, Default)]
+pub enum Hold {
+    #[default]
+    All,
+    /// Up to this many bytes. A result of that size is loaded whole.
+    Small(u32),
+    /// Up to this many bytes that are in memory.
+    Cached(u32),
+}
+
+impl Hold {
+    pub fn allows(self, bytes: usize) -> bool {
+        match self {
+            Self::All => true,
+            Self::Small(max) | Self::Cached(max) => bytes <= max as usize,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -48,6 +74,8 @@ struct Load {
     /// In revision order.
     wanted: Vec<Wanted>,
     loaded: BTreeMap<Revision, Record>,
+    /// The records that share a block of the backend with a much larger one, in order.
+    costly: Vec<Revision>,
     missing: Option<Revision>,
 }
 
@@ -56,6 +84,8 @@ struct Wanted {
     at: Revision,
     len: u32,
     hash: u64,
+    /// Whether many bytes are known to lie between it and the next wanted record.
+    ends_run: bool,
 }
 
 impl Values {
@@ -65,11 +95,37 @@ impl Values {
         Self { is_deferred: true, ..Self::default() }
     }
 
-    /// Lets a range finish after loading `bytes`. Its other values are loaded while the response
-    /// is sent, with [`InParts::fill`](super::InParts::fill).
+    /// Lets a range hold at most `bytes` of values. The others are loaded while the response is
+    /// sent, by a [`LazyMessage`](super::LazyMessage) or [`InParts::fill`](super::InParts::fill).
     #[must_use]
     pub fn streaming_after(self, bytes: u32) -> Self {
-        Self { eager_bytes: Some(bytes), ..self }
+        Self { hold: Hold::Small(bytes), ..self }
+    }
+
+    /// Returns the number of values that responses have found in memory since the last call.
+    pub fn take_hits(&mut self) -> u32 {
+        mem::take(&mut self.hits)
+    }
+
+    pub(super) fn count_hits(&mut self, hits: usize) {
+        self.hits = self.hits.saturating_add(hits as u32);
+    }
+
+    /// Returns the size of the requested and loaded values.
+    pub(crate) fn memory(&self) -> usize {
+        self.load.as_ref().map_or(0, |load| {
+            let loaded = load.loaded.values().map(|record| record.as_ref().len());
+            load.wanted.iter().map(|wanted| wanted.len as usize).chain(loaded).sum()
+        })
+    }
+
+    /// Returns the loaded records that are expensive to read again for their size, in order.
+    pub(in crate::store) fn costly(&self) -> &[Revision] {
+        self.load.as_ref().map_or(&[], |load| &load.costly)
+    }
+
+    pub(super) fn has_loaded(&self, at: Revision) -> bool {
+        self.load.as_ref().is_some_and(|load| load.loaded.contains_key(&at))
     }
 
     /// Whether the last step needs [`Self::load`] before it is repeated.
@@ -117,10 +173,12 @@ impl Values {
         self.get(at, stored).unwrap_or_else(|| panic!("{at} was not fetched"))
     }
 
-    /// Makes `records` available, and releases all others.
+    /// Makes `records` available, and releases all others. With `all` records, the load avoids
+    /// reading their large neighbors.
     pub(super) fn fetch<'a>(
         &mut self,
         archive: Option<&Arc<dyn Archive>>,
+        all: Option<&Records>,
         records: impl Iterator<Item = (Revision, &'a Stored)>,
     ) -> Poll<()> {
         let Some(archive) = archive else { return Poll::Ready(()) };
@@ -133,7 +191,7 @@ impl Values {
                 if previous.as_ref().is_some_and(|load| load.missing == Some(at)) {
                     archive.lost(at); // D2
                 }
-                wanted.push(Wanted { at, len: stub.len, hash: stub.hash });
+                wanted.push(Wanted { at, len: stub.len, hash: stub.hash, ends_run: false });
             }
         }
         if wanted.is_empty() && loaded.is_empty() {
@@ -141,7 +199,8 @@ impl Values {
         }
         wanted.sort_unstable_by_key(|wanted| wanted.at);
         wanted.dedup_by_key(|wanted| wanted.at);
-        let mut load = Load { archive: Arc::clone(archive), wanted, loaded, missing: None };
+        let costly = all.map_or_else(Vec::new, |all| inspect_neighbors(&mut wanted, all));
+        let mut load = Load { archive: Arc::clone(archive), wanted, loaded, costly, missing: None };
         if !self.is_deferred {
             load.run();
         }
@@ -176,15 +235,47 @@ impl Load {
     }
 }
 
+/// Marks the records after which a backend read should end, and returns the costly ones.
+fn inspect_neighbors(wanted: &mut [Wanted], all: &Records) -> Vec<Revision> {
+    let mut costly = Vec::new();
+    for position in 0..wanted.len() {
+        let (Wanted { at, len, .. }, next) = (wanted[position], wanted.get(position + 1));
+        let (mut block, mut gap) = (len as usize, 0);
+        for (neighbor, stored) in all.since(at.successor()) {
+            let is_gap = next.is_some_and(|next| neighbor < next.at);
+            if gap > SEEK_BYTES || (!is_gap && (next.is_some() || block >= BLOCK_BYTES)) {
+                break;
+            }
+            block += if block < BLOCK_BYTES { stored.len() } else { 0 };
+            gap += if is_gap { stored.len() as u64 } else { 0 };
+        }
+        wanted[position].ends_run = gap > SEEK_BYTES;
+        if (len as usize) < BLOCK_BYTES && block > COSTLY_BLOCK_BYTES {
+            // The wanted records just before it are in the same block.
+            let mut bytes = len as usize;
+            let shares_block = |it: &&Wanted| {
+                bytes += it.len as usize;
+                !it.ends_run && bytes < BLOCK_BYTES
+            };
+            let before = wanted[..position].iter().rev().take_while(shares_block).count();
+            costly.extend(wanted[position - before..=position].iter().map(|it| it.at));
+        }
+    }
+    costly
+}
+
 /// Estimates how many consecutive records cover the leading `wanted` that are close to each other.
 fn run_length(wanted: &[Wanted], max: usize) -> usize {
     let mut records = 1;
-    for (Wanted { at, len, .. }, Wanted { at: next, .. }) in wanted.iter().zip(&wanted[1..]) {
+    for (Wanted { at, len, ends_run, .. }, Wanted { at: next, .. }) in
+        wanted.iter().zip(&wanted[1..])
+    {
         let distance = match next.main.abs_diff(at.main) {
             0 => u64::from(next.sub - at.sub),
             revisions => revisions + u64::from(next.sub),
         };
-        if records + distance > max as u64 || (distance - 1) * u64::from(*len) > SEEK_BYTES {
+        let is_far = *ends_run || (distance - 1) * u64::from(*len) > SEEK_BYTES;
+        if is_far || records + distance > max as u64 {
             break;
         }
         records += distance;
@@ -195,7 +286,15 @@ fn run_length(wanted: &[Wanted], max: usize) -> usize {
 impl KeySpace {
     /// Makes the records at `revisions` available in `values`.
     pub fn fetch(&self, revisions: &[Revision], values: &mut Values) -> Poll<()> {
-        values.fetch(self.backend(), revisions.iter().map(|at| (*at, self.records.get(*at))))
+        self.fetch_records(revisions.iter().map(|at| (*at, self.records.get(*at))), values)
+    }
+
+    pub(super) fn fetch_records<'a>(
+        &self,
+        records: impl Iterator<Item = (Revision, &'a Stored)>,
+        values: &mut Values,
+    ) -> Poll<()> {
+        values.fetch(self.backend(), Some(&self.records), records)
     }
 
     /// Makes the records from `from` on available, until their `cost` reaches `budget`.
@@ -206,11 +305,11 @@ impl KeySpace {
         cost: impl Fn(&Stored) -> usize,
         values: &mut Values,
     ) -> Poll<()> {
-        values.fetch(self.backend(), within(budget, cost, self.records.since(from)))
+        values.fetch(self.backend(), None, within(budget, cost, self.records.since(from)))
     }
 
     /// Returns one record. If that takes a load, it includes the records `ahead`, up to `budget`.
-    pub(super) fn read<'a, I: Iterator<Item = Revision>>(
+    pub fn read<'a, I: Iterator<Item = Revision>>(
         &self,
         (at, stored): (Revision, &'a Stored),
         ahead: impl FnOnce() -> I,
@@ -220,7 +319,7 @@ impl KeySpace {
         if values.get(at, stored).is_none() {
             let records = iter::once(at).chain(ahead()).map(|at| (at, self.records.get(at)));
             let records = within(budget.min(MAX_LOAD_COST), Stored::load_cost, records);
-            ready!(values.fetch(self.backend(), records));
+            ready!(self.fetch_records(records, values));
         }
         Poll::Ready(values.record(at, stored))
     }

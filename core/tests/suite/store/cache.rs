@@ -22,14 +22,14 @@ use quorate_testkit::store::harness::{Node, all, delete, entry, load, put, read_
 const GRANT: Action = Action::LeaseGrant(LeaseGrantRequest { id: 1, ttl: 60 });
 const REVOKE: Action = Action::LeaseRevoke(LeaseRevokeRequest { id: 1 });
 
-struct Cached {
-    node: Node,
-    backend: Arc<DiskCopy>,
-    applier: Applier,
+pub struct Cached {
+    pub node: Node,
+    pub backend: Arc<DiskCopy>,
+    pub applier: Applier,
 }
 
 impl Cached {
-    fn new(mut node: Node, cache: u64, budget: usize) -> Self {
+    pub fn new(mut node: Node, cache: u64, budget: usize) -> Self {
         let backend = DiskCopy::of(&mut node.store, 4);
         node.store.limit_cache(cache);
         let mut applier = Applier::new(Values::deferred());
@@ -40,21 +40,25 @@ impl Cached {
     }
 
     /// Returns a store with 1,000 evicted values of 100 bytes, all attached to one lease.
-    fn filled() -> Self {
+    pub fn filled() -> Self {
         Self::new(filled(1000, 100), 0, 10)
     }
 
-    fn evict(&mut self) {
+    pub fn evict(&mut self) {
         self.node.flush();
         self.backend.follow(&self.node.disk, self.node.store.revision());
         while self.node.store.archive(3) == 3 {}
     }
 
-    fn reads(&self) -> usize {
+    pub fn reads(&self) -> usize {
         self.backend.reads.load(Ordering::Relaxed)
     }
 
-    fn apply(&mut self, action: Action, mut between_steps: impl FnMut(&mut Self)) -> AppliedStep {
+    pub fn apply(
+        &mut self,
+        action: Action,
+        mut between_steps: impl FnMut(&mut Self),
+    ) -> AppliedStep {
         let entries = [entry(self.node.store.applied().index.0 + 1, Some(action))];
         loop {
             let reads = self.reads();
@@ -70,7 +74,7 @@ impl Cached {
     }
 }
 
-fn filled(keys: usize, len: usize) -> Node {
+pub fn filled(keys: usize, len: usize) -> Node {
     let mut node = Node::new();
     node.run(GRANT);
     for n in 0..keys {
@@ -80,7 +84,7 @@ fn filled(keys: usize, len: usize) -> Node {
     node
 }
 
-fn txn(operations: impl IntoIterator<Item = Op>) -> Action {
+pub fn txn(operations: impl IntoIterator<Item = Op>) -> Action {
     let success = operations.into_iter().map(|it| RequestOp { request: Some(it) }).collect();
     Action::Txn(TxnRequest { success, ..Default::default() })
 }

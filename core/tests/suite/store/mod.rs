@@ -11,6 +11,7 @@ mod model;
 mod replaced;
 mod rows;
 mod rules;
+mod streaming;
 mod txn;
 mod users;
 mod v2;

@@ -246,7 +246,7 @@ fn no_step_sorts_more_pairs_than_its_budget() {
     while let Step::More(more) = node.store.find(&request, cursor, 10).unwrap() {
         (cursor, steps) = (Some(more), steps + 1);
     }
-    assert_eq!(steps, 20, "ten that read, and ten that put the pairs into their places");
+    assert_eq!(steps, 30, "ten each to read, to sort, and to look up the values");
 }
 
 #[test]

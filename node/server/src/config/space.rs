@@ -29,7 +29,7 @@ pub struct SpaceFlags {
     /// Memory in bytes for cached values; other values are read from the backend
     #[arg(long, default_value_t = 128 << 20, value_name = "BYTES")]
     value_cache_bytes: u64,
-    /// Memory in bytes that large responses share until clients have read them
+    /// Memory in bytes for large responses that clients have not read yet; further ones wait
     #[arg(long, default_value_t = 256 << 20, value_name = "BYTES")]
     response_memory_bytes: usize,
     /// Whether --auto-compaction-retention is a duration (periodic) or a revision count (revision)

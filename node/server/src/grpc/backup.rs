@@ -28,6 +28,8 @@ const COUNTED: usize = 8 << 20;
 const PAUSE: Duration = Duration::from_millis(1);
 /// Bytes in a message. **Departure**: etcd sends 32 KiB. Both ends have less to do with larger ones.
 const PIECE: usize = 256 << 10;
+/// The memory of a backup in progress: its loaded values, their pages, and the pieces in transit.
+pub const MEMORY: usize = 3 * STEP;
 
 /// The messages of one backup.
 pub struct BackupStream {

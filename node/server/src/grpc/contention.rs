@@ -204,7 +204,7 @@ impl Task {
             let create = WatchInput::Create(stream, request.clone());
             watchers.inbox.push(HubTask::Input(create));
         }
-        let body = WatchBody { stream, queue, watchers, listener: None }.into_body();
+        let body = WatchBody::new(Arc::clone(&self.member), stream, queue).into_body();
         let decoder = Codec::<WatchRequest, WatchResponse>::default().decoder();
         // The hub's messages are as large as the values that were taken.
         let any_size = Some(usize::MAX);

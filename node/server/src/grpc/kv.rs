@@ -1,40 +1,56 @@
-//! The service of keys and values.
+//! The KV service.
 //!
-//! Not here: what a range finds (`range.rs`, `range_stream.rs`).
+//! A small response is encoded at once. A large one holds references to its values, and is encoded
+//! piece by piece as its client reads (`responses/`).
 
 use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use http::{Request, Response};
+use prost::Message;
+use quorate_common::grpc::protocol::status;
 use quorate_common::grpc::request_body::Received;
-use quorate_core::api::Response as Applied;
-use quorate_core::router::{Request as RouterRequest, Response as RouterResponse};
+use quorate_core::api::etcdserverpb::ResponseHeader;
+use quorate_core::api::{Failure, Response as Applied, Unavailable};
+use quorate_core::router::{Call, Request as RouterRequest, Response as RouterResponse};
+use quorate_core::store::{InParts, LazyMessage};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::BoxFuture;
+use tonic::metadata::MetadataMap;
 
-use super::unary::{answer, respond, respond_within_budget};
-use super::{range, range_stream, unexpected};
+use super::unary::{self, receive, success};
+use super::{caller, range_stream, unexpected};
 use crate::member::Member;
+use crate::member::delivery::{Delivery, is_streamed};
+use crate::responses::{self, Client, Failing, Pieces, Pinned};
 
-/// What stands before the method in the path of a call.
+/// What precedes the method in the path of a call.
 const SERVICE: &str = "/etcdserverpb.KV/";
 
-/// Carries out a request of at most `limit` bytes.
+/// A response message, with its gRPC prefix if it is whole.
+enum Encoded {
+    Whole(Bytes),
+    Lazy(LazyMessage),
+}
+
+/// Serves a request of at most `limit` bytes.
 pub fn serve(
     member: Arc<Member>,
     request: Request<Received>,
     limit: usize,
+    client: Client,
 ) -> BoxFuture<Response<Body>, Infallible> {
     match request.uri().path().strip_prefix(SERVICE).unwrap_or_default() {
-        "Put" => answer(member, request, limit, RouterRequest::Put, put),
-        "Range" => answer(member, request, limit, RouterRequest::Range, range::respond),
-        "Txn" => answer(member, request, limit, RouterRequest::Txn, txn),
-        "DeleteRange" => answer(member, request, limit, RouterRequest::DeleteRange, deletion),
-        "Compact" => answer(member, request, limit, RouterRequest::Compact, compaction),
+        "Put" => serve_unary(member, request, limit, client, RouterRequest::Put),
+        "Range" => serve_unary(member, request, limit, client, RouterRequest::Range),
+        "Txn" => serve_unary(member, request, limit, client, RouterRequest::Txn),
+        "DeleteRange" => serve_unary(member, request, limit, client, RouterRequest::DeleteRange),
+        "Compact" => serve_unary(member, request, limit, client, RouterRequest::Compact),
         "RangeStream" => Box::pin(async move {
-            let response = range_stream::answer(&member, request, limit).await;
+            let response = range_stream::serve(member, request, limit, client).await;
             Ok(response.unwrap_or_else(Status::into_http))
         }),
         method => {
@@ -44,33 +60,132 @@ pub fn serve(
     }
 }
 
-fn put(member: &Arc<Member>, response: RouterResponse) -> Result<Response<Body>, Status> {
-    match response {
-        RouterResponse::Applied(Applied::Put(put)) => respond_within_budget(member, &put),
-        other => unexpected("put", &other),
-    }
-}
-
-fn txn(member: &Arc<Member>, response: RouterResponse) -> Result<Response<Body>, Status> {
-    match response {
-        RouterResponse::Applied(Applied::Txn(txn)) => respond_within_budget(member, &txn),
-        RouterResponse::Txn(found) => range::respond_with(member, found.header, found),
-        other => unexpected("transaction", &other),
-    }
-}
-
-fn deletion(member: &Arc<Member>, response: RouterResponse) -> Result<Response<Body>, Status> {
-    match response {
-        RouterResponse::Applied(Applied::DeleteRange(deleted)) => {
-            respond_within_budget(member, &deleted)
+fn serve_unary<Q: Message + Default + 'static>(
+    member: Arc<Member>,
+    request: Request<Received>,
+    limit: usize,
+    client: Client,
+    translate: fn(Q) -> RouterRequest,
+) -> BoxFuture<Response<Body>, Infallible> {
+    // The head stays out of the future, which is moved as a whole.
+    let (head, body) = request.into_parts();
+    let caller = caller(&member, &MetadataMap::from_headers(head.headers), &head.extensions);
+    Box::pin(async move {
+        let mut delivery = Delivery::new(Some(client));
+        let result = match receive(body, limit).await.map(translate) {
+            Ok(request) => member.call_for(Call { caller, request }, &mut delivery).await,
+            Err(status) => return Ok(status.into_http()),
+        };
+        let (encoded, failing) = match result {
+            Ok(response) => encode(&member, response, &mut delivery),
+            Err(Failure::Unavailable(Unavailable::AnswerTooLarge)) => {
+                return Ok(too_large(Failing::Applied).into_http());
+            }
+            Err(failure) => return Ok(status(failure).into_http()),
+        };
+        // A read has reserved its memory already. It could have started over, but a write cannot.
+        if failing == Failing::Applied
+            && !delivery.reservation.reserve(&member.responses, encoded.memory())
+            && let Err(canceled) = Box::pin(delivery.reservation.wait()).await
+        {
+            return Ok(failing.status(canceled).into_http());
         }
-        other => unexpected("delete", &other),
+        Ok(respond(member, encoded, delivery, failing))
+    })
+}
+
+fn encode(
+    member: &Member,
+    response: RouterResponse,
+    delivery: &mut Delivery,
+) -> (Encoded, Failing) {
+    member.metrics.keys.count_read(&response);
+    let is_streamed = is_streamed(&response);
+    match response {
+        RouterResponse::Range(found) => {
+            let header = Some(member.header().at(found.revision()));
+            let encoded = match is_streamed {
+                true => Encoded::Lazy(found.into_message(header)),
+                false => encode_found(found, header),
+            };
+            (encoded, Failing::Retryable)
+        }
+        RouterResponse::Txn(found) => {
+            let header = found.header;
+            let encoded = match is_streamed {
+                true => Encoded::Lazy(found.into_message(header)),
+                false => encode_found(found, header),
+            };
+            (encoded, Failing::Retryable)
+        }
+        RouterResponse::Applied(applied) => {
+            let encoded = match (delivery.omitted.take(), applied) {
+                (Some(omitted), applied) => Encoded::Lazy(omitted.into_message(&applied)),
+                (None, Applied::Put(put)) => Encoded::Whole(unary::encode(&put)),
+                (None, Applied::Txn(txn)) => Encoded::Whole(unary::encode(&txn)),
+                (None, Applied::DeleteRange(delete)) => Encoded::Whole(unary::encode(&delete)),
+                (None, Applied::Compact(compact)) => Encoded::Whole(unary::encode(&compact)),
+                (None, other) => unexpected("KV request", &RouterResponse::Applied(other)),
+            };
+            (encoded, Failing::Applied)
+        }
+        other => unexpected("KV request", &other),
     }
 }
 
-fn compaction(_: &Arc<Member>, response: RouterResponse) -> Result<Response<Body>, Status> {
-    match response {
-        RouterResponse::Applied(Applied::Compact(compacted)) => respond(&compacted),
-        other => unexpected("compaction", &other),
+fn encode_found(mut found: impl InParts, header: Option<ResponseHeader>) -> Encoded {
+    Encoded::Whole(unary::encode_with(found.encoded_len(header), |out| {
+        assert!(found.take_part(header, usize::MAX, out), "a small result is loaded");
+    }))
+}
+
+fn respond(
+    member: Arc<Member>,
+    encoded: Encoded,
+    mut delivery: Delivery,
+    failing: Failing,
+) -> Response<Body> {
+    if let Some(ticket) = delivery.reservation.ticket() {
+        ticket.shrink(encoded.memory());
+    }
+    let mut response = match encoded {
+        Encoded::Whole(message) => success(unary::body(message)),
+        Encoded::Lazy(message) => {
+            let Some(mut message) = responses::framed(message) else {
+                return too_large(failing).into_http();
+            };
+            let pinned = message.take_pin().map_or(Pinned::Nothing, Pinned::Pin);
+            let ticket = delivery.reservation.register(&member.responses).cloned();
+            let ticket = ticket.expect("the response is for a client");
+            let mut pieces = Pieces::new(member, message, failing);
+            let load_time = delivery.report.take().map(|report| pieces.complete(report));
+            let body = responses::into_body(pieces.into_stream());
+            let mut response = success(responses::supervise(body, ticket, pinned, failing));
+            load_time.map(|time| response.extensions_mut().insert(time));
+            response
+        }
+    };
+    if let Some(ticket) = delivery.reservation.ticket() {
+        response = response.map(|body| responses::hold(body, Arc::clone(ticket)));
+    }
+    response
+}
+
+/// gRPC cannot carry a message of 4 GiB.
+fn too_large(failing: Failing) -> Status {
+    match failing {
+        Failing::Retryable => Status::resource_exhausted("the response is larger than 4 GiB"),
+        Failing::Applied => {
+            Status::internal("the request was applied, but its response is larger than 4 GiB")
+        }
+    }
+}
+
+impl Encoded {
+    fn memory(&self) -> usize {
+        match self {
+            Self::Whole(message) => message.len(),
+            Self::Lazy(message) => message.memory(),
+        }
     }
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use prost::Message;
+use quorate_common::grpc::protocol::status;
 use quorate_common::grpc::stubs::etcdserverpb::lease_server;
 use quorate_core::api::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
@@ -12,13 +12,14 @@ use quorate_core::api::etcdserverpb::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use quorate_core::api::{Credentials, Response as Applied};
-use quorate_core::router::{Caller, Request as RouterRequest, Response as RouterResponse};
-use tonic::body::Body;
+use quorate_core::router::{Call, Caller, Request as RouterRequest, Response as RouterResponse};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
-use super::{LeaderWatch, admit_stream, caller, keep_alive, serve, unary, unexpected};
+use super::{LeaderWatch, admit_stream, caller, keep_alive, serve, unexpected};
 use crate::member::Member;
+use crate::member::delivery::Delivery;
+use crate::responses::Supervision;
 
 /// The service of leases.
 pub struct Lease(pub Arc<Member>);
@@ -64,33 +65,37 @@ impl lease_server::Lease for Lease {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        match serve(&self.0, request, RouterRequest::TimeToLive).await? {
-            RouterResponse::TimeToLive(left) => reserved(&self.0, left),
+        let response = serve_list(&self.0, request, RouterRequest::TimeToLive).await?;
+        Ok(response.map(|response| match response {
+            RouterResponse::TimeToLive(left) => left,
             other => unexpected("lease TTL request", &other),
-        }
+        }))
     }
 
     async fn lease_leases(
         &self,
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        match serve(&self.0, request, |_| RouterRequest::Leases).await? {
-            RouterResponse::Leases(leases) => reserved(&self.0, leases),
+        let response = serve_list(&self.0, request, |_| RouterRequest::Leases).await?;
+        Ok(response.map(|response| match response {
+            RouterResponse::Leases(leases) => leases,
             other => unexpected("list of leases", &other),
-        }
+        }))
     }
 }
 
-/// Reserves memory for a list, which [`hold_reservation`] keeps until the client has read it.
-fn reserved<T: Message>(member: &Member, list: T) -> Result<Response<T>, Status> {
-    let reservation = unary::reserve(member, list.encoded_len())?;
-    let mut response = Response::new(list);
-    response.extensions_mut().insert(reservation);
+/// Serves a request whose response may be large, and keeps its memory until the client has read it.
+async fn serve_list<T>(
+    member: &Member,
+    request: Request<T>,
+    translate: impl FnOnce(T) -> RouterRequest,
+) -> Result<Response<RouterResponse>, Status> {
+    let caller = caller(member, request.metadata(), request.extensions());
+    let mut delivery = Delivery::new(request.extensions().get().copied());
+    let call = Call { caller, request: translate(request.into_inner()) };
+    let mut response = Response::new(member.call_for(call, &mut delivery).await.map_err(status)?);
+    if let Some(ticket) = delivery.reservation.ticket().cloned() {
+        response.extensions_mut().insert(Supervision { ticket, pins_history: false });
+    }
     Ok(response)
-}
-
-/// Moves a reservation from the head of a response to its body.
-pub fn hold_reservation(mut response: http::Response<Body>) -> http::Response<Body> {
-    let reservation = response.extensions_mut().remove();
-    unary::hold(response, reservation.flatten())
 }

@@ -21,9 +21,10 @@ use tokio::task::spawn_blocking;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, async_trait};
 
-use super::backup::BackupStream;
+use super::backup::{self, BackupStream};
 use super::{serve, unexpected};
 use crate::member::Member;
+use crate::responses::{Failing, Supervision};
 
 /// The service of operators.
 pub struct Maintenance(pub Arc<Member>);
@@ -114,12 +115,23 @@ impl maintenance_server::Maintenance for Maintenance {
         request: Request<SnapshotRequest>,
     ) -> Result<Response<BoxStream<SnapshotResponse>>, Status> {
         let from = Remote::ip_in(request.extensions()).map(tracing::field::display);
+        let client = request.extensions().get().copied();
         match serve(&self.0, request, |_| RouterRequest::Permit(Method::Snapshot)).await? {
             RouterResponse::Permitted => {}
             other => unexpected("backup", &other),
         }
+        let ticket = client.map(|client| self.0.responses.open(client));
+        if let Some(ticket) = &ticket {
+            let acquired = ticket.acquire(backup::MEMORY).await;
+            acquired.map_err(|canceled| Failing::Retryable.status(canceled))?;
+        }
         tracing::info!(from, "sending a backup to a client");
-        Ok(Response::new(Box::pin(BackupStream::start(Arc::clone(&self.0)))))
+        let backup: BoxStream<_> = Box::pin(BackupStream::start(Arc::clone(&self.0)));
+        let mut response = Response::new(backup);
+        if let Some(ticket) = ticket {
+            response.extensions_mut().insert(Supervision { ticket, pins_history: true });
+        }
+        Ok(response)
     }
 
     async fn defragment(

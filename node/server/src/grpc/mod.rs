@@ -14,7 +14,6 @@ pub mod kv;
 pub mod lease;
 pub mod lock;
 pub mod maintenance;
-pub mod range;
 pub mod range_stream;
 pub mod tracking;
 pub mod unary;
@@ -23,7 +22,6 @@ pub mod watch;
 use std::future::pending;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use http::Extensions;
 use quorate_common::grpc::protocol::{NO_LEADER, asks_for_leader, status};
 use quorate_core::api::Subject;
@@ -43,16 +41,8 @@ pub async fn serve<T>(
     translate: impl FnOnce(T) -> RouterRequest,
 ) -> Result<RouterResponse, Status> {
     let caller = caller(member, request.metadata(), request.extensions());
-    carry_out(member, Call { caller, request: translate(request.into_inner()) }).await
-}
-
-/// Carries out a client's call. It is no `async fn`, which would keep another copy of the call.
-fn carry_out(member: &Member, call: Call) -> impl Future<Output = Result<RouterResponse, Status>> {
-    member.call_streamed(call).map(|response| {
-        let response = response.map_err(status)?;
-        member.metrics.keys.count_read(&response);
-        Ok(response)
-    })
+    let call = Call { caller, request: translate(request.into_inner()) };
+    member.call(call).await.map_err(status)
 }
 
 /// Waits until a client may open a stream. Returns who it is.

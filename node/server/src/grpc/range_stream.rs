@@ -1,139 +1,111 @@
 //! RangeStream: a range that is read, encoded and sent page by page.
 //!
-//! ```text
-//!   the client takes a piece ---> the next one is encoded ---> .. ---> the next page is read
-//! ```
-//! Everything happens when the client has room for more. So whatever the size of the range and the pace
-//! of the client, a stream holds one page, which is shared with the store, and one encoded piece of it.
-//!
-//! Not here: which page is next, and whether its caller may still see it (core's router).
+//! The next page is read when the client has taken the previous one. So a stream holds one page,
+//! whatever the size of its range and the pace of its client.
 
-use std::convert::Infallible;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use futures_util::stream;
 use http::{Request, Response};
-use http_body_util::BodyExt;
-use hyper::body::{Body as HttpBody, Frame};
 use quorate_common::grpc::protocol::status;
 use quorate_common::grpc::request_body::Received;
+use quorate_core::api::{Failure, Refusal};
 use quorate_core::router::{
     Call, Next, Request as RouterRequest, Response as RouterResponse, Route,
 };
-use quorate_core::store::InParts;
+use quorate_core::store::{InParts, ValuesRemoved};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 
-use super::range::PairsMessage;
 use super::unary::{receive, success};
 use super::{caller, unexpected};
-use crate::diagnostics::slow::Stopwatch;
+use crate::diagnostics::slow::{Report, Stopwatch, Summary};
 use crate::member::Member;
-use crate::member::queues::stream::trailers;
+use crate::member::delivery::Delivery;
+use crate::responses::{self, Client, Failing, Pieces, Pinned};
 
-/// The body of an answer.
-struct PagesBody {
+/// The protobuf tag of the `RangeResponse` in a message of the stream.
+const RESPONSE: u8 = 0x0a;
+
+/// A stream in progress. Dropping it reports the call.
+struct Pages {
     member: Arc<Member>,
-    state: State,
+    page: Option<Pieces>,
+    /// The call, until its last page is read.
+    route: Option<Route>,
+    report: Report,
 }
 
-enum State {
-    /// The client takes a page.
-    Sending(Box<Page>),
-    /// The next one is read.
-    Reading(Pin<Box<dyn Future<Output = Result<Box<Page>, Status>> + Send>>),
-    Ended,
-}
-
-/// A page, and the call that goes on behind it; none after the last one.
-struct Page {
-    message: PairsMessage,
-    rest: Option<Route>,
-}
-
-/// Begins a stream. `limit` is in bytes of the request. Until there is a page, the call can be refused
-/// without one.
-pub async fn answer(
-    member: &Arc<Member>,
+/// Starts a stream for a request of at most `limit` bytes. An error before the first page has no body.
+pub async fn serve(
+    member: Arc<Member>,
     request: Request<Received>,
     limit: usize,
+    client: Client,
 ) -> Result<Response<Body>, Status> {
-    let page = begin(member, request, limit).await?;
-    let body = PagesBody { member: Arc::clone(member), state: State::Sending(page) };
-    Ok(success(Body::new(body.map_err(|never| match never {}))))
-}
-
-async fn begin(
-    member: &Arc<Member>,
-    request: Request<Received>,
-    limit: usize,
-) -> Result<Box<Page>, Status> {
     let (head, body) = request.into_parts();
-    let caller = caller(member, &MetadataMap::from_headers(head.headers), &head.extensions);
+    let caller = caller(&member, &MetadataMap::from_headers(head.headers), &head.extensions);
     let call = Call { caller, request: RouterRequest::RangeStream(receive(body, limit).await?) };
-    let route = member.begin(call).await.map_err(status)?;
-    read_page(Arc::clone(member), route).await
+    let summary = Summary::of_call(&call.request);
+    let route = Some(member.begin(call).await.map_err(status)?);
+    let report = Report::of_stream(summary);
+    let mut pages = Box::new(Pages { member, page: None, route, report });
+    let mut delivery = Delivery::new(Some(client));
+    pages.read_page(&mut delivery).await.map_err(status)?;
+    let ticket = delivery.reservation.register(&pages.member.responses).cloned();
+    let ticket = ticket.expect("the response is for a client");
+    let pinned = if pages.route.is_some() { Pinned::Body } else { Pinned::Nothing };
+    let body = responses::into_body(stream::try_unfold(pages, Pages::next_piece));
+    let body = responses::supervise(body, Arc::clone(&ticket), pinned, Failing::Retryable);
+    Ok(success(responses::hold(body, ticket)))
 }
 
-/// Takes a call to its next page.
-async fn read_page(member: Arc<Member>, mut route: Route) -> Result<Box<Page>, Status> {
-    member.advance(&mut route, None, &mut Stopwatch::new()).await.map_err(status)?;
-    if route.next() == Next::Send {
-        let message = PairsMessage::of_stream(route.page(), None)?;
-        return Ok(Box::new(Page { message, rest: Some(route) }));
-    }
-    let response = member.finish(&mut route);
-    member.metrics.keys.count_read(&response);
-    match response {
-        RouterResponse::Range(found) => {
+impl Pages {
+    /// Reads the next page, if there is one.
+    async fn read_page(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
+        self.page = None;
+        let Some(mut route) = self.route.take() else { return Ok(()) };
+        let (member, mut watch) = (&self.member, Stopwatch::new());
+        let result = member.advance(&mut route, None, delivery, &mut watch).await;
+        self.report.add_step(&watch, result.err());
+        result?;
+        let (found, header) = if route.next() == Next::Send {
+            (self.route.insert(route).page(), None)
+        } else {
+            let response = member.finish(&mut route);
+            member.metrics.keys.count_read(&response);
+            let RouterResponse::Range(found) = response else {
+                unexpected("streamed range", &response)
+            };
             let header = member.header().at(found.revision());
-            let message = PairsMessage::of_stream(found, Some(header))?;
-            Ok(Box::new(Page { message, rest: None }))
-        }
-        other => unexpected("streamed range", &other),
+            (found, Some(header))
+        };
+        self.report.add_page(found.pairs(), found.encoded_len(header));
+        let message = found.into_message(header).into_field(RESPONSE);
+        let message = responses::framed(message).expect("a page is small");
+        self.page = Some(Pieces::new(Arc::clone(member), message, Failing::Retryable));
+        Ok(())
     }
-}
 
-impl PagesBody {
-    fn end(&mut self, status: &Status) -> Frame<Bytes> {
-        self.state = State::Ended;
-        Frame::trailers(trailers(status))
-    }
-}
-
-impl HttpBody for PagesBody {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        loop {
-            match &mut self.state {
-                State::Sending(page) => {
-                    if let Some(piece) = page.message.piece() {
-                        return Poll::Ready(Some(Ok(Frame::data(piece))));
-                    }
-                    let Some(route) = page.rest.take() else {
-                        return Poll::Ready(Some(Ok(self.end(&Status::ok("")))));
-                    };
-                    let next = read_page(Arc::clone(&self.member), route);
-                    self.state = State::Reading(Box::pin(next));
-                }
-                State::Reading(next) => match ready!(next.as_mut().poll(context)) {
-                    Ok(page) => self.state = State::Sending(page),
-                    Err(status) => return Poll::Ready(Some(Ok(self.end(&status)))),
-                },
-                State::Ended => return Poll::Ready(None),
+    async fn next_piece(mut self: Box<Self>) -> Result<Option<(Bytes, Box<Self>)>, Status> {
+        while let Some(page) = &mut self.page {
+            if let Some(piece) = page.next().await? {
+                return Ok(Some((piece, self)));
             }
+            self.read_page(&mut Delivery::new(None)).await.map_err(|failure| match failure {
+                // The revision was readable when the stream began.
+                Failure::Refused(Refusal::Compacted) => Failing::Retryable.status(ValuesRemoved),
+                Failure::Refused(_) | Failure::Unavailable(_) => status(failure),
+            })?;
         }
+        Ok(None)
     }
+}
 
-    fn is_end_stream(&self) -> bool {
-        matches!(self.state, State::Ended)
+impl Drop for Pages {
+    fn drop(&mut self) {
+        self.member.note_call(&self.report);
     }
 }

@@ -1,7 +1,7 @@
 //! Follows a gRPC call to its end, so that it counts with the right code.
 //!
 //! ```text
-//!   response ----> its headers hold a status, or it is unary     the call has ended
+//!   response ----> its headers hold a status, or it is whole     the call has ended
 //!             \--> a stream of messages .. .. trailers           they count; it ends with these
 //! ```
 //! A body that is dropped before its trailers drops the call, which then counts as given up.
@@ -10,6 +10,7 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::Response;
@@ -20,6 +21,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::metrics::calls::Call;
+use crate::responses::LoadTime;
 
 /// The body of a stream whose messages count.
 struct StreamBody {
@@ -27,16 +29,34 @@ struct StreamBody {
     messages: Messages,
     /// None when it has ended.
     call: Option<Call>,
+    /// For a unary call: the time until its response began, and that of loading it since.
+    times: Option<(Duration, LoadTime)>,
 }
 
 /// A call is answered with `response`, in whose headers is this status.
-pub fn answered(call: Call, status: Option<usize>, response: Response<Body>) -> Response<Body> {
-    if status.is_none() && call.is_stream() {
-        let messages = Messages::default();
-        return response.map(|body| Body::new(StreamBody { body, messages, call: Some(call) }));
+pub fn answered(call: Call, status: Option<usize>, mut response: Response<Body>) -> Response<Body> {
+    let times = response.extensions_mut().remove().map(|time| (call.elapsed(), time));
+    if status.is_none() && (call.is_stream() || times.is_some()) {
+        let (messages, call) = (Messages::default(), Some(call));
+        return response.map(|body| Body::new(StreamBody { body, messages, call, times }));
     }
     call.end(status.unwrap_or_default());
     response
+}
+
+impl StreamBody {
+    /// Takes the call to end it. A slow client does not add to the latency of a unary call.
+    fn take_call(&mut self) -> Option<Call> {
+        let mut call = self.call.take()?;
+        self.times.iter().for_each(|(start, load)| call.set_elapsed(*start + load.get()));
+        Some(call)
+    }
+}
+
+impl Drop for StreamBody {
+    fn drop(&mut self) {
+        drop(self.take_call());
+    }
 }
 
 impl HttpBody for StreamBody {
@@ -53,9 +73,9 @@ impl HttpBody for StreamBody {
                 let before = self.messages.count;
                 self.messages.add(bytes);
                 let messages = self.messages.count - before;
-                self.call.iter().for_each(|call| call.sent(messages));
+                self.call.iter().filter(|it| it.is_stream()).for_each(|it| it.sent(messages));
             } else if let Some(trailers) = frame.trailers_ref()
-                && let Some(call) = self.call.take()
+                && let Some(call) = self.take_call()
             {
                 call.end(status_code(trailers).unwrap_or_default());
             }

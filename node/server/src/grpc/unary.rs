@@ -11,50 +11,20 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use http::{HeaderMap, HeaderValue, Request, Response, header};
+use http::{HeaderMap, HeaderValue, Response, header};
 use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Frame};
 use prost::Message;
 use quorate_common::grpc::codec::{Codec, decode};
 use quorate_common::grpc::framing::PREFIX;
-use quorate_common::grpc::protocol::{GRPC_STATUS, status};
+use quorate_common::grpc::protocol::GRPC_STATUS;
 use quorate_common::grpc::request_body::Received;
-use quorate_core::router::{
-    Call, Request as RouterRequest, Reservation, Response as RouterResponse,
-};
 use tonic::body::Body;
 use tonic::codec::Codec as _;
-use tonic::codegen::BoxFuture;
-use tonic::metadata::MetadataMap;
 use tonic::{Status, Streaming};
-
-use super::{caller, carry_out};
-use crate::member::Member;
-
-/// Carries out a call. `translate` makes its request one for the router, and `encode` makes the response of the
-/// router's.
-pub fn answer<Q: Message + Default + 'static>(
-    member: Arc<Member>,
-    request: Request<Received>,
-    limit: usize,
-    translate: fn(Q) -> RouterRequest,
-    encode: fn(&Arc<Member>, RouterResponse) -> Result<Response<Body>, Status>,
-) -> BoxFuture<Response<Body>, Infallible> {
-    // The head stays out of the future, which is moved as a whole.
-    let (head, body) = request.into_parts();
-    let caller = caller(&member, &MetadataMap::from_headers(head.headers), &head.extensions);
-    Box::pin(async move {
-        let response = match receive(body, limit).await.map(translate) {
-            Ok(request) => carry_out(&member, Call { caller, request }).await,
-            Err(status) => Err(status),
-        };
-        Ok(response.and_then(|it| encode(&member, it)).unwrap_or_else(Status::into_http))
-    })
-}
 
 /// Reads the only message of a request, of at most `limit` bytes.
 pub async fn receive<Q: Message + Default + 'static>(
@@ -79,55 +49,18 @@ async fn put_together<Q: Message + Default + 'static>(
     Ok(message)
 }
 
-/// A successful response with this message.
-pub fn respond(message: &impl Message) -> Result<Response<Body>, Status> {
-    let size = message.encoded_len();
-    let length = length(size)?;
-    let mut out = BytesMut::with_capacity(PREFIX + size);
+/// Encodes a small message with its gRPC prefix.
+pub fn encode(message: &impl Message) -> Bytes {
+    encode_with(message.encoded_len(), |out| message.encode_raw(out))
+}
+
+/// The same for a message of `len` bytes that `write` appends.
+pub fn encode_with(len: usize, write: impl FnOnce(&mut BytesMut)) -> Bytes {
+    let mut out = BytesMut::with_capacity(PREFIX + len);
     out.put_u8(0);
-    out.put_u32(length);
-    message.encode_raw(&mut out);
-    let mut encoded = Some(out.freeze());
-    Ok(pieces(move || encoded.take()))
-}
-
-/// Like [`respond`], for a message that may be large.
-pub fn respond_within_budget(
-    member: &Member,
-    message: &impl Message,
-) -> Result<Response<Body>, Status> {
-    let reservation = reserve(member, message.encoded_len())?;
-    Ok(hold(respond(message)?, reservation))
-}
-
-/// Reserves memory for a response. A small one needs no reservation.
-pub fn reserve(member: &Member, bytes: usize) -> Result<Option<Arc<Reservation>>, Status> {
-    let reservation = member.responses.reserve(bytes).map_err(status)?;
-    Ok((reservation.bytes() > 0).then(|| Arc::new(reservation)))
-}
-
-/// Holds a reservation until the connection has sent or dropped all of the response.
-pub fn hold(response: Response<Body>, reservation: Option<Arc<Reservation>>) -> Response<Body> {
-    struct Reserved {
-        data: Bytes,
-        _reservation: Arc<Reservation>,
-    }
-
-    impl AsRef<[u8]> for Reserved {
-        fn as_ref(&self) -> &[u8] {
-            &self.data
-        }
-    }
-
-    let Some(reservation) = reservation else { return response };
-    let attach =
-        move |data| Bytes::from_owner(Reserved { data, _reservation: Arc::clone(&reservation) });
-    response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&attach))))
-}
-
-/// The length of a message, as gRPC puts it before the message.
-pub fn length(size: usize) -> Result<u32, Status> {
-    u32::try_from(size).map_err(|_| Status::resource_exhausted("the response is larger than 4 GiB"))
+    out.put_u32(u32::try_from(len).expect("a large message is sent in pieces"));
+    write(&mut out);
+    out.freeze()
 }
 
 /// A successful response of gRPC.
@@ -138,17 +71,17 @@ pub fn success(body: Body) -> Response<Body> {
     response
 }
 
-/// A successful response with one message, whose encoded pieces `next` makes when there is room for them.
-pub fn pieces(next: impl FnMut() -> Option<Bytes> + Send + Unpin + 'static) -> Response<Body> {
-    success(Body::new(Pieces { next, ended: false }.map_err(|never| match never {})))
+/// The body of a successful response with one encoded message.
+pub fn body(message: Bytes) -> Body {
+    Body::new(OneMessage { message: Some(message), ended: false }.map_err(|never| match never {}))
 }
 
-struct Pieces<F> {
-    next: F,
+struct OneMessage {
+    message: Option<Bytes>,
     ended: bool,
 }
 
-impl<F: FnMut() -> Option<Bytes> + Unpin> HttpBody for Pieces<F> {
+impl HttpBody for OneMessage {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -159,7 +92,7 @@ impl<F: FnMut() -> Option<Bytes> + Unpin> HttpBody for Pieces<F> {
         if self.ended {
             return Poll::Ready(None);
         }
-        let piece = (self.next)();
+        let piece = self.message.take();
         self.ended = piece.is_none();
         let end = || {
             let mut trailers = HeaderMap::with_capacity(1);

@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use http::{HeaderValue, Request, Response, header};
+use http::{Request, Response};
 use quorate_common::grpc::codec::Codec;
 use quorate_common::grpc::protocol::asks_for_leader;
 use quorate_common::grpc::request_body::Received;
@@ -27,11 +27,13 @@ use tonic::codec::Codec as _;
 use tonic::metadata::MetadataMap;
 use tonic::{Status, Streaming};
 
+use super::unary::success;
 use super::{admit_stream, caller};
 use crate::member::Member;
 use crate::member::queues::stream::{StreamQueue, WatchBody};
 use crate::member::threads::hub::HubTask;
 use crate::metrics::calls::StreamKind;
+use crate::responses::{Client, Failing, Pinned, supervise};
 
 /// The one method of the service.
 pub const PATH: &str = "/etcdserverpb.Watch/Watch";
@@ -41,6 +43,7 @@ pub async fn answer(
     member: &Arc<Member>,
     request: Request<Received>,
     limit: usize,
+    client: Client,
 ) -> Response<Body> {
     let (parts, body) = request.into_parts();
     let metadata = MetadataMap::from_headers(parts.headers);
@@ -50,7 +53,7 @@ pub async fn answer(
     };
     let mut codec = Codec::<WatchResponse, WatchRequest>::default();
     let requests = Streaming::new_request(codec.decoder(), body, None, Some(limit));
-    let watchers = Arc::clone(&member.watchers);
+    let watchers = &member.watchers;
     let queue = Arc::new(StreamQueue::new(Arc::clone(&watchers.pending)));
     let stream = watchers.number();
     let needs_leader = asks_for_leader(&metadata);
@@ -58,11 +61,10 @@ pub async fn answer(
     watchers.inbox.push(open);
     let listening = listen(requests, (stream, subject), Arc::clone(member), Arc::clone(&queue));
     let listener = tokio::spawn(listening).abort_handle();
-    let listener = Some(listener);
-    let mut response = Response::new(WatchBody { stream, queue, watchers, listener }.into_body());
-    let grpc = HeaderValue::from_static("application/grpc");
-    response.headers_mut().insert(header::CONTENT_TYPE, grpc);
-    response
+    let (ticket, pinned) = (member.responses.open(client), Pinned::Queue(Arc::clone(&queue)));
+    let body = WatchBody::new(Arc::clone(member), stream, queue);
+    let body = body.for_client(listener, Arc::clone(&ticket)).into_body();
+    success(supervise(body, ticket, pinned, Failing::Retryable))
 }
 
 /// Hands a client's requests to the hub, in order. They are always read at once: unread ones count

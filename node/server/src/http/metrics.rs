@@ -132,6 +132,17 @@ fn show_store(member: &Member, page: &mut Page) {
     let help = "Multi-step reads and backups in progress.";
     page.gauge("etcd_mvcc_db_open_read_transactions", help, readers);
     page.gauge("quorate_value_cache_bytes", "Values in memory, including unwritten ones.", cached);
+    let help = "Values of responses that were in memory.";
+    page.counter("quorate_value_cache_hits_total", help, member.loads.hits.get());
+    let help = "Values of responses that were read from the backend.";
+    page.counter("quorate_value_cache_misses_total", help, member.loads.misses.get());
+    let ((reserved, waiting), responses) = (member.responses.usage(), &member.responses);
+    page.gauge("quorate_response_memory_bytes", "Memory reserved for unsent responses.", reserved);
+    let help = "The value of --response-memory-bytes.";
+    page.gauge("quorate_response_memory_limit_bytes", help, responses.capacity);
+    page.gauge("quorate_responses_waiting", "Responses that wait for memory.", waiting);
+    let help = "Responses canceled because their client stopped reading.";
+    page.counter("quorate_responses_canceled_total", help, responses.canceled.get());
     let running = *member.space.defragmenting.borrow();
     page.gauge("etcd_disk_defrag_inflight", "Defragmentations in progress.", running);
     let help = "Backend quota in bytes; negative if disabled.";

@@ -7,6 +7,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_common::metrics::values::Counter;
 use quorate_core::api::Unavailable;
 use quorate_core::store::{CacheBypass, LoadQueue, Values};
 use tokio::sync::oneshot;
@@ -24,12 +25,20 @@ type Queue = LoadQueue<(Values, oneshot::Sender<Values>)>;
 pub struct Loads {
     queue: Arc<Mutex<Queue>>,
     bypass: CacheBypass,
+    /// The values of responses that were in memory, and those that were loaded.
+    pub hits: Counter,
+    pub misses: Counter,
 }
 
 impl Default for Loads {
     fn default() -> Self {
         let queue = Arc::new(Mutex::new(Queue::new(MAX_THREADS)));
-        Self { queue, bypass: CacheBypass::default() }
+        Self {
+            queue,
+            bypass: CacheBypass::default(),
+            hits: Counter::default(),
+            misses: Counter::default(),
+        }
     }
 }
 
@@ -54,9 +63,17 @@ impl Loads {
         Ok(())
     }
 
+    /// Counts the values that a response has found in memory.
+    pub fn count_hits(&self, values: &mut Values) {
+        let hits = values.take_hits();
+        if hits > 0 {
+            self.hits.add(hits.into());
+        }
+    }
+
     /// Offers loaded values to the cache, if `try_lock` finds the store free.
     pub fn offer<'a>(&self, values: &Values, try_lock: impl FnOnce() -> Option<StoreMut<'a>>) {
-        self.bypass.offer(|| try_lock().map(|mut store| store.cache(values)));
+        self.bypass.offer_values(values, || try_lock().map(|mut store| store.cache(values)));
     }
 }
 

@@ -8,6 +8,7 @@
 //! ```
 //! Not here: any decision. Core's router says what a call needs next.
 
+pub mod delivery;
 pub mod etcd_log;
 mod loads;
 pub mod queues;
@@ -18,24 +19,26 @@ pub mod threads;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::{RwLock, RwLockReadGuard};
 use quorate_common::clock::TICK;
 use quorate_common::net::executor;
 use quorate_core::actors::{self, INBOX_BYTES, LastCalls, Load, Urgency};
-use quorate_core::api::{Failure, Header, TokenId, Unavailable};
+use quorate_core::api::{Failure, Header, Response as Applied, TokenId, Unavailable};
 use quorate_core::member::{Config, Input};
 use quorate_core::raft::Envelope;
 use quorate_core::request::{Answer, Request as ConsensusRequest};
 use quorate_core::router::{
-    Admission, Call, Caller, Limits, MemberState, Next, Request, Response, ResponseBudget, Route,
+    Admission, Call, Caller, Limits, MemberState, Next, Request, Response, Route,
 };
-use quorate_core::store::{Held, Store, Values};
+use quorate_core::store::{Held, OmittedPairs, PIECE_BYTES, Store, Values};
 use quorate_core::types::{NodeId, Ticks};
 use quorate_core::wal::Identity;
 use tokio::sync::{Notify, watch};
 
+use self::delivery::{Delivery, EAGER_BYTES, is_streamed};
 use self::loads::Loads;
 use self::queues::inbox::{Inbox, Sleeper};
 use self::queues::waiters::{By, PendingRequest, Waiters};
@@ -49,10 +52,11 @@ use crate::config::{self, Compared};
 use crate::datadir::identity::DirectoryIdentity;
 use crate::datadir::rejection;
 use crate::diagnostics::catching_up::CatchingUp;
-use crate::diagnostics::slow::{Part, SlowLog, Stopwatch, Summary};
+use crate::diagnostics::slow::{Part, Report, SlowLog, Stopwatch, Summary};
 use crate::diagnostics::status::MemberStatus;
 use crate::metrics::v2::Counts;
 use crate::metrics::{Asked, Metrics};
+use crate::responses::Responses;
 use crate::supervisor;
 
 pub use self::store_mut::StoreMut;
@@ -66,8 +70,6 @@ const FAREWELL: Duration = Duration::from_millis(500);
 const BRIEF: Duration = Duration::from_millis(1);
 /// Keys that are read while the store is locked once.
 const KEYS_PER_STEP: usize = 1000;
-/// The bytes of values that a range loads before its response begins.
-const EAGER_BYTES: u32 = 128 << 10;
 
 /// One member, shared by all its threads and services.
 pub struct Member {
@@ -117,9 +119,8 @@ pub struct Member {
     pub leader_timeout: Duration,
     /// Reads evicted values for clients.
     pub loads: Loads,
-    /// The memory that large responses may still take, and its total.
-    pub responses: ResponseBudget,
-    response_bytes: usize,
+    /// The memory of unsent responses.
+    pub responses: Arc<Responses>,
     /// Set by each step of a large entry, and cleared by consensus.
     apply_progress: Arc<AtomicBool>,
     limits: Limits,
@@ -171,8 +172,7 @@ impl Member {
             metrics,
             leader_timeout: TICK * 3 * u32::try_from(config.election.0).unwrap_or(u32::MAX / 3),
             loads: Loads::default(),
-            responses: ResponseBudget::new(flags.space.response_bytes),
-            response_bytes: flags.space.response_bytes,
+            responses: Responses::new(flags.space.response_bytes),
             apply_progress: Arc::default(),
             limits: Limits {
                 lease_floor: config.lease_floor(),
@@ -288,19 +288,31 @@ impl Member {
         Header { cluster, member, term: self.status.term() }
     }
 
-    /// Carries out a call, step by step.
-    pub fn call(&self, call: Call) -> impl Future<Output = Result<Response, Failure>> {
-        self.carry_out(call, None, Values::deferred())
+    /// Carries out a call, and returns its whole response.
+    pub async fn call(&self, call: Call) -> Result<Response, Failure> {
+        let mut delivery = Delivery::new(None);
+        let response = self.carry_out(call, None, Values::deferred(), &mut delivery).await?;
+        delivery.report.inspect(|report| self.note_call(report));
+        match (delivery.omitted, response) {
+            (Some(omitted), Response::Applied(partial)) => {
+                Ok(Response::Applied(Box::pin(self.load_omitted(*omitted, partial)).await?))
+            }
+            (_, response) => Ok(response),
+        }
     }
 
-    /// Like [`Member::call`], but a large range leaves its values to be loaded while it is sent.
-    pub fn call_streamed(&self, call: Call) -> impl Future<Output = Result<Response, Failure>> {
-        self.carry_out(call, None, Values::deferred().streaming_after(EAGER_BYTES))
+    /// Like [`Member::call`], but a large response leaves its values to be loaded while it is sent.
+    pub fn call_for(
+        &self,
+        call: Call,
+        delivery: &mut Delivery,
+    ) -> impl Future<Output = Result<Response, Failure>> {
+        self.carry_out(call, None, Values::deferred().streaming_after(EAGER_BYTES), delivery)
     }
 
     /// Carries out a log-in with this password.
     pub async fn log_in(&self, call: Call, password: PasswordCheck) -> Result<Response, Failure> {
-        self.carry_out(call, Some(password), Values::deferred()).await
+        self.carry_out(call, Some(password), Values::deferred(), &mut Delivery::new(None)).await
     }
 
     async fn carry_out(
@@ -308,6 +320,7 @@ impl Member {
         call: Call,
         password: Option<PasswordCheck>,
         values: Values,
+        delivery: &mut Delivery,
     ) -> Result<Response, Failure> {
         let is_own = matches!(call.caller, Caller::System | Caller::Health);
         let is_range = matches!(call.request, Request::Range(_));
@@ -315,16 +328,51 @@ impl Member {
         self.admit(&call).await?;
         let mut route = self.route(call, values)?;
         let mut watch = Stopwatch::new();
-        let done = self.advance(&mut route, password.as_ref(), &mut watch).await;
+        let done = self.advance(&mut route, password.as_ref(), delivery, &mut watch).await;
         let outcome = done.map(|()| self.finish(&mut route));
-        let read = watch.part(Part::Store);
-        if is_range && !read.is_zero() {
-            self.metrics.server.ranges.of(outcome.is_ok()).observe(read);
-        }
-        if !is_own {
-            self.slow.note_call(&watch, &summary, &outcome);
+        let report = || Report::new(watch, summary, &outcome, delivery.omitted.as_deref());
+        if !is_own && (delivery.omitted.is_some() || outcome.as_ref().is_ok_and(is_streamed)) {
+            delivery.report = Some(Box::new(report()));
+        } else if !is_own && self.slow.may_be_slow(&watch) {
+            self.note_call(&report());
+        } else if is_range {
+            self.note_range(&watch, outcome.is_ok());
         }
         outcome
+    }
+
+    /// Logs a client's call if it was slow, and times it if it is a range.
+    pub fn note_call(&self, report: &Report) {
+        if let Some((watch, is_ok)) = report.of_range() {
+            self.note_range(watch, is_ok);
+        }
+        self.slow.note_call(report);
+    }
+
+    fn note_range(&self, watch: &Stopwatch, is_ok: bool) {
+        let read = watch.part(Part::Store);
+        if !read.is_zero() {
+            self.metrics.server.ranges.of(is_ok).observe(read);
+        }
+    }
+
+    /// Completes the response to a write. It has been applied, so a failure is a timeout.
+    async fn load_omitted(
+        &self,
+        omitted: OmittedPairs,
+        partial: Applied,
+    ) -> Result<Applied, Unavailable> {
+        let (mut message, mut values) = (omitted.into_message(&partial), Values::deferred());
+        let mut encoded = Vec::with_capacity(message.len());
+        while !message.is_empty() {
+            match message.next_piece(|| self.store(), PIECE_BYTES, &mut values) {
+                Poll::Ready(piece) => {
+                    encoded.extend_from_slice(&piece.or(Err(Unavailable::Timeout))?);
+                }
+                Poll::Pending => self.load_and_cache(&mut values).await?,
+            }
+        }
+        Ok(OmittedPairs::decode(&partial, encoded.into()))
     }
 
     /// Admits a call. [`Member::advance`] carries it out.
@@ -347,6 +395,7 @@ impl Member {
         &self,
         route: &mut Route,
         password: Option<&PasswordCheck>,
+        delivery: &mut Delivery,
         watch: &mut Stopwatch,
     ) -> Result<(), Failure> {
         loop {
@@ -357,21 +406,25 @@ impl Member {
                     round.run().await;
                     let answer = pending.answer().await;
                     unanswered.answered(&answer, watch.lap(Part::Consensus));
+                    delivery.omitted = pending.omitted.take();
                     route.answered(answer)?;
+                }
+                Next::Look if delivery.reservation.is_waiting() => {
+                    let granted = Box::pin(delivery.reservation.wait()).await;
+                    watch.lap(Part::Memory);
+                    granted.or(Err(Unavailable::Timeout))?;
                 }
                 Next::Look if route.values().is_waiting() => {
                     // Boxed, to keep the future of every other call small.
                     Box::pin(self.load_and_cache(route.values())).await?;
                 }
                 Next::Look => {
-                    let looked = self.look(route);
+                    let looked = self.look(route, delivery);
                     watch.lap(Part::Store);
+                    self.loads.count_hits(route.values());
                     looked?;
-                    if route.next() == Next::Look {
-                        route.reserve(&self.responses)?;
-                        if !route.values().is_waiting() {
-                            executor::leave_connection().await;
-                        }
+                    if route.next() == Next::Look && !route.values().is_waiting() {
+                        executor::leave_connection().await;
                     }
                 }
                 Next::Verify => {
@@ -389,6 +442,7 @@ impl Member {
 
     /// Loads the values that a client's read has requested, and offers them to the cache.
     pub async fn load_and_cache(&self, values: &mut Values) -> Result<(), Unavailable> {
+        self.loads.misses.add(values.requested().count() as u64);
         self.loads.load(values).await?;
         self.loads.offer(values, || self.try_store_mut());
         Ok(())
@@ -422,7 +476,8 @@ impl Member {
         tokio::time::sleep(FAREWELL).await;
     }
 
-    /// Waits until all compacted history is gone from the disk, as a physical compaction does.
+    /// Waits until all compacted history is gone from the disk, as a physical compaction does, unless
+    /// readers block its removal.
     pub async fn removal_of_history(&self) -> Result<(), Unavailable> {
         let mark = self.store().compact_revision();
         if mark > 0 {
@@ -502,9 +557,10 @@ impl Member {
         Ok((pending, asked, round))
     }
 
-    fn look(&self, route: &mut Route) -> Result<(), Failure> {
+    fn look(&self, route: &mut Route, delivery: &mut Delivery) -> Result<(), Failure> {
         let find = |token: &TokenId| self.auth.find(token);
-        Ok(route.look(&self.store(), find, || self.status.view(), &self.limits)?)
+        let reserve = |bytes| delivery.reservation.reserve(&self.responses, bytes);
+        Ok(route.look_within(&self.store(), find, || self.status.view(), &self.limits, reserve)?)
     }
 
     fn send(

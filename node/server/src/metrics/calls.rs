@@ -14,7 +14,7 @@
 //! Not here: where the messages of a stream begin (`node/common/src/grpc/framing.rs`).
 
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use http::{HeaderMap, HeaderName};
 pub use quorate_common::grpc::deadline::timeout;
@@ -144,6 +144,16 @@ impl Call {
     /// Whether its answer is a stream.
     pub fn is_stream(&self) -> bool {
         METHODS[self.method].kind != UNARY
+    }
+
+    /// Returns the time since it began, if calls are timed.
+    pub fn elapsed(&self) -> Duration {
+        self.begin.map(|begin| begin.elapsed()).unwrap_or_default()
+    }
+
+    /// Corrects the time since it began.
+    pub fn set_elapsed(&mut self, elapsed: Duration) {
+        self.begin = self.begin.and_then(|_| Instant::now().checked_sub(elapsed));
     }
 
     /// Counts messages that the client has sent.

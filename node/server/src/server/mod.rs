@@ -160,6 +160,7 @@ fn serve(
     let served = runtimes.clients.block_on(async {
         tokio::spawn(critical(deliver_answers(Arc::clone(&member), wakeup)));
         tokio::spawn(critical(publish));
+        tokio::spawn(critical(crate::responses::watch_clients(Arc::clone(&member))));
         tokio::spawn(critical(Arc::clone(&cleanup).run()));
         if let Some(retention) = config.space.retention {
             tokio::spawn(critical(compact_history(Arc::clone(&member), retention)));

@@ -56,7 +56,7 @@ use crate::grpc::auth::Auth;
 use crate::grpc::cluster::Cluster;
 use crate::grpc::election::Election;
 use crate::grpc::health::Health;
-use crate::grpc::lease::{Lease, hold_reservation};
+use crate::grpc::lease::Lease;
 use crate::grpc::lock::Lock;
 use crate::grpc::maintenance::Maintenance;
 use crate::grpc::{kv, tracking, watch};
@@ -67,9 +67,17 @@ use crate::member::Member;
 use crate::metrics::calls::Call;
 use crate::peer::acceptor::{self, OnceJoined};
 use crate::peer::{handshake, hash_request, join_request, members_request, migration_request};
+use crate::responses::{Client, supervise_if_marked};
 
 /// The service that needs to know where a client is.
 const AUTH: &str = "etcdserverpb.Auth";
+
+/// The calls of generated services whose responses may be large.
+const LARGE_RESPONSES: [&str; 3] = [
+    "/etcdserverpb.Lease/LeaseTimeToLive",
+    "/etcdserverpb.Lease/LeaseLeases",
+    "/etcdserverpb.Maintenance/Snapshot",
+];
 
 const METRICS: &str = "/metrics";
 
@@ -228,23 +236,29 @@ impl ClientPort {
         } else {
             Some(share)
         };
+        let client = Client::from(&**remote);
+        if LARGE_RESPONSES.contains(&head.uri.path()) {
+            head.extensions.insert(client);
+        }
         let request = Request::from_parts(head, body);
         let response: BoxFuture<_, _> = match service_of(request.uri().path()) {
             Some("etcdserverpb.KV") => {
-                kv::serve(Arc::clone(&services.pages.member), request, limit)
+                kv::serve(Arc::clone(&services.pages.member), request, limit, client)
             }
             Some("etcdserverpb.Lease") => {
-                Box::pin(services.lease.clone().call(request).map_ok(hold_reservation))
+                Box::pin(services.lease.clone().call(request).map_ok(supervise_if_marked))
             }
             Some("etcdserverpb.Cluster") => services.cluster.clone().call(request),
-            Some("etcdserverpb.Maintenance") => services.maintenance.clone().call(request),
+            Some("etcdserverpb.Maintenance") => {
+                Box::pin(services.maintenance.clone().call(request).map_ok(supervise_if_marked))
+            }
             Some(AUTH) => services.auth.clone().call(request),
             Some("v3lockpb.Lock") => services.lock.clone().call(request),
             Some("v3electionpb.Election") => services.election.clone().call(request),
             Some("grpc.health.v1.Health") => services.health.clone().call(request),
             Some("etcdserverpb.Watch") if request.uri().path() == watch::PATH => {
                 let member = Arc::clone(&services.pages.member);
-                Box::pin(async move { Ok(watch::answer(&member, request, limit).await) })
+                Box::pin(async move { Ok(watch::answer(&member, request, limit, client).await) })
             }
             _ => ready(unknown_service(&request)),
         };

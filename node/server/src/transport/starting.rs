@@ -35,7 +35,7 @@ use tonic::body::Body;
 use tonic::codegen::BoxFuture;
 
 use crate::diagnostics::waiting::Waiting;
-use crate::grpc::unary::respond;
+use crate::grpc::unary;
 use crate::http as web;
 use crate::http::{gateway, metrics};
 use crate::metrics::server::Check;
@@ -134,7 +134,7 @@ impl State {
             errors: vec![self.waiting.detailed_reason()],
             ..StatusResponse::default()
         };
-        respond(&status).unwrap_or_else(Status::into_http)
+        unary::success(unary::body(unary::encode(&status)))
     }
 
     fn page(&self, request: &Request<Incoming>) -> Response<Body> {

@@ -17,7 +17,7 @@ use super::keys::{Keys, header};
 use crate::base::counters::Counter;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::Check;
-use crate::cluster::slow_readers::SlowRead;
+use crate::cluster::slow_readers::{Interruption, SlowRead};
 use crate::cluster::{Cluster, Name};
 use crate::invariants::range_options::{self, compares};
 
@@ -40,12 +40,21 @@ pub fn check(
             cluster.out.tally(Counter::ResponsesAcrossCompactions, u64::from(is_compacted));
             compare(keys, read, current).unwrap_or_else(|why| Some(format!("invalid bytes: {why}")))
         }
+        (Err(_), _) if read.interruption == Some(Interruption::ValuesRemoved) => {
+            cluster.out.tally(Counter::ResponsesCompacted, 1);
+            (!is_compacted || !read.is_unpinned).then(|| {
+                format!("an error, because its values were removed with compact revision {compacted}; expected its pin to keep them")
+            })
+        }
+        (Err(_), _)
+            if let Some(Interruption::Canceled { had_stalled, was_needed }) = read.interruption =>
+        {
+            let why = if had_stalled { "no other response waited" } else { "it was reading" };
+            (!had_stalled || !was_needed)
+                .then(|| format!("a cancellation, although {why}; expected the whole response"))
+        }
         (Err(Failure::Unavailable(_)), None) => None,
         (Err(Failure::Refused(Refusal::Compacted)), None) if is_compacted => None,
-        (Err(Failure::Refused(Refusal::Compacted)), _) if is_compacted && read.is_unpinned => {
-            cluster.out.tally(Counter::ResponsesCompacted, 1);
-            None
-        }
         (Err(why), _) => Some(format!(
             "the error \"{why}\" after {} bytes, with compact revision {compacted}; expected the \
              whole response",

@@ -21,6 +21,7 @@ use crate::base::fate::Fate;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::checker::{AppliedEntry, Check, Checker};
+use crate::cluster::values;
 use crate::env::archive::History;
 use crate::plan::types::Limit;
 
@@ -94,6 +95,8 @@ impl Stores {
         self.applier.budget = pick(fate, "budget", &[1, 2, 3, 8, 1000]);
         self.applier.event_bytes = pick(fate, "events", &[0, 1, 100, usize::MAX]);
         self.applier.response_bytes = pick(fate, "response", &[10, 400, usize::MAX, usize::MAX]);
+        let inline_bytes = pick(fate, "inline", &[0, 60, 400, usize::MAX]);
+        self.applier.inline_bytes = (fate.named("omits").below(3) > 0).then_some(inline_bytes);
         let is_awaited = fate.named("awaited").below(3) > 0;
         for fate in (0..MAX_STEPS).map(|step| fate.of(step)) {
             entries = &entries[self.step(entries, is_awaited)?..];
@@ -120,16 +123,19 @@ impl Stores {
 
     /// Runs and checks one step. Returns the number of entries that finished.
     fn step(&mut self, entries: &[Entry], is_awaited: bool) -> Result<usize, String> {
-        let step = self.applier.step(&mut self.stepped, entries, |_| is_awaited, |_, _| {});
+        let mut step = self.applier.step(&mut self.stepped, entries, |_| is_awaited, |_, _| {});
+        values::complete_responses(&self.stepped, &mut step);
+        step.omitted_previous.restore(&mut step.effects.events, &self.stepped);
         let (finished, rest) = entries.split_at(step.entries);
         let expected: Vec<_> = finished.chunks(1).map(|entry| self.plain.apply(entry)).collect();
         effects::compare(&step, &expected, &self.applier, is_awaited)?;
         views::compare_position(&self.stepped, &self.plain)?;
         self.check_size(step.entries, step.effects.events.len())?;
+        let omits = self.applier.inline_bytes.is_some();
         if !is_awaited && self.applier.values().is_waiting() && !may_need_values(&rest[0]) {
             // The load is only for watchers, and any earlier one has used up a limit of one byte.
             let has_loaded = *self.first_load.get_or_insert(self.unfinished) < self.unfinished;
-            let (index, limit) = (rest[0].index, self.applier.event_bytes);
+            let (index, limit) = (rest[0].index, if omits { 0 } else { self.applier.event_bytes });
             if limit <= usize::from(has_loaded) {
                 return Err(format!(
                     "loaded more previous values for entry {index}; expected a limit of {limit} bytes"

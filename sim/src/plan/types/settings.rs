@@ -161,12 +161,14 @@ settings! {
         apply_step_keys: Limit = Limit::Fixed(1000), Drawn(POSITIVE);
         /// Bytes that a range loads before it responds. It loads the rest as the client reads.
         eager_response_bytes: Limit = Limit::Fixed(128 << 10), Drawn(COUNT);
-        /// Bytes of previous values that an entry loads for watchers.
-        event_load_bytes: Limit = Limit::Fixed(16 << 20), Drawn(POSITIVE);
+        /// Bytes of cached values that the response and the events of an entry hold. Their clients
+        /// load the others.
+        inline_value_bytes: Limit = Limit::Fixed(32 << 10), Drawn(POSITIVE);
         /// Maximum threads that serve the queue of clients' loads; 0 for no limit, and a queue only
         /// for slow readers.
         load_threads: u64 = 64, COUNT;
-        /// How long an unread response delays the removal of compacted values.
+        /// How long a stalled client delays the removal of compacted values. After a sixth of that,
+        /// it loses its response if others wait for memory.
         response_pin_timeout: Micros = 60 * SECOND, POSITIVE_TIME;
         /// Time between checkpoints of remaining TTLs.
         lease_checkpoint_interval: Micros = 300 * SECOND, TICKS;
@@ -373,7 +375,7 @@ impl Settings {
     pub(crate) fn use_tiny_caches(&mut self) {
         (self.value_cache, self.slow_loads) = (true, !self.require_success);
         (self.value_cache_bytes, self.apply_step_keys) = (Limit::Random, Limit::Random);
-        (self.eager_response_bytes, self.event_load_bytes) = (Limit::Random, Limit::Random);
+        (self.eager_response_bytes, self.inline_value_bytes) = (Limit::Random, Limit::Random);
         if self.recent_changes == 0 {
             self.recent_changes = 100;
         }

@@ -33,8 +33,8 @@ const SLOW: Micros = 200_000;
 const SLOW_PAGES: u32 = 300_000;
 
 impl Clients {
-    /// Whether a compaction ends this call without an answer. It reads what was current when it began,
-    /// which no single range would refuse as compacted.
+    /// Whether a snapshot has interrupted a stream of the current revision. The server reports that
+    /// as `Unavailable`.
     pub fn is_broken_off(
         &self,
         cluster: &Cluster,
@@ -44,6 +44,7 @@ impl Clients {
     ) -> bool {
         let compacted = matches!(told, Err(Failure::Refused(Refusal::Compacted)));
         compacted
+            && cluster.out.counters.get(Counter::SnapshotsInstalled) > 0
             && is_streamed(cluster, number)
             && matches!(self.client_call(client, number).pending, Some((Request::Range(range), _)) if range.revision <= 0)
     }

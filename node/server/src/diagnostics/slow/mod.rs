@@ -28,7 +28,7 @@ use quorate_core::api::wire::Command;
 use quorate_core::api::{Failure, METHODS, Method, Response as Applied};
 use quorate_core::raft::Entry;
 use quorate_core::router::Response;
-use quorate_core::store::InParts;
+use quorate_core::store::{InParts, OmittedPairs};
 use time::OffsetDateTime;
 
 pub use self::summary::Summary;
@@ -86,7 +86,7 @@ struct Second {
 pub struct Stopwatch {
     begin: Instant,
     last: Instant,
-    parts: [Duration; 3],
+    parts: [Duration; 4],
 }
 
 /// A part of a call.
@@ -98,6 +98,20 @@ pub enum Part {
     Store,
     /// The check of a password.
     Password,
+    /// Waiting for response memory.
+    Memory,
+}
+
+/// What the log says about a finished call.
+pub struct Report {
+    watch: Stopwatch,
+    summary: Summary,
+    remote: Option<SocketAddr>,
+    /// The number of ranges, if it is a read-only transaction.
+    ranges: Option<usize>,
+    /// The key-values that it has read or deleted, and the size of the response.
+    size: Option<(usize, usize)>,
+    failure: Option<Failure>,
 }
 
 /// Notes which entries of a group are slow, while they are applied.
@@ -157,75 +171,124 @@ impl SlowLog {
         }
     }
 
+    /// Whether [`Self::note_call`] might log a call.
+    pub fn may_be_slow(&self, watch: &Stopwatch) -> bool {
+        watch.total() > self.thresholds.apply.min(self.thresholds.request)
+    }
+
     /// Logs a client's request if it was slow.
-    pub fn note_call(
-        &self,
-        watch: &Stopwatch,
-        summary: &Summary,
-        outcome: &Result<Response, Failure>,
-    ) {
-        let took = watch.last - watch.begin;
-        let prefix = match (summary.method, outcome) {
-            (Some(Method::Range), _) => Some("read-only range "),
-            (Some(Method::Txn), Ok(Response::Txn(_))) => Some("read-only txn "),
-            _ => None,
+    pub fn note_call(&self, report: &Report) {
+        let took = report.watch.total();
+        let prefix = match report.summary.method {
+            Some(Method::Range) => Some("read-only range "),
+            _ => report.ranges.map(|_| "read-only txn "),
         };
         if let Some(prefix) = prefix.filter(|_| took > self.thresholds.apply) {
             self.applies.add(1);
-            self.warn_of_read(watch, prefix, summary, outcome);
+            self.warn_of_read(report, prefix);
         }
         if took > self.thresholds.request {
-            self.warn_of_request(watch, summary, outcome);
+            self.warn_of_request(report);
         }
     }
 
-    fn warn_of_read(
-        &self,
-        watch: &Stopwatch,
-        prefix: &str,
-        summary: &Summary,
-        outcome: &Result<Response, Failure>,
-    ) {
-        let Some(missing) = self.apply_lines.next(watch.last) else { return };
-        let [consensus, store, _] = watch.parts;
+    fn warn_of_read(&self, report: &Report, prefix: &str) {
+        let Some(missing) = self.apply_lines.next(Instant::now()) else { return };
+        let [consensus, store, _, memory] = report.watch.parts;
         tracing::warn!(
-            took = ?(watch.last - watch.begin),
+            took = ?report.watch.total(),
             "expected-duration" = ?self.thresholds.apply,
             prefix,
-            request = %summary,
-            response = describe(outcome),
+            request = %report.summary,
+            response = report.describe(),
             ?consensus,
             ?store,
+            ?memory,
             "lines-left-out" = missing,
             "apply request took too long"
         );
     }
 
-    fn warn_of_request(
-        &self,
-        watch: &Stopwatch,
-        summary: &Summary,
-        outcome: &Result<Response, Failure>,
-    ) {
-        let Some(missing) = self.request_lines.next(watch.last) else { return };
-        let [consensus, store, password] = watch.parts;
-        let (count, size) = measure(outcome).unzip();
+    fn warn_of_request(&self, report: &Report) {
+        let Some(missing) = self.request_lines.next(Instant::now()) else { return };
+        let Report { watch, summary, remote, size, failure, .. } = report;
+        let [consensus, store, password, memory] = watch.parts;
+        let (count, size) = size.unzip();
         tracing::warn!(
             "start time" = format!("{}Z", clock(OffsetDateTime::now_utc() - watch.begin.elapsed(), ':')),
-            "time spent" = ?(watch.last - watch.begin),
-            remote = REMOTE.get().map(tracing::field::display),
+            "time spent" = ?watch.total(),
+            remote = remote.map(tracing::field::display),
             "response type" = name(summary.method),
             "request size" = summary.size,
             "response count" = count,
             "response size" = size,
             "request content" = %summary,
-            error = outcome.as_ref().err().map(|failure| failure.status().1.to_string()),
+            error = failure.as_ref().map(|failure| failure.status().1.to_string()),
             ?consensus,
             ?store,
             ?password,
+            ?memory,
             "lines-left-out" = missing,
             "request stats"
         );
+    }
+}
+
+impl Report {
+    /// Describes a call of the client that this thread is serving.
+    pub fn new(
+        watch: Stopwatch,
+        summary: Summary,
+        outcome: &Result<Response, Failure>,
+        omitted: Option<&OmittedPairs>,
+    ) -> Self {
+        let omitted = omitted.map_or(0, |omitted| omitted.size().1);
+        let size = measure(outcome).map(|(count, bytes)| (count, bytes + omitted));
+        let ranges =
+            if let Ok(Response::Txn(found)) = outcome { Some(found.ranges()) } else { None };
+        let failure = outcome.as_ref().err().copied();
+        Self { watch, summary, remote: REMOTE.get(), ranges, size, failure }
+    }
+
+    /// Starts the report of a RangeStream.
+    pub fn of_stream(summary: Summary) -> Self {
+        let (watch, remote) = (Stopwatch::new(), REMOTE.get());
+        Self { watch, summary, remote, ranges: None, size: None, failure: None }
+    }
+
+    /// Adds the time that reading a page took, and its error.
+    pub fn add_step(&mut self, watch: &Stopwatch, failure: Option<Failure>) {
+        self.watch.parts.iter_mut().zip(watch.parts).for_each(|(part, more)| *part += more);
+        self.failure = failure;
+    }
+
+    /// Adds a page of so many key-values and bytes.
+    pub fn add_page(&mut self, pairs: usize, bytes: usize) {
+        let (count, size) = self.size.unwrap_or_default();
+        self.size = Some((count + pairs, size + bytes));
+    }
+
+    /// Adds the time that loading its values took while the response was sent.
+    pub fn add_load_time(&mut self, time: Duration) {
+        self.watch.parts[Part::Store as usize] += time;
+    }
+
+    /// Returns the times of a range, and whether it succeeded.
+    pub fn of_range(&self) -> Option<(&Stopwatch, bool)> {
+        (self.summary.method == Some(Method::Range))
+            .then_some((&self.watch, self.failure.is_none()))
+    }
+
+    /// Of key-values, only their number and size.
+    fn describe(&self) -> String {
+        match (&self.failure, self.ranges, self.size) {
+            (Some(failure), ..) => failure.status().1.to_string(),
+            (None, Some(ranges), Some((_, size))) => format!("responses:{ranges} size:{size}"),
+            (None, None, Some((count, size))) => {
+                format!("range_response_count:{count} size:{size}")
+            }
+            (None, _, None) => String::new(),
+        }
     }
 }
 
@@ -250,7 +313,7 @@ impl Stopwatch {
     /// Begins now.
     pub fn new() -> Self {
         let now = Instant::now();
-        Self { begin: now, last: now, parts: [Duration::ZERO; 3] }
+        Self { begin: now, last: now, parts: [Duration::ZERO; 4] }
     }
 
     /// What has passed since the last call belongs to this part. Returns how long that was.
@@ -260,6 +323,10 @@ impl Stopwatch {
         self.parts[part as usize] += took;
         self.last = now;
         took
+    }
+
+    fn total(&self) -> Duration {
+        self.parts.iter().sum()
     }
 
     /// How long a part has taken so far.
@@ -289,21 +356,6 @@ impl ApplyClock {
 
 fn name(method: Option<Method>) -> &'static str {
     method.map_or("", |method| METHODS[method as usize].1)
-}
-
-/// Of pairs, only their number and size.
-fn describe(outcome: &Result<Response, Failure>) -> String {
-    match outcome {
-        Ok(Response::Range(found)) => {
-            let size = found.encoded_len(Some(ResponseHeader::default()));
-            format!("range_response_count:{} size:{size}", found.pairs())
-        }
-        Ok(Response::Txn(found)) => {
-            format!("responses:{} size:{}", found.ranges(), found.encoded_len(found.header))
-        }
-        Ok(_) => String::new(),
-        Err(failure) => failure.status().1.to_string(),
-    }
 }
 
 /// The pairs that a request has read or deleted, and the bytes of the answer; none without keys.

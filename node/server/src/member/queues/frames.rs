@@ -23,11 +23,19 @@ const PREFIX: usize = 5;
 #[derive(Debug)]
 pub struct Chunk {
     /// What goes to the client.
-    pub bytes: Bytes,
+    pub content: Content,
     /// What the hub counts: all but the prefixes of gRPC.
     pub weight: usize,
     /// How many events end in it.
     pub events: usize,
+}
+
+/// The content of a chunk.
+#[derive(Debug)]
+pub enum Content {
+    Bytes(Bytes),
+    /// A message with values to load, which is encoded when the client is ready for it.
+    Lazy(Box<Message>),
 }
 
 /// Messages as gRPC frames.
@@ -37,7 +45,8 @@ pub fn chunks<'a>(messages: impl Iterator<Item = &'a Message> + Clone) -> Vec<Ch
         let shared: usize = message.segments().iter().filter(long).map(Bytes::len).sum();
         PREFIX + message.encoded_len() - shared
     };
-    let mut chunks = Chunks::with_room(messages.clone().map(size).sum());
+    let mut chunks =
+        Chunks::with_room(messages.clone().filter(|it| !it.omits_values()).map(size).sum());
     messages.for_each(|message| chunks.add(message));
     chunks.close();
     chunks.done
@@ -61,6 +70,11 @@ impl Chunks {
 
     fn add(&mut self, message: &Message) {
         let len = message.encoded_len();
+        if message.omits_values() {
+            self.close();
+            let content = Content::Lazy(Box::new(message.clone()));
+            return self.done.push(Chunk { content, weight: len, events: message.event_count() });
+        }
         self.open.put_u8(0);
         self.open.put_u32(u32::try_from(len).expect("a message is below 4 GiB"));
         self.prefixes += PREFIX;
@@ -71,7 +85,8 @@ impl Chunks {
                 self.events += 1;
             } else {
                 self.close();
-                self.done.push(Chunk { bytes: event.clone(), weight: event.len(), events: 1 });
+                let content = Content::Bytes(event.clone());
+                self.done.push(Chunk { content, weight: event.len(), events: 1 });
             }
         }
     }
@@ -83,6 +98,6 @@ impl Chunks {
         let bytes = Bytes::from(std::mem::take(&mut self.open));
         let weight = bytes.len() - std::mem::take(&mut self.prefixes);
         let events = std::mem::take(&mut self.events);
-        self.done.push(Chunk { bytes, weight, events });
+        self.done.push(Chunk { content: Content::Bytes(bytes), weight, events });
     }
 }

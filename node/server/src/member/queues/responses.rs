@@ -19,16 +19,16 @@ use std::mem;
 use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_core::request::Answer;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::unix::pipe::Receiver;
 use tokio::sync::oneshot;
 
+use super::waiters::Reply;
 use crate::error::ErrorKind;
 use crate::supervisor::fail;
 
 /// An answer, and who gets it.
-type Delivery = (oneshot::Sender<Answer>, Answer);
+type Delivery = (oneshot::Sender<Reply>, Reply);
 
 /// Answers that a task of the runtime is to deliver.
 pub struct AnswerQueue {
@@ -98,13 +98,15 @@ mod tests {
     use std::sync::Arc;
     use std::thread;
 
+    use quorate_core::request::Answer;
+
     use super::*;
 
-    fn asked(answers: &AnswerQueue, number: usize) -> Vec<oneshot::Receiver<Answer>> {
+    fn asked(answers: &AnswerQueue, number: usize) -> Vec<oneshot::Receiver<Reply>> {
         let (deliveries, waiting) = (0..number)
             .map(|_| {
                 let (waiter, waiting) = oneshot::channel();
-                ((waiter, Answer::Readable), waiting)
+                ((waiter, (Answer::Readable, None)), waiting)
             })
             .unzip();
         answers.put(deliveries);
@@ -122,11 +124,11 @@ mod tests {
         tokio::spawn(async move { other.deliver(wakeup).await });
         let late = thread::spawn(move || (0..1000).flat_map(|n| asked(&answers, n % 3)).collect());
         for answer in waiting {
-            assert_eq!(answer.await, Ok(Answer::Readable));
+            assert_eq!(answer.await.map(|reply| reply.0), Ok(Answer::Readable));
         }
         let late: Vec<_> = late.join().unwrap();
         for answer in late {
-            assert_eq!(answer.await, Ok(Answer::Readable));
+            assert_eq!(answer.await.map(|reply| reply.0), Ok(Answer::Readable));
         }
     }
 }

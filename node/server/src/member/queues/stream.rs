@@ -16,19 +16,24 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryFutureExt};
 use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Frame};
 use quorate_common::metrics::values::Gauge;
+use quorate_core::store::{self, LazyMessage, PIECE_BYTES};
 use quorate_core::watch::{Message, StreamId, WatchInput};
 use tokio::task::AbortHandle;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::frames::{self, Chunk};
-use crate::member::threads::hub::{HubTask, LEAST_QUEUE, Watchers};
+use super::frames::{self, Chunk, Content};
+use crate::member::Member;
+use crate::member::threads::hub::{HubTask, LEAST_QUEUE};
+use crate::responses::{Failing, Pieces, Ticket, framed};
 
 /// From so many waiting bytes on, the hub is told at once what was taken.
 const PRESSED: usize = LEAST_QUEUE / 2;
@@ -52,6 +57,8 @@ struct State {
     /// Whether that was sent.
     ended: bool,
     waker: Option<Waker>,
+    /// The pins of the messages that are being sent.
+    pins: Vec<store::Pin>,
 }
 
 impl StreamQueue {
@@ -82,6 +89,18 @@ impl StreamQueue {
         wake(state);
     }
 
+    /// Lets compaction remove the values that are still to be loaded. Returns whether any were pinned.
+    pub fn unpin(&self) -> bool {
+        let mut state = self.lock();
+        let mut pins = std::mem::take(&mut state.pins);
+        for chunk in &mut state.chunks {
+            if let Content::Lazy(message) = &mut chunk.content {
+                pins.extend(message.take_pin());
+            }
+        }
+        !pins.is_empty()
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -99,6 +118,21 @@ fn events<'a>(chunks: impl IntoIterator<Item = &'a Chunk>) -> u64 {
 }
 
 impl State {
+    /// Takes the messages with values to load that follow `first`, so that they share a load.
+    fn take_lazy(&mut self, first: Message, sum: &mut (usize, usize)) -> Vec<Message> {
+        let mut messages = vec![first];
+        while let Some(Chunk { content: Content::Lazy(message), weight, events }) =
+            self.chunks.pop_front_if(|next| {
+                matches!(next.content, Content::Lazy(_)) && sum.0 + next.weight <= PIECE_BYTES
+            })
+        {
+            messages.push(*message);
+            *sum = (sum.0 + weight, sum.1 + events);
+        }
+        self.pins.extend(messages.iter_mut().filter_map(Message::take_pin));
+        messages
+    }
+
     /// There is no chunk: the end of the stream, or nothing yet.
     fn poll_end(
         &mut self,
@@ -125,38 +159,71 @@ fn wake(mut state: MutexGuard<'_, State>) {
     }
 }
 
-/// The body of the answer to a watch call. Dropped, it closes the stream.
+/// The response body of a watch stream. Dropping it closes the stream.
 pub struct WatchBody {
-    /// Which stream.
-    pub stream: StreamId,
-    /// Its queue.
-    pub queue: Arc<StreamQueue>,
-    /// The hub that is told what was taken, and of the end.
-    pub watchers: Arc<Watchers>,
-    /// The task that reads the client's requests, the other half of the stream; none, if the member
-    /// itself watches.
-    pub listener: Option<AbortHandle>,
+    member: Arc<Member>,
+    stream: StreamId,
+    queue: Arc<StreamQueue>,
+    /// The task that reads the client's requests, and the client's reservation. `None` if the
+    /// member itself watches.
+    client: Option<(AbortHandle, Arc<Ticket>)>,
+    /// The pieces of the messages whose values are being loaded.
+    loading: Option<BoxStream<'static, Result<Bytes, Status>>>,
 }
 
 impl WatchBody {
-    /// In tonic's type.
+    pub fn new(member: Arc<Member>, stream: StreamId, queue: Arc<StreamQueue>) -> Self {
+        Self { member, stream, queue, client: None, loading: None }
+    }
+
+    pub fn for_client(mut self, listener: AbortHandle, ticket: Arc<Ticket>) -> Self {
+        self.client = Some((listener, ticket));
+        self
+    }
+
     pub fn into_body(self) -> Body {
         Body::new(self.map_err(|never| match never {}))
     }
-}
 
-impl HttpBody for WatchBody {
-    type Data = Bytes;
-    type Error = Infallible;
+    fn ticket(&self) -> Option<Arc<Ticket>> {
+        self.client.as_ref().map(|(_, ticket)| Arc::clone(ticket))
+    }
 
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
+    fn load(&self, messages: Vec<Message>) -> BoxStream<'static, Result<Bytes, Status>> {
+        let (member, ticket) = (Arc::clone(&self.member), self.ticket());
+        let pieces = async move {
+            if let Some(ticket) = ticket {
+                let acquired =
+                    ticket.acquire(messages.iter().map(Message::lazy_memory).sum()).await;
+                acquired.map_err(|canceled| Failing::Retryable.status(canceled))?;
+            }
+            let mut all = LazyMessage::default();
+            for message in messages {
+                all.append(framed(message.to_lazy()).expect("the hub limits its length"));
+            }
+            Ok::<_, Status>(Pieces::new(member, all, Failing::Retryable).into_stream())
+        };
+        pieces.try_flatten_stream().boxed()
+    }
+
+    /// Takes the next chunk. It is pending without a waker if that has started a load.
+    fn poll_queue(
+        &mut self,
+        context: &Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let mut state = self.queue.lock();
-        let Some(Chunk { bytes, weight, events }) = state.chunks.pop_front() else {
+        let Some(Chunk { content, weight, events }) = state.chunks.pop_front() else {
             return state.poll_end(context);
         };
+        let mut sum = (weight, events);
+        let polled = match content {
+            Content::Bytes(bytes) => Poll::Ready(Some(Ok(Frame::data(bytes)))),
+            Content::Lazy(message) => {
+                self.loading = Some(self.load(state.take_lazy(*message, &mut sum)));
+                Poll::Pending
+            }
+        };
+        let (weight, events) = sum;
         let pressed = state.waiting >= PRESSED;
         state.waiting -= weight;
         state.taken += weight;
@@ -168,16 +235,49 @@ impl HttpBody for WatchBody {
         self.queue.pending.sub(events as u64);
         if taken > 0 {
             let drained = WatchInput::Drained { stream: self.stream, bytes: taken };
-            self.watchers.inbox.push(HubTask::Input(drained));
+            self.member.watchers.inbox.push(HubTask::Input(drained));
         }
-        Poll::Ready(Some(Ok(Frame::data(bytes))))
+        polled
+    }
+}
+
+impl HttpBody for WatchBody {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        loop {
+            if let Some(loading) = &mut self.loading {
+                match ready!(loading.poll_next_unpin(context)) {
+                    Some(Ok(piece)) => return Poll::Ready(Some(Ok(Frame::data(piece)))),
+                    // Later events must not follow the gap.
+                    Some(Err(status)) => {
+                        self.loading = Some(stream::empty().boxed());
+                        self.queue.lock().ended = true;
+                        return Poll::Ready(Some(Ok(Frame::trailers(trailers(&status)))));
+                    }
+                    None if self.queue.lock().ended => return Poll::Ready(None),
+                    None => self.loading = None,
+                }
+                self.queue.lock().pins.clear();
+                self.ticket().inspect(|ticket| ticket.shrink(0));
+            }
+            let polled = self.poll_queue(context);
+            if self.loading.is_none() {
+                return polled;
+            }
+        }
     }
 }
 
 impl Drop for WatchBody {
     fn drop(&mut self) {
-        self.listener.iter().for_each(AbortHandle::abort);
-        self.watchers.inbox.push(HubTask::Input(WatchInput::Close(self.stream)));
+        self.client.iter().for_each(|(listener, _)| listener.abort());
+        self.queue.unpin();
+        self.member.watchers.inbox.push(HubTask::Input(WatchInput::Close(self.stream)));
     }
 }
 

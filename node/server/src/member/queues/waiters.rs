@@ -12,6 +12,7 @@ use quorate_core::api::Unavailable;
 use quorate_core::member::Input;
 use quorate_core::request::Answer;
 use quorate_core::router::{self, WaitLimits};
+use quorate_core::store::OmittedPairs;
 use quorate_core::types::{NodeId, RequestId};
 use tokio::sync::{oneshot, watch};
 
@@ -29,7 +30,10 @@ pub enum By {
     Thread,
 }
 
-type Table = router::Waiters<oneshot::Sender<Answer>>;
+/// A result, and the key-values that it omits.
+pub type Reply = (Answer, Option<Box<OmittedPairs>>);
+
+type Table = router::Waiters<oneshot::Sender<Reply>>;
 
 /// The table.
 pub struct Waiters {
@@ -47,7 +51,9 @@ pub struct Waiters {
 pub struct PendingRequest<'a> {
     id: RequestId,
     answered: bool,
-    answer: oneshot::Receiver<Answer>,
+    answer: oneshot::Receiver<Reply>,
+    /// The key-values that the result omits, once it has arrived.
+    pub omitted: Option<Box<OmittedPairs>>,
     all: &'a Waiters,
 }
 
@@ -91,7 +97,7 @@ impl Waiters {
         let id = table.id();
         table.wait(id, bytes, sender)?;
         drop(table);
-        Ok(PendingRequest { id, answered: false, answer, all: self })
+        Ok(PendingRequest { id, answered: false, answer, omitted: None, all: self })
     }
 
     /// Waits until the member is ready, if there is room to wait.
@@ -114,7 +120,7 @@ impl Waiters {
             return Ok(None);
         }
         let id = table.wait_until_ready(sender)?;
-        Ok(Some(PendingRequest { id, answered: false, answer, all: self }))
+        Ok(Some(PendingRequest { id, answered: false, answer, omitted: None, all: self }))
     }
 
     /// Answers the requests that are in the table. Others were given up, or another member's.
@@ -124,12 +130,25 @@ impl Waiters {
 
     /// The same, where it matters who does it.
     pub fn answer_by(&self, by: By, answers: Vec<(RequestId, Answer)>) {
+        self.answer_omitting(by, answers, Vec::new());
+    }
+
+    /// The same for results that omit key-values.
+    pub fn answer_omitting(
+        &self,
+        by: By,
+        answers: Vec<(RequestId, Answer)>,
+        mut omitted: Vec<(RequestId, OmittedPairs)>,
+    ) {
         if answers.is_empty() {
             return;
         }
         let mut found = Vec::with_capacity(answers.len());
         let mut table = self.lock();
-        table.settle(answers, |_, waiter, answer| found.push((waiter, answer)));
+        table.settle(answers, |id, waiter, answer| {
+            let position = omitted.iter().position(|(other, _)| *other == id);
+            found.push((waiter, (answer, position.map(|at| Box::new(omitted.swap_remove(at).1)))));
+        });
         self.ready.store(table.is_ready(), Ordering::Relaxed);
         let waiting = table.len() + found.len();
         drop(table);
@@ -181,7 +200,9 @@ impl PendingRequest<'_> {
     pub async fn answer(&mut self) -> Answer {
         let answer = (&mut self.answer).await;
         self.answered = true;
-        answer.unwrap_or(Answer::Failed(Unavailable::Stopped))
+        let (answer, omitted) = answer.unwrap_or((Answer::Failed(Unavailable::Stopped), None));
+        self.omitted = omitted;
+        answer
     }
 }
 

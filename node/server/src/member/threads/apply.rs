@@ -6,7 +6,8 @@
 //!                                                        --> index    --> consensus
 //!                                                        --> rows, gathered --> storage thread
 //! ```
-//! Readers get the lock between steps, even within a large entry. Evicted values are loaded there too.
+//! Readers get the lock between steps, even within a large entry. The few evicted values that
+//! an entry's result depends on are loaded there too.
 //!
 //! To wake the thread takes longer than to apply a put. So while it sleeps, whoever drives consensus applies
 //! brief entries in its place (core's `are_brief`).
@@ -39,6 +40,7 @@ use quorate_core::types::{LogId, RequestId};
 use quorate_core::watch::WatchInput;
 
 use super::hub::HubTask;
+use super::loader::Loader;
 use super::snapshots::Snapshots;
 use super::storage::Task;
 use crate::backend::attach_snapshot;
@@ -55,8 +57,11 @@ use crate::supervisor::PanicGuard;
 const CHUNK: usize = 64;
 /// Keys, or KiB of values, that are processed meanwhile.
 const STEP: usize = 1000;
-/// The bytes of evicted values that one entry loads for watchers, before they are left to catch up.
-const EVENT_BYTES: usize = 16 << 20;
+/// The bytes of cached values that the response to an entry holds, and its events. Their clients
+/// load the others, so apply never waits for them.
+const INLINE_BYTES: usize = 32 << 10;
+/// Bounds the references of one response, far above the 4 GiB that gRPC can send.
+const RESPONSE_BYTES: usize = (u32::MAX as usize).saturating_mul(4);
 /// How long rows are gathered into a batch, if they do not fill it before.
 const BATCH_AGE: Duration = Duration::from_secs(3);
 
@@ -104,6 +109,11 @@ pub struct ApplyThread {
     pub cache_bytes: u64,
     /// When the next replaced pairs are archived.
     pub archiving: Option<Instant>,
+    /// The values for the hash of a compaction, or `None` while they are loaded.
+    pub hash_values: Option<Values>,
+    pub hash_loader: Loader,
+    /// The origin of the times that [`store::Held`] gets.
+    pub started: Instant,
     /// To the storage thread. When it cannot keep up, applying waits.
     pub tasks: SyncSender<Task>,
 }
@@ -116,6 +126,8 @@ pub enum Work {
     Install(LogId),
     /// There are replaced pairs that the durable copy has, too.
     Archive,
+    /// The values for the hash of a compaction are loaded.
+    Hash,
 }
 
 /// The apply thread, as consensus sees it.
@@ -194,7 +206,7 @@ impl ApplyThread {
                     self.queue.push_front(Work::Apply(entries));
                 }
             }
-            other @ (Work::Install(_) | Work::Archive) => self.queue.push_front(other),
+            other @ (Work::Install(_) | Work::Archive | Work::Hash) => self.queue.push_front(other),
         }
         let is_idle = self.queue.is_empty() && !self.image.is_full();
         self.until().filter(|_| self.rows_due.is_some() && is_idle)
@@ -215,6 +227,7 @@ impl ApplyThread {
             match work {
                 Work::Apply(entries) => self.apply_all(&entries),
                 Work::Archive => self.archiving = Some(Instant::now()),
+                Work::Hash => self.sweep_due = Some(Instant::now()),
                 Work::Install(snapshot) => {
                     self.install(snapshot);
                     self.sweep_due = Some(Instant::now());
@@ -288,9 +301,9 @@ impl ApplyThread {
         clock.locked();
         let mut clock = self.clock.take().unwrap_or(clock);
         self.applier.budget = STEP;
-        self.applier.response_bytes = member.responses.available();
-        self.applier.event_bytes =
-            if member.watchers.backlog().is_open() { EVENT_BYTES } else { 0 };
+        (self.applier.response_bytes, self.applier.inline_bytes) =
+            (RESPONSE_BYTES, Some(INLINE_BYTES));
+        self.applier.event_bytes = if member.watchers.backlog().is_open() { usize::MAX } else { 0 };
         let is_awaited = |id| member.waiters.is_own(id);
         let chunk = &entries[..entries.len().min(CHUNK)];
         let step = self.applier.step(&mut store, chunk, is_awaited, |entry, done| {
@@ -357,10 +370,13 @@ impl ApplyThread {
             self.member.watchers.inbox.push(HubTask::Input(auth));
         }
         if let Some(changes) = changes {
+            if !step.omitted_previous.is_empty() {
+                self.member.watchers.inbox.push(HubTask::Omitted(step.omitted_previous));
+            }
             self.member.watchers.inbox.push(HubTask::Input(changes));
         }
         self.count(&effects.answers);
-        self.member.waiters.answer_by(by, effects.answers);
+        self.member.waiters.answer_omitting(by, effects.answers, step.omitted_pairs);
         self.image.push(effects.rows);
         if !effects.v2.is_empty() {
             effects.v2.iter().for_each(|done| self.member.v2_counts.note_change(*done));
@@ -380,14 +396,28 @@ impl ApplyThread {
         }
     }
 
+    /// Takes a step of the hash that precedes removal. Returns when the next one is due, if any is.
+    /// Another thread loads its values, so that entries never wait for those reads.
+    fn hash(&mut self) -> Option<Instant> {
+        // The loader wakes this thread sooner.
+        let while_loading = Some(Instant::now() + PINNED_PAUSE);
+        let Some(mut values) = self.hash_values.take().or_else(|| self.hash_loader.take()) else {
+            return while_loading;
+        };
+        let continues = self.member.store_mut().hash_compaction_with(SWEEP, &mut values);
+        if values.is_waiting() {
+            let work = Arc::clone(&self.work);
+            self.hash_loader.load(values, "hash-loader", move || work.push(Work::Hash));
+            return while_loading;
+        }
+        self.hash_values = Some(Values::deferred());
+        continues.then(|| Instant::now() + HASH_PAUSE)
+    }
+
     /// Takes one step of removal; returns when the next one is due.
     fn sweep(&mut self) -> Option<Instant> {
-        let mut values = Values::deferred();
-        while self.member.store_mut().hash_compaction_with(SWEEP, &mut values) {
-            if !values.is_waiting() {
-                return Some(Instant::now() + HASH_PAUSE);
-            }
-            values.load();
+        if let Some(due) = self.hash() {
+            return Some(due);
         }
         let mut store = self.member.store_mut();
         let begin = Instant::now();
@@ -395,6 +425,8 @@ impl ApplyThread {
         let removed = store.removed();
         self.member.space.note(&store);
         drop(store);
+        let (is_blocked, now) = (swept.left == Left::Pinned, self.started.elapsed());
+        self.member.update_held(|held| held.note_blocked(is_blocked, now));
         let is_over = matches!(swept.left, Left::Nothing);
         let compaction = self.sweeping.take_if(|_| is_over);
         self.member.metrics.keys.count_sweep(swept.rows.len(), begin.elapsed(), compaction);

@@ -14,7 +14,6 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -22,7 +21,7 @@ use quorate_common::clock::{TICK, passed};
 use quorate_common::metrics::values::Gauge;
 use quorate_core::actors::{BACKLOG_BYTES, Backlog, Dispatch, Load, StoreAccess, Watching};
 use quorate_core::api::Subject;
-use quorate_core::store::Values;
+use quorate_core::store::{OmittedPrevious, Values};
 use quorate_core::types::{Term, Ticks};
 use quorate_core::wal::Identity;
 use quorate_core::watch::{
@@ -30,11 +29,10 @@ use quorate_core::watch::{
 };
 use tonic::Status;
 
-use crate::error::ErrorKind;
+use super::loader::Loader;
 use crate::member::Member;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::member::queues::stream::StreamQueue;
-use crate::supervisor::{fail, spawn};
 
 /// Requests of clients that may wait for the hub.
 const INBOX: usize = 65_536;
@@ -52,6 +50,8 @@ const REQUESTS: usize = 16_384;
 const MESSAGE: usize = 256 << 10;
 /// Changes, and KiB, that are read while the store is locked once, for watchers that catch up.
 const FETCH: usize = 1000;
+/// Bytes of previous values that such a read holds. Each stream loads the others for itself.
+const FETCH_PREVIOUS: usize = 2 << 20;
 /// Watchers that catch up together, with the same changes.
 const WATCHERS_PER_STEP: usize = 512;
 
@@ -62,6 +62,8 @@ pub enum HubTask {
     Open(StreamId, Arc<StreamQueue>, bool, Subject),
     /// Hand this to the hub.
     Input(WatchInput),
+    /// The previous values that the next published changes omit.
+    Omitted(OmittedPrevious),
     /// Look at leader and store: they may have changed.
     Wake,
 }
@@ -144,8 +146,8 @@ pub struct HubThread {
     leader: (Term, bool),
     /// When the last whole tick ended.
     clock: Instant,
-    /// The thread that loads old values, once a watcher has needed one.
-    loader: Option<(Sender<Values>, Receiver<Values>)>,
+    /// Loads old values for watchers that catch up.
+    loader: Loader,
 }
 
 impl HubThread {
@@ -161,7 +163,7 @@ impl HubThread {
             inputs: VecDeque::new(),
             leader: (Term::default(), false),
             clock: Instant::now(),
-            loader: None,
+            loader: Loader::default(),
         }
     }
 
@@ -179,17 +181,15 @@ impl HubThread {
             // First, for whether a stream that needs a leader may open depends on the present one.
             self.note_time_and_leader();
             tasks.drain(..).for_each(|task| self.accept(task));
-            if let Some(values) =
-                self.loader.as_ref().and_then(|(_, loaded)| loaded.try_recv().ok())
-            {
+            if let Some(values) = self.loader.take() {
                 self.watching.loaded(values);
             }
             let Dispatch { messages, endings, taken, more: left } =
                 self.watching.drain(&mut self.inputs, &*member);
             (more, has_rest) = (left, !self.inputs.is_empty());
             if let Some(values) = self.watching.take_load() {
-                // This fails only if the member is stopping.
-                let _ = self.loader.get_or_insert_with(|| start_loader(&member)).0.send(values);
+                let watchers = Arc::clone(&member.watchers);
+                self.loader.load(values, "hub-loader", move || watchers.inbox.push(HubTask::Wake));
             }
             self.send(messages);
             endings.into_iter().for_each(|(stream, why)| self.end(stream, why));
@@ -233,6 +233,7 @@ impl HubThread {
                 }
                 self.inputs.push_back(input);
             }
+            HubTask::Omitted(omitted) => self.watching.add_omitted(omitted),
             HubTask::Wake => {}
         }
     }
@@ -254,7 +255,7 @@ impl HubThread {
         messages.sort_by_key(|(stream, _)| *stream);
         let mut events = 0;
         for of_stream in messages.chunk_by(|(a, _), (b, _)| a == b) {
-            events += of_stream.iter().map(|(_, message)| message.segments().len()).sum::<usize>();
+            events += of_stream.iter().map(|(_, message)| message.event_count()).sum::<usize>();
             let stream = of_stream[0].0;
             // None: the client has gone in the meantime.
             let Some(queue) = self.queues.get(&stream) else { continue };
@@ -288,21 +289,6 @@ impl HubThread {
     }
 }
 
-/// Starts a thread that loads values and wakes the hub, until its sender is dropped.
-fn start_loader(member: &Arc<Member>) -> (Sender<Values>, Receiver<Values>) {
-    let ((request, requested), (reply, loaded)) = (channel::<Values>(), channel());
-    let watchers = Arc::clone(&member.watchers);
-    let started = spawn("hub-loader", move || {
-        for mut values in requested {
-            values.load();
-            let _ = reply.send(values);
-            watchers.inbox.push(HubTask::Wake);
-        }
-    });
-    started.unwrap_or_else(|error| fail(ErrorKind::System, error));
-    (request, loaded)
-}
-
 impl StoreAccess for Member {
     fn now(&self) -> [WatchInput; 2] {
         (*self.store()).now()
@@ -313,6 +299,6 @@ impl StoreAccess for Member {
     }
 
     fn read_with(&self, fetch: Fetch, audience: &Audience<'_>, values: &mut Values) -> Fetched {
-        fetch.read_with(|| self.store(), audience, self.response_bytes, values)
+        fetch.read_omitting(|| self.store(), audience, FETCH_PREVIOUS, values)
     }
 }

@@ -14,7 +14,8 @@ pub mod apply;
 pub mod closer;
 pub mod consensus;
 pub mod hub;
-pub mod preallocate;
+pub mod loader;
+mod preallocate;
 mod reclaim;
 pub mod snapshots;
 mod storage;
@@ -219,7 +220,10 @@ impl Parts {
             clock: None,
             snap,
             cache_bytes,
+            started: Instant::now(),
             archiving: None,
+            hash_values: Some(Values::deferred()),
+            hash_loader: loader::Loader::default(),
             snapshots,
             tasks,
         }));

@@ -1,4 +1,7 @@
-//! Released constructors that take a planted bug, and ignore it.
+//! Released items that this crate no longer uses.
+
+#[allow(deprecated)]
+pub mod response_budget;
 
 use alloc::vec::Vec;
 

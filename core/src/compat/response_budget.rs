@@ -1,8 +1,4 @@
-//! Bounds the memory of large responses, from their first step until the client has read them.
-//!
-//! A request of a few bytes can have a response of gigabytes, and its client need never read it.
-//! Large responses therefore share a budget, and fail immediately when it is exhausted. Small ones
-//! are exempt, so that other clients are still served.
+//! The response budget of 0.3.0, which rejects a large response instead of making it wait.
 
 use alloc::sync::Arc;
 use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -13,10 +9,12 @@ use crate::api::Unavailable;
 const SMALL: usize = 256 << 10;
 
 /// The memory that large responses may still take. Clones share it.
+#[deprecated(since = "0.4.0", note = "use `ResponseMemory`")]
 #[derive(Clone, Debug)]
 pub struct ResponseBudget(Arc<AtomicUsize>);
 
 /// The memory of one response, which returns to the budget on drop.
+#[deprecated(since = "0.4.0", note = "use `ResponseMemory`")]
 #[derive(Debug, Default)]
 pub struct Reservation(Option<(ResponseBudget, usize)>);
 

@@ -1,0 +1,342 @@
+//! Shares the memory for responses between connections, from a read's first step until its client
+//! has received the last byte.
+//!
+//! ```text
+//!   reserve --fits--> held --release--> the next waiting response
+//!      '-----> waits, holding nothing     '-- or canceled, if its client stalls while others wait
+//! ```
+//!
+//! Small and large responses have separate pools, so a small one never queues behind a large one.
+//! Canceling a large response frees all but the bytes that the transport has buffered. Those, like
+//! small responses, stay until the client reads or disconnects, so they count in the small pool.
+//!
+//! Invariants:
+//! - RM1. A waiting response holds no reservation, so responses never wait for each other in a cycle.
+//! - RM2. Large responses are admitted in arrival order, except that a connection above its share
+//!   yields to other connections that wait.
+//! - RM3. Each connection may hold `small` bytes in the small pool, whatever the others hold.
+//! - RM4. A response is canceled only after `stall_timeout` without progress, and only if another
+//!   one waits for its memory or its own client is what it waits for.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::mem;
+
+use crate::types::Ticks;
+
+/// The limits of [`ResponseMemory`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct ResponseLimits {
+    /// The bytes that large responses share. Small ones share another quarter of that.
+    pub capacity: usize,
+    /// The maximum size of a small response.
+    pub small: usize,
+    /// How long a client may accept nothing while other responses wait.
+    pub stall_timeout: Ticks,
+    /// How long a client may accept nothing while the removal of compacted history waits.
+    pub pin_timeout: Ticks,
+}
+
+/// Identifies a response. Never reused.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct ResponseId(u64);
+
+/// What the driver must do with a response.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum ResponseAction {
+    /// Continue it: it has the memory that it waited for.
+    Resume,
+    /// Drop everything that it holds, and fail it.
+    Cancel,
+    /// Stop protecting its values from compaction.
+    Unpin,
+}
+
+/// The reservations of one member's responses.
+#[derive(Debug)]
+pub struct ResponseMemory {
+    limits: ResponseLimits,
+    responses: BTreeMap<ResponseId, Response>,
+    connections: BTreeMap<u64, Connection>,
+    total: ByPool<usize>,
+    /// The connections that hold or wait for memory of the large pool.
+    sharing: usize,
+    /// The connections with responses that wait for each pool.
+    queued: ByPool<BTreeSet<u64>>,
+    waiting: usize,
+    actions: Vec<(ResponseId, ResponseAction)>,
+    /// Numbers responses, and their places in the queues.
+    last: u64,
+}
+
+#[derive(Debug)]
+struct Response {
+    connection: u64,
+    state: State,
+    /// The time since it began to wait, or since its client last accepted bytes.
+    idle: Ticks,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum State {
+    Holds(usize),
+    /// The bytes, and its place in the queues.
+    Waits(usize, u64),
+    /// The bytes that remain in the transport.
+    Canceled(usize),
+}
+
+#[derive(Debug, Default)]
+struct Connection {
+    responses: usize,
+    held: ByPool<usize>,
+    /// Its waiting responses and their sizes, by place. Each connection has its own queues, so
+    /// that the length of one does not slow down the others.
+    queues: ByPool<BTreeMap<u64, (ResponseId, usize)>>,
+}
+
+#[derive(Debug, Default)]
+struct ByPool<T> {
+    small: T,
+    large: T,
+}
+
+impl ResponseLimits {
+    /// A response up to this size needs no reservation: its request takes as much memory.
+    pub const EXEMPT: usize = 8 << 10;
+
+    /// The server's limits for `capacity` bytes.
+    #[must_use]
+    pub const fn new(capacity: usize) -> Self {
+        let (stall_timeout, pin_timeout) = (Ticks::from_millis(10_000), Ticks::from_millis(60_000));
+        Self { capacity, small: 256 << 10, stall_timeout, pin_timeout }
+    }
+}
+
+impl ResponseMemory {
+    /// Creates an empty budget.
+    #[must_use]
+    pub fn new(limits: ResponseLimits) -> Self {
+        Self {
+            limits,
+            responses: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            total: ByPool::default(),
+            sharing: 0,
+            queued: ByPool::default(),
+            waiting: 0,
+            actions: Vec::new(),
+            last: 0,
+        }
+    }
+
+    /// Returns the reserved bytes.
+    #[must_use]
+    pub fn reserved(&self) -> usize {
+        self.total.small + self.total.large
+    }
+
+    /// Returns the number of responses that wait.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.waiting
+    }
+
+    /// Registers a response that holds nothing yet.
+    pub fn open(&mut self, connection: u64) -> ResponseId {
+        self.last += 1;
+        let response = Response { connection, state: State::Holds(0), idle: Ticks(0) };
+        self.responses.insert(ResponseId(self.last), response);
+        self.connections.entry(connection).or_default().responses += 1;
+        ResponseId(self.last)
+    }
+
+    /// Grows a reservation to at least `bytes`. If this returns false, the response has lost its
+    /// reservation (RM1), and waits for [`ResponseAction::Resume`] or [`ResponseAction::Cancel`].
+    pub fn reserve(&mut self, id: ResponseId, bytes: usize) -> bool {
+        let State::Holds(held) = self.responses[&id].state else { return false };
+        if bytes <= held {
+            return true;
+        }
+        let ResponseLimits { capacity, small, .. } = self.limits;
+        if held > small && (held >= capacity / 2 || self.total.large + bytes - held <= capacity) {
+            self.set(id, State::Holds(bytes));
+            return true;
+        }
+        // Doubling bounds how often a growing read starts over.
+        let bytes = if held > small { bytes.max(2 * held) } else { bytes };
+        self.last += 1;
+        self.set(id, State::Waits(bytes, self.last));
+        self.admit(self.responses[&id].connection);
+        let resumed = self.actions.iter().rposition(|it| *it == (id, ResponseAction::Resume));
+        resumed.map(|position| self.actions.remove(position)).is_some()
+    }
+
+    /// Shrinks a reservation to at most `bytes`.
+    pub fn shrink(&mut self, id: ResponseId, bytes: usize) {
+        let Response { connection, state, .. } = self.responses[&id];
+        if matches!(state, State::Holds(held) if held > bytes) {
+            self.set(id, State::Holds(bytes));
+            self.admit(connection);
+        }
+    }
+
+    /// Forgets a response that was sent or dropped.
+    pub fn close(&mut self, id: ResponseId) {
+        self.set(id, State::Holds(0));
+        let Response { connection, .. } = self.responses.remove(&id).expect("it was just set");
+        self.actions.retain(|(other, _)| *other != id);
+        self.admit(connection);
+        let open = &mut self.connections.get_mut(&connection).expect("it had a response").responses;
+        *open -= 1;
+        if *open == 0 {
+            self.connections.remove(&connection);
+        }
+    }
+
+    /// Advances time. `is_stalled` returns whether a response has pending bytes, and its client has
+    /// accepted none of them since the last call.
+    pub fn tick(
+        &mut self,
+        elapsed: Ticks,
+        is_removal_blocked: bool,
+        mut is_stalled: impl FnMut(ResponseId) -> bool,
+    ) {
+        let ResponseLimits { small, stall_timeout, pin_timeout, .. } = self.limits;
+        let mut overdue = Vec::new();
+        for (id, response) in &mut self.responses {
+            let is_idle = match response.state {
+                State::Holds(_) => is_stalled(*id),
+                State::Waits(..) => true,
+                State::Canceled(_) => false,
+            };
+            response.idle = Ticks(if is_idle { response.idle.0 + elapsed.0 } else { 0 });
+            if response.idle >= stall_timeout {
+                overdue.push(*id);
+            }
+            if response.idle >= pin_timeout && is_removal_blocked {
+                self.actions.push((*id, ResponseAction::Unpin));
+            }
+        }
+        for id in overdue {
+            let Response { connection, state, idle } = self.responses[&id];
+            let buffered = match state {
+                _ if idle < stall_timeout => continue, // It was admitted meanwhile.
+                State::Holds(held) if held > small && self.next_large().is_some() => small,
+                State::Waits(..) if self.is_blocked(connection) => 0,
+                State::Holds(_) | State::Waits(..) | State::Canceled(_) => continue,
+            };
+            self.set(id, State::Canceled(buffered));
+            self.actions.push((id, ResponseAction::Cancel));
+            self.admit(connection);
+        }
+    }
+
+    /// Returns the actions that the calls since the last one have caused.
+    pub fn take_actions(&mut self) -> Vec<(ResponseId, ResponseAction)> {
+        mem::take(&mut self.actions)
+    }
+
+    /// Admits what fits after a change on `connection`.
+    fn admit(&mut self, connection: u64) {
+        self.admit_small(connection);
+        while self.total.small < self.limits.capacity / 4
+            && let Some(other) = self.queued.small.first()
+        {
+            self.admit_small(*other);
+        }
+        // A response above half the capacity exceeds it, rather than waiting for an idle member.
+        let capacity = self.limits.capacity;
+        while let Some((id, bytes)) = self.next_large()
+            && self.total.large + bytes.min(capacity.div_ceil(2)) <= capacity
+        {
+            self.resume(id, bytes);
+        }
+    }
+
+    fn admit_small(&mut self, connection: u64) {
+        while !self.is_blocked(connection)
+            && let Some(&(id, bytes)) = self.connections[&connection].queues.small.values().next()
+        {
+            self.resume(id, bytes);
+        }
+    }
+
+    fn resume(&mut self, id: ResponseId, bytes: usize) {
+        self.set(id, State::Holds(bytes));
+        self.actions.push((id, ResponseAction::Resume));
+    }
+
+    /// Whether a client must read what it has been sent before it gets more (RM3).
+    fn is_blocked(&self, connection: u64) -> bool {
+        self.connections[&connection].held.small >= self.limits.small
+            && self.total.small >= self.limits.capacity / 4
+    }
+
+    /// Returns the large response to admit next, and its size (RM2).
+    fn next_large(&self) -> Option<(ResponseId, usize)> {
+        let share = self.limits.capacity / self.sharing.max(1);
+        let unblocked =
+            self.queued.large.iter().filter(|connection| !self.is_blocked(**connection));
+        let first_of_each = unblocked.filter_map(|connection| {
+            let Connection { held, queues, .. } = &self.connections[connection];
+            let (place, &(id, bytes)) = queues.large.first_key_value()?;
+            let exceeds_share = held.large > 0 && held.large + bytes > share;
+            Some((exceeds_share, place, id, bytes))
+        });
+        first_of_each.min().map(|(.., id, bytes)| (id, bytes))
+    }
+
+    /// Changes the state of a response, and all totals and queues with it.
+    fn set(&mut self, id: ResponseId, state: State) {
+        let response = self.responses.get_mut(&id).expect("the response is open");
+        let (before, small) = (mem::replace(&mut response.state, state), self.limits.small);
+        response.idle = Ticks(0);
+        let connection = self.connections.get_mut(&response.connection).expect("it has a response");
+        self.sharing -= usize::from(connection.is_sharing());
+        match before {
+            State::Holds(bytes) | State::Canceled(bytes) => {
+                *connection.held.of(bytes, small) -= bytes;
+                *self.total.of(bytes, small) -= bytes;
+            }
+            State::Waits(bytes, place) => {
+                let queue = connection.queues.of(bytes, small);
+                queue.remove(&place);
+                if queue.is_empty() {
+                    self.queued.of(bytes, small).remove(&response.connection);
+                }
+                self.waiting -= 1;
+            }
+        }
+        match state {
+            State::Holds(bytes) | State::Canceled(bytes) => {
+                *connection.held.of(bytes, small) += bytes;
+                *self.total.of(bytes, small) += bytes;
+            }
+            State::Waits(bytes, place) => {
+                connection.queues.of(bytes, small).insert(place, (id, bytes));
+                self.queued.of(bytes, small).insert(response.connection);
+                self.waiting += 1;
+            }
+        }
+        self.sharing += usize::from(connection.is_sharing());
+    }
+}
+
+impl Connection {
+    fn is_sharing(&self) -> bool {
+        self.held.large > 0 || !self.queues.large.is_empty()
+    }
+}
+
+impl<T> ByPool<T> {
+    /// Returns the pool for a response of `bytes`.
+    fn of(&mut self, bytes: usize, small: usize) -> &mut T {
+        if bytes > small { &mut self.large } else { &mut self.small }
+    }
+}
+
+#[cfg(test)]
+mod tests;

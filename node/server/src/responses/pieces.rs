@@ -1,0 +1,121 @@
+//! Encodes a message piece by piece as its client reads, and loads the values of each piece.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use bytes::{BufMut, Bytes};
+use futures_util::{Stream, StreamExt, stream};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use quorate_common::grpc::framing::PREFIX;
+use quorate_common::grpc::protocol::status;
+use quorate_core::store::{LazyMessage, PIECE_BYTES, Values};
+use tokio::runtime::Handle;
+use tonic::Status;
+use tonic::body::Body;
+
+use super::Failing;
+use crate::diagnostics::slow::Report;
+use crate::member::Member;
+use crate::member::queues::stream::trailers;
+
+/// Dropping the keys of a longer message can take more than a millisecond.
+const LARGE_DROP_BYTES: usize = 1 << 20;
+
+/// The unsent part of a message.
+pub struct Pieces {
+    member: Arc<Member>,
+    message: LazyMessage,
+    failing: Failing,
+    /// Completed when the message is sent or abandoned.
+    report: Option<(Box<Report>, LoadTime)>,
+}
+
+/// The time spent loading and encoding a response, without the waits for its client.
+#[derive(Clone, Debug, Default)]
+pub struct LoadTime(Arc<AtomicU64>);
+
+/// Puts gRPC's flag and length before a message. Returns `None` if it is too long for that.
+pub fn framed(message: LazyMessage) -> Option<LazyMessage> {
+    let mut prefix = Vec::with_capacity(PREFIX);
+    prefix.put_u8(0);
+    prefix.put_u32(u32::try_from(message.len()).ok()?);
+    let mut framed = LazyMessage::default();
+    framed.push_bytes(prefix.into());
+    framed.append(message);
+    Some(framed)
+}
+
+/// Makes a body of pieces, which ends with the status of the first error.
+pub fn into_body(pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Body {
+    let frames = stream::unfold(Some(Box::pin(pieces)), |pieces| async {
+        let mut pieces = pieces?;
+        let status = match pieces.next().await {
+            Some(Ok(piece)) => return Some((Ok::<_, Status>(Frame::data(piece)), Some(pieces))),
+            Some(Err(status)) => status,
+            None => Status::ok(""),
+        };
+        Some((Ok(Frame::trailers(trailers(&status))), None))
+    });
+    Body::new(StreamBody::new(frames.fuse()))
+}
+
+impl Pieces {
+    pub fn new(member: Arc<Member>, message: LazyMessage, failing: Failing) -> Self {
+        Self { member, message, failing, report: None }
+    }
+
+    /// Adds the time of the pieces to a call's report.
+    pub fn complete(&mut self, report: Box<Report>) -> LoadTime {
+        self.report.insert((report, LoadTime::default())).1.clone()
+    }
+
+    /// Returns the next piece, if any is left.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        if self.message.is_empty() {
+            return Ok(None);
+        }
+        let (member, start, mut values) = (&self.member, Instant::now(), Values::deferred());
+        let piece = loop {
+            match self.message.next_piece(|| member.store(), PIECE_BYTES, &mut values) {
+                Poll::Ready(piece) => break piece,
+                Poll::Pending => member.load_and_cache(&mut values).await.map_err(status)?,
+            }
+        };
+        member.loads.count_hits(&mut values);
+        if let Some((_, time)) = &self.report {
+            time.0.fetch_add(start.elapsed().as_nanos() as u64, Relaxed);
+        }
+        piece.map(Some).map_err(|removed| self.failing.status(removed))
+    }
+
+    pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+        stream::try_unfold(self, |mut pieces| async {
+            Ok(pieces.next().await?.map(|piece| (piece, pieces)))
+        })
+    }
+}
+
+impl Drop for Pieces {
+    fn drop(&mut self) {
+        if let Some((mut report, time)) = self.report.take() {
+            report.add_load_time(time.get());
+            self.member.note_call(&report);
+        }
+        // What a client has left unread must not hold up a thread that serves others.
+        if self.message.len() > LARGE_DROP_BYTES
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let message = std::mem::take(&mut self.message);
+            runtime.spawn_blocking(move || drop(message));
+        }
+    }
+}
+
+impl LoadTime {
+    pub fn get(&self) -> Duration {
+        Duration::from_nanos(self.0.load(Relaxed))
+    }
+}
