@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::common::cluster::{leader, started};
 use crate::common::etcd::Etcd;
 use crate::common::lease::{grant, put_with, revoke};
+use crate::common::raw::Connection;
 use crate::common::watch::{Stream, one};
 use crate::common::{Client, Server, http_get, quorate, wait};
 use quorate_core::api::etcdserverpb::{
@@ -298,4 +299,38 @@ fn a_put_whose_client_gives_up_has_failed_and_features_are_those_of_the_flags() 
     ]);
     assert!(!put.output().unwrap().status.success());
     wait("the failure to count", || (failed() > before).then_some(()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endless_stream_that_reaches_its_deadline_counts_as_canceled() {
+    let mut member = Server::single();
+    member.run();
+    let mut connection = Connection::open(&member.client_url).await;
+    for (service, method, kind) in [
+        ("etcdserverpb.Watch", "Watch", "bidi_stream"),
+        ("etcdserverpb.Lease", "LeaseKeepAlive", "bidi_stream"),
+        ("v3electionpb.Election", "Observe", "server_stream"),
+        ("grpc.health.v1.Health", "Watch", "server_stream"),
+    ] {
+        let path = format!("/{service}/{method}");
+        let mut stream = connection.stream_with(&path, &[("grpc-timeout", "200m")]).await;
+        if kind == "server_stream" {
+            stream.send(&());
+            stream.finish();
+        }
+        let end = loop {
+            if let Err(end) = stream.next::<()>().await {
+                break end;
+            }
+        };
+        assert_eq!(end.message(), "context deadline exceeded", "{path}");
+        let handled = |code: &str| {
+            let labels = format!(
+                "grpc_code=\"{code}\",grpc_method=\"{method}\",grpc_service=\"{service}\",\
+                 grpc_type=\"{kind}\""
+            );
+            number(&member, &format!("grpc_server_handled_total{{{labels}}}"))
+        };
+        assert_eq!((handled("Canceled"), handled("DeadlineExceeded")), (1, 0), "{path}");
+    }
 }

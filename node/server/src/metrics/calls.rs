@@ -67,6 +67,14 @@ static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-api-version"
 /// The kind of calls with one message each way.
 const UNARY: &str = "unary";
 
+/// Streams that never finish. A deadline is the client's way to close one, and not a failure.
+const ENDLESS: [&str; 4] = [
+    "/etcdserverpb.Watch/Watch",
+    "/etcdserverpb.Lease/LeaseKeepAlive",
+    "/v3electionpb.Election/Observe",
+    "/grpc.health.v1.Health/Watch",
+];
+
 /// What is counted for one method. It has its own lines of the processor's cache.
 #[derive(Debug, Default)]
 #[repr(align(64))]
@@ -174,7 +182,12 @@ impl Call {
     fn count_end(&mut self, code: usize) {
         self.has_ended = true;
         let calls = &self.metrics.calls;
-        let code = if code < CODES.len() { code } else { UNKNOWN };
+        let is_endless = || ENDLESS.contains(&METHODS[self.method].path);
+        let code = match code {
+            DEADLINE_EXCEEDED if self.timeout.is_some() && is_endless() => CANCELED,
+            code if code < CODES.len() => code,
+            _ => UNKNOWN,
+        };
         calls.methods[self.method].ended[code].add(1);
         if let (Some(times), Some(begin)) = (&calls.times, self.begin) {
             times[self.method].observe(begin.elapsed());
