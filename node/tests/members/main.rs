@@ -109,6 +109,7 @@ mod remedies;
 mod repair;
 mod replacing;
 mod replay;
+mod request_log;
 mod restore;
 mod results;
 mod rolling_migration;

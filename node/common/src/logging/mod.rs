@@ -71,6 +71,9 @@ pub enum Output {
 /// Libraries of which only warnings are logged.
 const QUIET: [&str; 6] = ["fjall", "lsm_tree", "h2", "hyper", "hyper_util", "tonic"];
 
+/// The target of the request log. A flag enables its `info` lines, which ignore the log level.
+pub const REQUESTS: &str = "quorate::requests";
+
 /// Whether the log goes to a terminal as stderr, and nowhere else.
 static IS_ON_TERMINAL: AtomicBool = AtomicBool::new(false);
 
@@ -79,6 +82,7 @@ pub fn start(config: &LogConfig) -> Result<(), String> {
     let level = config.level;
     let quiet = QUIET.map(|library| (library, LevelFilter::WARN.min(level)));
     let filter = Targets::new().with_default(level).with_targets(quiet);
+    let filter = filter.with_target(REQUESTS, LevelFilter::INFO.max(level));
     let is_on_terminal = config.outputs == [Output::Stderr] && io::stderr().is_terminal();
     IS_ON_TERMINAL.store(is_on_terminal, Ordering::Relaxed);
     let mut layers = Vec::with_capacity(config.outputs.len());

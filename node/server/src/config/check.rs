@@ -106,6 +106,7 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
         hosts: Hosts::new(flags.host_whitelist),
         origins: flags.cors.into_iter().filter(|origin| origin != "*").collect(),
         slow: flags.log.thresholds(),
+        log_requests: flags.log.log_requests,
         log: flags.log.check()?,
         name: flags.name,
     })

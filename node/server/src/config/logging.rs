@@ -13,6 +13,7 @@ use serde::Deserialize;
 use tracing_subscriber::filter::LevelFilter;
 
 use super::bool_of;
+use crate::diagnostics::requests::LogRequests;
 use crate::diagnostics::slow::Thresholds;
 
 /// The flags about the log.
@@ -24,6 +25,10 @@ pub struct LogFlags {
         value_parser = PossibleValuesParser::new(
             ["debug", "info", "warn", "warning", "error", "dpanic", "panic", "fatal"]))]
     log_level: String,
+    /// Log client requests with their user, address, keys and result, at any --log-level; the
+    /// debug level logs all of them
+    #[arg(long, value_enum, default_value = "none", value_name = "WHICH", ignore_case = true)]
+    pub log_requests: LogRequests,
     /// Log format: text (or console) or json; defaults to json, or to text on a terminal unless
     /// the binary is invoked as etcd
     #[arg(long, value_name = "FORMAT", hide_possible_values = true,

@@ -64,6 +64,7 @@ use self::membership::{MemberChanges, MembershipFlags};
 use self::space::SpaceFlags;
 use self::tls::TlsFlags;
 use crate::auth::Options;
+use crate::diagnostics::requests::LogRequests;
 use crate::diagnostics::slow::Thresholds;
 
 const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
@@ -313,6 +314,8 @@ pub struct Config {
     pub log: LogConfig,
     /// What is logged because it takes too long.
     pub slow: Thresholds,
+    /// The client requests that are logged at any level.
+    pub log_requests: LogRequests,
 }
 
 /// Reads the command line and the environment.

@@ -27,6 +27,7 @@ use tonic::codec::Codec as _;
 use tonic::{Request, Status, Streaming};
 
 use super::{caller, unexpected};
+use crate::diagnostics::requests::inherit;
 use crate::member::Member;
 use crate::member::queues::stream::{StreamQueue, WatchBody};
 use crate::member::threads::hub::HubTask;
@@ -63,7 +64,7 @@ pub fn begin<T>(
     let work = Work::new(translate(request.into_inner()), None);
     let (client, news) = mpsc::channel(1);
     let task = Task { member: Arc::clone(member), caller, client, share };
-    tokio::spawn(task.run(work, deadline));
+    tokio::spawn(inherit(task.run(work, deadline)));
     news
 }
 

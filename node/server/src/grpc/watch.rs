@@ -29,6 +29,7 @@ use tonic::{Status, Streaming};
 
 use super::unary::success;
 use super::{admit_stream, caller};
+use crate::diagnostics::requests::{inherit, log_watch};
 use crate::member::Member;
 use crate::member::queues::stream::{StreamQueue, WatchBody};
 use crate::member::threads::hub::HubTask;
@@ -60,7 +61,7 @@ pub async fn answer(
     let open = HubTask::Open(stream, Arc::clone(&queue), needs_leader, subject.clone());
     watchers.inbox.push(open);
     let listening = listen(requests, (stream, subject), Arc::clone(member), Arc::clone(&queue));
-    let listener = tokio::spawn(listening).abort_handle();
+    let listener = tokio::spawn(inherit(listening)).abort_handle();
     let (ticket, pinned) = (member.responses.open(client), Pinned::Queue(Arc::clone(&queue)));
     let body = WatchBody::new(Arc::clone(member), stream, queue);
     let body = body.for_client(listener, Arc::clone(&ticket)).into_body();
@@ -81,6 +82,7 @@ async fn listen(
             Ok(Some(request)) => {
                 if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
                     member.prepare_watch(&client, create).await;
+                    log_watch(&client, create);
                 }
                 let Some(input) = read(stream, request) else { continue };
                 if watchers.inbox.offer(HubTask::Input(input), Urgency::Immediate).is_err() {

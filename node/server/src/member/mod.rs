@@ -52,6 +52,7 @@ use crate::config::{self, Compared};
 use crate::datadir::identity::DirectoryIdentity;
 use crate::datadir::rejection;
 use crate::diagnostics::catching_up::CatchingUp;
+use crate::diagnostics::requests::{self, LogRequests};
 use crate::diagnostics::slow::{Part, Report, SlowLog, Stopwatch, Summary};
 use crate::diagnostics::status::MemberStatus;
 use crate::metrics::v2::Counts;
@@ -109,6 +110,8 @@ pub struct Member {
     removed: Notify,
     /// What takes too long, for the log.
     pub slow: SlowLog,
+    /// The client requests that are logged at any level.
+    pub log_requests: LogRequests,
     /// Told whenever keys of API version 2 may have changed; true: they will not any more.
     pub v2_changes: watch::Sender<bool>,
     /// What was done to these keys.
@@ -160,6 +163,7 @@ impl Member {
             auth,
             space,
             slow,
+            log_requests: flags.log_requests,
             member_changes: flags.member_changes,
             compared: flags.compared,
             catching_up: CatchingUp::new(lacks_store),
@@ -450,7 +454,9 @@ impl Member {
 
     /// The response to a call that is done.
     pub fn finish(&self, route: &mut Route) -> Response {
-        route.finish().complete(&self.header())
+        let response = route.finish().complete(&self.header());
+        requests::note_response(&response);
+        response
     }
 
     /// Whether this member is a learner.
@@ -515,6 +521,7 @@ impl Member {
 
     /// Waits until a call may begin, or is refused.
     pub async fn admit(&self, call: &Call) -> Result<(), Unavailable> {
+        requests::note_call(call);
         loop {
             match call.admission(self.standing(call)) {
                 Admission::Enter => return Ok(()),

@@ -125,6 +125,11 @@ pub struct Call {
     has_ended: bool,
 }
 
+/// Returns the name of a code, as the `grpc_code` label has it.
+pub fn code_name(code: Code) -> &'static str {
+    CODES[code as usize]
+}
+
 impl Call {
     /// Counts a call that begins; none if there is no such method. The first call of a connection
     /// tells the `version` of its client, for all of them.

@@ -50,8 +50,8 @@ use tonic::codegen::{BoxFuture, Service};
 use tonic::{Code, Status};
 
 use self::starting::{StartingPort, Whose};
-use crate::diagnostics::slow;
 use crate::diagnostics::waiting::{NEEDS_STORE, Waiting};
+use crate::diagnostics::{requests, slow};
 use crate::grpc::auth::Auth;
 use crate::grpc::cluster::Cluster;
 use crate::grpc::election::Election;
@@ -202,14 +202,16 @@ impl ClientPort {
     ) -> BoxFuture<Response<Body>, Infallible> {
         let services = &self.0;
         let member = (Arc::clone(&services.pages.member), Arc::clone(&services.pages.peers));
+        let logged = requests::begin_v2(&services.pages.member, &request, remote);
         let (pages, remote) = (Arc::clone(&services.pages), Arc::clone(remote));
         let room = (self.share(), services.limit);
-        Box::pin(async move {
+        let response = Box::pin(async move {
             let origin = request.headers().get(ORIGIN).cloned();
             let mut response = v2::answer(member, request, remote, room).await;
             pages.restrict(origin.as_ref(), response.headers_mut());
             Ok(response)
-        })
+        });
+        requests::follow(logged, response)
     }
 
     /// Carries out a request, which may have come as JSON.
@@ -223,6 +225,7 @@ impl ClientPort {
         let (mut head, body) = request.into_parts();
         let metrics = &services.pages.member.metrics;
         let call = Call::begin(metrics, head.uri.path(), &head.headers, &remote.version);
+        let logged = requests::begin_grpc(&services.pages.member, head.uri.path(), remote);
         let counter = call.as_ref().filter(|call| call.is_stream()).map(Call::received);
         let takes_stream = STREAMS.contains(&head.uri.path());
         // The JSON gateway enforces the deadline itself.
@@ -263,6 +266,7 @@ impl ClientPort {
             _ => ready(unknown_service(&request)),
         };
         let (response, remote) = (deadline::enforce(timeout, response), remote.address);
+        let response = requests::follow(logged, response);
         ResponseFuture { response, limit, call, _share: share, remote }
     }
 }
