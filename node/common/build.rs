@@ -18,7 +18,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     println!("cargo::rerun-if-changed=proto");
     let health = protox::compile(["health.proto"], ["proto"])?;
-    std::fs::write(out.join("methods.rs"), list_methods(&[&services, &health]))?;
+    let usage = protox::compile(["usage.proto"], ["proto"])?;
+    std::fs::write(out.join("methods.rs"), list_methods(&[&services, &health, &usage]))?;
     std::fs::write(out.join("schema.rs"), schema::tables(&[&services])?)?;
     let server = out.join("server");
     std::fs::create_dir_all(&server)?;
@@ -30,6 +31,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .generate_default_stubs(true)
         .compile_fds(services)?;
     tonic_prost_build::configure().build_client(false).compile_fds(health)?;
+    tonic_prost_build::configure().compile_fds(usage)?;
     Ok(())
 }
 

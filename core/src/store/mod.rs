@@ -54,6 +54,7 @@ mod snapshot;
 mod snapshot_file;
 mod steps;
 mod txn;
+mod usage;
 mod v2;
 mod versions;
 mod write;
@@ -94,6 +95,7 @@ pub use self::rows::{Damage, Row};
 pub use self::snapshot::{Blocks, Capture, Reader};
 pub use self::snapshot_file::SnapshotFile;
 pub use self::steps::{AppliedStep, Applier};
+pub use self::usage::{Usage, UsageEntry, UsageOrder, UsageQuery, UsageReport, UsageScan};
 pub use self::v2::V2Limits;
 pub use crate::api::v2_path;
 

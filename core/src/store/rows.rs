@@ -151,6 +151,14 @@ impl Row {
     }
 }
 
+/// Returns the length of a record's row key.
+pub const fn record_key_len(kind: Kind) -> usize {
+    match kind {
+        Kind::Put => PAIR_KEY_LEN,
+        Kind::Tombstone => PAIR_KEY_LEN + 1,
+    }
+}
+
 impl<'a> RowKey<'a> {
     /// Encodes it for the table.
     pub fn encode(self) -> Bytes {

@@ -54,6 +54,7 @@ mod startup_worlds;
 mod store;
 mod tokens;
 mod traces;
+mod usage;
 mod waiters;
 mod wal;
 mod watch;

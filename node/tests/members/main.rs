@@ -60,6 +60,7 @@ mod ctl_completion;
 mod ctl_locks;
 mod ctl_mirror;
 mod ctl_sessions;
+mod ctl_usage;
 mod ctl_users;
 mod ctl_watch;
 mod directories;

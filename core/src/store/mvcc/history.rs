@@ -110,6 +110,12 @@ impl History {
         (0..before).map(|position| self.get(position).at())
     }
 
+    /// Returns the changes at or after `from`, oldest first.
+    pub fn since(&self, from: Revision) -> impl Iterator<Item = Revision> {
+        let earlier = self.count_while(|change| change.at() < from);
+        (earlier..self.len()).map(|position| self.get(position).at())
+    }
+
     /// Drops the first `oldest` changes. Returns false if none remain, in which case the caller
     /// must remove the history.
     pub fn forget(&mut self, oldest: usize) -> bool {

@@ -57,6 +57,7 @@ mod sorter;
 mod stored;
 mod txn_result;
 mod values;
+mod versions;
 mod window;
 
 use alloc::vec::Vec;

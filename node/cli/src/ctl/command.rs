@@ -5,8 +5,8 @@
 
 use super::flags::Flag;
 use super::{
-    check, compaction, elect, endpoint, keep_alive, kv, lease, lock, member, mirror, role,
-    snapshot, txn, user, watch,
+    check, compaction, elect, endpoint, keep_alive, kv, lease, lock, member, mirror, quota_usage,
+    role, snapshot, txn, user, watch,
 };
 
 /// One command.
@@ -70,6 +70,7 @@ pub enum Action {
     SnapshotSave,
     SnapshotStatus,
     Txn,
+    Usage,
     UserAdd,
     UserDelete,
     UserGet,
@@ -82,7 +83,7 @@ pub enum Action {
 }
 
 /// All of them, in the order of their words.
-pub static COMMANDS: [Command; 53] = [
+pub static COMMANDS: [Command; 54] = [
     Command {
         words: &["alarm", "disarm"],
         arguments: "",
@@ -390,6 +391,13 @@ pub static COMMANDS: [Command; 53] = [
         summary: "Runs requests atomically in a conditional transaction",
         flags: &txn::FLAGS,
         action: Action::Txn,
+    },
+    Command {
+        words: &["usage"],
+        arguments: " [options] [prefix]",
+        summary: "Shows which prefixes and keys use the storage quota (Quorate only)",
+        flags: &quota_usage::FLAGS,
+        action: Action::Usage,
     },
     Command {
         words: &["user", "add"],

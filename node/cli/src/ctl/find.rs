@@ -15,7 +15,7 @@ use super::settings::GLOBAL;
 
 /// Of several commands with the same beginning, that one is meant: `e` is `endpoint`, not `elect`.
 /// So a short form in a script goes on to mean the same when there are more commands.
-const PREFERRED: [&str; 4] = ["compaction", "del", "endpoint", "lease"];
+const PREFERRED: [&str; 5] = ["compaction", "del", "endpoint", "lease", "user"];
 
 /// What the words of a command line name.
 pub enum Found {

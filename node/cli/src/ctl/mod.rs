@@ -29,6 +29,7 @@ mod mirror;
 mod print;
 mod program;
 mod progress;
+mod quota_usage;
 mod role;
 mod settings;
 mod snapshot;
@@ -176,6 +177,7 @@ async fn execute(
         Action::SnapshotSave => snapshot::save(args, settings, printer).await,
         Action::SnapshotStatus => snapshot::on_file("status", flags, args, settings),
         Action::Txn => txn::txn(flags, args, settings, printer).await,
+        Action::Usage => quota_usage::usage(flags, args, settings, printer).await,
         Action::UserAdd => user::add(flags, args, settings, printer).await,
         Action::UserDelete => user::delete(args, settings, printer).await,
         Action::UserGet => user::get(flags, args, settings, printer).await,

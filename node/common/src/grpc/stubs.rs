@@ -24,3 +24,9 @@ pub mod v3electionpb {
 pub mod health {
     include!(concat!(env!("OUT_DIR"), "/grpc.health.v1.rs"));
 }
+
+/// Quorate's own services, with their messages.
+#[allow(missing_docs, unused_qualifications, clippy::all, clippy::pedantic)]
+pub mod quoratepb {
+    include!(concat!(env!("OUT_DIR"), "/quoratepb.rs"));
+}

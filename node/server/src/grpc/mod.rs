@@ -17,6 +17,7 @@ pub mod maintenance;
 pub mod range_stream;
 pub mod tracking;
 pub mod unary;
+pub mod usage;
 pub mod watch;
 
 use std::future::pending;

@@ -39,6 +39,7 @@ use quorate_common::grpc::stubs::etcdserverpb::cluster_server::ClusterServer;
 use quorate_common::grpc::stubs::etcdserverpb::lease_server::LeaseServer;
 use quorate_common::grpc::stubs::etcdserverpb::maintenance_server::MaintenanceServer;
 use quorate_common::grpc::stubs::health::health_server::HealthServer;
+use quorate_common::grpc::stubs::quoratepb::keyspace_server::KeyspaceServer;
 use quorate_common::grpc::stubs::v3electionpb::election_server::ElectionServer;
 use quorate_common::grpc::stubs::v3lockpb::lock_server::LockServer;
 use quorate_common::http::response;
@@ -59,6 +60,7 @@ use crate::grpc::health::Health;
 use crate::grpc::lease::Lease;
 use crate::grpc::lock::Lock;
 use crate::grpc::maintenance::Maintenance;
+use crate::grpc::usage::Keyspace;
 use crate::grpc::{kv, tracking, watch};
 use crate::http as web;
 use crate::http::{gateway, v2};
@@ -102,6 +104,7 @@ struct ClientServices {
     lock: LockServer<Lock>,
     election: ElectionServer<Election>,
     health: HealthServer<Health>,
+    keyspace: KeyspaceServer<Keyspace>,
     pages: Arc<web::Pages>,
     apis: Apis,
     /// Bytes that a message of a client may have.
@@ -172,6 +175,7 @@ impl ClientPort {
             lock: lock.max_decoding_message_size(limit),
             election: election.max_decoding_message_size(limit),
             health: HealthServer::new(Health(Arc::clone(member))),
+            keyspace: KeyspaceServer::new(Keyspace(Arc::clone(member))),
             pages: Arc::new(web::Pages { member: Arc::clone(member), peers, origins, profiles }),
             apis,
             limit,
@@ -259,6 +263,7 @@ impl ClientPort {
             Some("v3lockpb.Lock") => services.lock.clone().call(request),
             Some("v3electionpb.Election") => services.election.clone().call(request),
             Some("grpc.health.v1.Health") => services.health.clone().call(request),
+            Some("quoratepb.Keyspace") => services.keyspace.clone().call(request),
             Some("etcdserverpb.Watch") if request.uri().path() == watch::PATH => {
                 let member = Arc::clone(&services.pages.member);
                 Box::pin(async move { Ok(watch::answer(&member, request, limit, client).await) })

@@ -7,12 +7,14 @@ mod fields;
 mod json;
 mod simple;
 pub mod table;
+mod usage;
 
 use std::io::{ErrorKind, Write};
 
 use prost::Message;
 use quorate_client::failure::{Exit, Failure};
 use quorate_common::go;
+use quorate_common::grpc::stubs::quoratepb::UsageResponse;
 use quorate_core::api::etcdserverpb::{
     AlarmResponse, AuthRoleAddResponse, AuthRoleGetResponse, AuthRoleListResponse,
     AuthStatusResponse, AuthUserGetResponse, AuthUserListResponse, DeleteRangeResponse,
@@ -379,6 +381,18 @@ impl<W: Write> Printer<W> {
             Format::Fields => fields::alarms(answer, self.hex),
             Format::Protobuf => answer.encode_to_vec(),
             Format::Table => return Err(self.unsupported()),
+        };
+        self.write(&text)
+    }
+
+    /// The space that the keys with `prefix` use.
+    pub fn usage(&mut self, prefix: &[u8], response: &UsageResponse) -> Result<(), Failure> {
+        let text = match self.format {
+            Format::Simple => usage::simple(prefix, response, self.hex),
+            Format::Table => usage::table(prefix, response, self.hex),
+            Format::Json => usage::json(response),
+            Format::Protobuf => response.encode_to_vec(),
+            Format::Fields => return Err(self.unsupported()),
         };
         self.write(&text)
     }
