@@ -64,7 +64,7 @@ names() {
 cp "$PROGRAM" "$WORK/program"
 "${OBJCOPY:-objcopy}" --strip-debug "$WORK/program" 2>/dev/null || true # That of another machine may be missing.
 names "$WORK/$NAME"
-install -m 644 node/packaging/quorate.service LICENSE CHANGELOG.md "$WORK/$NAME"
+install -m 644 node/packaging/{quorate.service,alerts.yml} LICENSE CHANGELOG.md "$WORK/$NAME"
 install -D -m 644 -t "$WORK/$NAME/docs" docs/*.md docs/growth.svg
 pack "$WORK" "$NAME" | gzip -n >"dist/$NAME.tar.gz"
 

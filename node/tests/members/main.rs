@@ -46,6 +46,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of a test may panic as the test may")]
 
+mod alerts;
 mod backup;
 mod certificates;
 mod cluster;

@@ -334,3 +334,20 @@ async fn an_endless_stream_that_reaches_its_deadline_counts_as_canceled() {
         assert_eq!((handled("Canceled"), handled("DeadlineExceeded")), (1, 0), "{path}");
     }
 }
+
+#[test]
+fn both_disks_report_their_space() {
+    let mut member = Server::single();
+    member.run();
+    let actual = rustix::fs::statvfs(&member.data).unwrap();
+    let (_, page) = member.get("/metrics");
+    for disk in ["data", "wal"] {
+        let [size, free, writable] = ["size", "free", "writable"].map(|what| {
+            let name = format!("quorate_disk_{what}_bytes{{disk=\"{disk}\"}} ");
+            let value = page.lines().find_map(|line| line.strip_prefix(&name));
+            value.unwrap_or_else(|| panic!("{name} is missing")).parse::<f64>().unwrap()
+        });
+        assert_eq!(size, (actual.f_blocks * actual.f_frsize) as f64);
+        assert!(0.0 < writable && writable < free && free < size, "{writable} {free} {size}");
+    }
+}

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use quorate_core::actors::Sizes;
 use quorate_core::api::etcdserverpb::AlarmMember;
-use quorate_core::router::Room;
+use quorate_core::router::{DiskRoom, Room};
 use quorate_core::snap::{SnapshotRoom, room_for_tables};
 use quorate_core::store::{Store, alarm_name};
 use quorate_core::types::NodeId;
@@ -93,6 +93,12 @@ impl Space {
     pub fn free_on_disk(&self) -> u64 {
         let Look { data, log, .. } = self.disks.look(&self.tables, LOOK);
         data.free.min(log.free)
+    }
+
+    /// The file systems of the backend and of the WAL, as last measured. It makes no system call.
+    pub fn measured_disks(&self) -> (DiskRoom, DiskRoom) {
+        let Look { data, log, .. } = self.disks.look(&self.tables, Duration::MAX);
+        (data, log)
     }
 
     /// What there is for a snapshot at this moment.

@@ -6,6 +6,7 @@ use quorate_common::metrics::exposition::{Labels, Page, label};
 use quorate_common::metrics::process::Process;
 use quorate_common::version;
 use quorate_core::raft::RoleKind;
+use quorate_core::router::DiskRoom;
 use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 
@@ -25,6 +26,7 @@ pub fn page(member: &Member, peers: &Peers) -> String {
     clients.scraping.add(1);
     show_server(member, &mut page);
     show_store(member, &mut page);
+    show_disk_space(member, &mut page);
     member.metrics.disk.show(&mut page);
     member.metrics.calls.show(&mut page);
     clients.show(&mut page);
@@ -156,6 +158,20 @@ fn show_store(member: &Member, page: &mut Page) {
     member.metrics.alarms.show(&alarms, page);
     leases(member, page);
     watchers(member, page);
+}
+
+/// The capacity of the data and WAL file systems. One that does not report its size is omitted.
+fn show_disk_space(member: &Member, page: &mut Page) {
+    let (data, wal) = member.space.measured_disks();
+    let disks = [("data", data, member.store().size_in_use()), ("wal", wal, 0)];
+    let mut show = |name, help, value: fn(DiskRoom, u64) -> u64| {
+        let known = disks.iter().filter(|(_, disk, _)| disk.size < u64::MAX);
+        let each = known.map(|(name, disk, used)| (vec![label("disk", name)], value(*disk, *used)));
+        page.gauges(name, help, each);
+    };
+    show("quorate_disk_size_bytes", "Size of the file system.", |disk, _| disk.size);
+    show("quorate_disk_free_bytes", "Free space on the file system.", |disk, _| disk.free);
+    show("quorate_disk_writable_bytes", "Free space beyond the member's reserve.", DiskRoom::left);
 }
 
 fn leases(member: &Member, page: &mut Page) {

@@ -1,0 +1,159 @@
+# Tests for alerts.yml. Each has a member that must alert, and members or times that must not.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: one member is down, and then the quorum
+    interval: 1m
+    input_series:
+      - { series: 'up{job="etcd", instance="a"}', values: 1x20 }
+      - { series: 'up{job="etcd", instance="b"}', values: 1x9 0x10 }
+      - { series: 'up{job="etcd", instance="c"}', values: 0x20 }
+      - { series: 'up{job="web", instance="w"}', values: 0x20 }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: QuorateMemberDown }
+      - eval_time: 5m
+        alertname: QuorateMemberDown
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd, instance: c }
+            exp_annotations: { summary: "c cannot be scraped. Restart or replace the member." }
+      - { eval_time: 9m, alertname: QuorateQuorumLost }
+      - eval_time: 12m
+        alertname: QuorateQuorumLost
+        exp_alerts:
+          - exp_labels: { severity: critical, job: etcd }
+            exp_annotations: { summary: "No majority of etcd is up, so writes fail. Restart the members." }
+
+  - name: one election is not reported, but a lost or unstable leader is
+    interval: 1m
+    input_series:
+      - { series: 'etcd_server_has_leader{job="etcd", instance="a"}', values: 1 0 1 1 0 0 0 }
+      - { series: 'etcd_server_leader_changes_seen_total{job="stable", instance="a"}', values: 1x10 2x10 }
+      - { series: 'etcd_server_leader_changes_seen_total{job="etcd", instance="a"}', values: 1+1x20 }
+      - { series: 'etcd_server_leader_changes_seen_total{job="etcd", instance="b"}', values: 1+1x20 }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: QuorateNoLeader }
+      - eval_time: 6m
+        alertname: QuorateNoLeader
+        exp_alerts:
+          - exp_labels: { severity: critical, job: etcd, instance: a }
+            exp_annotations: { summary: "a has no leader. Check its connections to its peers." }
+      - eval_time: 20m
+        alertname: QuorateFrequentLeaderChanges
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd }
+            exp_annotations: { summary: "etcd changes leaders often. Check disk and network latency against --election-timeout." }
+
+  - name: slow fsyncs
+    interval: 1m
+    input_series:
+      - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{instance="a", le="0.512"}', values: 0+90x20 }
+      - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{instance="a", le="1.024"}', values: 0+100x20 }
+      - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{instance="a", le="+Inf"}', values: 0+100x20 }
+      - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{instance="b", le="0.008"}', values: 0+100x20 }
+      - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{instance="b", le="+Inf"}', values: 0+100x20 }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: QuorateSlowFsync
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations: { summary: "1% of WAL fsyncs on a take over 0.5 s. Check its disk." }
+
+  - name: the quota, unless it is disabled
+    interval: 1m
+    input_series:
+      - { series: 'etcd_mvcc_db_total_size_in_use_in_bytes{instance="a"}', values: 70x9 90x10 }
+      - { series: 'etcd_server_quota_backend_bytes{instance="a"}', values: 100x20 }
+      - { series: 'etcd_mvcc_db_total_size_in_use_in_bytes{instance="b"}', values: 90x20 }
+      - { series: 'etcd_server_quota_backend_bytes{instance="b"}', values: -1x20 }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: QuorateQuotaNearlyUsed }
+      - eval_time: 16m
+        alertname: QuorateQuotaNearlyUsed
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations: { summary: "a uses 90% of its quota. Run `quorate ctl usage`, then compact or delete keys." }
+
+  - name: an alarm is reported once, until it is disarmed
+    interval: 1m
+    input_series:
+      - { series: 'etcd_debugging_server_alarms{job="etcd", instance="a", alarm_type="NOSPACE", server_id="1f"}', values: 1 1 0 }
+      - { series: 'etcd_debugging_server_alarms{job="etcd", instance="b", alarm_type="NOSPACE", server_id="1f"}', values: 1 1 0 }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: QuorateAlarmRaised
+        exp_alerts:
+          - exp_labels: { severity: critical, job: etcd, alarm_type: NOSPACE, server_id: 1f }
+            exp_annotations: { summary: "NOSPACE is raised for member 1f, so writes fail. Fix the cause, then run `quorate ctl alarm disarm`." }
+      - { eval_time: 2m, alertname: QuorateAlarmRaised }
+
+  - name: the WAL disk fills up
+    interval: 1m
+    input_series:
+      - { series: 'quorate_disk_size_bytes{instance="a", disk="data"}', values: 100x20 }
+      - { series: 'quorate_disk_writable_bytes{instance="a", disk="data"}', values: 50x20 }
+      - { series: 'quorate_disk_size_bytes{instance="a", disk="wal"}', values: 100x20 }
+      - { series: 'quorate_disk_writable_bytes{instance="a", disk="wal"}', values: 5x9 0x10 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: QuorateDiskSpaceLow
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, disk: wal }
+            exp_annotations: { summary: "The wal disk of a is close to its reserve. Free disk space." }
+      - { eval_time: 9m, alertname: QuorateDiskReserveReached }
+      - eval_time: 12m
+        alertname: QuorateDiskReserveReached
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, disk: wal }
+            exp_annotations: { summary: "The wal disk of a has only its reserve left. Free disk space." }
+
+  - name: only the server's failures count
+    interval: 1m
+    input_series:
+      - { series: 'grpc_server_handled_total{job="etcd", instance="a", grpc_method="Put", grpc_code="OK"}', values: 0+90x20 }
+      - { series: 'grpc_server_handled_total{job="etcd", instance="a", grpc_method="Put", grpc_code="Unavailable"}', values: 0+10x20 }
+      - { series: 'grpc_server_handled_total{job="etcd", instance="a", grpc_method="Range", grpc_code="PermissionDenied"}', values: 0+10x20 }
+      - { series: 'grpc_server_handled_total{job="etcd", instance="a", grpc_method="Watch", grpc_code="Canceled"}', values: 0+10x20 }
+      - { series: 'grpc_server_handled_total{job="etcd", instance="a", grpc_method="Lock", grpc_code="DeadlineExceeded"}', values: 0+10x20 }
+      - { series: 'grpc_server_handled_total{job="web", instance="w", grpc_method="Get", grpc_code="Internal"}', values: 0+10x20 }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: QuorateRequestsFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd, instance: a, grpc_method: Put }
+            exp_annotations: { summary: "10% of Put requests fail on a. The request log has the errors." }
+
+  - name: response memory
+    interval: 1m
+    input_series:
+      - { series: 'quorate_responses_waiting{instance="a"}', values: 3x20 }
+      - { series: 'quorate_responses_waiting{instance="b"}', values: 0 9 9 0 0 9 9 0 }
+      - { series: 'quorate_responses_canceled_total{instance="a"}', values: 0x4 1x20 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: QuorateResponsesWaitingForMemory
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations: { summary: "Responses wait for memory on a. Paginate large reads, or raise --response-memory-bytes." }
+      - eval_time: 6m
+        alertname: QuorateStalledResponsesCanceled
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations: { summary: "a canceled responses that clients did not read. Its log names the clients." }
+      - { eval_time: 20m, alertname: QuorateStalledResponsesCanceled }
+
+  - name: file descriptors
+    interval: 1m
+    input_series:
+      - { series: 'os_fd_limit{instance="a"}', values: 1000x10 }
+      - { series: 'os_fd_used{instance="a"}', values: 900x10 }
+      - { series: 'quorate_network_client_connections_refused_total{instance="b"}', values: 0+5x10 }
+      - { series: 'quorate_network_client_connections_refused_total{instance="c"}', values: 7x10 }
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: QuorateFileDescriptorsLow
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations: { summary: "a is short of file descriptors. Close connections, or raise LimitNOFILE." }
+          - exp_labels: { severity: warning, instance: b }
+            exp_annotations: { summary: "b is short of file descriptors. Close connections, or raise LimitNOFILE." }
