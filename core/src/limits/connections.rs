@@ -28,6 +28,8 @@ const OWN: usize = 80;
 const STORE: (usize, usize) = (16, 900);
 /// Tables that a merge may open out of `OWN`.
 const MERGED: usize = 30;
+/// The most reads of tables that clients run at once.
+const MAX_READS: usize = 64;
 /// Connections of other members: an eighth, within these bounds.
 const MEMBERS: (usize, usize) = (16, 64);
 /// A connection without a greeting is closed after this.
@@ -97,13 +99,20 @@ impl Shares {
     /// Tables that may wait for a merge, which opens all of them. A quarter of the store's share is for that.
     #[must_use]
     pub const fn unmerged_tables(self) -> usize {
-        MERGED + self.store - self.cached_tables()
+        MERGED + self.store / 4
     }
 
-    /// Tables that stay open for readers.
+    /// Reads of tables that clients may run at once. Each may hold a file that is not among the
+    /// cached tables. Up to a quarter of the store's share is for that.
+    #[must_use]
+    pub const fn table_reads(self) -> usize {
+        if self.store / 4 < MAX_READS { self.store / 4 } else { MAX_READS }
+    }
+
+    /// Tables that stay open for readers: the rest of the store's share.
     #[must_use]
     pub const fn cached_tables(self) -> usize {
-        self.store - self.store / 4
+        self.store - self.store / 4 - self.table_reads()
     }
 
     fn divide(limit: usize) -> Self {
@@ -201,6 +210,16 @@ mod tests {
         }
         assert_eq!(Shares::of(127), Err(TooFew { enough: 128 }));
         assert_eq!(Shares::of(0), Err(TooFew { enough: 128 }));
+    }
+
+    #[test]
+    fn all_uses_together_stay_within_the_limit() {
+        for limit in 128..5000 {
+            let shares = Shares::of(limit).unwrap();
+            let tables = shares.cached_tables() + shares.table_reads() + shares.unmerged_tables();
+            assert_eq!(OWN - MERGED + tables + shares.members + shares.clients, limit);
+            assert!((4..=MAX_READS).contains(&shares.table_reads()), "{limit}");
+        }
     }
 
     #[test]

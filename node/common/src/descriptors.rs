@@ -34,9 +34,9 @@ pub fn check() -> Result<(), String> {
     })
 }
 
-/// How the descriptors are divided.
+/// How the descriptors are divided. A limit that was lowered too far counts as the minimum.
 pub fn shares() -> Shares {
-    Shares::of(limit()).expect("a member that started has enough")
+    Shares::of(limit()).or_else(|few| Shares::of(few.enough)).expect("the minimum is enough")
 }
 
 /// The limit; `usize::MAX` if there is none.

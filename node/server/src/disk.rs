@@ -1,8 +1,8 @@
 //! Executes the file operations that core plans, for the log, for snapshots and for the identity
 //! file.
 //!
-//! Nothing is tried again: after a failed sync the page cache may hold what will never reach the
-//! disk. The caller stops the member.
+//! Only an `open` that lacks a file descriptor is retried. After a failed sync, the page cache may
+//! hold what will never reach the disk, so the caller stops the member.
 //!
 //! Not here: which operations, and in which order (core's planners).
 
@@ -16,6 +16,8 @@ use bytes::Bytes;
 use quorate_common::fs::{remove_if_there, sync_directory};
 use quorate_common::platform;
 use quorate_core::wal::{FileOp, ReadDisk};
+
+use crate::descriptors::retry;
 
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 
@@ -52,7 +54,7 @@ impl Disk {
             FileOp::Sync { name } => self.file(name).and_then(|file| file.sync_data()),
             FileOp::Rename { from, to } => self.rename(from, to),
             FileOp::Remove { name } => self.remove(name),
-            FileOp::SyncDir => sync_directory(&self.directory),
+            FileOp::SyncDir => retry(|| sync_directory(&self.directory)),
         };
         done.map_err(|error| {
             let what = describe(op);
@@ -100,7 +102,8 @@ impl Disk {
     /// The open file of that name.
     fn file(&mut self, name: &str) -> io::Result<&File> {
         if !self.open.contains_key(name) {
-            let file = OpenOptions::new().read(true).write(true).open(self.directory.join(name))?;
+            let path = self.directory.join(name);
+            let file = retry(|| OpenOptions::new().read(true).write(true).open(&path))?;
             self.open.insert(name.to_owned(), file);
         }
         self.open.get(name).ok_or_else(|| io::Error::from(ErrorKind::NotFound))
@@ -131,7 +134,7 @@ impl ReadDisk for Disk {
         if !self.directory.try_exists().map_err(failed)? {
             return Ok(names);
         }
-        for entry in fs::read_dir(&self.directory).map_err(failed)? {
+        for entry in retry(|| fs::read_dir(&self.directory)).map_err(failed)? {
             names.push(entry.map_err(failed)?.file_name().to_string_lossy().into_owned());
         }
         Ok(names)
@@ -139,7 +142,7 @@ impl ReadDisk for Disk {
 
     fn read(&self, name: &str) -> Result<Bytes, Failed> {
         let path = self.directory.join(name);
-        let read = fs::read(&path).map(Bytes::from);
+        let read = retry(|| fs::read(&path)).map(Bytes::from);
         read.map_err(|error| Failed(format!("cannot read {}: {error}", path.display())))
     }
 }
@@ -154,7 +157,8 @@ impl std::fmt::Display for Failed {
 /// write the file system's metadata, too.
 fn zeros(path: &Path, size: u64, filled: bool) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    let mut file = options.read(true).write(true).create_new(true).mode(0o600).open(path)?;
+    options.read(true).write(true).create_new(true).mode(0o600);
+    let mut file = retry(|| options.open(path))?;
     // Not every file system can reserve room, and a signal may interrupt it. Zeros find out what is wrong.
     if !filled && platform::allocate(&file, size).is_ok() {
         return Ok(file);

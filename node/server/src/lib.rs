@@ -36,6 +36,7 @@ mod backend;
 mod builder;
 mod config;
 mod datadir;
+mod descriptors;
 mod diagnostics;
 mod discovery;
 mod disk;

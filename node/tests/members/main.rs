@@ -7,6 +7,7 @@
 //! | `single`, `cluster`, `handover`, `refusals`, `metrics` | a member, three of them, their starts and ends |
 //! | `greedy`, `memory`, `limits` | clients that take more than their share, of everything and of memory; limits that were set |
 //! | `prometheus`, `profile` | a genuine Prometheus, with dashboards and alerts for etcd; profiles |
+//! | `alerts`, `request_log`, `descriptors` | the packaged alert rules; `--log-requests`; running out of file descriptors |
 //! | `discovery` | members that find each other before there is a cluster |
 //! | `peers` | the port of members, and their connections |
 //! | `membership`, `replacing` | members that are added, promoted, replaced and removed; the same as old guides to etcd tell it |
@@ -64,6 +65,8 @@ mod ctl_sessions;
 mod ctl_usage;
 mod ctl_users;
 mod ctl_watch;
+#[cfg(target_os = "linux")]
+mod descriptors;
 mod directories;
 mod discovery;
 mod downgrade;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_core::actors;
 use quorate_core::types::Ticks;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, yield_now};
 use tokio::time::interval;
 
 use crate::clock::TICK;
@@ -26,6 +26,8 @@ struct State {
     open: actors::Connections,
     /// The task that serves each of them.
     tasks: BTreeMap<u64, AbortHandle>,
+    /// The tasks that were aborted. Each still has its socket until the runtime has dropped it.
+    closing: Vec<AbortHandle>,
 }
 
 /// The slot of one connection. It stays with the socket, and is released when dropped.
@@ -37,7 +39,8 @@ pub struct Slot {
 impl Connections {
     /// No connections yet. `of` is their name in the log.
     pub fn new(of: &'static str, open: actors::Connections) -> Arc<Self> {
-        Arc::new(Self { of, state: Mutex::new(State { open, tasks: BTreeMap::new() }) })
+        let state = Mutex::new(State { open, tasks: BTreeMap::new(), closing: Vec::new() });
+        Arc::new(Self { of, state })
     }
 
     /// Takes a slot for a new connection, if there is room. A silent connection may be closed for
@@ -59,6 +62,14 @@ impl Connections {
                 }
                 None
             }
+        }
+    }
+
+    /// Waits until the connections that lost their slots have released their descriptors. Without
+    /// that, a burst of connections would exceed the share.
+    pub(super) async fn wait_for_closing(&self) {
+        while self.lock().has_closing() {
+            yield_now().await;
         }
     }
 
@@ -104,7 +115,14 @@ impl Connections {
 
 impl State {
     fn take(&mut self, numbers: impl IntoIterator<Item = u64>) -> Vec<AbortHandle> {
-        numbers.into_iter().filter_map(|number| self.tasks.remove(&number)).collect()
+        let tasks: Vec<_> = numbers.into_iter().filter_map(|it| self.tasks.remove(&it)).collect();
+        self.closing.extend_from_slice(&tasks);
+        tasks
+    }
+
+    fn has_closing(&mut self) -> bool {
+        self.closing.retain(|task| !task.is_finished());
+        !self.closing.is_empty()
     }
 }
 

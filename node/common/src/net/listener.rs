@@ -277,6 +277,7 @@ async fn accept(
 ) {
     let open = GracefulShutdown::new();
     loop {
+        connections.wait_for_closing().await;
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             _ = stop.wait_for(|stop| *stop) => break,

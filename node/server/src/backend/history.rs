@@ -6,7 +6,7 @@
 //!   otherwise                                the open backend
 //! ```
 //!
-//! A failed read stops the member, as a failed write does.
+//! A failed read stops the member, as a failed write does. A read that lacks a descriptor waits.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -20,6 +20,7 @@ use quorate_core::store::{Archive, Recent, Revision, Store, pair_at, pair_key};
 
 use super::StorageError;
 use super::error::salvage_advice;
+use crate::descriptors::retry;
 use crate::error::ErrorKind;
 use crate::supervisor::fail;
 
@@ -99,18 +100,19 @@ impl Archive for History {
 impl Source for Keyspace {
     fn read(&self, from: Revision, max: usize) -> Result<Records, StorageError> {
         if max == 1 {
-            return Ok(self.get(pair_key(from))?.map(|it| (from, it.into())).into_iter().collect());
+            let record = retry(|| self.get(pair_key(from)))?;
+            return Ok(record.map(|it| (from, it.into())).into_iter().collect());
         }
-        let rows = self.range(pair_key(from)..=pair_key(END)).map(|row| Ok(row.into_inner()?));
-        first_records(rows, max)
+        let rows = || self.range(pair_key(from)..=pair_key(END)).map(|row| row.into_inner());
+        Ok(retry(|| first_records(rows(), max))?)
     }
 }
 
 /// Collects the key-values among the first `max` of `rows`. Tombstones are always in memory.
-pub fn first_records<T: AsRef<[u8]> + Into<Bytes>>(
-    rows: impl Iterator<Item = Result<(T, T), StorageError>>,
+pub fn first_records<T: AsRef<[u8]> + Into<Bytes>, E>(
+    rows: impl Iterator<Item = Result<(T, T), E>>,
     max: usize,
-) -> Result<Records, StorageError> {
+) -> Result<Records, E> {
     let (mut found, mut bytes) = (Vec::with_capacity(max), 0);
     for row in rows.take(max) {
         let (key, record) = row?;

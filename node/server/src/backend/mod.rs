@@ -60,6 +60,8 @@ use quorate_common::fs::sync_directory;
 use quorate_core::store::{Refill, RefillStep, Row, Store};
 use quorate_core::types::ClusterId;
 
+use crate::descriptors::{retry, wait_for_spare};
+
 pub use self::check::{clear as clear_store, has_backend, remove_tables, remove_unlisted};
 pub use self::error::StorageError;
 pub use self::history::{History, RECENT, SMALL_CACHE};
@@ -144,9 +146,10 @@ impl Storage {
             }
             RefillStep::Clear => {
                 // `clear` alone leaves the files of the tables until the next start.
+                wait_for_spare(&self.path);
                 self.rows.tree.drop_range::<&[u8], _>(..).map_err(fjall::Error::from)?;
                 self.rows.clear()?;
-                self.cleared = journal::list(&self.path)?.pop();
+                self.cleared = retry(|| journal::list(&self.path))?.pop();
                 // The room for the snapshot was reckoned with theirs.
                 self.tables().release_former()
             }
@@ -196,7 +199,7 @@ impl Storage {
         if self.cleared.as_ref().is_some_and(|journal| journal.exists()) {
             return self.write(batch); // T1
         }
-        sync_directory(&self.path)?; // T1: fjall does not sync the removal of a journal.
+        retry(|| sync_directory(&self.path))?; // T1: fjall does not sync the removal of a journal.
         // The table would take the memtable along, but only a flush lets fjall end a journal.
         self.flush()?;
         self.wait_to_write_table()?;
@@ -204,6 +207,7 @@ impl Storage {
         batch.reverse();
         batch.sort_by(|one, other| one.key.cmp(&other.key));
         batch.dedup_by(|later, first| later.key == first.key);
+        wait_for_spare(&self.path);
         let mut table = self.rows.start_ingestion()?;
         for row in batch {
             self.progress.store(true, Ordering::Relaxed);
@@ -222,6 +226,7 @@ impl Storage {
 
     /// Begins to write to a table what is in fjall's memory.
     pub fn flush(&self) -> Result<(), StorageError> {
+        wait_for_spare(&self.path);
         if self.rows.tree.sealed_memtable_count() >= MOST_MEMTABLES {
             self.flush_sealed()?; // T4
         }
@@ -231,6 +236,7 @@ impl Storage {
     /// Writes the full memtables to a table, as fjall's worker does it: no table is ahead of the journal.
     fn flush_sealed(&self) -> Result<(), StorageError> {
         self.sync()?;
+        wait_for_spare(&self.path);
         let tree = &self.rows.tree;
         Ok(tree.flush(&tree.get_flush_lock(), 0).map(drop).map_err(fjall::Error::from)?)
     }
@@ -274,8 +280,15 @@ fn options() -> KeyspaceCreateOptions {
         .filter_block_partitioning_policy(PartitioningPolicy::all(true))
 }
 
+/// The capacity of fjall's descriptor cache. It rounds that up to a multiple of its shards, so the
+/// share is rounded down. Below one descriptor per shard, every read of a block opens its table.
+fn cached_tables() -> usize {
+    const MAX_SHARDS: usize = 32;
+    descriptors::shares().cached_tables() / MAX_SHARDS * MAX_SHARDS
+}
+
 fn builder(path: &Path) -> DatabaseBuilder<Database> {
-    let files = descriptors::shares().cached_tables();
+    let files = cached_tables();
     Database::builder(path).cache_size(CACHE).worker_threads(1).max_cached_files(Some(files))
 }
 

@@ -22,6 +22,7 @@ use quorate_core::types::Ticks;
 use rustix::fs::statvfs;
 
 use super::{MOST_MEMTABLES, Storage, StorageError};
+use crate::descriptors::wait_for_spare;
 use crate::supervisor;
 
 /// New tables before they are merged with the older ones: four times fjall's default. Each merge takes part in
@@ -61,6 +62,7 @@ impl Storage {
             sleep(TICK);
             waited.0 += 1;
             if waited >= LONG && self.database.active_compactions() == 0 {
+                wait_for_spare(&self.path);
                 // T6. Replaced rows are left to a later merge.
                 self.rows.tree.compact(merges(), 0).map_err(fjall::Error::from)?;
             }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use lsm_tree::merge::Merger;
 use lsm_tree::mvcc_stream::MvccStream;
 use lsm_tree::{Cache, Checksum, DescriptorTable, Slice, Table};
-use quorate_common::descriptors;
 
 use super::check::{ListedTable, Run};
 use super::error::StorageError;
@@ -27,7 +26,7 @@ impl TableReader {
     /// Opens the tables that the manifest of the directory `keyspace` lists.
     pub fn open(keyspace: &Path, runs: &[Run]) -> Result<Self, StorageError> {
         let cache = Arc::new(Cache::with_capacity_bytes(CACHE));
-        let files = Arc::new(DescriptorTable::new(descriptors::shares().cached_tables()));
+        let files = Arc::new(DescriptorTable::new(super::cached_tables()));
         let open = |table: &ListedTable| {
             let (tree_id, pin_filter, pin_index) = (0, false, false);
             Table::recover(

@@ -12,6 +12,7 @@ use quorate_core::types::{ClusterId, LogId};
 
 use super::error::StorageError;
 use super::history::{History, RECENT, Records, SMALL_CACHE, Source};
+use crate::descriptors::retry;
 use crate::shared_file::SharedFile;
 
 /// The parts of a file.
@@ -23,7 +24,7 @@ pub struct Parts {
 impl Parts {
     /// Begins with the first part.
     pub fn open(file: &Path) -> io::Result<Self> {
-        Ok(Self { input: BufReader::new(File::open(file)?), part: Vec::new() })
+        Ok(Self { input: BufReader::new(retry(|| File::open(file))?), part: Vec::new() })
     }
 
     /// The next part; none behind the last one. `blocks` knows how long it is.
@@ -60,7 +61,7 @@ pub fn read(cluster: ClusterId, file: &Path, announced: LogId) -> Result<Store, 
 
 /// Makes the store that was loaded from `file` read its evicted values there.
 pub fn attach(store: &mut Store, file: &Path) -> Result<Arc<History>, StorageError> {
-    let source = SnapshotValues { file: SharedFile::open(file)?, index: OnceLock::new() };
+    let source = SnapshotValues { file: retry(|| SharedFile::open(file))?, index: OnceLock::new() };
     Ok(History::attach(store, file, source))
 }
 

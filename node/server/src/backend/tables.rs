@@ -26,6 +26,7 @@ use quorate_common::clock::TICK;
 use super::StorageError;
 use super::check::TABLES;
 use super::error::{give_up, salvage_advice};
+use crate::descriptors::wait_for_spare;
 use crate::supervisor;
 
 /// The tables of an open database.
@@ -72,6 +73,7 @@ impl Tables {
     }
 
     pub(super) fn merge_all(&self) -> Result<(u64, u64), StorageError> {
+        wait_for_spare(&self.path);
         // fjall's `rotate_memtable_and_wait` does not wait for a flush that somebody else has begun.
         self.rows.rotate_memtable()?;
         while self.rows.tree.sealed_memtable_count() > 0 {

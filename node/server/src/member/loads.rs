@@ -7,6 +7,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_common::descriptors;
 use quorate_common::metrics::values::Counter;
 use quorate_core::api::Unavailable;
 use quorate_core::store::{CacheBypass, LoadQueue, Values};
@@ -15,9 +16,6 @@ use tokio::time::timeout;
 
 use super::StoreMut;
 use crate::supervisor::PanicGuard;
-
-/// Bounds the memory of threads, and leaves the rest of the blocking pool to other work.
-const MAX_THREADS: NonZeroUsize = NonZeroUsize::new(64).expect("it is not zero");
 
 type Queue = LoadQueue<(Values, oneshot::Sender<Values>)>;
 
@@ -32,7 +30,9 @@ pub struct Loads {
 
 impl Default for Loads {
     fn default() -> Self {
-        let queue = Arc::new(Mutex::new(Queue::new(MAX_THREADS)));
+        // Each thread may have a table open.
+        let threads = NonZeroUsize::new(descriptors::shares().table_reads());
+        let queue = Arc::new(Mutex::new(Queue::new(threads.unwrap_or(NonZeroUsize::MIN))));
         Self {
             queue,
             bypass: CacheBypass::default(),

@@ -270,6 +270,11 @@ impl Server {
         self.process.take().expect("it does not run").wait().unwrap()
     }
 
+    #[cfg(target_os = "linux")]
+    pub fn pid(&self) -> Pid {
+        Pid::from_child(self.process.as_ref().expect("it does not run"))
+    }
+
     pub fn signal(&self, signal: &str) {
         send_signal(self.process.as_ref().expect("it does not run"), signal);
     }
