@@ -17,6 +17,7 @@
 //! - RM3. Each connection may hold `small` bytes in the small pool, whatever the others hold.
 //! - RM4. A response is canceled only after `stall_timeout` without progress, and only if another
 //!   one waits for its memory or its own client is what it waits for.
+//! - RM5. Watch streams may exceed the large pool by a quarter, so their events do not wait for reads.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -61,6 +62,8 @@ pub struct ResponseMemory {
     responses: BTreeMap<ResponseId, Response>,
     connections: BTreeMap<u64, Connection>,
     total: ByPool<usize>,
+    /// The part of the large pool that watch streams hold.
+    watched: usize,
     /// The connections that hold or wait for memory of the large pool.
     sharing: usize,
     /// The connections with responses that wait for each pool.
@@ -75,7 +78,8 @@ pub struct ResponseMemory {
 struct Response {
     connection: u64,
     state: State,
-    /// The time since it began to wait, or since its client last accepted bytes.
+    is_watch: bool,
+    /// How long it has waited for its client without progress.
     idle: Ticks,
 }
 
@@ -92,6 +96,8 @@ enum State {
 struct Connection {
     responses: usize,
     held: ByPool<usize>,
+    /// Whether it has released memory since the last tick.
+    has_progressed: bool,
     /// Its waiting responses and their sizes, by place. Each connection has its own queues, so
     /// that the length of one does not slow down the others.
     queues: ByPool<BTreeMap<u64, (ResponseId, usize)>>,
@@ -124,6 +130,7 @@ impl ResponseMemory {
             responses: BTreeMap::new(),
             connections: BTreeMap::new(),
             total: ByPool::default(),
+            watched: 0,
             sharing: 0,
             queued: ByPool::default(),
             waiting: 0,
@@ -147,21 +154,32 @@ impl ResponseMemory {
     /// Registers a response that holds nothing yet.
     pub fn open(&mut self, connection: u64) -> ResponseId {
         self.last += 1;
-        let response = Response { connection, state: State::Holds(0), idle: Ticks(0) };
+        let (state, idle) = (State::Holds(0), Ticks(0));
+        let response = Response { connection, state, is_watch: false, idle };
         self.responses.insert(ResponseId(self.last), response);
         self.connections.entry(connection).or_default().responses += 1;
         ResponseId(self.last)
     }
 
+    /// Registers a watch stream (RM5). If it waited, it would fall behind and could be compacted.
+    pub fn open_watch(&mut self, connection: u64) -> ResponseId {
+        let id = self.open(connection);
+        self.responses.get_mut(&id).expect("it was just opened").is_watch = true;
+        id
+    }
+
     /// Grows a reservation to at least `bytes`. If this returns false, the response has lost its
     /// reservation (RM1), and waits for [`ResponseAction::Resume`] or [`ResponseAction::Cancel`].
     pub fn reserve(&mut self, id: ResponseId, bytes: usize) -> bool {
-        let State::Holds(held) = self.responses[&id].state else { return false };
+        let Response { connection, state, is_watch, .. } = self.responses[&id];
+        let State::Holds(held) = state else { return false };
         if bytes <= held {
             return true;
         }
         let ResponseLimits { capacity, small, .. } = self.limits;
-        if held > small && (held >= capacity / 2 || self.total.large + bytes - held <= capacity) {
+        let may_grow =
+            held > small && (held >= capacity / 2 || self.total.large + bytes - held <= capacity);
+        if may_grow || (is_watch && bytes > small && self.watched < capacity / 4) {
             self.set(id, State::Holds(bytes));
             return true;
         }
@@ -169,7 +187,7 @@ impl ResponseMemory {
         let bytes = if held > small { bytes.max(2 * held) } else { bytes };
         self.last += 1;
         self.set(id, State::Waits(bytes, self.last));
-        self.admit(self.responses[&id].connection);
+        self.admit(connection);
         let resumed = self.actions.iter().rposition(|it| *it == (id, ResponseAction::Resume));
         resumed.map(|position| self.actions.remove(position)).is_some()
     }
@@ -205,11 +223,17 @@ impl ResponseMemory {
         mut is_stalled: impl FnMut(ResponseId) -> bool,
     ) {
         let ResponseLimits { small, stall_timeout, pin_timeout, .. } = self.limits;
+        let open = self.connections.iter();
+        let stuck: BTreeSet<u64> = open
+            .filter(|(number, connection)| !connection.has_progressed && self.is_blocked(**number))
+            .map(|(number, _)| *number)
+            .collect();
+        self.connections.values_mut().for_each(|connection| connection.has_progressed = false);
         let mut overdue = Vec::new();
         for (id, response) in &mut self.responses {
             let is_idle = match response.state {
                 State::Holds(_) => is_stalled(*id),
-                State::Waits(..) => true,
+                State::Waits(..) => stuck.contains(&response.connection),
                 State::Canceled(_) => false,
             };
             response.idle = Ticks(if is_idle { response.idle.0 + elapsed.0 } else { 0 });
@@ -221,7 +245,7 @@ impl ResponseMemory {
             }
         }
         for id in overdue {
-            let Response { connection, state, idle } = self.responses[&id];
+            let Response { connection, state, idle, .. } = self.responses[&id];
             let buffered = match state {
                 _ if idle < stall_timeout => continue, // It was admitted meanwhile.
                 State::Holds(held) if held > small && self.next_large().is_some() => small,
@@ -295,6 +319,11 @@ impl ResponseMemory {
         let (before, small) = (mem::replace(&mut response.state, state), self.limits.small);
         response.idle = Ticks(0);
         let connection = self.connections.get_mut(&response.connection).expect("it has a response");
+        connection.has_progressed |= state == State::Holds(0) && before.held() > 0;
+        if response.is_watch {
+            let large = |state: State| if state.held() > small { state.held() } else { 0 };
+            self.watched = self.watched + large(state) - large(before);
+        }
         self.sharing -= usize::from(connection.is_sharing());
         match before {
             State::Holds(bytes) | State::Canceled(bytes) => {
@@ -322,6 +351,15 @@ impl ResponseMemory {
             }
         }
         self.sharing += usize::from(connection.is_sharing());
+    }
+}
+
+impl State {
+    fn held(self) -> usize {
+        match self {
+            Self::Holds(bytes) | Self::Canceled(bytes) => bytes,
+            Self::Waits(..) => 0,
+        }
     }
 }
 

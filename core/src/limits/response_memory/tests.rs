@@ -118,3 +118,32 @@ fn a_stalled_response_loses_its_pin_only_while_removal_waits() {
     all.tick(SECOND, true, |_| true);
     assert_eq!(all.take_actions(), [(id, Unpin)]);
 }
+
+#[test]
+fn a_response_that_waits_for_other_clients_keeps_its_place_and_its_pin() {
+    let mut all = budget();
+    hold(&mut all, 1, 400);
+    (0..10).for_each(|_| _ = hold(&mut all, 1, 10));
+    let mut small = hold(&mut all, 2, 10);
+    wait(&mut all, 2, 100);
+    for _ in 0..100 {
+        // Connection 2 is at its limit at every tick, but its client reads.
+        all.close(small);
+        small = hold(&mut all, 2, 10);
+        all.tick(SECOND, true, |_| false);
+    }
+    assert_eq!(all.take_actions(), []);
+}
+
+#[test]
+fn watch_streams_exceed_a_full_pool_by_a_quarter() {
+    let mut all = budget();
+    hold(&mut all, 1, 400);
+    wait(&mut all, 2, 100);
+    let streams = [3, 4, 5].map(|connection| all.open_watch(connection));
+    assert_eq!(streams.map(|id| all.reserve(id, 50)), [true, true, false]);
+    all.shrink(streams[0], 0);
+    assert!(all.reserve(streams[0], 50));
+    streams.into_iter().for_each(|id| all.close(id));
+    assert_eq!((all.reserved(), all.watched), (400, 0));
+}

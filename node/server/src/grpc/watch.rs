@@ -62,7 +62,7 @@ pub async fn answer(
     watchers.inbox.push(open);
     let listening = listen(requests, (stream, subject), Arc::clone(member), Arc::clone(&queue));
     let listener = tokio::spawn(inherit(listening)).abort_handle();
-    let (ticket, pinned) = (member.responses.open(client), Pinned::Queue(Arc::clone(&queue)));
+    let (ticket, pinned) = (member.responses.open_watch(client), Pinned::Queue(Arc::clone(&queue)));
     let body = WatchBody::new(Arc::clone(member), stream, queue);
     let body = body.for_client(listener, Arc::clone(&ticket)).into_body();
     success(supervise(body, ticket, pinned, Failing::Retryable))

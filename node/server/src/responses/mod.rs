@@ -103,8 +103,21 @@ impl Responses {
 
     /// Registers a response that holds nothing yet.
     pub fn open(self: &Arc<Self>, client: Client) -> Arc<Ticket> {
+        self.open_with(client, ResponseMemory::open)
+    }
+
+    /// See [`ResponseMemory::open_watch`].
+    pub fn open_watch(self: &Arc<Self>, client: Client) -> Arc<Ticket> {
+        self.open_with(client, ResponseMemory::open_watch)
+    }
+
+    fn open_with(
+        self: &Arc<Self>,
+        client: Client,
+        open: fn(&mut ResponseMemory, u64) -> ResponseId,
+    ) -> Arc<Ticket> {
         let mut state = self.state.lock();
-        let id = state.memory.open(client.connection);
+        let id = open(&mut state.memory, client.connection);
         state
             .entries
             .insert(id, Entry { address: client.address, turn: Turn::Running, body: None });
