@@ -92,20 +92,20 @@ fn ranges(times: usize, keys_only: bool) -> TxnRequest {
     repeated(Op::RequestTxn(repeated(Op::RequestRange(range))))
 }
 
-/// A range of keys alone copies them, so these take 400 MiB wherever they are read.
+/// These responses have 4 GiB and 400 MiB, but only refer to their keys.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_ranges_of_a_transaction_take_memory_only_where_it_is_answered() {
+async fn the_ranges_of_a_transaction_take_little_memory_on_any_member() {
     let members = started(&["--response-memory-bytes=2147483647"]);
     let client = members[0].client().await;
     client.put(&"k".repeat(1 << 20), "").await.unwrap();
-    let refused = client.kv.clone().txn(ranges(46, false)).await.unwrap_err();
-    assert_eq!(refused.code(), Code::ResourceExhausted);
+    let refused = client.kv.clone().txn(ranges(64, false)).await.unwrap_err();
+    assert_eq!(refused.code(), Code::Internal, "gRPC cannot carry 4 GiB");
     assert!(refused.message().contains("was applied"), "{refused}");
     let mut kv = client.kv.clone().max_decoding_message_size(1 << 20);
     assert_eq!(kv.txn(ranges(20, true)).await.unwrap_err().code(), Code::OutOfRange);
     assert_equal(&members).await;
     let peaks: Vec<u64> = members.iter().map(Server::peak_memory).collect();
-    assert!(peaks[0] > 400 && peaks[1].max(peaks[2]) < 200, "{peaks:?} MiB");
+    assert!(peaks.iter().all(|peak| *peak < 200), "{peaks:?} MiB");
 }
 
 #[tokio::test]
