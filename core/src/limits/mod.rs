@@ -13,3 +13,6 @@ pub use large_requests::{
 };
 pub use queue_load::Load;
 pub use response_memory::{ResponseAction, ResponseId, ResponseLimits, ResponseMemory};
+
+#[allow(deprecated)]
+pub use crate::compat::response_budget::{Reservation, ResponseBudget};
