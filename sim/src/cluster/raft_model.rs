@@ -39,7 +39,7 @@ pub trait RaftModel: Send {
     /// acknowledged entries, `promised` is the last of them.
     fn on_start(&mut self, member: usize, back: LogModel, promised: Option<LogId>) -> Check;
 
-    /// Checks the log that a member would recover if it started now. `mended` says that the WAL
+    /// Checks the log that a member would recover if it started now. The flag is set if the WAL
     /// was corrupted, so that the rules of [`Self::on_mended`] apply.
     fn check_disk(
         &self,
