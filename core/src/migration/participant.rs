@@ -15,7 +15,8 @@ use crate::types::{LogId, NodeId, Ticks};
 
 /// How long a silent peer can delay the conversion.
 const CONVERT_TIMEOUT: Ticks = Ticks::from_millis(500);
-/// How long a silent peer can delay the exit of a member whose conversion is blocked.
+/// How long a silent peer can delay the exit of a member whose conversion is blocked, and how long
+/// such a member waits for peers that are no longer a quorum.
 const GIVE_UP_TIMEOUT: Ticks = Ticks::from_millis(10_000);
 /// How long the peers get to request the decision. A member does not respond while it installs.
 const ANNOUNCE_TIMEOUT: Ticks = Ticks::from_millis(500);
@@ -48,8 +49,9 @@ enum Phase {
     Starting,
     /// Its data cannot be converted.
     Blocked,
-    /// The same, but a quorum of its peers is fenced. It waits for their decision.
-    Following,
+    /// The same, but a quorum of its peers was fenced. It waits for their decision, unless they come
+    /// to need it: one may return to etcd, or a later log may have other voters.
+    Following { without_quorum: Ticks },
     /// It has a durable status.
     Reporting,
 }
@@ -125,7 +127,7 @@ impl Participant {
         }
     }
 
-    /// Whether it may still give up because its data cannot be converted.
+    /// Whether it has neither converted its data nor found that the peers can proceed without it.
     #[must_use]
     pub fn is_starting(&self) -> bool {
         matches!(self.phase, Phase::Starting | Phase::Blocked) && self.agreement.chosen().is_none()
@@ -164,7 +166,7 @@ impl Participant {
             self.agreement.receive(theirs);
         }
         if self.phase == Phase::Blocked && self.agreement.are_peers_a_quorum() {
-            self.enter(Phase::Following);
+            self.enter(Phase::Following { without_quorum: Ticks(0) });
         }
     }
 
@@ -172,6 +174,10 @@ impl Participant {
     pub fn tick(&mut self, ticks: Ticks) {
         self.elapsed.0 = self.elapsed.0.saturating_add(ticks.0);
         self.agreement.tick(ticks);
+        if let Phase::Following { without_quorum } = &mut self.phase {
+            let has_quorum = self.agreement.are_peers_a_quorum();
+            without_quorum.0 = if has_quorum { 0 } else { without_quorum.0.saturating_add(ticks.0) };
+        }
     }
 
     /// Responds to [`Action::Convert`] with the status of the converted data.
@@ -208,7 +214,10 @@ impl Participant {
             (Some(_), _) | (None, Phase::Reporting) if self.may_agree() => self.agree(),
             (None, Phase::Starting) if self.has_contacted_all(CONVERT_TIMEOUT) => Action::Convert,
             (None, Phase::Blocked) if self.has_contacted_all(GIVE_UP_TIMEOUT) => Action::GiveUp,
-            (_, Phase::Starting | Phase::Blocked | Phase::Following | Phase::Reporting) => {
+            (None, Phase::Following { without_quorum }) if without_quorum >= GIVE_UP_TIMEOUT => {
+                Action::GiveUp
+            }
+            (_, Phase::Starting | Phase::Blocked | Phase::Following { .. } | Phase::Reporting) => {
                 Action::Wait
             }
         }

@@ -89,6 +89,29 @@ fn a_peer_that_may_have_returned_to_etcd_is_forgotten() {
 }
 
 #[test]
+fn a_blocked_member_gives_up_when_its_peers_come_to_need_it() {
+    let [first, second, third] = [1, 2, 3].map(|id| fenced(id, 10, &[&[1, 2, 3]]));
+    let learner = fenced(4, 11, &[&[1, 2, 3], &[1, 2]]);
+    let mut participant = Participant::new(second, LogId::default());
+    participant.blocked();
+    let mut after = |seconds, peers: &[&Status]| {
+        for _ in 0..seconds {
+            for peer in peers {
+                participant.on_response(NodeId(peer.log.owner), Some((*peer).clone()));
+            }
+            participant.tick(Ticks::from_millis(1000));
+        }
+        participant.step()
+    };
+    assert_eq!(after(60, &[&first, &third]), Action::Wait);
+    assert_eq!(after(9, &[&first]), Action::Wait, "a peer may be restarting");
+    assert_eq!(after(1, &[&first, &third]), Action::Wait);
+    assert_eq!(after(9, &[&first, &third, &learner]), Action::Wait);
+    assert_eq!(after(1, &[&first, &third, &learner]), Action::GiveUp);
+    world(923_245_666);
+}
+
+#[test]
 fn restored_and_old_logs_do_not_form_a_quorum() {
     let step = |terms: [u64; 2]| {
         let [mut own, mut peer] = [1, 2].map(|id| fenced(id, 10, &[&[1, 2, 3]]));

@@ -30,6 +30,8 @@ pub struct Process {
     committed: LogId,
     conversion: Conversion,
     now: u64,
+    /// The last tick at which the peers were a quorum.
+    had_quorum: u64,
     is_dialed: bool,
     /// The valid responses, and when they arrived.
     responses: BTreeMap<u64, (Status, u64)>,
@@ -57,6 +59,7 @@ impl Process {
             committed,
             conversion,
             now: 0,
+            had_quorum: 0,
             is_dialed: false,
             responses: BTreeMap::new(),
             introduced: BTreeMap::new(),
@@ -103,6 +106,9 @@ impl Process {
         self.real.tick(ticks);
         self.now += ticks.0;
         self.responses.retain(|_, (_, arrived)| self.now < *arrived + FORGET_PEER);
+        if self.are_peers_a_quorum() {
+            self.had_quorum = self.now;
+        }
     }
 
     pub fn on_handshake(&mut self) {
@@ -126,9 +132,8 @@ impl Process {
         }
         let (is_valid, id) = (self.real.agreement().is_fenced(NodeId(peer)), self.own.log.owner);
         expect_eq!(is_valid, self.responses.contains_key(&peer), "member {id}'s status of {peer}");
-        if self.conversion == Conversion::Failed
-            && Group(self.peers().collect()).safe_log().is_some()
-        {
+        if self.conversion == Conversion::Failed && self.are_peers_a_quorum() {
+            self.had_quorum = self.now;
             self.change(Conversion::LeftToPeers);
         }
     }
@@ -175,6 +180,9 @@ impl Process {
             (Some(log), _) if lacks(log, self.committed) => Action::Diverged(log.clone()),
             (None, Conversion::Pending) if has_waited(CONVERT) => Action::Convert,
             (None, Conversion::Failed) if has_waited(GIVE_UP) => Action::GiveUp,
+            (None, Conversion::LeftToPeers) if self.now - self.had_quorum >= GIVE_UP => {
+                Action::GiveUp
+            }
             (None, Conversion::Pending | Conversion::Failed | Conversion::LeftToPeers) => {
                 Action::Wait
             }
@@ -219,6 +227,10 @@ impl Process {
 
     fn peers(&self) -> impl Iterator<Item = &Status> {
         self.responses.values().map(|(status, _)| status)
+    }
+
+    fn are_peers_a_quorum(&self) -> bool {
+        Group(self.peers().collect()).safe_log().is_some()
     }
 
     fn everyone(&self) -> Group<'_> {
