@@ -31,6 +31,7 @@ mod actor;
 mod admission;
 mod batching;
 mod border;
+mod disks;
 mod forwards;
 mod inbox;
 mod lease;
@@ -61,6 +62,8 @@ use admission::Admission;
 pub use admission::FORWARDS;
 pub use batching::{Gathering, Urgency, Wait};
 pub use border::{Input, Output};
+use disks::DiskMonitor;
+pub use disks::{DiskOutput, DiskReport, SpaceState};
 pub use inbox::{Dropped, INBOX_BYTES, Inbox};
 use lease::Leases;
 use membership::Membership;
@@ -129,6 +132,7 @@ pub struct Member {
     moves: Moves,
     membership: Membership,
     versions: Versions,
+    disks: DiskMonitor,
     /// The election timeout.
     election: Ticks,
     admission: Admission,
@@ -196,6 +200,7 @@ impl Member {
             moves: Moves::default(),
             membership: Membership::default(),
             versions: Versions::default(),
+            disks: DiskMonitor::new(config.heartbeat, config.election),
             election: config.election,
             admission: Admission::new(config.forwards),
             ended_term: Term(0),
@@ -222,7 +227,10 @@ impl Member {
             Input::Tick(ticks) => self.on_tick(ticks),
             Input::Receive(envelope) => self.on_receive(envelope),
             Input::Request(id, request) => self.on_request(id, request),
-            Input::Persisted(receipt) => self.raft.persisted(&receipt),
+            Input::Persisted(receipt) => {
+                self.disks.on_persisted(receipt.number());
+                self.raft.persisted(&receipt);
+            }
             Input::Applied { id, facts } => {
                 self.raft.applied(id.index);
                 self.learn_of_members(&facts);
@@ -341,7 +349,7 @@ impl Member {
     }
 
     fn on_receive(&mut self, envelope: Envelope) {
-        if !self.raft.is_for_us(&envelope) || self.has_removed(envelope.from) {
+        if !self.raft.is_for_us(&envelope) || self.membership.has_removed(envelope.from) {
             return;
         }
         self.raft.report_alive(envelope.from);
@@ -365,6 +373,13 @@ impl Member {
 
     fn on_request(&mut self, id: RequestId, request: Request) {
         assert_eq!(id.boot, self.boot, "{id} is of another run of this member");
+        // A paused member could not apply what these requests wait for.
+        if self.disks.state() == SpaceState::Paused
+            && matches!(request, Request::Propose(_) | Request::Read | Request::TimeToLive(_))
+        {
+            self.replies.push(Output::Reply(id, Unavailable::NoLeader));
+            return;
+        }
         if matches!(&request, Request::Propose(command) if self.refuses(command)) {
             self.replies.push(Output::Reply(id, Unavailable::TooManyRequests));
             return;

@@ -44,7 +44,7 @@ pub struct Raft<E: LogEntry = Entry, M = ()> {
 pub struct Pending {
     /// Messages that wait for a write.
     pub held_messages: usize,
-    /// AppendEntries requests that wait for the state machine.
+    /// AppendEntries requests that wait for the state machine, or for the end of a pause.
     pub deferred_appends: usize,
     /// Snapshots open for sending, plus recovery requests being served.
     pub outgoing_snapshots: usize,
@@ -158,7 +158,12 @@ impl<E: LogEntry, M> Raft<E, M> {
     pub fn applied(&mut self, index: Index) {
         assert!(index <= self.node.log.applying_index(), "entry {index} was applied too early");
         self.node.last_applied = self.node.last_applied.max(index);
-        if self.backpressure.has_deferred() && !self.is_backlogged() {
+        self.resume_appends();
+    }
+
+    fn resume_appends(&mut self) {
+        let Backpressure { is_paused, .. } = self.backpressure;
+        if self.backpressure.has_deferred() && !is_paused && !self.is_backlogged() {
             self.backpressure.resume(&mut self.node);
         }
     }
@@ -303,6 +308,21 @@ impl<E: LogEntry, M> Raft<E, M> {
     /// If `target` is not a voter.
     pub fn transfer_leadership(&mut self, target: NodeId) {
         Transfer::start(&mut self.node, target);
+    }
+
+    /// Sets whether this node ignores AppendEntries, for example because its disk is nearly full.
+    /// It still votes and responds to heartbeats, and catches up afterwards.
+    pub fn pause_appends(&mut self, paused: bool) {
+        if core::mem::replace(&mut self.backpressure.is_paused, paused) {
+            self.resume_appends();
+        }
+    }
+
+    /// Ends a leader's backoff after follower `id` has rejected a snapshot.
+    pub fn retry_snapshot(&mut self, id: NodeId) {
+        if let Some(progress) = self.node.role.progress_mut(id) {
+            progress.catch_up.cancel_backoff();
+        }
     }
 
     /// Reports a lost connection. The follower counts as inactive until it responds again.

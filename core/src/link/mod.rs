@@ -47,11 +47,13 @@ use crate::types::Ticks;
 pub use self::dial::{ANSWER, PAUSES};
 
 /// The protocols between members that this release supports: two members use the newest common one.
-pub const PROTOCOLS: RangeInclusive<u64> = 2..=PROBES;
+pub const PROTOCOLS: RangeInclusive<u64> = 2..=DISK_REPORTS;
 /// From this one on both sides send on each connection, and there are beats.
 pub const TWO_WAY: u64 = 3;
 /// From this one on each side answers the other's probes, which measure how long a message takes.
 pub const PROBES: u64 = 4;
+/// From this one on members exchange [reports](crate::member::DiskReport) about their disks.
+pub const DISK_REPORTS: u64 = 5;
 /// Whether a member that speaks this protocol can apply commands about users. An older release stops
 /// for ever at such an entry of the log, so there must be none while it takes part.
 #[must_use]

@@ -13,13 +13,13 @@
 
 use alloc::vec::Vec;
 
-use super::{Input, Member, Output};
+use super::{DiskOutput, DiskReport, Input, Member, Output};
 use crate::quorum::Configuration;
 use crate::raft::{self, Entry, Envelope, View};
 use crate::request::Answer;
 use crate::snap::Order;
 use crate::store::Store;
-use crate::types::{LogId, NodeId, RequestId};
+use crate::types::{LogId, NodeId, RequestId, Ticks};
 use crate::wal::Write;
 
 /// Consensus as an actor: consumes all waiting inputs, then emits their outputs as one round.
@@ -69,7 +69,25 @@ impl Consensus {
                 Output::Moved(id) => round.answers.push((id, Answer::Moved)),
             }
         }
+        if let Some(write) = round.writes.last() {
+            self.member.disks.on_write(write.number);
+        }
         round
+    }
+
+    /// Reports the bytes that this member can write beyond its reserve ([`DiskRoom::left`]). Call it
+    /// before each drain that has a tick. Otherwise a full or slow disk is not isolated.
+    ///
+    /// [`DiskRoom::left`]: crate::router::DiskRoom::left
+    pub fn tick_disks(&mut self, elapsed: Ticks, writable: u64) -> DiskOutput {
+        let Member { disks, raft, membership, .. } = &mut self.member;
+        disks.advance(elapsed, |id| membership.has_removed(id));
+        disks.decide(raft, writable)
+    }
+
+    /// Passes on a peer's report. `None` means that its release predates reports.
+    pub fn report_peer_disks(&mut self, peer: NodeId, report: Option<DiskReport>) {
+        self.member.disks.on_report(&mut self.member.raft, peer, report);
     }
 
     /// See [`Member::report_down`].

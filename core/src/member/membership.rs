@@ -72,6 +72,11 @@ enum Step {
 }
 
 impl Membership {
+    /// Whether a node was removed, so that its messages are ignored.
+    pub fn has_removed(&self, node: NodeId) -> bool {
+        self.removed.contains(&node) && !self.farewells.contains_key(&node)
+    }
+
     /// The store has applied something. Returns whether the list has changed. Whoever is removed with
     /// that gets the log until `farewell`.
     fn learn(&mut self, fact: &Fact, farewell: Ticks) -> bool {
@@ -152,12 +157,6 @@ impl Member {
     fn list_members(&mut self) {
         let Membership { listed, farewells, .. } = &self.membership;
         self.raft.list_members(listed.keys().chain(farewells.keys()).copied().collect());
-    }
-
-    /// Whether a node was removed, and its messages count no more.
-    pub(super) fn has_removed(&self, node: NodeId) -> bool {
-        let Membership { removed, farewells, .. } = &self.membership;
-        removed.contains(&node) && !farewells.contains_key(&node)
     }
 
     /// Takes the next step towards the voters that the list asks for, if one is due (G1).

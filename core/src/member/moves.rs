@@ -35,8 +35,10 @@ impl Member {
             Goal::Away if !self.raft.leads() => Ok(self.raft.id()),
             Goal::Away if self.raft.is_alone() => Ok(self.raft.id()),
             Goal::Away => {
-                let target = self.raft.transfer_target(|node| self.raft.is_voter(node));
-                target.ok_or(Unavailable::Unhealthy)
+                let is_voter = |node| self.raft.is_voter(node);
+                let has_space = |node| is_voter(node) && !self.disks.is_full(node);
+                let target = self.raft.transfer_target(has_space);
+                target.or_else(|| self.raft.transfer_target(is_voter)).ok_or(Unavailable::Unhealthy)
             }
         };
         match target {

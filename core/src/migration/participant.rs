@@ -176,7 +176,8 @@ impl Participant {
         self.agreement.tick(ticks);
         if let Phase::Following { without_quorum } = &mut self.phase {
             let has_quorum = self.agreement.are_peers_a_quorum();
-            without_quorum.0 = if has_quorum { 0 } else { without_quorum.0.saturating_add(ticks.0) };
+            without_quorum.0 =
+                if has_quorum { 0 } else { without_quorum.0.saturating_add(ticks.0) };
         }
     }
 

@@ -130,6 +130,8 @@ impl Raft {
         cut_off(node: NodeId) = report_unreachable;
         report_down(node: NodeId) = report_down;
         report_alive(node: NodeId) = report_alive;
+        pause_appends(paused: bool) = pause_appends;
+        retry_snapshot(node: NodeId) = retry_snapshot;
     }
 
     forward! { &Self, Raft, (.0):

@@ -11,8 +11,8 @@
 //! Records count, and not the files that hold them: these may have removed history for a while, whose pages etcd
 //! would use again (`maintenance/auto_defrag.rs`).
 //!
-//! A disk that is nearly full counts like a reached quota: a member that cannot write its log any more
-//! could only end. So could one whose storage engine has no room for a merge, after each start again.
+//! If the cluster depends on this member (`member/disks`), a nearly full disk is like a reached quota: a
+//! member that cannot write its WAL exits, and so does one whose storage engine cannot finish a merge.
 //!
 //! Not here: what an alarm forbids (`store/alarms.rs`).
 
@@ -54,10 +54,22 @@ impl DiskRoom {
         self.free.saturating_sub(self.reserve())
     }
 
-    /// What clients may add to a store of so many bytes: a merge must still be able to write it anew.
+    /// The bytes beyond the reserve on the fuller of a member's two disks.
+    #[must_use]
+    pub fn writable(data: Self, wal: Self, in_use: u64) -> u64 {
+        data.left(in_use).min(wal.left(0))
+    }
+
+    /// The free bytes that a store of `in_use` bytes needs: a merge must be able to rewrite it.
+    #[must_use]
+    pub fn needed(self, in_use: u64) -> u64 {
+        self.reserve() + in_use.min(LARGEST_MERGE).saturating_sub(self.merging)
+    }
+
+    /// What clients may add to a store of so many bytes.
     #[must_use]
     pub fn left(self, in_use: u64) -> u64 {
-        self.usable().saturating_sub(in_use.min(LARGEST_MERGE).saturating_sub(self.merging))
+        self.free.saturating_sub(self.needed(in_use))
     }
 }
 
@@ -104,6 +116,11 @@ impl Room {
     #[must_use]
     pub const fn among_old_members(self, outdated: bool) -> Self {
         Self { is_told: self.is_told || outdated, ..self }
+    }
+
+    /// The same, but a write that does not fit raises no alarm.
+    pub(crate) const fn without_alarm(self) -> Self {
+        Self { is_told: true, ..self }
     }
 
     /// Whether so many bytes may be added.

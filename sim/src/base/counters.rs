@@ -380,6 +380,12 @@ counters! {
     ResponsesCanceled = "responses canceled",
     /// Responses and watch messages whose values apply had left in the store.
     ValuesOmitted = "values omitted",
+    /// Members that paused appends because they were below their disk space reserve.
+    AppendsPaused = "appends paused",
+    /// Leadership transfers that slow fsyncs caused.
+    SlowDiskTransfers = "slow disk transfers",
+    /// Small requests that had to succeed despite a bad disk or stalled clients.
+    IsolatedRequests = "isolated requests",
 }
 
 impl Counter {

@@ -198,6 +198,8 @@ invariants! {
     Liveness = "liveness",
     /// The cache evicts only values that the backend has, and shrinks to its capacity.
     ValueCache = "value cache",
+    /// One stalled client or one bad disk does not fail or delay small requests to other members.
+    Isolation = "fault isolation",
     /// Loads start in order, a slow one does not hold up others, and a failed one stops the member.
     Loads = "value loads",
     /// An entry that is applied in steps is atomic, and has the same effects as in one step.

@@ -16,7 +16,7 @@ use super::checker::Check;
 use super::event::Event;
 use super::hooks::Hooks;
 use super::links::{self, Route};
-use super::{Cluster, Name, admission, late_responses, lifecycle, router, watch_hub};
+use super::{Cluster, Name, admission, disk_reports, late_responses, lifecycle, router, watch_hub};
 use crate::base::counters::Counter;
 use crate::base::fate::fold;
 use crate::base::ids::index_of;
@@ -103,6 +103,9 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     cluster.raft_model.on_heard(member, &mut inputs.iter().filter_map(sender));
     hooks.checker.on_inputs(cluster, member, &inputs)?;
     cluster.member_times[member].advance(Ticks(ticks));
+    if ticks > 0 {
+        disk_reports::tick(cluster, member, Ticks(ticks));
+    }
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let round = running.consensus.drain(inputs.drain(..));
     running.inbox.reuse(inputs);

@@ -1,9 +1,10 @@
 //! The quota and the free disk space of members (MA-2).
 //!
 //! In some plans with a quota, other programs nearly fill the data disk or the WAL disk of a member
-//! for half a second at a time. Either disk or the quota can then be the tightest limit. All limits
-//! are lifted when the faults end.
+//! for half a second at a time. Either disk or the quota can then be the tightest limit. The fault
+//! `low-disk-space` keeps one disk below its reserve. All limits are lifted when the faults end.
 
+use quorate_core::member::SpaceState;
 use quorate_core::router::{DiskRoom, Room};
 
 use super::Cluster;
@@ -52,7 +53,9 @@ pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
         let disk = run.named(name).of(member as u64);
         let (size, reserve) = DISKS[disk.below(DISKS.len() as u64) as usize];
         let period = disk.of(cluster.now / PERIOD);
+        let is_low = |fault: &u32| (run.of((*fault).into()).below(2) == 0) == (name == "data");
         let (free, merging) = match quota(cluster) {
+            _ if cluster.hosts[member].low_space.iter().any(is_low) => (reserve / 2, 0),
             // From slightly less than the reserve to as much more as the quota.
             Some(quota) if fills && period.happens(NEARLY_FULL) => {
                 let free = reserve - PAIR + period.named("free").below(quota.min(MIB));
@@ -69,7 +72,13 @@ pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
 /// The capacity for client writes, as the member computes it.
 pub fn capacity(cluster: &Cluster, member: usize) -> Room {
     let Some(store) = cluster.hosts[member].store() else { return Room::ENDLESS };
-    let [data, wal] = file_systems(cluster, member);
-    Room::with_disks(quota(cluster), store, id(member), data.measured, wal.measured)
-        .among_old_members(cluster.has_former(cluster))
+    let ([data, wal], quota) = (file_systems(cluster, member), quota(cluster));
+    let with_disks = Room::with_disks(quota, store, id(member), data.measured, wal.measured);
+    let capacity = state(cluster, member).capacity(Room::new(quota, store, id(member)), with_disks);
+    capacity.among_old_members(cluster.has_former(cluster))
+}
+
+/// How a member's disk space affects it.
+pub fn state(cluster: &Cluster, member: usize) -> SpaceState {
+    cluster.hosts[member].as_running().map_or(SpaceState::Required, |it| it.disks.state)
 }

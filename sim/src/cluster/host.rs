@@ -14,6 +14,7 @@ use quorate_core::wal::{FileOp, Unsynced, Wal, Write};
 
 use super::backups::BackupUnderWay;
 use super::consensus::Arrival;
+use super::disk_reports::Disks;
 use super::inbox::Inputs;
 use super::lifecycle::Lifecycle;
 use super::links::PeerLink;
@@ -61,6 +62,8 @@ pub struct Host {
     pub failing: Vec<u32>,
     /// Faults that leave no room for new files.
     pub full: Vec<u32>,
+    /// Faults that fill a disk to below its reserve.
+    pub low_space: Vec<u32>,
     /// Whether a bit of its files has turned over, and the log has not come as far again as it was.
     pub rotten: bool,
     /// The same until the log was mended, or the directory replaced.
@@ -135,6 +138,7 @@ pub struct Running {
     /// Those of leaders in there.
     pub arrivals: Vec<Arrival>,
     pub ticker: Ticker,
+    pub disks: Disks,
     /// The connections to each other member, in plans with connections.
     pub peer_links: BTreeMap<usize, PeerLink>,
     /// Connections on which nobody has sent a greeting yet.
@@ -190,6 +194,12 @@ pub struct Running {
 }
 
 impl Host {
+    /// Whether a fault affects its disks, or stalls its WAL.
+    pub fn has_bad_disk(&self) -> bool {
+        let faults = self.slow.len() + self.failing.len() + self.full.len() + self.low_space.len();
+        faults > 0 || self.is_stalled(Actor::Log)
+    }
+
     /// A machine of a member, or one `in_reserve`.
     pub fn new(in_reserve: bool) -> Self {
         Self { retired: in_reserve, in_reserve, ..Self::default() }

@@ -267,6 +267,15 @@ pub fn has_dead_route(cluster: &Cluster, member: usize) -> bool {
     peers.any(|peer| is_dead(member, peer) || is_dead(peer, member))
 }
 
+/// Whether what a member sends to a peer leaves on a working connection.
+pub fn has_live_route(cluster: &Cluster, member: usize, peer: usize) -> bool {
+    let route = cluster.hosts[member].peer_links().and_then(|links| links.get(&peer)?.route);
+    let is_live = |end: End| {
+        cluster.network.connections.carries(end) && live_owner(cluster, end.other()).is_some()
+    };
+    !cluster.plan.settings.peer_connections || route.is_some_and(is_live)
+}
+
 /// Whether the time for that is over.
 pub fn must_be_connected(cluster: &Cluster) -> bool {
     cluster.now > cluster.plan.settings.duration + CONNECTED

@@ -23,6 +23,7 @@ pub mod checker;
 pub mod compactor;
 pub mod consensus;
 pub mod corruption_check;
+pub mod disk_reports;
 pub mod disk_space;
 pub mod event;
 pub mod feature_levels;

@@ -144,7 +144,8 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
     let values = values::of_call(cluster, member);
     let Some(running) = cluster.hosts[member].running() else { return };
     let view = running.view;
-    let (ready, led) = (running.waiters.is_ready(), view.leader.is_some());
+    let ready = running.waiters.is_ready();
+    let led = view.leader.is_some() && !running.disks.is_paused();
     let guarded = running.store.auth().is_enabled();
     let limits = running.limits;
     let state = MemberState { ready, led, outdated, learner, versions: Ok(()) };

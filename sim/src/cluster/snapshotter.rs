@@ -18,8 +18,8 @@ use super::checker::Check;
 use super::hooks::Hooks;
 use super::timeline::Phase;
 use super::{
-    CLUSTER, Cluster, Name, activities, backend_reads, lost_backend, membership, releases, sweeper,
-    values, wal_writer, watch_hub,
+    CLUSTER, Cluster, Name, activities, backend_reads, disk_space, lost_backend, membership,
+    releases, sweeper, values, wal_writer, watch_hub,
 };
 use crate::base::counters::Counter;
 use crate::base::ids::id;
@@ -158,7 +158,7 @@ fn finish_keeping(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Ch
 
 /// Half of the processes see that their disk is full, and the others learn it only when they write. Where parts are
 /// spoilt, the former also lack room now and then.
-fn room_for_snapshot(cluster: &Cluster, member: usize) -> SnapshotRoom {
+fn room_for_snapshot(cluster: &Cluster, member: usize, offset: u64) -> SnapshotRoom {
     let host = &cluster.hosts[member];
     let fate = || cluster.fate("room for snapshot").of(member as u64).of(host.boots);
     let is_tight = cluster.plan.settings.corrupt_chunk_every > 0
@@ -167,7 +167,9 @@ fn room_for_snapshot(cluster: &Cluster, member: usize) -> SnapshotRoom {
     if (is_tight || !host.full.is_empty()) && fate().below(2) == 0 {
         return SnapshotRoom { free: 0, store: 0 };
     }
-    SnapshotRoom::ENDLESS
+    let [data, wal] = disk_space::file_systems(cluster, member).map(|disk| disk.measured);
+    let free = disk_space::state(cluster, member).free_for_snapshot(data, wal, offset);
+    SnapshotRoom { free, store: 0 }
 }
 
 fn next_order(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
@@ -251,7 +253,7 @@ fn keep_part(
     piece: &Piece,
     ops: &mut Vec<FileOp>,
 ) -> Check {
-    let room = room_for_snapshot(cluster, member);
+    let room = room_for_snapshot(cluster, member, piece.chunk.offset);
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let snapshots = &mut running.snapshots;
     let received = snapshots.received.filter(|(incoming, _)| *incoming == piece.incoming);

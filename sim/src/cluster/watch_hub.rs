@@ -222,7 +222,7 @@ pub fn send(cluster: &mut Cluster, member: usize, input: WatchInput) {
 pub fn tick(cluster: &mut Cluster, member: usize, ticks: u64) {
     let Some(running) = cluster.hosts[member].running() else { return };
     let view = running.view;
-    let leader = (view.term, view.leader.is_some());
+    let leader = (view.term, view.leader.is_some() && !running.disks.is_paused());
     let hub = &mut running.hub;
     hub.ticks += ticks;
     let changed = hub.leader != leader;

@@ -131,6 +131,9 @@ impl Faults {
                 cluster.hosts[*member].full.retain(|id| *id != fault.id);
                 cluster.schedule_at(cluster.now, Event::Start { host: *member });
             }),
+            FaultKind::LowDiskSpace(_) => hit.iter().for_each(|member| {
+                cluster.hosts[*member].low_space.retain(|id| *id != fault.id);
+            }),
             FaultKind::Crash(_)
             | FaultKind::PowerLoss(_)
             | FaultKind::Wipe(_)
@@ -252,6 +255,9 @@ fn apply_fault(
         }
         FaultKind::FullDisk(_) => {
             targets.iter().for_each(|member| cluster.hosts[*member].full.push(id));
+        }
+        FaultKind::LowDiskSpace(_) => {
+            targets.iter().for_each(|member| cluster.hosts[*member].low_space.push(id));
         }
         FaultKind::Wipe(_) => {
             targets.iter().for_each(|member| data_loss::wipe(cluster, hooks, *member));

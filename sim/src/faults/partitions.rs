@@ -28,6 +28,7 @@ pub fn links(cluster: &Cluster, what: &FaultKind, targets: &[usize]) -> Vec<(usi
         | FaultKind::SlowDisk(..)
         | FaultKind::FailingDisk(_)
         | FaultKind::FullDisk(_)
+        | FaultKind::LowDiskSpace(_)
         | FaultKind::Wipe(_)
         | FaultKind::LoseStore(_)
         | FaultKind::OldCopy(_)

@@ -22,6 +22,7 @@ mod failover;
 mod feature_levels;
 mod follower_commit;
 pub mod history;
+mod isolation;
 mod join_quorum;
 mod latency;
 mod lease_grace;
@@ -73,6 +74,7 @@ pub fn all(machines: usize) -> impl Checker + Send {
         .and(restart::Restart)
         .and(efficiency::Efficiency::default())
         .and(availability::Availability::default())
+        .and(isolation::Isolation::default())
         .and(election_timeout::ElectionTimeout::new(machines))
         .and(failover::Failover::new(machines))
         .and(feature_levels::FeatureLevels::default())

@@ -8,6 +8,7 @@ use quorate_core::api::etcdserverpb::request_op::Request as Op;
 use quorate_core::api::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use quorate_core::api::wire::Command;
 use quorate_core::api::wire::command::Action;
+use quorate_core::member::SpaceState;
 use quorate_core::request::Request as Question;
 use quorate_core::store::{Step, Store};
 
@@ -41,7 +42,12 @@ impl Checker for Quota {
         let ([data, wal], used) = (disk_space::file_systems(cluster, member), store.size_in_use());
         // A merge rewrites all records. What a running one has written is no longer free anyway.
         let on_data_disk = data.spare.saturating_sub(used.saturating_sub(data.measured.merging));
-        let left = quota.saturating_sub(used).min(on_data_disk).min(wal.spare);
+        let mut left = quota.saturating_sub(used);
+        // `isolation.rs` checks when a member's disks must not limit writes.
+        if !matches!(disk_space::state(cluster, member), SpaceState::Available | SpaceState::Paused)
+        {
+            left = left.min(on_data_disk).min(wal.spare);
+        }
         let action = proposed(asked);
         let is_rejected = matches!(asked, Err(Refusal::NoSpace))
             || weight > 0 && matches!(action, Some(Action::RaisedAlarm(_)));

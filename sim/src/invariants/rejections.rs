@@ -24,7 +24,7 @@ impl Checker for Rejections {
         told: &CallResult,
     ) -> Check {
         let CallOrigin::InvalidRequest(number) = origin else { return Ok(()) };
-        let has_quota = cluster.plan.settings.has_alarms();
+        let has_quota = cluster.plan.has_alarms();
         let (request, refusal) = invalid::invalid_request(cluster, number);
         match told {
             Err(Failure::Unavailable(_)) => {}

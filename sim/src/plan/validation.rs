@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::types::domain::MAX_TIME;
 use super::types::{
-    Fault, FaultKind, Op, Plan, Put, Request, Setting, Settings, Target, Trigger, Txn, TxnOp, Who,
+    Actor, Fault, FaultKind, Op, Plan, Put, Request, Setting, Settings, Target, Trigger, Txn,
+    TxnOp, Who,
 };
 use crate::base::fate::ALWAYS;
 use crate::base::time::{MILLI, Micros, SECOND, Span, TICK};
@@ -200,8 +201,26 @@ fn check_setting(setting: &Setting, plan: &Plan) -> Valid {
         "require_success" => {
             needs(plan.faults.is_empty() && !all.has_alarms(), "a plan without faults or alarms")
         }
+        "isolation_check" => needs(all.disk_reports, "disk-reports on")
+            .and(needs(all.members >= 3 && !all.has_alarms(), "three members and no alarms"))
+            .and(needs(
+                plan.faults.len() <= 1 && plan.faults.iter().all(|it| is_one_bad_disk(it, all)),
+                "no fault, or one of one member's disk, \"at\" a time and until the end",
+            )),
         _ => Ok(()),
     }
+}
+
+fn is_one_bad_disk(fault: &Fault, settings: &Settings) -> bool {
+    use FaultKind::{FailingDisk, FullDisk, LowDiskSpace, SlowDisk, Stall};
+    let is_of_disk = matches!(
+        fault.what,
+        SlowDisk(..) | FailingDisk(_) | FullDisk(_) | LowDiskSpace(_) | Stall(_, Actor::Log)
+    );
+    let lasts = |start: Micros| start.saturating_add(fault.lasts) >= settings.duration;
+    is_of_disk
+        && fault.what.target() != Some(Target::All)
+        && matches!(fault.when, Trigger::At(start) if lasts(start))
 }
 
 fn check_member(member: u8, settings: &Settings) -> Valid {
@@ -254,6 +273,7 @@ fn check_fault_kind(kind: &FaultKind, settings: &Settings) -> Valid {
     match kind {
         Crash(_) | PowerLoss(_) | Stop(_) | Pause(_) | Stall(..) | FailingDisk(_) | FullDisk(_)
         | Strangers(_) => Ok(()),
+        LowDiskSpace(_) => require!(settings.disk_reports, "needs disk-reports on"),
         Members(..) => require!(
             settings.spare_machines > 0 || !settings.invalid_requests,
             "needs spare-machines, or invalid-requests off"

@@ -4,6 +4,8 @@
 //! ignores AppendEntries, as if the network had lost them, but still responds to heartbeats. Only
 //! committed entries count as backlog, so it drains without help from other nodes. A follower that
 //! has lost its state machine resumes once it has installed a snapshot.
+//!
+//! The driver can also pause a follower in the same way.
 
 use alloc::vec::Vec;
 
@@ -11,7 +13,10 @@ use crate::{AppendEntries, Index, LogEntry, LogId, Node, Term};
 
 /// Remembers enough of the ignored requests to resume without waiting for the leader to retry.
 #[derive(Clone, Debug)]
-pub(crate) struct Backpressure<E>(Option<Deferred<E>>);
+pub(crate) struct Backpressure<E> {
+    deferred: Option<Deferred<E>>,
+    pub is_paused: bool,
+}
 
 /// The first ignored request of a term.
 #[derive(Clone, Debug)]
@@ -25,11 +30,11 @@ struct Deferred<E> {
 
 impl<E: LogEntry> Backpressure<E> {
     pub fn new() -> Self {
-        Self(None)
+        Self { deferred: None, is_paused: false }
     }
 
     pub fn has_deferred(&self) -> bool {
-        self.0.is_some()
+        self.deferred.is_some()
     }
 
     /// Takes a request that the follower has no capacity for.
@@ -37,15 +42,18 @@ impl<E: LogEntry> Backpressure<E> {
         let AppendEntries { prev_log, entries, commit_only, .. } = request;
         if !commit_only {
             let latest = entries.last().map_or(prev_log, E::id);
-            self.0.take_if(|deferred| deferred.term < term);
-            self.0.get_or_insert(Deferred { term, prev_log, entries, latest }).latest = latest;
+            self.deferred.take_if(|deferred| deferred.term < term);
+            self.deferred.get_or_insert(Deferred { term, prev_log, entries, latest }).latest =
+                latest;
         }
     }
 
     /// Handles the deferred request as a delayed message. If later requests were dropped, rejects
     /// the most recent one, which makes the leader resend them immediately.
     pub fn resume<M>(&mut self, node: &mut Node<E, M>) {
-        let Some(Deferred { term, prev_log, entries, latest }) = self.0.take() else { return };
+        let Some(Deferred { term, prev_log, entries, latest }) = self.deferred.take() else {
+            return;
+        };
         let Some(leader) = node.leader_id.filter(|_| term == node.current_term) else { return };
         let request = |prev_log, entries| AppendEntries {
             prev_log,

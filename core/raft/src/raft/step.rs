@@ -107,7 +107,7 @@ impl<E: LogEntry, M> Raft<E, M> {
         // committed that far may need this node's acknowledgment before it can provide one.
         let blocks_recovery =
             self.is_recovering() && request.leader_commit < self.node.log.base().index;
-        if self.is_backlogged() && !blocks_recovery {
+        if self.backpressure.is_paused || (self.is_backlogged() && !blocks_recovery) {
             self.backpressure.defer(self.node.current_term, request);
         } else {
             self.node.handle_append_entries(leader, request);

@@ -60,6 +60,10 @@ impl CatchUp {
         self.rejections = 0;
     }
 
+    pub fn cancel_backoff(&mut self) {
+        (self.backoff, self.rejections) = (Ticks(0), 0);
+    }
+
     pub fn is_backing_off(&self) -> bool {
         self.backoff > Ticks(0)
     }

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use quorate_core::actors::Sizes;
 use quorate_core::api::etcdserverpb::AlarmMember;
+use quorate_core::member::SpaceState;
 use quorate_core::router::{DiskRoom, Room};
 use quorate_core::snap::{SnapshotRoom, room_for_tables};
 use quorate_core::store::{Store, alarm_name};
@@ -39,11 +40,21 @@ pub struct Space {
     /// Their bytes at the last look.
     files: AtomicU64,
     disks: Disks,
-    room: Mutex<Room>,
+    capacity: Mutex<Capacity>,
+    state: watch::Sender<SpaceState>,
     /// How many defragmentations are under way.
     pub defragmenting: watch::Sender<u64>,
     /// Whether clients are told to go elsewhere meanwhile.
     pub stops_for_defragmentation: bool,
+}
+
+/// The limits of clients' writes, as last noted.
+#[derive(Clone, Copy)]
+struct Capacity {
+    of_quota: Room,
+    with_disks: Room,
+    in_use: u64,
+    state: SpaceState,
 }
 
 impl Space {
@@ -58,14 +69,17 @@ impl Space {
     ) -> Self {
         supervisor::note_store_size(store.size_in_use());
         let disks = Disks::new(directories, &tables);
-        let (room, files) = (Mutex::new(Room::ENDLESS), AtomicU64::new(tables.bytes()));
+        let (files, state) = (AtomicU64::new(tables.bytes()), SpaceState::default());
+        let capacity =
+            Capacity { of_quota: Room::ENDLESS, with_disks: Room::ENDLESS, in_use: 0, state };
         let space = Self {
             member,
             quota,
             tables,
             files,
             disks,
-            room,
+            capacity: Mutex::new(capacity),
+            state: watch::Sender::new(state),
             defragmenting: watch::Sender::new(0),
             stops_for_defragmentation,
         };
@@ -86,7 +100,49 @@ impl Space {
 
     /// The room for what clients write.
     pub fn room(&self) -> Room {
-        *self.lock()
+        let Capacity { of_quota, with_disks, state, .. } = *self.lock();
+        state.capacity(of_quota, with_disks)
+    }
+
+    /// The bytes beyond the reserve, as last measured.
+    pub fn writable(&self) -> u64 {
+        let (data, wal) = self.measured_disks();
+        DiskRoom::writable(data, wal, self.lock().in_use)
+    }
+
+    /// Names the fuller disk, and what the member needs on it.
+    pub fn describe_shortage(&self) -> String {
+        let ((data, wal), in_use) = (self.measured_disks(), self.lock().in_use);
+        let Directories { data: data_path, log: wal_path } = &self.disks.directories;
+        let (name, path, disk, in_use) = match data.left(in_use) <= wal.left(0) {
+            true => ("data", data_path.parent().unwrap_or(data_path), data, in_use),
+            false => ("WAL", wal_path.as_path(), wal, 0),
+        };
+        format!(
+            "the {name} disk ({}) has {} MiB free, which is below this member's reserve of {} MiB: \
+             free disk space",
+            path.display(),
+            disk.free >> 20,
+            disk.needed(in_use).div_ceil(1 << 20)
+        )
+    }
+
+    /// Publishes the core's decision, and returns the previous one.
+    pub fn set_state(&self, state: SpaceState) -> SpaceState {
+        let before = std::mem::replace(&mut self.lock().state, state);
+        if before != state {
+            self.state.send_replace(state);
+        }
+        before
+    }
+
+    pub fn watch_state(&self) -> watch::Receiver<SpaceState> {
+        self.state.subscribe()
+    }
+
+    /// Whether the member has paused its appends, while a quorum continues without it.
+    pub fn is_paused(&self) -> bool {
+        self.lock().state == SpaceState::Paused
     }
 
     /// The free bytes of the fullest disk that the member writes to, at the last look.
@@ -101,15 +157,20 @@ impl Space {
         (data, log)
     }
 
-    /// What there is for a snapshot at this moment.
-    pub fn room_for_snapshot(&self) -> SnapshotRoom {
-        SnapshotRoom { free: self.disks.free_for_data(), store: self.files.load(Ordering::Relaxed) }
+    /// The space for a snapshot's chunks from `offset` on, at this moment.
+    pub fn room_for_snapshot(&self, offset: u64) -> SnapshotRoom {
+        let (data, (_, wal)) = (measure(&self.disks.directories.data), self.measured_disks());
+        let free = self.lock().state.free_for_snapshot(data, wal, offset);
+        SnapshotRoom { free, store: self.files.load(Ordering::Relaxed) }
     }
 
     /// Notes what is left now.
     pub fn note(&self, store: &Store) {
         let Look { data, log, .. } = self.disks.look(&self.tables, LOOK);
-        *self.lock() = Room::with_disks(self.quota, store, self.member, data, log);
+        let mut capacity = self.lock();
+        capacity.of_quota = Room::new(self.quota, store, self.member);
+        capacity.with_disks = Room::with_disks(self.quota, store, self.member, data, log);
+        capacity.in_use = store.size_in_use();
     }
 
     /// The same after alarms were raised or disarmed: somebody may have made room on the disk.
@@ -165,11 +226,11 @@ impl Space {
 
     /// Whether clients should go to other members for now.
     pub fn keeps_clients_away(&self) -> bool {
-        self.stops_for_defragmentation && *self.defragmenting.borrow() > 0
+        self.is_paused() || (self.stops_for_defragmentation && *self.defragmenting.borrow() > 0)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Room> {
-        self.room.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Capacity> {
+        self.capacity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -34,24 +34,20 @@ impl MemberStatus {
     }
 
     /// Replaces the state.
-    pub fn publish(&self, view: View) {
+    pub fn publish(&self, view: View, is_paused: bool) {
         self.term.store(view.term.0, Ordering::Relaxed);
         self.alone.store(view.alone, Ordering::Relaxed);
-        let leader = view.leader;
         let before = std::mem::replace(&mut *self.lock(), view);
         if view.is_stalled && !before.is_stalled {
             let View { commit, durable, applied, .. } = view;
             let cause = if durable < commit { "slow disk" } else { "apply is making no progress" };
             tracing::warn!(%commit, %durable, %applied, "{cause}: transferring leadership");
         }
-        self.leader.send_if_modified(|known| {
-            let changed = *known != leader;
-            if changed {
-                self.note_leader(leader);
-            }
-            *known = leader;
-            changed
-        });
+        if view.leader != before.leader {
+            self.note_leader(view.leader);
+        }
+        let leader = view.leader.filter(|_| !is_paused);
+        self.leader.send_if_modified(|known| std::mem::replace(known, leader) != leader);
     }
 
     /// The present term.
@@ -69,7 +65,12 @@ impl MemberStatus {
         *self.lock()
     }
 
-    /// The leader, and every change of it.
+    /// Whether there is a leader, and this member has not paused its appends.
+    pub fn follows_leader(&self) -> bool {
+        self.leader.borrow().is_some()
+    }
+
+    /// The leader, and every change of it. A member that has paused its appends shows none.
     pub fn leader(&self) -> watch::Receiver<Option<NodeId>> {
         self.leader.subscribe()
     }

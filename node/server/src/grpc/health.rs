@@ -4,6 +4,7 @@
 //!   not ready yet                                     no answer, as to any other call
 //!   ready                                             SERVING, with or without a leader
 //!   defragmenting, and the flags say to stop for it   NOT_SERVING
+//!   appends are paused for lack of disk space         NOT_SERVING
 //! ```
 //! As in etcd, there is one service, the whole server, and its name is empty. Whether the cluster can
 //! write is another question, which `/readyz` and `/health` answer (`http/mod.rs`).
@@ -37,7 +38,7 @@ impl health_server::Health for Health {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
-        self.0.waiters.ready().await.map_err(status)?;
+        self.0.ready().await.map_err(status)?;
         if request.get_ref().service != ALL {
             return Err(Status::not_found("unknown service"));
         }
@@ -48,7 +49,7 @@ impl health_server::Health for Health {
         &self,
         _: Request<HealthListRequest>,
     ) -> Result<Response<HealthListResponse>, Status> {
-        self.0.waiters.ready().await.map_err(status)?;
+        self.0.ready().await.map_err(status)?;
         let statuses = [(ALL.to_owned(), response(present(&self.0)))].into();
         Ok(Response::new(HealthListResponse { statuses }))
     }
@@ -59,7 +60,7 @@ impl health_server::Health for Health {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        self.0.waiters.ready().await.map_err(status)?;
+        self.0.ready().await.map_err(status)?;
         let is_known = request.get_ref().service == ALL;
         let (answers, stream) = channel(1);
         let member = Arc::clone(&self.0);
@@ -75,9 +76,10 @@ async fn tell_changes(
     answers: &Sender<Result<HealthCheckResponse, Status>>,
 ) {
     let mut defragmenting = member.space.defragmenting.subscribe();
-    let mut told = None;
+    let (mut space, mut told) = (member.space.watch_state(), None);
     loop {
         defragmenting.mark_unchanged();
+        space.mark_unchanged();
         let now = if is_known { present(member) } else { ServingStatus::ServiceUnknown };
         if told.replace(now) != Some(now) && answers.send(Ok(response(now))).await.is_err() {
             return;
@@ -85,6 +87,7 @@ async fn tell_changes(
         tokio::select! {
             // It cannot fail: the member, which is held here, has the sender.
             _ = defragmenting.changed() => {}
+            _ = space.changed() => {}
             () = answers.closed() => return,
             () = member.waiters.stopped() => {
                 let _ = answers.send(Err(status(Unavailable::Stopped))).await;

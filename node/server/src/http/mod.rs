@@ -17,8 +17,8 @@ use quorate_common::http::cmdline::{self, CMDLINE, cmdline};
 use quorate_common::http::profile::{PROFILE, profile};
 use quorate_common::http::response::{JSON, METRICS, NOT_FOUND, TEXT, text, values, with_type};
 use quorate_common::version;
+use quorate_core::api::Unavailable;
 use quorate_core::api::etcdserverpb::{AlarmType, RangeRequest};
-use quorate_core::api::{Failure, Unavailable};
 use quorate_core::router::{self, Call, Caller};
 use quorate_core::store::alarm_name;
 use tonic::body::Body;
@@ -160,28 +160,28 @@ impl Pages {
     }
 
     async fn check(&self, check: Check) -> Result<(), String> {
-        let read = match check {
+        match check {
             Check::DataCorruption => {
                 let corrupt = !self.member.store().alarms(AlarmType::Corrupt.into()).is_empty();
                 let alarm = || Err("alarm activated: CORRUPT".to_owned());
-                return if corrupt { alarm() } else { Ok(()) };
+                if corrupt { alarm() } else { Ok(()) }
             }
-            Check::NonLearner if self.member.is_learner() => {
-                return Err(Unavailable::Learner.to_string());
-            }
+            Check::NonLearner if self.member.is_learner() => Err(Unavailable::Learner.to_string()),
             Check::NonLearner => Ok(()),
             Check::SerializableRead => self.read(true).await,
             Check::LinearizableRead => self.read(false).await,
-        };
-        read.map_err(|failure| failure.to_string())
+        }
     }
 
     /// Reads one key, which need not exist.
-    async fn read(&self, serializable: bool) -> Result<(), Failure> {
+    async fn read(&self, serializable: bool) -> Result<(), String> {
+        if !serializable && self.member.space.is_paused() {
+            return Err("appends are paused, because a disk is below its reserve".to_owned());
+        }
         let key = Bytes::from_static(b"health");
         let range = RangeRequest { key, serializable, limit: 1, ..RangeRequest::default() };
         let call = Call { caller: Caller::Health, request: router::Request::Range(range) };
-        self.member.call(call).await.map(drop)
+        self.member.call(call).await.map(drop).map_err(|failure| failure.to_string())
     }
 }
 

@@ -5,6 +5,7 @@
 //!   | length with the bit of a beat      | numbers of 8 bytes | ..            from protocol 3 on
 //!   | length with the bits of a farewell | text |                             from protocol 3 on
 //!   | length with the bits of a probe    | 0: question, 1: answer | time |    from protocol 4 on
+//!   | length with the bits of a probe    | 2 | disk report |                  from protocol 5 on
 //! ```
 //!
 //! Invariants:
@@ -17,6 +18,7 @@ use std::{fmt, io};
 
 use bytes::{Buf, BytesMut};
 use quorate_core::link::{Beat, MOST};
+use quorate_core::member::DiskReport;
 use quorate_core::raft::{Envelope, MAX_CHUNK_BYTES};
 use quorate_core::request::LARGEST_REQUEST_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -69,6 +71,11 @@ pub fn probe(probe: Probe) -> Vec<u8> {
     other(IS_OTHER | IS_PROBE, &[&[kind][..], &time.to_be_bytes()].concat())
 }
 
+/// The frame of a disk report.
+pub fn disk_report(report: DiskReport) -> Vec<u8> {
+    other(IS_OTHER | IS_PROBE, &[&[2][..], &report.to_bits().to_be_bytes()].concat())
+}
+
 /// The frame that tells the other side why a connection ends. Before protocol 3 it is bare text.
 pub fn farewell(why: &str, two_way: bool) -> Vec<u8> {
     if two_way { other(IS_OTHER | IS_FAREWELL, why.as_bytes()) } else { why.as_bytes().to_vec() }
@@ -96,6 +103,8 @@ pub enum Frame<'a> {
     Beat(Beat),
     /// A measurement.
     Probe(Probe),
+    /// The state of the other side's disks.
+    DiskReport(DiskReport),
     /// Why the other side ends the connection.
     Farewell(String),
 }
@@ -162,7 +171,7 @@ impl Frames {
             take(if is_beat {
                 Frame::Beat(read_beat(content))
             } else if is_probe {
-                Frame::Probe(read_probe(content))
+                read_probe(content)
             } else if is_other {
                 Frame::Farewell(String::from_utf8_lossy(content).into_owned())
             } else {
@@ -185,9 +194,13 @@ fn read_beat(content: &[u8]) -> Beat {
     Beat { name: numbers.next().unwrap_or_default(), heard: numbers.collect() }
 }
 
-fn read_probe(content: &[u8]) -> Probe {
-    let time = content.last_chunk().map_or(0, |time| u64::from_be_bytes(*time));
-    if content.first() == Some(&0) { Probe::Question(time) } else { Probe::Answer(time) }
+fn read_probe(content: &[u8]) -> Frame<'static> {
+    let number = content.last_chunk().map_or(0, |number| u64::from_be_bytes(*number));
+    match content.first() {
+        Some(0) => Frame::Probe(Probe::Question(number)),
+        Some(2) => Frame::DiskReport(DiskReport::from_bits(number)),
+        _ => Frame::Probe(Probe::Answer(number)),
+    }
 }
 
 impl fmt::Display for Refused {

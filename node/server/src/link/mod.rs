@@ -17,6 +17,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use quorate_common::net::tcp::Dialer;
+use quorate_core::link::DISK_REPORTS;
+use quorate_core::member::DiskReport;
 use quorate_core::raft::Envelope;
 use quorate_core::types::NodeId;
 
@@ -45,9 +47,16 @@ pub struct Link {
     /// How connections to it are opened.
     pub dialer: Dialer,
     /// The connection in use; none while there is no connection.
-    route: Mutex<Option<Arc<Writer>>>,
+    route: Mutex<Option<Route>>,
     /// What is counted for it.
     pub metrics: PeerMetrics,
+}
+
+/// A connection, and the protocol that both sides speak on it.
+#[derive(Clone)]
+pub struct Route {
+    pub writer: Arc<Writer>,
+    pub protocol: u64,
 }
 
 /// Envelopes that leave together.
@@ -132,12 +141,20 @@ impl Link {
     }
 
     /// Sends over this connection from here on.
-    pub fn set_route(&self, route: Option<Arc<Writer>>) {
+    pub fn set_route(&self, route: Option<Route>) {
         let mut present = self.lock();
         if present.is_some() && route.is_none() {
             self.metrics.connections.lost.add(1);
         }
         *present = route;
+    }
+
+    /// Sends a report if the peer can read it. A dropped one is replaced by the next.
+    pub fn send_disk_report(&self, report: DiskReport) {
+        let route = self.lock().clone();
+        if let Some(route) = route.filter(|route| route.protocol >= DISK_REPORTS) {
+            let _ = route.writer.send(frames::disk_report(report));
+        }
     }
 
     fn send<'a>(&self, envelopes: impl Iterator<Item = &'a Envelope>) {
@@ -155,15 +172,15 @@ impl Link {
     }
 
     fn send_bundle(&self, bundle: Bundle) {
-        let writer = self.lock().clone();
-        if writer.is_some_and(|writer| writer.send(bundle.bytes).is_ok()) {
+        let route = self.lock().clone();
+        if route.is_some_and(|route| route.writer.send(bundle.bytes).is_ok()) {
             self.metrics.sent.bytes.add(bundle.size as u64);
         } else {
             self.metrics.sent.dropped.add(bundle.count);
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Arc<Writer>>> {
+    fn lock(&self) -> MutexGuard<'_, Option<Route>> {
         self.route.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -9,6 +9,7 @@
 //! Not here: any decision. Core's router says what a call needs next.
 
 pub mod delivery;
+mod disk_health;
 pub mod etcd_log;
 mod loads;
 pub mod queues;
@@ -27,7 +28,7 @@ use quorate_common::clock::TICK;
 use quorate_common::net::executor;
 use quorate_core::actors::{self, INBOX_BYTES, LastCalls, Load, Urgency};
 use quorate_core::api::{Failure, Header, Response as Applied, TokenId, Unavailable};
-use quorate_core::member::{Config, Input};
+use quorate_core::member::{Config, Input, SpaceState};
 use quorate_core::raft::Envelope;
 use quorate_core::request::{Answer, Request as ConsensusRequest};
 use quorate_core::router::{
@@ -39,6 +40,7 @@ use quorate_core::wal::Identity;
 use tokio::sync::{Notify, watch};
 
 use self::delivery::{Delivery, EAGER_BYTES, is_streamed};
+use self::disk_health::PeerReports;
 use self::loads::Loads;
 use self::queues::inbox::{Inbox, Sleeper};
 use self::queues::waiters::{By, PendingRequest, Waiters};
@@ -94,6 +96,8 @@ pub struct Member {
     pub auth: Authenticator,
     /// The room that its store takes.
     pub space: Space,
+    /// What the peers have reported about their disks.
+    pub peer_disks: PeerReports,
     /// What it makes of changes of the members.
     pub member_changes: MemberChanges,
     /// When it compares its keys with those of others.
@@ -162,6 +166,7 @@ impl Member {
             releases: KnownReleases::new(config.id),
             auth,
             space,
+            peer_disks: PeerReports::default(),
             slow,
             log_requests: flags.log_requests,
             member_changes: flags.member_changes,
@@ -526,8 +531,18 @@ impl Member {
             match call.admission(self.standing(call)) {
                 Admission::Enter => return Ok(()),
                 Admission::Refuse(why) => return Err(why),
-                Admission::Wait => self.waiters.ready().await?,
+                Admission::Wait => Box::pin(self.ready()).await?,
             }
+        }
+    }
+
+    /// Waits until the member is ready. One that has paused its appends cannot become ready.
+    pub async fn ready(&self) -> Result<(), Unavailable> {
+        let mut state = self.space.watch_state();
+        tokio::select! {
+            biased;
+            ready = self.waiters.ready() => ready,
+            _ = state.wait_for(|state| *state == SpaceState::Paused) => Err(Unavailable::NoLeader),
         }
     }
 
@@ -535,7 +550,7 @@ impl Member {
     /// looked up.
     fn standing(&self, call: &Call) -> MemberState {
         let asks = matches!(call.caller, Caller::Client { needs_leader: true, .. });
-        let led = !asks || self.status.view().leader.is_some();
+        let led = !asks || self.status.follows_leader();
         let outdated = self.releases.has_old_members();
         let versions = match call.request.needs_versions() {
             true => self.releases.can_read_versions(&self.store()),

@@ -17,7 +17,7 @@ use hyper::upgrade::OnUpgrade;
 use quorate_common::clock::{TICK, passed};
 use quorate_common::net::tcp::DialError;
 use quorate_common::stream::Stream;
-use quorate_core::link::{self, ConnectionId, Input, News, Output, PROBES, TWO_WAY};
+use quorate_core::link::{self, ConnectionId, DISK_REPORTS, Input, News, Output, PROBES, TWO_WAY};
 use quorate_core::member;
 use quorate_core::startup::{PeerProcesses, Start};
 use quorate_core::types::Ticks;
@@ -30,9 +30,9 @@ use super::dial::Established;
 use super::handshake::OTHER_CLUSTER;
 use super::reader::Reader;
 use super::{acceptor, dial, probe};
-use crate::link::Link;
 use crate::link::frames::{self, Probe};
 use crate::link::writer::{Sink, Writer};
+use crate::link::{Link, Route};
 use crate::member::Member;
 use crate::supervisor::critical;
 
@@ -59,12 +59,10 @@ struct State {
 /// A connection, or an attempt to make one.
 struct Connection {
     task: AbortHandle,
-    /// None until both sides have greeted.
-    writer: Option<Arc<Writer>>,
+    /// None until the handshake is complete.
+    route: Option<Route>,
     /// Whether anything came since the last tick.
     heard: Arc<AtomicBool>,
-    /// Whether the peer answers probes.
-    is_probed: bool,
 }
 
 impl PeerConnections {
@@ -135,21 +133,20 @@ impl PeerConnections {
             }
             Output::Route(id) => {
                 tracing::debug!(peer = %self.link.peer, "routing messages over {id:?}");
-                let writer = id.and_then(|id| state.open.get(&id)?.writer.clone());
-                if writer.is_some() && !self.link.is_active() {
+                let route = id.and_then(|id| state.open.get(&id)?.route.clone());
+                if route.is_some() && !self.link.is_active() {
                     let peer = self.link.peer;
                     tracing::info!(%peer, "established TCP streaming connection with remote peer");
                 }
-                self.link.set_route(writer);
+                self.link.set_route(route);
                 if id.is_none() {
                     self.member.inbox.push(member::Input::CutOff(self.link.peer));
                 }
             }
             Output::Beat(id, beat) => {
-                let connection = state.open.get(&id);
-                if let Some(writer) = connection.and_then(|open| open.writer.as_ref()) {
+                if let Some(Route { writer, protocol }) = state.route(id) {
                     let mut bytes = frames::beat(&beat);
-                    if connection.is_some_and(|open| open.is_probed) {
+                    if *protocol >= PROBES {
                         bytes.extend(frames::probe(Probe::Question(probe::now())));
                     }
                     // It may be dropped because much is waiting: those bytes show as well that the
@@ -224,8 +221,8 @@ impl PeerConnections {
             self.processes().on_dial_failure(peer, 0);
         }
         let due = self.processes().take_probes(peer, now);
-        let due = due.iter().filter_map(|id| state.open.get(id)).filter(|it| it.is_probed);
-        for writer in due.filter_map(|connection| connection.writer.as_ref()) {
+        let due = due.iter().filter_map(|id| state.route(*id));
+        for Route { writer, .. } in due.filter(|route| route.protocol >= PROBES) {
             // If this one is dropped, the probe that follows the next beat takes its place.
             let _ = writer.send(frames::probe(Probe::Question(now)));
         }
@@ -292,8 +289,7 @@ impl PeerConnections {
             let mut state = self.lock();
             // None: the machine has closed it in the meantime.
             let Some(connection) = state.open.get_mut(&id) else { return };
-            connection.writer = Some(Arc::clone(&writer));
-            connection.is_probed = protocol >= PROBES;
+            connection.route = Some(Route { writer: Arc::clone(&writer), protocol });
             let heard = Arc::clone(&connection.heard);
             let replaced = process.map(|it| self.processes().on_open(self.link.peer, id, it));
             for old in replaced.unwrap_or_default() {
@@ -307,6 +303,9 @@ impl PeerConnections {
         let peer = self.link.peer;
         tracing::debug!(%peer, "{id} is open, protocol {protocol}");
         self.member.releases.note_protocol(peer, protocol);
+        if protocol < DISK_REPORTS {
+            self.member.peer_disks.insert(peer, None);
+        }
         let mut reader = Reader::new(&self.member, &self.link, protocol >= TWO_WAY, &received);
         let ended = async {
             match id {
@@ -353,8 +352,14 @@ fn split(stream: Stream) -> (Box<dyn AsyncRead + Send + Unpin>, Writer, Sink) {
     }
 }
 
+impl State {
+    fn route(&self, id: ConnectionId) -> Option<&Route> {
+        self.open.get(&id)?.route.as_ref()
+    }
+}
+
 impl Connection {
     fn new(task: AbortHandle) -> Self {
-        Self { task, writer: None, heard: Arc::default(), is_probed: false }
+        Self { task, route: None, heard: Arc::default() }
     }
 }

@@ -120,6 +120,7 @@ impl<'a> Reader<'a> {
                         sent.round_trips.count(age(time));
                         on_probe_response(self.member, peer, time);
                     }
+                    Frame::DiskReport(report) => self.member.peer_disks.insert(peer, Some(report)),
                     Frame::Farewell(why) => return Err(Ended::Farewell(why)),
                 }
                 Ok::<_, Ended>(())

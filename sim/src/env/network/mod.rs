@@ -182,6 +182,14 @@ impl Network {
         Some((message.envelope?, message.over.map(End::other), message.sent))
     }
 
+    /// When a disk report arrives, unless it is lost. It does not delay other messages.
+    pub(crate) fn report_arrival(&self, now: Micros, from: usize, to: usize) -> Option<Micros> {
+        let fate = self.fate.named("disk report").of(self.link(from, to) as u64).of(now);
+        let Disturbance { lost, delay, overtaken_for, .. } = self.disturbance(fate, from, to);
+        let latency = self.latency + fate.below(self.jitter + 1) + overtaken_for.unwrap_or(0);
+        (!lost && !self.is_cut(from, to)).then_some(now + latency + delay)
+    }
+
     /// Whether the link from one member to another one is cut.
     #[must_use]
     pub fn is_cut(&self, from: usize, to: usize) -> bool {
@@ -230,6 +238,7 @@ impl Network {
             | FaultKind::SlowDisk(..)
             | FaultKind::FailingDisk(_)
             | FaultKind::FullDisk(_)
+            | FaultKind::LowDiskSpace(_)
             | FaultKind::Wipe(_)
             | FaultKind::LoseStore(_)
             | FaultKind::OldCopy(_)

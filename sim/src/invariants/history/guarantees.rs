@@ -96,6 +96,7 @@ fn bounds(plan: &Plan) -> Bounds {
             | FaultKind::SlowDisk(..)
             | FaultKind::FailingDisk(_)
             | FaultKind::FullDisk(_)
+            | FaultKind::LowDiskSpace(_)
             | FaultKind::Wipe(_)
             | FaultKind::LoseStore(_)
             | FaultKind::OldCopy(_)

@@ -9,5 +9,6 @@ impl Plan {
             .with_mixed_levels()
             .with_lost_quorum_backends()
             .with_overlaps()
+            .with_bad_disks()
     }
 }

@@ -26,6 +26,7 @@
 
 mod availability;
 mod backend_replacement;
+mod bad_disks;
 mod bootstrap_crashes;
 pub(crate) mod catch_up;
 mod concurrent_changes;

@@ -221,6 +221,7 @@ impl Numbers {
             corrupt_check_interval: whole_ticks(self.comparison),
             lose_any_backend: false,
             load_threads: 0,
+            disk_reports: false,
             ..self.decode_renamed()
         };
         if self.oddities >= VALUE_CACHES {

@@ -200,6 +200,12 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Whether a quota, an operator or a full disk can raise an alarm.
+    pub(crate) fn has_alarms(&self) -> bool {
+        let fills_disk = |fault: &Fault| matches!(fault.what, FaultKind::LowDiskSpace(_));
+        self.settings.has_alarms() || self.faults.iter().any(fills_disk)
+    }
+
     /// Appends a fault with the next unused number.
     pub(crate) fn add_fault(&mut self, when: Trigger, lasts: Micros, what: FaultKind) {
         let id = self.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(1);
@@ -284,6 +290,8 @@ pub enum FaultKind {
     FailingDisk(Target),
     /// There is no room for new files.
     FullDisk(Target),
+    /// Another program fills the data or the WAL disk to below its reserve. Writes still succeed.
+    LowDiskSpace(Target),
     /// The process is killed, and its data directory is lost: it comes back with a new one. At most
     /// a minority of the members is hit in a run, and none before each has voted or followed a
     /// leader.
@@ -349,6 +357,7 @@ impl FaultKind {
             | Self::SlowDisk(target, _)
             | Self::FailingDisk(target)
             | Self::FullDisk(target)
+            | Self::LowDiskSpace(target)
             | Self::Wipe(target)
             | Self::LoseStore(target)
             | Self::OldCopy(target)

@@ -97,6 +97,8 @@ settings! {
         /// Followers campaign early when the leader's port refuses connections. Needs
         /// `peer-connections`.
         fast_failover: bool = true, Switch;
+        /// Members report their disk space and fsync latency, and isolate a full or slow disk.
+        disk_reports: bool = true, Switch;
         /// Applied entries between Raft log truncations.
         snapshot_count: u64 = 10_000, COUNT;
         /// Applied entries retained for lagging followers.
@@ -309,6 +311,9 @@ settings! {
         /// Once there is a leader, every valid request must succeed.
         /// Only for plans without faults.
         require_success: bool = false, Switch;
+        /// With one bad disk or only slow readers, small requests to the other members must succeed
+        /// after ten election timeouts.
+        isolation_check: bool = false, Switch;
         /// After the faults, a partitioned follower must catch up while clients write.
         catchup_check: bool = false, Switch;
         /// TTL in seconds of a lease that must expire after the faults, while the leader keeps

@@ -26,7 +26,7 @@ pub struct Directories {
 
 /// Both, and how they were at the last look.
 pub struct Disks {
-    directories: Directories,
+    pub directories: Directories,
     last: Mutex<Look>,
 }
 
@@ -47,11 +47,6 @@ impl Disks {
     pub fn new(directories: Directories, tables: &Tables) -> Self {
         let last = Mutex::new(directories.look(tables));
         Self { directories, last }
-    }
-
-    /// The free bytes beside the key space, at this moment.
-    pub fn free_for_data(&self) -> u64 {
-        measure(&self.directories.data).free
     }
 
     /// How they were no longer ago than `age`.

@@ -31,6 +31,7 @@ use quorate_core::wal::Write;
 use super::apply::Applier;
 use crate::link::Peers;
 use crate::member::Member;
+use crate::member::disk_health::DiskHealth;
 use crate::member::etcd_log::RaftState;
 use crate::member::queues::inbox::{Inbox, InboxState, Refused, Sleeper, WakeOn};
 use crate::member::queues::waiters::By;
@@ -66,6 +67,7 @@ pub struct Driver {
     gathering: Gathering,
     inputs: Vec<Input>,
     logged: RaftState,
+    disks: DiskHealth,
 }
 
 /// Runs until the inbox is closed and empty, then closes the inboxes of the next threads.
@@ -166,7 +168,8 @@ impl Driver {
     ) -> Self {
         let (clock, gathering) = (Clock::new(), Gathering::new(GATHER_FROM, GATHER_TIME));
         let logged = RaftState::start(id, &consensus.view());
-        Self { consensus, next, peers, heartbeat, clock, gathering, inputs: Vec::new(), logged }
+        let (inputs, disks) = (Vec::new(), DiskHealth::default());
+        Self { consensus, next, peers, heartbeat, clock, gathering, inputs, logged, disks }
     }
 
     /// Until when nothing has to be done, unless one of these inputs comes.
@@ -189,6 +192,9 @@ impl Driver {
         inputs.extend(elapsed.filter(|_| member.directory.is_admitted()).map(Input::Tick));
         if elapsed.is_some() && member.apply_progress.swap(false, Ordering::Relaxed) {
             self.consensus.apply_progressed();
+        }
+        if let Some(ticks) = elapsed {
+            self.disks.tick(member, &mut self.consensus, &self.peers, ticks);
         }
         log_inputs(&inputs);
         self.gathering.note_inputs(&inputs);
@@ -226,7 +232,7 @@ impl Driver {
         self.next.writes.push_all(round.writes);
         let view = self.consensus.view();
         self.logged.update(member.identity.member, &view);
-        member.status.publish(view);
+        member.status.publish(view, self.disks.is_paused);
         self.next.apply.hand_over(round.install, round.apply, by);
         self.peers.send(&round.sends);
         self.next.orders.push_all(round.orders);

@@ -213,8 +213,7 @@ impl HubThread {
         if ticks > Ticks(0) {
             self.inputs.push_back(WatchInput::Tick(ticks));
         }
-        let view = self.member.status.view();
-        let leader = (view.term, view.leader.is_some());
+        let leader = (self.member.status.term(), self.member.status.follows_leader());
         if leader != self.leader {
             self.leader = leader;
             self.inputs.push_back(WatchInput::Leader { term: leader.0, known: leader.1 });

@@ -145,7 +145,7 @@ impl SnapshotThread {
             self.member.catching_up.begin(from, piece.chunk.total);
         }
         let mut ops = Vec::new();
-        let room = self.member.space.room_for_snapshot();
+        let room = self.member.space.room_for_snapshot(piece.chunk.offset);
         let (unkept, refusal) = self.snapshots.lock().keep(piece, room, &mut ops);
         self.execute(&ops);
         if let Some(incoming) = &mut self.incoming {

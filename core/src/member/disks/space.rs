@@ -1,0 +1,51 @@
+//! What follows from a member's disk space for its clients' writes and for snapshots.
+
+use crate::router::{DiskRoom, Room};
+
+/// How a member's disk space affects it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum SpaceState {
+    /// It is above its reserve, and the cluster could continue without it.
+    Available,
+    /// The cluster depends on it, or has an older member. A write that does not fit raises NOSPACE.
+    #[default]
+    Required,
+    /// It is below its reserve, and has no recent report from a leader.
+    Undecided,
+    /// It is below its reserve, and a quorum continues without it. Its clients must use another
+    /// member, so it treats them as if it had no leader.
+    Paused,
+}
+
+impl SpaceState {
+    pub(super) fn pauses_appends(self) -> bool {
+        matches!(self, Self::Undecided | Self::Paused)
+    }
+
+    /// The capacity for clients' writes, given that of the quota alone and that with the disks.
+    #[must_use]
+    pub fn capacity(self, of_quota: Room, with_disks: Room) -> Room {
+        match self {
+            Self::Available | Self::Paused => of_quota,
+            Self::Required => with_disks,
+            Self::Undecided => with_disks.without_alarm(),
+        }
+    }
+
+    /// The free bytes for the rest of a snapshot, from the chunk at `offset` on.
+    ///
+    /// A paused member starts a snapshot only if it fits beside the reserve. That snapshot is then
+    /// much smaller than the member's store, so it frees space. Later chunks are exempt, because
+    /// the snapshot's own file may have caused the pause.
+    #[must_use]
+    pub fn free_for_snapshot(self, data: DiskRoom, wal: DiskRoom, offset: u64) -> u64 {
+        if !self.pauses_appends() || offset > 0 {
+            data.free
+        } else if wal.usable() > 0 {
+            data.usable()
+        } else {
+            0
+        }
+    }
+}

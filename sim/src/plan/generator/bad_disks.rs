@@ -1,0 +1,110 @@
+//! Full and slow disks: alone, so that the other members must not notice, and among other faults.
+
+use crate::base::fate::Fate;
+use crate::base::time::{MILLI, Micros, SECOND};
+use crate::plan::types::{
+    Actor, FaultKind, Keys, Lease, Op, Plan, Put, PutLease, Range, Request, Settings, Target,
+};
+
+/// The share of all seeds with one bad disk or stalled clients and no other fault, in millionths.
+const ALONE: u32 = 30_000;
+/// The share of the other suitable plans in which disks fall below their reserve.
+const AMONG_OTHERS: u32 = 100_000;
+const KEYS: u64 = 12;
+
+impl Plan {
+    pub(super) fn with_bad_disks(mut self) -> Self {
+        let (fate, settings) = (Fate::new(self.settings.seed, "bad disks"), &mut self.settings);
+        if fate.named("alone").happens(ALONE) {
+            return single_fault(settings.seed, fate);
+        }
+        let share = if settings.has_alarms() { 5 * AMONG_OTHERS } else { AMONG_OTHERS };
+        if settings.require_success || settings.machines() < 3 || !fate.happens(share) {
+            return self;
+        }
+        settings.disk_reports = true;
+        let (machines, duration) = (settings.machines() as u64, settings.duration / MILLI);
+        for fate in (0..fate.named("count").below(4)).map(|index| fate.of(index)) {
+            let (at, lasts) = (fate.below(duration), 1 + fate.named("lasts").below(duration / 2));
+            let fault = FaultKind::LowDiskSpace(target(fate, machines));
+            self.add_fault_at(at * MILLI, lasts * MILLI, fault);
+        }
+        self
+    }
+}
+
+fn single_fault(seed: u64, fate: Fate) -> Plan {
+    let pick = |name, all: &[u64]| all[fate.named(name).below(all.len() as u64) as usize];
+    let (members, election) = (pick("members", &[3, 3, 5]), pick("election", &[200, 400]) * MILLI);
+    let mut settings = Settings {
+        seed,
+        members,
+        clients: members,
+        heartbeat_interval: election / 10,
+        election_timeout: election,
+        client_failover: false,
+        isolation_check: true,
+        ..Settings::DEFAULT
+    };
+    if fate.named("snapshots").below(2) == 0 {
+        (settings.snapshot_count, settings.snapshot_catchup_entries) = (20, 20);
+        (settings.backend_batch_interval, settings.backend_sync_interval) = (SECOND, SECOND);
+        settings.wal_segment_bytes = 4096;
+    }
+    let (start, target) = (4 * election, target(fate, members));
+    let slow = (election / settings.fsync_latency * pick("slow", &[65, 80, 150]) / 100) as u32;
+    let (fault, extra) = match fate.named("fault").below(8) {
+        0..3 => (Some(FaultKind::LowDiskSpace(target)), 0),
+        3 | 4 => (Some(FaultKind::SlowDisk(target, slow)), 5 * SECOND),
+        5 => {
+            let all = [
+                FaultKind::FailingDisk(target),
+                FaultKind::FullDisk(target),
+                FaultKind::Stall(target, Actor::Log),
+            ];
+            (all.into_iter().nth(fate.named("kind").below(3) as usize), 0)
+        }
+        _ => {
+            settings.use_tiny_caches();
+            (settings.slow_loads, settings.slow_read_every) = (false, 2);
+            (None, 0)
+        }
+    };
+    settings.duration = start + 10 * election + extra + 2 * SECOND;
+    let mut plan = Plan { ops: small_requests(&settings, fate), settings, ..Plan::default() };
+    if let Some(fault) = fault {
+        plan.add_fault_at(start, plan.settings.duration - start, fault);
+    }
+    plan
+}
+
+fn target(fate: Fate, machines: u64) -> Target {
+    match fate.named("leader").below(2) {
+        0 => Target::Leader,
+        _ => Target::Member(1 + fate.named("member").below(machines) as u8),
+    }
+}
+
+/// Each member has a client that sends requests throughout.
+fn small_requests(settings: &Settings, fate: Fate) -> Vec<Op> {
+    const PAUSE: Micros = 150 * MILLI;
+    let op = |index: u64| {
+        let (fate, lease) = (fate.of(index), Lease::Id(1));
+        let key = fate.named("key").below(KEYS) as u8;
+        let request = match fate.named("request").below(8) {
+            0..4 => Request::Put(Put { key, size: Some(100), lease: PutLease::None, prev: false }),
+            4 | 5 => Request::Range(Range {
+                keys: Keys::One(key),
+                limit: 0,
+                at: None,
+                serializable: false,
+                only: None,
+            }),
+            6 => Request::KeepAlive(lease),
+            _ => Request::Grant { lease, ttl: 3 },
+        };
+        let client = (index % settings.clients) as u8;
+        Op { number: 1 + index as u32, client, think: PAUSE, request }
+    };
+    (0..settings.duration / PAUSE * settings.clients).map(op).collect()
+}
