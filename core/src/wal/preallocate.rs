@@ -27,8 +27,9 @@ use alloc::vec::Vec;
 use super::sector::SECTOR;
 use super::{FileOp, segment};
 
-/// The average batch size at which zero-filling stops paying off.
-const LARGE_BATCH: u64 = 256 << 10;
+/// The average batch size at which zero-filling stops paying off. It halves the time of an fsync,
+/// but by this size enough requests share one, and cloud disks limit the bytes written.
+const LARGE_BATCH: u64 = 16 << 10;
 
 /// A background job that creates the next segment. If creation fails, skip the remaining operations
 /// and report [`Preallocation::failed`]. Any other failure is fatal, as for WAL writes.

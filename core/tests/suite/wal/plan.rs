@@ -214,8 +214,8 @@ fn a_segment_is_filled_with_zeros_unless_batches_are_large() {
         }
         segments.pop()
     };
-    assert_eq!(third_segment(300_000).as_deref(), Some("reserve 4.tmp 1048576"));
-    assert_eq!(third_segment(30_000).as_deref(), Some("create 7.tmp 1048576"));
+    assert_eq!(third_segment(30_000).as_deref(), Some("reserve 4.tmp 1048576"));
+    assert_eq!(third_segment(12_000).as_deref(), Some("create 7.tmp 1048576"));
     assert_eq!(third_segment(700_000).as_deref(), Some("reserve a.tmp 1048576"));
 }
 

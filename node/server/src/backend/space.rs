@@ -206,11 +206,19 @@ impl Space {
         Ok(())
     }
 
-    /// The same without being asked, if that is worth it for a store of so many bytes.
-    pub fn reclaim(&self, in_use: u64) -> Result<(), StorageError> {
-        let disk_left = self.disks.look(&self.tables, LOOK).data.usable();
-        let sizes = Sizes { in_use, files: self.tables.bytes(), quota: self.quota, disk_left };
-        if sizes.is_worth_merging() {
+    /// The same automatically, if the waste is large for a store of `in_use` bytes.
+    pub fn reclaim(&self, in_use: impl Fn() -> u64) -> Result<(), StorageError> {
+        let is_worth_merging = || {
+            let disk_left = self.disks.look(&self.tables, LOOK).data.usable();
+            let (in_use, files) = (in_use(), self.tables.bytes());
+            Sizes { in_use, files, quota: self.quota, disk_left }.is_worth_merging()
+        };
+        if !is_worth_merging() {
+            return Ok(());
+        }
+        // The removal of history often makes fjall merge too, which may remove the same waste.
+        self.tables.wait_for_worker();
+        if is_worth_merging() {
             let begin = Instant::now();
             let (before, after) = self.tables.merge()?;
             let seconds = begin.elapsed().as_secs_f32();

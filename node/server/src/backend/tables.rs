@@ -21,6 +21,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread::sleep;
 
 use fjall::{AbstractTree, Keyspace, SeqNo};
+use lsm_tree::AnyTree;
 use quorate_common::clock::TICK;
 
 use super::StorageError;
@@ -85,6 +86,14 @@ impl Tables {
         self.rows.major_compact()?;
         self.release_former()?;
         Ok((before, self.bytes()))
+    }
+
+    /// Waits for the merge that fjall's worker is running, if any.
+    pub fn wait_for_worker(&self) {
+        while matches!(&self.rows.tree, AnyTree::Standard(tree) if tree.is_compacting()) {
+            supervisor::check();
+            sleep(TICK);
+        }
     }
 
     /// Waits until nobody merges all tables.

@@ -38,8 +38,7 @@ impl Reclaimer {
 
 fn run(member: &Member, woken: &Receiver<()>) {
     for () in woken {
-        let in_use = member.store().size_in_use();
-        if let Err(error) = member.space.reclaim(in_use) {
+        if let Err(error) = member.space.reclaim(|| member.store().size_in_use()) {
             tracing::warn!("cannot reclaim disk space after compaction: {error}");
         }
         member.space.note_tables(|| member.store());
