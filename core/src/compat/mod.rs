@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use crate::maintenance::Comparison;
 use crate::planted::Bug;
 use crate::snap::SnapshotFiles;
-use crate::store::{Loader, Refill, RefillStep, Store};
+use crate::store::{Loader, Refill, RefillStep, Store, Values};
 use crate::types::{ClusterId, NodeId};
 
 impl Store {
@@ -16,6 +16,12 @@ impl Store {
     #[must_use]
     pub fn with_planted(_: Option<Bug>, _member: NodeId) -> Self {
         Self::new()
+    }
+
+    /// Equivalent to [`Store::hash_compaction`], which needs no values.
+    #[deprecated(since = "0.4.0", note = "use `Store::hash_compaction`")]
+    pub fn hash_compaction_with(&mut self, budget: usize, _: &mut Values) -> bool {
+        self.hash_compaction(budget)
     }
 }
 

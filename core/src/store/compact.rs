@@ -23,7 +23,7 @@ use alloc::vec::Vec;
 
 use super::Store;
 use super::apply::Outcome;
-use super::mvcc::{KvHash, Left, Stored, Values};
+use super::mvcc::{KvHash, Left, Stored};
 use super::rows::{Row, RowKey};
 use crate::api::etcdserverpb::{CompactionRequest, CompactionResponse};
 use crate::api::{Refusal, Response};
@@ -53,12 +53,7 @@ impl Store {
     /// Hashes up to `budget` records of the history that the last compaction discards (KV-39).
     /// Returns whether more remain. Call it until then before [`Store::sweep`], or the hash is lost.
     pub fn hash_compaction(&mut self, budget: usize) -> bool {
-        self.hash_compaction_with(budget, &mut Values::default())
-    }
-
-    /// Like [`Store::hash_compaction`], but reads evicted values through `values`.
-    pub fn hash_compaction_with(&mut self, budget: usize, values: &mut Values) -> bool {
-        self.space.hash_compaction(budget, values)
+        self.space.hash_compaction(budget)
     }
 
     /// Returns the hash at `revision` from just before a recent compaction to it (KV-39).

@@ -8,9 +8,8 @@ use quorate_core::store::{Left, Store};
 
 use super::hooks::Hooks;
 use super::timeline::Phase;
-use super::{Cluster, Name, backend_reads, cache, router, values};
+use super::{Cluster, Name, cache, router};
 use crate::base::counters::Counter;
-use crate::env::archive::ReadError;
 use crate::plan::types::{Actor, Moment};
 
 /// Lets the sweeper run if there is something to remove.
@@ -36,15 +35,10 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     if !running.store.has_to_sweep() {
         return;
     }
-    match hash(cluster, member, budget) {
-        Ok(false) => {}
-        Ok(true) => {
-            allow_for_pause(cluster, budget);
-            return wake_sweeper(cluster, member);
-        }
-        Err(error) => return backend_reads::exit(cluster, hooks, member, error),
+    if cluster.plan.settings.compaction_hashes && running.store.hash_compaction(budget) {
+        allow_for_pause(cluster, budget);
+        return wake_sweeper(cluster, member);
     }
-    let Some(running) = cluster.hosts[member].running() else { return };
     let swept = running.store.sweep(budget);
     let gone = swept.rows.len();
     running.image.push(swept.rows);
@@ -65,28 +59,6 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     }
     cluster.wake_after(member, Actor::Storage, cluster.plan.settings.backend_batch_interval);
     hooks.moment(cluster, member, Moment::Sweeps);
-}
-
-/// Takes a step of the hash that precedes removal. Returns whether it needs another.
-fn hash(cluster: &mut Cluster, member: usize, budget: usize) -> Result<bool, ReadError> {
-    let loaded = cluster.hosts[member].running().and_then(|running| running.loads.hash.take());
-    let mut values = loaded.unwrap_or_else(|| values::new(cluster));
-    while cluster.plan.settings.compaction_hashes
-        && let Some(running) = cluster.hosts[member].running()
-        && backend_reads::step(|| running.store.hash_compaction_with(budget, &mut values))?
-    {
-        if !values.is_waiting() || cluster.out.verdict.is_some() {
-            return Ok(true);
-        }
-        backend_reads::load(cluster, member, "the hash of a compaction", &mut values)?;
-        if values::is_slow(cluster, member)
-            && let Some(running) = cluster.hosts[member].running()
-        {
-            running.loads.hash = Some(values);
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// A plan can make steps so small that a long history takes half a minute. So the pause of a step that has `done`

@@ -28,8 +28,6 @@ const UNLIMITED: u64 = u32::MAX as u64;
 pub struct SlowLoads {
     pub calls: Vec<(CallOrigin, Route)>,
     pub hub: Option<Values>,
-    /// Loaded for the next step of a compaction's hash. Entries are applied before that step.
-    pub hash: Option<Values>,
 }
 
 impl SlowLoads {

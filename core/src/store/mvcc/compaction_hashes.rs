@@ -5,7 +5,7 @@
 
 use alloc::collections::VecDeque;
 
-use super::{HashCursor, HashStep, KeySpace, KvHash, Values};
+use super::{HashCursor, HashStep, KeySpace, KvHash};
 
 /// The number of hashes that etcd remembers.
 const CAPACITY: usize = 10;
@@ -33,10 +33,11 @@ impl KeySpace {
         }
     }
 
-    /// Continues the hash in progress. Returns whether it needs another step.
-    pub fn hash_compaction(&mut self, budget: usize, values: &mut Values) -> bool {
+    /// Continues the hash in progress, which loads no values. Returns whether it needs another step.
+    pub fn hash_compaction(&mut self, budget: usize) -> bool {
+        assert!(budget > 0, "a step needs a budget");
         let Some(cursor) = self.hashes.pending.take() else { return false };
-        match self.hash(0, Some(cursor), budget, values) {
+        match self.continue_hash(cursor, budget, None) {
             Ok(HashStep::More(cursor)) => self.hashes.pending = Some(cursor),
             Ok(HashStep::Done(hash)) => {
                 if self.hashes.finished.len() == CAPACITY {

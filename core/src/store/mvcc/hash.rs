@@ -22,8 +22,8 @@ use alloc::vec::Vec;
 
 use super::history::History;
 use super::pins::Pin;
-use super::record::{Kind, Record};
-use super::{BYTES_PER_CHANGE, KeySpace, Revision, Stored, Values, Window};
+use super::record::Kind;
+use super::{BYTES_PER_CHANGE, KeySpace, Revision, Stored, Values, Window, crc};
 use crate::api::Refusal;
 
 /// The name of etcd's key bucket.
@@ -88,7 +88,7 @@ impl KeySpace {
             Some(cursor) => cursor,
             None => self.begin_hash(revision)?,
         };
-        self.continue_hash(cursor, budget, values)
+        self.continue_hash(cursor, budget, Some(values))
     }
 
     /// Hashes every stored record, compacted or not.
@@ -103,21 +103,29 @@ impl KeySpace {
             Some(cursor) => cursor,
             None => HashCursor { everything: true, ..self.begin_hash(0)? },
         };
-        self.continue_hash(cursor, budget, values)
+        self.continue_hash(cursor, budget, Some(values))
     }
 
-    fn continue_hash(
+    /// With `values`, it loads evicted records, and so verifies the backend. Without, it uses the
+    /// CRCs in their stubs.
+    pub(super) fn continue_hash(
         &self,
         mut cursor: HashCursor,
         budget: usize,
-        values: &mut Values,
+        mut values: Option<&mut Values>,
     ) -> Result<HashStep, Refusal> {
         // Unlike a range read, a hash needs all history since its initial compact revision.
         if !self.removal.keeps(cursor.window.compacted()) {
             return Err(Refusal::Compacted); // The store was replaced between two steps.
         }
-        let cost = |stored: &Stored| 1 + stored.len() / BYTES_PER_CHANGE;
-        if self.fetch_from(cursor.next, budget, cost, values).is_pending() {
+        let loads = values.is_some();
+        let cost = |stored: &Stored| match stored {
+            Stored::Archived(_) if !loads => 1,
+            Stored::Archived(_) | Stored::Held(_) => 1 + stored.len() / BYTES_PER_CHANGE,
+        };
+        if let Some(values) = &mut values
+            && self.fetch_from(cursor.next, budget, cost, values).is_pending()
+        {
             return Ok(HashStep::More(cursor));
         }
         let mut spent = 0;
@@ -128,7 +136,7 @@ impl KeySpace {
             if at.main > cursor.at {
                 return Ok(HashStep::Done(cursor.finish()));
             }
-            self.add(at, values.record(at, stored), &mut cursor);
+            self.add(at, stored, &mut cursor);
             spent += cost(stored);
         }
         Ok(HashStep::Done(cursor.finish()))
@@ -146,7 +154,7 @@ impl KeySpace {
         Ok(HashCursor { window, at, next, hash, hash_if_empty, everything, pin })
     }
 
-    fn add(&self, at: Revision, record: &Record, cursor: &mut HashCursor) {
+    fn add(&self, at: Revision, record: &Stored, cursor: &mut HashCursor) {
         let add = |hash: &mut Hasher| hash.add(at, record);
         if cursor.everything {
             cursor.hash_if_empty = None;
@@ -198,7 +206,7 @@ impl Hasher {
         Self { hash: crc32c::crc32c(TABLE), buffer: Vec::new() }
     }
 
-    fn add(&mut self, at: Revision, record: &Record) {
+    fn add(&mut self, at: Revision, record: &Stored) {
         let mut key = [b'_'; 18];
         key[..8].copy_from_slice(&at.main.to_be_bytes());
         key[9..17].copy_from_slice(&u64::from(at.sub).to_be_bytes());
@@ -208,7 +216,14 @@ impl Hasher {
             Kind::Tombstone => 18,
         };
         self.buffer.extend_from_slice(&key[..len]);
-        let record = record.as_ref();
+        let record = match record {
+            Stored::Held(record) => record.as_ref(),
+            Stored::Archived(stub) => {
+                self.flush();
+                self.hash = crc::combine(self.hash, stub.crc, stub.len());
+                return;
+            }
+        };
         if self.buffer.len() + record.len() < BUFFER_SIZE {
             self.buffer.extend_from_slice(record);
         } else {

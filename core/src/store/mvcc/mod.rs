@@ -39,6 +39,7 @@ mod compact;
 mod compaction_hashes;
 mod compare;
 mod count;
+mod crc;
 mod events;
 mod hash;
 mod history;
@@ -183,7 +184,7 @@ impl KeySpace {
             && self.records.is_evictable(view.key, bytes.len());
         let stored = if is_evicted {
             let head = Record::new(&View { value: &[], ..*view }, &mut self.scratch);
-            Stored::stub(head, true, bytes.len(), hash)
+            Stored::stub(head, bytes, hash)
         } else {
             Stored::Held(Record::parse(bytes).expect("the caller has decoded it"))
         };

@@ -13,11 +13,13 @@
 //! - R1. Revisions strictly increase. No page is empty, and `first` is at most the revision of its
 //!   first record.
 
+use alloc::boxed::Box;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use super::Revision;
 use super::record::{Record, View};
+use super::stored::Archived;
 use super::stored::Stored;
 use crate::api::field_len;
 use crate::store::archive::hash_of_pair;
@@ -115,11 +117,14 @@ impl Records {
                 Record::new(&View::tombstone(key), &mut Vec::with_capacity(field_len(key.len())))
             }
         };
-        let hash = match stored {
-            Stored::Held(record) => hash_of_pair(at, record.as_ref()),
-            Stored::Archived(archived) => archived.hash,
+        let stub = match stored {
+            Stored::Held(record) => {
+                let hash = hash_of_pair(at, record.as_ref());
+                Archived::new(record.clone(), record.as_ref(), hash).sharing(head)
+            }
+            Stored::Archived(archived) => archived.sharing(head),
         };
-        self.replace(at, Stored::stub(head, false, stored.len(), hash));
+        self.replace(at, Stored::Archived(Box::new(stub)));
     }
 
     /// Drops the value of a record, if the cache holds it. Returns the size that the record had.
@@ -127,7 +132,7 @@ impl Records {
         let cached = self.find(at).filter(|stored| self.cached_len(stored) > 0);
         let Some(Stored::Held(record)) = cached else { return 0 };
         let (len, hash) = (record.as_ref().len(), hash_of_pair(at, record.as_ref()));
-        self.replace(at, Stored::stub(record.without_value(), true, len, hash));
+        self.replace(at, Stored::stub(record.without_value(), record.as_ref(), hash));
         self.has_evicted = true;
         len
     }
@@ -135,7 +140,7 @@ impl Records {
     /// Reverses [`Self::evict`]. Returns whether there was such a stub.
     pub fn admit(&mut self, at: Revision, record: &Record) -> bool {
         let was_evicted =
-            matches!(self.find(at), Some(Stored::Archived(stub)) if stub.has_metadata);
+            matches!(self.find(at), Some(Stored::Archived(stub)) if stub.has_metadata());
         if was_evicted {
             self.replace(at, Stored::Held(record.clone()));
         }

@@ -21,19 +21,45 @@ pub enum Stored {
 pub struct Archived {
     /// A record with the same key and no value. Old versions of a key share one.
     pub head: Record,
-    /// Whether `head` also has this record's other fields, as it does for a key's latest version.
-    pub has_metadata: bool,
-    /// The encoded length of the record.
-    pub len: u32,
+    /// The encoded length of the record, and [`HAS_METADATA`].
+    len_and_flag: u32,
+    /// The CRC-32C of the record, which verifies a load and spares a compaction's hash one.
+    pub crc: u32,
     /// The hash of the backend row.
     pub hash: u64,
 }
 
+/// A field of its own would make each stub half as large again.
+const HAS_METADATA: u32 = 1 << 31;
+
+impl Archived {
+    /// Returns the encoded length of the record.
+    pub fn len(&self) -> u32 {
+        self.len_and_flag & !HAS_METADATA
+    }
+
+    /// Whether `head` also has this record's other fields, as it does for a key's latest version.
+    pub fn has_metadata(&self) -> bool {
+        self.len_and_flag & HAS_METADATA != 0
+    }
+
+    /// The stub of `record`, whose row has this `hash`. `head` is that record without its value.
+    pub fn new(head: Record, record: &[u8], hash: u64) -> Self {
+        assert!(record.len() < HAS_METADATA as usize, "a record is smaller than 2 GiB");
+        let len_and_flag = record.len() as u32 | HAS_METADATA;
+        Self { head, len_and_flag, crc: crc32c::crc32c(record), hash }
+    }
+
+    /// The same stub with a `head` that has only the key right.
+    pub fn sharing(&self, head: Record) -> Self {
+        Self { head, len_and_flag: self.len(), ..*self }
+    }
+}
+
 impl Stored {
-    /// Creates the stub of a record of `len` bytes whose row has this `hash`.
-    pub fn stub(head: Record, has_metadata: bool, len: usize, hash: u64) -> Self {
-        let len = u32::try_from(len).expect("a record is smaller than 4 GiB");
-        Self::Archived(Box::new(Archived { head, has_metadata, len, hash }))
+    /// Creates the stub of a key's latest record. See [`Archived::new`].
+    pub fn stub(head: Record, record: &[u8], hash: u64) -> Self {
+        Self::Archived(Box::new(Archived::new(head, record, hash)))
     }
 
     pub fn key(&self) -> &[u8] {
@@ -58,7 +84,7 @@ impl Stored {
     pub fn len(&self) -> usize {
         match self {
             Self::Held(record) => record.as_ref().len(),
-            Self::Archived(archived) => archived.len as usize,
+            Self::Archived(archived) => archived.len() as usize,
         }
     }
 
@@ -66,7 +92,7 @@ impl Stored {
     pub fn metadata(&self) -> Option<&Record> {
         match self {
             Self::Held(record) => Some(record),
-            Self::Archived(archived) => archived.has_metadata.then_some(&archived.head),
+            Self::Archived(archived) => archived.has_metadata().then_some(&archived.head),
         }
     }
 

@@ -8,7 +8,7 @@
 //! returns without advancing. Records never change, so a loaded one cannot be stale.
 //!
 //! Invariants:
-//! - D1. A loaded record has the hash that it had when it was evicted.
+//! - D1. A loaded record has the CRC that it had when it was evicted.
 //! - D2. A load may miss a record, because compaction or a snapshot can remove it meanwhile. If the
 //!   repeated step still needs it, the backend has lost data and the member stops.
 
@@ -21,7 +21,6 @@ use core::{iter, mem};
 
 use super::records::Records;
 use super::{Archive, KeySpace, Record, Revision, Stored};
-use crate::store::archive::hash_of_pair;
 
 /// Limits a read-ahead when the step's own budget is larger.
 pub const MAX_LOAD_COST: usize = 1024;
@@ -83,7 +82,7 @@ struct Load {
 struct Wanted {
     at: Revision,
     len: u32,
-    hash: u64,
+    crc: u32,
     /// Whether many bytes are known to lie between it and the next wanted record.
     ends_run: bool,
 }
@@ -191,7 +190,7 @@ impl Values {
                 if previous.as_ref().is_some_and(|load| load.missing == Some(at)) {
                     archive.lost(at); // D2
                 }
-                wanted.push(Wanted { at, len: stub.len, hash: stub.hash, ends_run: false });
+                wanted.push(Wanted { at, len: stub.len(), crc: stub.crc, ends_run: false });
             }
         }
         if wanted.is_empty() && loaded.is_empty() {
@@ -221,7 +220,7 @@ impl Load {
             hits = 0;
             for (at, bytes) in self.archive.read(first.at, max) {
                 let Some(next) = rest.get(hits).filter(|next| next.at == at) else { continue };
-                let is_intact = hash_of_pair(at, &bytes) == next.hash; // D1
+                let is_intact = crc32c::crc32c(&bytes) == next.crc; // D1
                 let Some(record) = Record::parse(&bytes).filter(|_| is_intact) else { break };
                 self.loaded.insert(at, record);
                 hits += 1;

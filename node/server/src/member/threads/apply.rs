@@ -35,12 +35,11 @@ use quorate_core::member::Input;
 use quorate_core::raft::{Entry, RoleKind};
 use quorate_core::request::Answer;
 use quorate_core::snap::file_name;
-use quorate_core::store::{self, AppliedStep, Image, Left, Store, Values};
+use quorate_core::store::{self, AppliedStep, Image, Left, Store};
 use quorate_core::types::{LogId, RequestId};
 use quorate_core::watch::WatchInput;
 
 use super::hub::HubTask;
-use super::loader::Loader;
 use super::snapshots::Snapshots;
 use super::storage::Task;
 use crate::backend::attach_snapshot;
@@ -109,9 +108,6 @@ pub struct ApplyThread {
     pub cache_bytes: u64,
     /// When the next replaced pairs are archived.
     pub archiving: Option<Instant>,
-    /// The values for the hash of a compaction, or `None` while they are loaded.
-    pub hash_values: Option<Values>,
-    pub hash_loader: Loader,
     /// The origin of the times that [`store::Held`] gets.
     pub started: Instant,
     /// To the storage thread. When it cannot keep up, applying waits.
@@ -126,8 +122,6 @@ pub enum Work {
     Install(LogId),
     /// There are replaced pairs that the durable copy has, too.
     Archive,
-    /// The values for the hash of a compaction are loaded.
-    Hash,
 }
 
 /// The apply thread, as consensus sees it.
@@ -206,7 +200,7 @@ impl ApplyThread {
                     self.queue.push_front(Work::Apply(entries));
                 }
             }
-            other @ (Work::Install(_) | Work::Archive | Work::Hash) => self.queue.push_front(other),
+            other @ (Work::Install(_) | Work::Archive) => self.queue.push_front(other),
         }
         let is_idle = self.queue.is_empty() && !self.image.is_full();
         self.until().filter(|_| self.rows_due.is_some() && is_idle)
@@ -227,7 +221,6 @@ impl ApplyThread {
             match work {
                 Work::Apply(entries) => self.apply_all(&entries),
                 Work::Archive => self.archiving = Some(Instant::now()),
-                Work::Hash => self.sweep_due = Some(Instant::now()),
                 Work::Install(snapshot) => {
                     self.install(snapshot);
                     self.sweep_due = Some(Instant::now());
@@ -333,7 +326,7 @@ impl ApplyThread {
             self.sweep_due = Some(Instant::now());
             self.sweeping = self.sweep_due;
             // A small keyspace is hashed before the client gets its response.
-            store.hash_compaction_with(SWEEP, &mut Values::deferred());
+            store.hash_compaction(SWEEP);
         }
         let auth = effects.auth.then(|| WatchInput::auth(&store));
         if auth.is_some() {
@@ -396,30 +389,12 @@ impl ApplyThread {
         }
     }
 
-    /// Takes a step of the hash that precedes removal. Returns when the next one is due, if any is.
-    /// Another thread loads its values, so that entries never wait for those reads.
-    fn hash(&mut self) -> Option<Instant> {
-        // The loader wakes this thread sooner.
-        let while_loading = Some(Instant::now() + PINNED_PAUSE);
-        let Some(mut values) = self.hash_values.take().or_else(|| self.hash_loader.take()) else {
-            return while_loading;
-        };
-        let continues = self.member.store_mut().hash_compaction_with(SWEEP, &mut values);
-        if values.is_waiting() {
-            let work = Arc::clone(&self.work);
-            self.hash_loader.load(values, "hash-loader", move || work.push(Work::Hash));
-            return while_loading;
-        }
-        self.hash_values = Some(Values::deferred());
-        continues.then(|| Instant::now() + HASH_PAUSE)
-    }
-
     /// Takes one step of removal; returns when the next one is due.
     fn sweep(&mut self) -> Option<Instant> {
-        if let Some(due) = self.hash() {
-            return Some(due);
-        }
         let mut store = self.member.store_mut();
+        if store.hash_compaction(SWEEP) {
+            return Some(Instant::now() + HASH_PAUSE);
+        }
         let begin = Instant::now();
         let swept = store.sweep(SWEEP);
         let removed = store.removed();

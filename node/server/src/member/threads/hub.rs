@@ -189,7 +189,7 @@ impl HubThread {
             (more, has_rest) = (left, !self.inputs.is_empty());
             if let Some(values) = self.watching.take_load() {
                 let watchers = Arc::clone(&member.watchers);
-                self.loader.load(values, "hub-loader", move || watchers.inbox.push(HubTask::Wake));
+                self.loader.load(values, move || watchers.inbox.push(HubTask::Wake));
             }
             self.send(messages);
             endings.into_iter().for_each(|(stream, why)| self.end(stream, why));

@@ -1,4 +1,4 @@
-//! Loads evicted values for a thread that must not wait for the disk.
+//! Loads evicted values for the hub, which must not wait for the disk.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -12,11 +12,11 @@ use crate::supervisor::{fail, spawn};
 pub struct Loader(Option<(Sender<Values>, Receiver<Values>)>);
 
 impl Loader {
-    /// Starts a load. The thread is called `name`, and calls `wake` after each load.
-    pub fn load(&mut self, values: Values, name: &'static str, wake: impl Fn() + Send + 'static) {
+    /// Starts a load. The thread calls `wake` after each load.
+    pub fn load(&mut self, values: Values, wake: impl Fn() + Send + 'static) {
         let (requests, _) = self.0.get_or_insert_with(|| {
             let ((requests, requested), (reply, loaded)) = (channel::<Values>(), channel());
-            let started = spawn(name, move || {
+            let started = spawn("hub-loader", move || {
                 for mut values in requested {
                     values.load();
                     let _ = reply.send(values);

@@ -222,8 +222,6 @@ impl Parts {
             cache_bytes,
             started: Instant::now(),
             archiving: None,
-            hash_values: Some(Values::deferred()),
-            hash_loader: loader::Loader::default(),
             snapshots,
             tasks,
         }));
