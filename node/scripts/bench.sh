@@ -9,7 +9,7 @@
 #   SUBJECT=<path>      the server under test, if it is not $QUORATE (etcd: how fair is the script?)
 #   BENCHMARK=<path>    etcd's load generator: adds the part `go`, in which that is the client
 #   ONLY=loads|guarded|watch|values|large|catch-up|go   some parts of it (several: ONLY="watch large")
-#   ONLY=memory|history|delete|failover                 more parts; bench_limits.sh has their sizes
+#   ONLY=memory|history|delete|failover|churn           more parts; bench_limits.sh has their sizes
 #
 # What is fair here:
 # - Both run with their defaults, so both wait for the disk before they acknowledge.
@@ -30,7 +30,7 @@ SUBJECT=${SUBJECT:-$QUORATE}
 BASE_PORT=${BASE_PORT:-25000}
 KEY_SIZE=${KEY_SIZE:-20}
 VAL_SIZE=${VAL_SIZE:-256}
-ONLY=${ONLY:-loads guarded watch values large catch-up memory history delete failover${BENCHMARK:+ go}}
+ONLY=${ONLY:-loads guarded watch values large catch-up memory history delete failover churn${BENCHMARK:+ go}}
 CTL=("$QUORATE" ctl)
 if [[ -n ${QUICK:-} ]]; then
   ROUNDS=${ROUNDS:-1} CLIENTS=(1 64) KEYS=10000 SCALE=1 MILLION=100000 MANY=20000 WINDOW=2
@@ -350,7 +350,7 @@ fi
 if [[ $ONLY == *catch-up* ]]; then
   in_turns catch_up "catching up a member"
 fi
-for part in memory history delete failover; do
+for part in memory history delete failover churn; do
   [[ $ONLY != *$part* ]] || in_turns "${part}_turn" "$part"
 done
 if [[ $ONLY == *go* ]]; then

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The parts of bench.sh that measure memory, stalls and failover. Each function takes the name of a
+# The parts of bench.sh that measure memory, stalls, failover and churn. Each function takes the name of a
 # store and its server binary.
 #
 #   Part       Size             Default   QUICK=1
@@ -7,6 +7,7 @@
 #   history    HISTORY_MB       400       40        overwritten values of 100 kB
 #   delete     DELETED_KEYS     500000    50000     a multiple of 100
 #   failover   KILLS            5         1         per round
+#   churn      CHURN_KEYS       100000    10000     values of 4 kB, a multiple of 20
 #
 # ETCDUTL names the tool that restores etcd's backup. The default is the etcdutl beside $ETCD, or
 # else an etcdctl that can restore.
@@ -15,8 +16,10 @@ source node/scripts/large_store.sh
 
 if [[ -n ${QUICK:-} ]]; then
   : "${LIVE_KEYS:=50000}" "${HISTORY_MB:=40}" "${DELETED_KEYS:=50000}" "${KILLS:=1}"
+  : "${CHURN_KEYS:=10000}"
 else
   : "${LIVE_KEYS:=500000}" "${HISTORY_MB:=400}" "${DELETED_KEYS:=500000}" "${KILLS:=5}"
+  : "${CHURN_KEYS:=100000}"
 fi
 
 # Appends a result: the store, the title with its unit, and the value.
@@ -126,5 +129,45 @@ failover_turn() {
     start_member "$victim"
     await healthy 1 2 3
   done
+  stop_cluster
+}
+
+cpu_ms() { awk -v hz="$(getconf CLK_TCK)" '{print int(($14 + $15) * 1000 / hz)}' "/proc/${PID[1]}/stat"; }
+written_mb() { awk '$1 == "write_bytes:" {print int($2 / 1e6)}' "/proc/${PID[1]}/io"; }
+
+# A load like that of Kubernetes. While a watcher with prev_kv follows all keys, they get as many
+# random overwrites, with four compactions. Then all keys are listed in ten pages.
+churn_turn() {
+  local MEMBERS=1 EXTRA=(--quota-backend-bytes $((8 << 30))) title="Churn of $CHURN_KEYS values of 4 kB"
+  local page=$((CHURN_KEYS / 10)) watcher sampler cpu written before starts key
+  begin "$2"
+  load_4kb_values "$CHURN_KEYS" --key-size "$KEY_SIZE"
+  pause 8
+  "${CTL[@]}" --endpoints "$TARGET" watch --prefix --prev-kv '' >/dev/null &
+  watcher=$!
+  # du fails when a file disappears under it.
+  while sleep 0.5; do du -sm "$DIR/m1" 2>/dev/null || true; done >"$DIR/sizes" &
+  sampler=$!
+  pause 1
+  cpu=$(cpu_ms) written=$(written_mb)
+  for _ in 1 2 3 4; do
+    before=$(revision)
+    load put --endpoints "$TARGET" --clients 32 --conns 4 --val-size 4000 \
+      --key-space-size "$CHURN_KEYS" --total $((CHURN_KEYS / 4)) >/dev/null
+    slow_ctl compaction --physical "$before" >/dev/null
+  done
+  pause 8
+  figure "$1" "$title: CPU for overwrites and compactions, ms" $(($(cpu_ms) - cpu))
+  figure "$1" "$title: written to disk, MB" $(($(written_mb) - written))
+  kill "$sampler"
+  kill "$watcher" || fail "the watcher was canceled"
+  wait "$sampler" "$watcher" 2>/dev/null || true
+  figure "$1" "$title: mean disk use, MiB" "$(awk '{sum += $1} END {print sum / NR}' "$DIR/sizes")"
+  figure "$1" "$title: peak disk use, MiB" "$(awk '$1 > max {max = $1} END {print max}' "$DIR/sizes")"
+  starts=$(slow_ctl get '' --prefix --keys-only | awk -v page="$page" 'NF && n++ % page == 0')
+  cpu=$(cpu_ms)
+  for key in $starts; do slow_ctl get "$key" --from-key --limit "$page" >/dev/null; done
+  figure "$1" "$title: CPU for lists, ms" $(($(cpu_ms) - cpu))
+  figure "$1" "$title: anonymous memory, MiB" "$(anonymous_mib "${PID[1]}")"
   stop_cluster
 }

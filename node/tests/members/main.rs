@@ -49,6 +49,7 @@
 
 mod alerts;
 mod backup;
+mod bad_disks;
 mod certificates;
 mod cluster;
 mod command_lines;

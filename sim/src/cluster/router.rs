@@ -283,18 +283,27 @@ fn look_at_store(
         limits.page = limits.page.min(slow_readers::STEP_KEYS);
     }
     let (readers, now) = (&mut running.readers, cluster.now);
+    let mut lacks_memory = false;
     let reserve = |bytes| match origin {
         CallOrigin::SlowRead(number) => readers.reserve(number, bytes, now),
-        _ => true,
+        _ => {
+            lacks_memory = !readers.admits_small(bytes);
+            true
+        }
     };
-    match backend_reads::step(|| route.look_within(&running.store, find, || view, &limits, reserve))
-    {
+    let looked =
+        backend_reads::step(|| route.look_within(&running.store, find, || view, &limits, reserve));
+    if lacks_memory {
+        cluster.report(hooks.checker.on_small_read_queued(cluster, member));
+    }
+    match looked {
         Ok(Ok(())) => {}
         Ok(Err(refusal)) => {
             return responses::respond(cluster, hooks, member, origin, Err(refusal.into()));
         }
         Err(error) => {
             // Queued, so that its client notices the exit.
+            let Some(running) = cluster.hosts[member].running() else { return };
             running.calls.push_back(PendingCall::Admitted(origin, route));
             return backend_reads::exit(cluster, hooks, member, error);
         }

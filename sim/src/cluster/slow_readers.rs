@@ -116,6 +116,17 @@ impl SlowReaders {
         self.all.values_mut().for_each(|reader| reader.read.is_unpinned = true);
     }
 
+    /// Whether another client gets memory for a small response, which it reads immediately.
+    pub fn admits_small(&mut self, bytes: usize) -> bool {
+        if self.all.is_empty() {
+            return true;
+        }
+        let id = self.memory.open(CONNECTIONS.into());
+        let is_granted = self.memory.reserve(id, bytes.min(SMALL));
+        self.memory.close(id);
+        is_granted
+    }
+
     /// Reserves the memory that a step of a request needs. If not, the request must start over.
     pub fn reserve(&mut self, number: u32, bytes: usize, now: Micros) -> bool {
         let Some(reader) = self.all.get_mut(&number) else { return true };

@@ -6,7 +6,8 @@
 //! - A member that is below its reserve neither leads nor writes entries.
 //! - A member whose fsyncs have been slow for a further 5 s does not lead.
 //!
-//! Without a fault, the first rule holds for all members, however their slow readers behave.
+//! Without a fault, the first rule holds for all members, however their slow readers behave. In any
+//! plan, a small read never waits for the memory that slow readers hold.
 
 use std::collections::BTreeMap;
 
@@ -75,6 +76,10 @@ impl Checker for Isolation {
             }
             Ok(_) | Err(_) => Ok(()),
         }
+    }
+
+    fn on_small_read_queued(&mut self, _: &Cluster, member: usize) -> Check {
+        violation(member, "queues a small read behind slow readers")
     }
 
     fn on_write(&mut self, cluster: &Cluster, member: usize, _: &Turn, write: &Write) -> Check {

@@ -20,6 +20,7 @@
 
 mod compat;
 mod determinism;
+mod disks;
 mod exhaust;
 mod explore;
 mod failover;

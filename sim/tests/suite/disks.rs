@@ -1,0 +1,113 @@
+//! Full and slow disks (MA-11, MA-12).
+
+use std::sync::mpsc;
+
+use quorate_sim::run::{Engine, simulate};
+
+const PAUSES: &str = "pauses appends";
+const SLOW: &str = ": an fsync takes";
+const NO_SPACE: &str = "database space exceeded";
+
+/// The replay of a run that has violated no invariant.
+struct Replay(Vec<String>);
+
+impl Replay {
+    /// Runs 20 s of requests with these further lines.
+    fn of(lines: &str) -> Self {
+        Self::without_defaults(&format!("duration 20s; workload 400; {lines}"))
+    }
+
+    fn without_defaults(lines: &str) -> Self {
+        let text = format!("quorate plan 3; client-failover off; {lines}").replace(';', "\n");
+        let (sender, replay) = mpsc::channel();
+        let reader = Box::new(move |line: &str| sender.send(line.to_owned()).unwrap());
+        let outcome = simulate(text.parse().unwrap(), Engine::Raw, None, Some(reader));
+        assert_eq!(outcome.verdict, Ok(()), "{lines}");
+        Self(replay.try_iter().collect())
+    }
+
+    fn count(&self, text: &str) -> usize {
+        self.0.iter().filter(|line| line.contains(text)).count()
+    }
+
+    fn elections(&self) -> usize {
+        self.count(" leads term ")
+    }
+}
+
+#[test]
+fn a_full_leader_transfers_leadership_and_pauses_without_an_alarm() {
+    let run = Replay::of("isolation-check on; fault at 4s for 16s low-disk-space leader");
+    assert_eq!((run.count(PAUSES), run.elections(), run.count(NO_SPACE)), (1, 2, 0));
+}
+
+#[test]
+fn a_paused_member_rejects_snapshots_until_space_returns() {
+    let run = Replay::of(
+        "snapshot-count 10; snapshot-catchup-entries 10; fault at 4s for 12s low-disk-space 2",
+    );
+    let (rejected, installed) = (run.count("snapshot-refused"), run.count("n2 installed "));
+    assert!(rejected > 0 && installed == 1, "{rejected} rejected, {installed} installed");
+}
+
+#[test]
+fn members_use_their_reserve_when_no_quorum_has_space() {
+    for other in ["low-disk-space 2", "crash 2", "isolate 2"] {
+        let run = Replay::of(&format!(
+            "fault at 4s for 16s low-disk-space 1; fault at 8s for 12s {other}"
+        ));
+        assert!(run.count("n1 is not paused") == 1 && run.count(NO_SPACE) > 0, "{other}");
+    }
+}
+
+#[test]
+fn a_paused_member_resumes_for_a_leader_that_cannot_reach_the_third() {
+    for (full, links) in [(1, "2>3 3>2"), (2, "1>3 3>1"), (3, "1>2 2>1")] {
+        let run = Replay::of(&format!(
+            "fault at 4s for 16s low-disk-space {full}; fault at 8s for 12s cut drops {links}"
+        ));
+        assert!(run.count(NO_SPACE) > 0, "the alarm is committed without the links {links}");
+    }
+}
+
+#[test]
+fn a_full_member_raises_no_alarm_when_it_is_partitioned_or_restarted() {
+    for fault in ["isolate 1", "crash 1"] {
+        let run = Replay::of(&format!(
+            "fault at 4s for 16s low-disk-space 1; fault at 8s for 3s {fault}"
+        ));
+        let alarm = |line: &&String| line.contains(NO_SPACE) && !line.contains("c0");
+        assert_eq!(run.0.iter().find(alarm), None, "{fault}");
+    }
+}
+
+#[test]
+fn beside_an_older_member_a_full_one_does_not_pause() {
+    let run = Replay::of("members 5; old-release-member 5; fault at 4s for 16s low-disk-space 1");
+    assert!(run.count(PAUSES) == 0 && run.count(NO_SPACE) > 0);
+}
+
+#[test]
+fn only_a_leader_that_stays_slower_than_a_quorum_transfers_leadership() {
+    for (faults, transfers) in [
+        ("isolation-check on; fault at 4s for 16s slow-disk leader 600", 1),
+        ("fault at 4s for 4s slow-disk leader 600", 0),
+        ("fault at 4s for 16s slow-disk leader 200", 0),
+        ("fault at 4s for 16s slow-disk all 600", 0),
+        ("fault at 4s for 16s slow-disk all 300; fault at 4s for 16s slow-disk leader 550", 0),
+    ] {
+        assert_eq!(Replay::of(faults).count(SLOW), transfers, "{faults}");
+    }
+}
+
+#[test]
+fn slow_disks_cause_at_most_one_transfer_a_minute() {
+    let transfers = |second: u64| {
+        let lines = format!(
+            "duration 85s; workload 1500; fault at 4s for 8s slow-disk leader 520; \
+             fault at {second}s for 10s slow-disk leader 520"
+        );
+        Replay::without_defaults(&lines).count(SLOW)
+    };
+    assert_eq!([transfers(30), transfers(72)], [1, 2]);
+}
