@@ -95,7 +95,7 @@ async fn strangers_are_told_in_words_why_they_are_not_heard() {
     refused(said(cluster ^ 1, from, to, protocol), "412", "cluster ID mismatch");
     refused(said(cluster, from, from, protocol), "412", "this is member ");
     refused(said(cluster, to, to, protocol), "412", &NodeId(to).to_string());
-    let older = "this member supports Quorate peer protocol 2 to 4, not 1";
+    let older = "this member supports Quorate peer protocol 2 to 5, not 1";
     refused(said(cluster, from, to, 1), "412", older);
     assert!(members[0].log().contains("cluster ID mismatch"));
 
@@ -177,7 +177,7 @@ async fn a_stream_ends_where_it_makes_no_sense_and_says_so() {
 async fn a_member_is_answered_on_the_connection_that_it_has_made() {
     let (members, _, greeting) = without_one().await;
     let (mut stream, head) = greeting.say_with(&members[0].peer_url, "quorate-versions: 2-3\r\n");
-    assert!(head.to_lowercase().contains("quorate-versions: 2-4"), "{head}");
+    assert!(head.to_lowercase().contains("quorate-versions: 2-5"), "{head}");
     // A beat: what this side calls the connection.
     stream.write_all(&[&0x8000_0008_u32.to_be_bytes()[..], &[7; 8]].concat()).unwrap();
     let mut first = [0; 4];

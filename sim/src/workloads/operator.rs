@@ -45,7 +45,7 @@ pub fn observe_sometimes(cluster: &mut Cluster, member: usize, number: u32) {
         2 => (client, Request::HashKv(hashed_revision(cluster, member, fate))),
         3 => (client, Request::Members { linearizable: true }),
         4 => (client, Request::Members { linearizable: false }),
-        5 if cluster.plan.has_alarms() => (client, Request::Alarms(0)),
+        5 if cluster.plan.settings.has_alarms() => (client, Request::Alarms(0)),
         5 => (client, Request::Status),
         6 => (Caller::Health, health(true)),
         7 => (Caller::Health, health(false)),

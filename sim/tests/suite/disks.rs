@@ -44,7 +44,8 @@ fn a_full_leader_transfers_leadership_and_pauses_without_an_alarm() {
 #[test]
 fn a_paused_member_rejects_snapshots_until_space_returns() {
     let run = Replay::of(
-        "snapshot-count 10; snapshot-catchup-entries 10; fault at 4s for 12s low-disk-space 2",
+        "snapshot-count 10; snapshot-catchup-entries 10; max-inflight-appends 4; \
+         fault at 4s for 12s low-disk-space 2",
     );
     let (rejected, installed) = (run.count("snapshot-refused"), run.count("n2 installed "));
     assert!(rejected > 0 && installed == 1, "{rejected} rejected, {installed} installed");
@@ -104,7 +105,7 @@ fn only_a_leader_that_stays_slower_than_a_quorum_transfers_leadership() {
 fn slow_disks_cause_at_most_one_transfer_a_minute() {
     let transfers = |second: u64| {
         let lines = format!(
-            "duration 85s; workload 1500; fault at 4s for 8s slow-disk leader 520; \
+            "duration 115s; workload 1500; fault at 4s for 8s slow-disk leader 520; \
              fault at {second}s for 10s slow-disk leader 520"
         );
         Replay::without_defaults(&lines).count(SLOW)

@@ -195,7 +195,7 @@ fn a_batch_that_does_not_fit_begins_a_segment_that_it_fits_in() {
     let ops = brief(&run(&mut disk, &mut wal, &huge));
     assert_eq!(ops[..2], ["create 3.tmp 0", "write 3.tmp 0+103936"]);
     let next = [write(5, hard(2, Some(7)), Vec::new())];
-    assert_eq!(brief(&run(&mut disk, &mut wal, &next))[0], "create 4.tmp 4096");
+    assert_eq!(brief(&run(&mut disk, &mut wal, &next))[0], "reserve 4.tmp 4096");
     assert_eq!(reopen(&mut disk, layout(SEGMENT)).entries.len(), 4);
 }
 

@@ -5,8 +5,8 @@
 //!   GET /quorate/peer HTTP/1.1          HTTP/1.1 101 Switching Protocols
 //!   upgrade: quorate-peer          -->  and from here on envelopes; or any other
 //!   quorate-cluster: 7c21..             status, with the reason in words
-//!   quorate-from: .. -to: .. -protocol: 2        quorate-versions: 2-4
-//!   quorate-versions: 2-4
+//!   quorate-from: .. -to: .. -protocol: 2        quorate-versions: 2-5
+//!   quorate-versions: 2-5
 //! ```
 //! The first release accepts only `quorate-protocol: 2` and ignores headers that it does not know.
 //! So that header stays 2, and `quorate-versions` tells which versions a side speaks. The newest
@@ -289,7 +289,7 @@ mod tests {
             assert_eq!(hear(&headers).unwrap().protocol, spoken, "{theirs}");
         }
         headers.insert(VERSIONS, HeaderValue::from_static("a-b"));
-        assert!(hear(&headers).unwrap_err().text.ends_with("protocol 2 to 4, not 10 to 11"));
+        assert!(hear(&headers).unwrap_err().text.ends_with("protocol 2 to 5, not 10 to 11"));
         headers.remove(VERSIONS);
         assert_eq!(hear(&headers).unwrap().protocol, PROTOCOL);
 
@@ -318,7 +318,7 @@ mod tests {
         headers.remove(VERSIONS);
         headers.insert(VERSION, HeaderValue::from_static("1"));
         let older = hear(&headers).unwrap_err();
-        assert_eq!(older, forbid("this member supports Quorate peer protocol 2 to 4, not 1"));
+        assert_eq!(older, forbid("this member supports Quorate peer protocol 2 to 5, not 1"));
         headers = said(Greeting::new(A, B.member));
         headers.insert(VERSIONS, HeaderValue::from_static("2"));
         assert_eq!(hear(&headers).unwrap_err().status, StatusCode::BAD_REQUEST);

@@ -1,21 +1,22 @@
 //! Full and slow disks: alone, so that the other members must not notice, and among other faults.
 
+use super::Density;
 use crate::base::fate::Fate;
 use crate::base::time::{MILLI, Micros, SECOND};
 use crate::plan::types::{
     Actor, FaultKind, Keys, Lease, Op, Plan, Put, PutLease, Range, Request, Settings, Target,
 };
 
-/// The share of all seeds with one bad disk or stalled clients and no other fault, in millionths.
+/// The share of usual plans with one bad disk or stalled clients and no other fault, in millionths.
 const ALONE: u32 = 30_000;
 /// The share of the other suitable plans in which disks fall below their reserve.
 const AMONG_OTHERS: u32 = 100_000;
 const KEYS: u64 = 12;
 
 impl Plan {
-    pub(super) fn with_bad_disks(mut self) -> Self {
+    pub(super) fn with_bad_disks(mut self, density: Density) -> Self {
         let (fate, settings) = (Fate::new(self.settings.seed, "bad disks"), &mut self.settings);
-        if fate.named("alone").happens(ALONE) {
+        if density == Density::Usual && fate.named("alone").happens(ALONE) {
             return single_fault(settings.seed, fate);
         }
         let share = if settings.has_alarms() { 5 * AMONG_OTHERS } else { AMONG_OTHERS };

@@ -166,7 +166,7 @@ impl Generator {
         if !planted.is_some_and(Bug::is_in_format2) {
             plan = plan.with_variations().with_fast_failover();
             if self == Self::Current {
-                plan = plan.with_extensions();
+                plan = plan.with_extensions(density);
             }
         }
         if self == Self::Current {

@@ -25,6 +25,8 @@ const NEAR: Micros = 20 * MILLI;
 #[must_use]
 pub fn vary(mut plan: Plan, generator: Generator, seed: u64, random: &mut Random) -> Plan {
     plan.settings.seed = seed;
+    // It holds only for a single fault.
+    plan.settings.isolation_check = false;
     // Members of a former release count on the crash that ends it.
     if plan.settings.old_release_member + plan.settings.old_release_count == 0 {
         for _ in 0..random.below(MOST + 1) {

@@ -10,6 +10,7 @@ use quorate_core::router::Request;
 use super::InvalidRequest;
 use crate::base::fate::Fate;
 use crate::base::spec::{MAX_REQUEST_BYTES, MAX_TTL};
+use crate::plan::types::Settings;
 
 /// A key that nobody puts.
 pub const NOWHERE: &str = "nowhere";
@@ -17,10 +18,10 @@ pub const NOWHERE: &str = "nowhere";
 pub const NO_LEASE: i64 = 0x6e6f_6e65;
 
 /// One of them.
-pub fn draw(fate: Fate, has_alarms: bool) -> InvalidRequest {
+pub fn draw(fate: Fate, settings: &Settings) -> InvalidRequest {
     match fate.named("keys").below(3) {
         0 => read(fate),
-        1 => put(fate, has_alarms),
+        1 => put(fate, settings),
         _ => change(fate),
     }
 }
@@ -76,7 +77,7 @@ fn custom_order(fate: Fate) -> (SortOrder, SortTarget) {
     (if target == Key { SortOrder::Descend } else { order }, target)
 }
 
-fn put(fate: Fate, has_alarms: bool) -> InvalidRequest {
+fn put(fate: Fate, settings: &Settings) -> InvalidRequest {
     let put = PutRequest { key: NOWHERE.into(), ..PutRequest::default() };
     let (put, refusal) = match fate.named("put").below(7) {
         0 => (PutRequest::default(), "etcdserver: key is not provided"),
@@ -88,7 +89,7 @@ fn put(fate: Fate, has_alarms: bool) -> InvalidRequest {
         3 => (PutRequest { ignore_value: true, ..put }, "etcdserver: key not found"),
         4 => (PutRequest { ignore_lease: true, ..put }, "etcdserver: key not found"),
         // Where there is little room, it would be refused for that reason, and raise an alarm.
-        5 if !has_alarms => (
+        5 if !settings.has_alarms() => (
             PutRequest { value: vec![0; MAX_REQUEST_BYTES].into(), ..put },
             "etcdserver: request is too large",
         ),

@@ -36,7 +36,7 @@ pub fn invalid_request(cluster: &Cluster, number: u32) -> InvalidRequest {
     let fate = cluster.fate("nonsense").of(u64::from(number)).named("what");
     let settings = &cluster.plan.settings;
     match fate.below(10) {
-        0..4 => keys::draw(fate, cluster.plan.has_alarms()),
+        0..4 => keys::draw(fate, settings),
         4..7 => txns::draw(fate, settings),
         7 => cluster::draw(fate, settings),
         _ => users::draw(fate, settings),
