@@ -63,7 +63,7 @@ pub use admission::FORWARDS;
 pub use batching::{Gathering, Urgency, Wait};
 pub use border::{Input, Output};
 use disks::DiskMonitor;
-pub use disks::{DiskOutput, DiskReport, SpaceState};
+pub use disks::{DiskOutput, DiskReport, RESUME_BYTES, SpaceState};
 pub use inbox::{Dropped, INBOX_BYTES, Inbox};
 use lease::Leases;
 use membership::Membership;

@@ -17,6 +17,7 @@ use super::{DiskOutput, DiskReport, Input, Member, Output};
 use crate::quorum::Configuration;
 use crate::raft::{self, Entry, Envelope, View};
 use crate::request::Answer;
+use crate::router::DiskRoom;
 use crate::snap::Order;
 use crate::store::Store;
 use crate::types::{LogId, NodeId, RequestId, Ticks};
@@ -75,14 +76,18 @@ impl Consensus {
         round
     }
 
-    /// Reports the bytes that this member can write beyond its reserve ([`DiskRoom::left`]). Call it
-    /// before each drain that has a tick. Otherwise a full or slow disk is not isolated.
-    ///
-    /// [`DiskRoom::left`]: crate::router::DiskRoom::left
-    pub fn tick_disks(&mut self, elapsed: Ticks, writable: u64) -> DiskOutput {
+    /// Reports the data disk, the WAL's disk and the store's size. Call it before each drain that
+    /// has a tick. Otherwise a full or slow disk is not isolated.
+    pub fn tick_disks(&mut self, elapsed: Ticks, space: [DiskRoom; 2], in_use: u64) -> DiskOutput {
         let Member { disks, raft, membership, .. } = &mut self.member;
         disks.advance(elapsed, |id| membership.has_removed(id));
-        disks.decide(raft, writable)
+        disks.decide(raft, space, in_use)
+    }
+
+    /// Returns the report for `peer`.
+    #[must_use]
+    pub fn disk_report(&self, peer: NodeId) -> DiskReport {
+        self.member.disks.report_for(&self.member.raft, peer)
     }
 
     /// Passes on a peer's report. `None` means that its release predates reports.

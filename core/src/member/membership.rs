@@ -237,7 +237,8 @@ impl Member {
         let mut command = Command::decode(command.clone()).expect("checked when it came in");
         if let Some(Action::MemberChange(change)) = &mut command.action {
             let ids = |nodes: &mut dyn Iterator<Item = NodeId>| nodes.map(|node| node.0).collect();
-            change.heard = ids(&mut self.raft.heard());
+            // A paused member may be unable to catch up, so a quorum must not come to depend on it.
+            change.heard = ids(&mut self.raft.heard().filter(|id| !self.disks.is_paused(*id)));
             change.in_step = ids(&mut self.raft.in_step());
         }
         Bytes::from(command.encode_to_vec())

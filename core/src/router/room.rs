@@ -54,12 +54,6 @@ impl DiskRoom {
         self.free.saturating_sub(self.reserve())
     }
 
-    /// The bytes beyond the reserve on the fuller of a member's two disks.
-    #[must_use]
-    pub fn writable(data: Self, wal: Self, in_use: u64) -> u64 {
-        data.left(in_use).min(wal.left(0))
-    }
-
     /// The free bytes that a store of `in_use` bytes needs: a merge must be able to rewrite it.
     #[must_use]
     pub fn needed(self, in_use: u64) -> u64 {
@@ -116,6 +110,11 @@ impl Room {
     #[must_use]
     pub const fn among_old_members(self, outdated: bool) -> Self {
         Self { is_told: self.is_told || outdated, ..self }
+    }
+
+    /// The same, but no write fits.
+    pub(crate) const fn exhausted(self) -> Self {
+        Self { left: 0, ..self }
     }
 
     /// The same, but a write that does not fit raises no alarm.

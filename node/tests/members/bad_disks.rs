@@ -58,6 +58,7 @@ async fn a_full_disk_raises_an_alarm_only_when_no_quorum_has_space() {
     put_somehow(&of_healthy, "key", "2").await;
     let (status, checks) = full.get("/readyz");
     assert!(status == 503 && checks.contains("below its reserve"), "{checks}");
+    assert!(of_full.status().await.unwrap().errors[0].contains("below its reserve"));
     assert_eq!((full.get("/livez").0, healthy.get("/health").0), (200, 200));
 
     fs::remove_file(file).unwrap();

@@ -3,7 +3,6 @@
 //! As in the server, a report waits at its recipient until the next tick.
 
 use quorate_core::member::{DiskReport, SpaceState};
-use quorate_core::router::DiskRoom;
 use quorate_core::types::Ticks;
 
 use super::{Cluster, Name, disk_space, links};
@@ -32,15 +31,15 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: Ticks) {
     }
     if cluster.is_former(member) {
         // This stands for the handshake, which shows the release.
-        return broadcast(cluster, member, None);
+        return broadcast(cluster, member, false);
     }
     let ([data, wal], now) = (disk_space::file_systems(cluster, member), cluster.now);
     let Some(running) = cluster.hosts[member].running() else { return };
     for (_, peer, report) in running.disks.incoming.extract_if(.., |(at, ..)| *at <= now) {
         running.consensus.report_peer_disks(id(peer), report);
     }
-    let writable = DiskRoom::writable(data.measured, wal.measured, running.store.size_in_use());
-    let output = running.consensus.tick_disks(ticks, writable);
+    let (disks, in_use) = ([data.measured, wal.measured], running.store.size_in_use());
+    let output = running.consensus.tick_disks(ticks, disks, in_use);
     let before = std::mem::replace(&mut running.disks.state, output.state);
     if (before == SpaceState::Paused) != running.disks.is_paused() {
         let is_paused = running.disks.is_paused();
@@ -54,14 +53,16 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: Ticks) {
         cluster
             .log(format_args!("{name} transfers leadership to {target}: an fsync takes {latency}"));
     }
-    if output.report.is_some() {
-        broadcast(cluster, member, output.report);
+    if output.is_report_due {
+        broadcast(cluster, member, true);
     }
 }
 
-fn broadcast(cluster: &mut Cluster, member: usize, report: Option<DiskReport>) {
-    let report = report.map(|report| DiskReport::from_bits(report.to_bits()));
+fn broadcast(cluster: &mut Cluster, member: usize, has_reports: bool) {
     for peer in (0..cluster.hosts.len()).filter(|peer| *peer != member) {
+        let sender = cluster.hosts[member].as_running().filter(|_| has_reports);
+        let report =
+            sender.map(|it| DiskReport::decode(&it.consensus.disk_report(id(peer)).encode()));
         if links::has_live_route(cluster, member, peer)
             && let Some(at) = cluster.network.report_arrival(cluster.now, member, peer)
             && let Some(running) = cluster.hosts[peer].running()

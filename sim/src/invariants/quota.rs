@@ -42,12 +42,13 @@ impl Checker for Quota {
         let ([data, wal], used) = (disk_space::file_systems(cluster, member), store.size_in_use());
         // A merge rewrites all records. What a running one has written is no longer free anyway.
         let on_data_disk = data.spare.saturating_sub(used.saturating_sub(data.measured.merging));
-        let mut left = quota.saturating_sub(used);
+        let of_quota = quota.saturating_sub(used);
         // `isolation.rs` checks when a member's disks must not limit writes.
-        if !matches!(disk_space::state(cluster, member), SpaceState::Available | SpaceState::Paused)
-        {
-            left = left.min(on_data_disk).min(wal.spare);
-        }
+        let left = match disk_space::state(cluster, member) {
+            SpaceState::Available | SpaceState::Paused => of_quota,
+            SpaceState::QuorumFull => 0,
+            _ => of_quota.min(on_data_disk).min(wal.spare),
+        };
         let action = proposed(asked);
         let is_rejected = matches!(asked, Err(Refusal::NoSpace))
             || weight > 0 && matches!(action, Some(Action::RaisedAlarm(_)));

@@ -83,6 +83,36 @@ fn a_full_member_raises_no_alarm_when_it_is_partitioned_or_restarted() {
 }
 
 #[test]
+fn any_member_raises_the_alarm_when_a_majority_is_full() {
+    // The only client uses member 1.
+    let faults = "fault at 4s for 16s low-disk-space 2; fault at 8s for 12s low-disk-space 3";
+    assert!(Replay::of(&format!("clients 1; {faults}")).count(NO_SPACE) > 0);
+    let faults = "fault at 4s for 16s low-disk-space 2; fault at 8s for 5s crash 3";
+    assert_eq!(Replay::of(&format!("clients 1; {faults}")).count(NO_SPACE), 0);
+}
+
+#[test]
+fn a_member_stays_paused_if_its_backlog_would_fill_its_disk() {
+    // The member has at least 32 MiB free, and at most 128.
+    for (puts, resumes) in [(2, true), (32, false)] {
+        let puts = "op client 0 think 100ms put k1 size 1400000;".repeat(puts);
+        let run = Replay::without_defaults(&format!(
+            "duration 14s; op client 0 think 3s put k1; {puts} \
+             fault at 2s for 12s low-disk-space 2; fault at 9s for 5s crash 3"
+        ));
+        let position = |text| run.0.iter().position(|line| line.contains(text)).unwrap();
+        assert_eq!(position("n2 is not paused") < position("end fault"), resumes);
+    }
+}
+
+#[test]
+fn a_healthy_member_is_not_removed_beside_a_paused_one() {
+    let run =
+        Replay::of("fault at 4s for 16s low-disk-space 2; fault at 8s for 1s members 3 remove");
+    assert!(run.count("unhealthy cluster") > 0 && run.count(NO_SPACE) == 0);
+}
+
+#[test]
 fn beside_an_older_member_a_full_one_does_not_pause() {
     let run = Replay::of("members 5; old-release-member 5; fault at 4s for 16s low-disk-space 1");
     assert!(run.count(PAUSES) == 0 && run.count(NO_SPACE) > 0);

@@ -6,8 +6,11 @@
 //! ```text
 //!   the leader reaches a quorum with space    pause appends; as the leader, transfer leadership
 //!   it does not, or a member is older         use the reserve, and raise NOSPACE for a write
+//!   the same, but its backlog does not fit    stay paused, because catching up would stop it
 //!   the leader has not reported               pause appends, but raise no alarm
 //! ```
+//!
+//! If every quorum includes a member below its reserve, a write through any member raises NOSPACE.
 //!
 //! A paused member still votes, campaigns and responds to heartbeats. To Raft it is only a lagging
 //! follower, so a late or wrong report affects availability, but never safety.
@@ -22,12 +25,16 @@ use quorate_raft::Quorum as _;
 
 use self::fsync::FsyncTimer;
 pub use self::report::DiskReport;
+use self::report::Flags;
 pub use self::space::SpaceState;
 use crate::raft::Raft;
+use crate::router::DiskRoom;
 use crate::types::{NodeId, Ticks};
 
 /// The bytes beyond the reserve at which space has returned. Less would pause appends again at once.
-const RESUME_BYTES: u64 = 8 << 20;
+pub const RESUME_BYTES: u64 = 8 << 20;
+/// An entry is written to the WAL, to the backend's journal and to a table.
+const COPIES: u64 = 3;
 /// How long a leader's fsyncs must be slow before it transfers leadership.
 const SLOW_PERIOD: Ticks = Ticks::from_millis(5000);
 /// How many times slower than a quorum's they must be.
@@ -43,8 +50,8 @@ pub struct DiskOutput {
     pub state: SpaceState,
     /// Whether one of its disks is below the reserve.
     pub is_below_reserve: bool,
-    /// A report to send to every peer that supports reports.
-    pub report: Option<DiskReport>,
+    /// Whether to send a [report](super::Consensus::disk_report) to each peer that supports them.
+    pub is_report_due: bool,
     /// The target of a leadership transfer that slow fsyncs have just started, and their latency.
     pub slow_transfer: Option<(NodeId, Ticks)>,
 }
@@ -56,11 +63,12 @@ pub struct DiskMonitor {
     election_timeout: Ticks,
     now: Ticks,
     has_space: bool,
+    quorum_has_space: bool,
     state: SpaceState,
     fsyncs: FsyncTimer,
     peers: BTreeMap<NodeId, Peer>,
-    /// The last report that was sent, and when.
-    sent: Option<(DiskReport, Ticks)>,
+    /// The flags of the last reports, and when they were sent.
+    sent: Option<(Flags, Ticks)>,
     /// Since when this member has been a leader with slow fsyncs.
     slow_since: Option<Ticks>,
     cooldown_until: Ticks,
@@ -85,6 +93,7 @@ impl DiskMonitor {
             election_timeout,
             now: Ticks(0),
             has_space: true,
+            quorum_has_space: false,
             state: SpaceState::Required,
             fsyncs: FsyncTimer::default(),
             peers: BTreeMap::new(),
@@ -101,7 +110,20 @@ impl DiskMonitor {
 
     /// Whether `peer` has recently reported that it is below its reserve.
     pub fn is_full(&self, peer: NodeId) -> bool {
-        self.report_of(peer).is_some_and(|report| !report.has_space)
+        self.report_of(peer).is_some_and(|report| !report.flags.has_space)
+    }
+
+    /// Whether this leader lets `peer` pause its appends.
+    pub fn is_paused(&self, peer: NodeId) -> bool {
+        self.quorum_has_space && self.is_full(peer)
+    }
+
+    pub fn report_for(&self, raft: &Raft, peer: NodeId) -> DiskReport {
+        let (log, fsync) = (raft.log(), self.fsyncs.latency(self.now));
+        let theirs = self.report_of(peer).map(|report| report.last_index);
+        let theirs = theirs.filter(|index| *index >= log.memory_base());
+        let backlog = theirs.map_or(0, |index| log.bytes_between(index, log.last().index));
+        DiskReport { flags: self.flags(), fsync, last_index: log.last().index, backlog }
     }
 
     pub fn on_write(&mut self, number: u64) {
@@ -114,7 +136,7 @@ impl DiskMonitor {
 
     /// Records a peer's report, or with `None` that its release sends none.
     pub fn on_report(&mut self, raft: &mut Raft, peer: NodeId, report: Option<DiskReport>) {
-        if self.is_full(peer) && report.is_some_and(|report| report.has_space) {
+        if self.is_full(peer) && report.is_some_and(|report| report.flags.has_space) {
             raft.retry_snapshot(peer);
         }
         let expires = Ticks(self.now.0 + 2 * self.election_timeout.0);
@@ -132,23 +154,38 @@ impl DiskMonitor {
         });
     }
 
-    /// Acts on the reports, and on the bytes that this member can write beyond its reserve.
-    pub fn decide(&mut self, raft: &mut Raft, writable: u64) -> DiskOutput {
+    /// Acts on the reports, and on this member's disks and its store of `in_use` bytes.
+    pub fn decide(
+        &mut self,
+        raft: &mut Raft,
+        [data, wal]: [DiskRoom; 2],
+        in_use: u64,
+    ) -> DiskOutput {
+        let writable = data.left(in_use).min(wal.left(0));
         self.has_space = if self.has_space { writable > 0 } else { writable >= RESUME_BYTES };
-        let quorum_has_space = self.quorum_has_space(raft);
-        self.state = self.next_state(raft, quorum_has_space);
+        self.quorum_has_space = self.reaches_quorum_with_space(raft);
+        self.state = if self.has_older_peer() {
+            SpaceState::Required
+        } else if self.has_space {
+            self.state_above_reserve(raft)
+        } else {
+            self.state_below_reserve(raft, data.free.min(wal.free))
+        };
         raft.pause_appends(self.state.pauses_appends());
         if self.state == SpaceState::Paused && raft.leads() {
             self.transfer_for_space(raft);
         }
-        let slow_transfer = self.transfer_if_slow(raft);
-        let report = self.due_report(quorum_has_space);
-        DiskOutput { state: self.state, is_below_reserve: !self.has_space, report, slow_transfer }
+        DiskOutput {
+            state: self.state,
+            is_below_reserve: !self.has_space,
+            slow_transfer: self.transfer_if_slow(raft),
+            is_report_due: self.take_report_due(),
+        }
     }
 
     /// Whether this member, or a successor if it has no space itself, could commit entries with
     /// only members that have space.
-    fn quorum_has_space(&self, raft: &Raft) -> bool {
+    fn reaches_quorum_with_space(&self, raft: &Raft) -> bool {
         if self.has_older_peer() {
             return false;
         }
@@ -158,24 +195,34 @@ impl DiskMonitor {
         if !self.has_space {
             return membership.voters().any(|id| self.could_lead(id) && is_active(id));
         }
-        let has_space = |id| self.report_of(id).is_some_and(|report| report.has_space);
+        let has_space = |id| self.report_of(id).is_some_and(|report| report.flags.has_space);
         membership.is_quorum(|id| id == node.id() || (has_space(id) && is_active(id)))
     }
 
-    fn next_state(&self, raft: &Raft, quorum_has_space: bool) -> SpaceState {
-        let is_indispensable = !raft.node().membership().is_quorum(|id| id != raft.id());
-        if self.has_older_peer() || (is_indispensable && self.has_space) {
-            return SpaceState::Required;
+    fn state_above_reserve(&self, raft: &Raft) -> SpaceState {
+        let membership = raft.node().membership();
+        // A member that is merely down raises no alarm, or each rolling restart could.
+        if membership.voters().any(|id| self.is_full(id))
+            && !membership.is_quorum(|id| !self.is_full(id))
+        {
+            SpaceState::QuorumFull
+        } else if membership.is_quorum(|id| id != raft.id()) {
+            SpaceState::Available
+        } else {
+            SpaceState::Required
         }
-        if self.has_space {
-            return SpaceState::Available;
-        }
-        let verdict = match raft.leader() {
-            Some(_) if raft.leads() => Some(quorum_has_space),
-            Some(leader) => self.report_of(leader).map(|report| report.quorum_has_space),
-            None => quorum_has_space.then_some(true),
+    }
+
+    fn state_below_reserve(&self, raft: &Raft, free: u64) -> SpaceState {
+        let may_pause = match raft.leader() {
+            Some(_) if raft.leads() => Some(self.quorum_has_space),
+            Some(leader) => self.report_of(leader).map(|report| {
+                let is_too_late = report.backlog.saturating_mul(COPIES) > free;
+                report.flags.quorum_has_space || (self.state.pauses_appends() && is_too_late)
+            }),
+            None => self.quorum_has_space.then_some(true),
         };
-        match verdict {
+        match may_pause {
             Some(true) => SpaceState::Paused,
             Some(false) => SpaceState::Required,
             None => SpaceState::Undecided,
@@ -210,33 +257,36 @@ impl DiskMonitor {
         Some((target, latency))
     }
 
-    /// Returns a report every second heartbeat, and whenever a peer may have to act on it.
-    fn due_report(&mut self, quorum_has_space: bool) -> Option<DiskReport> {
-        let report = DiskReport {
-            has_space: self.has_space,
-            quorum_has_space,
-            is_cooling_down: self.now < self.cooldown_until,
-            fsync: self.fsyncs.latency(self.now),
-        };
-        let is_due = self.sent.is_none_or(|(last, at)| {
-            DiskReport { fsync: last.fsync, ..report } != last
-                || self.now.0 >= at.0 + 2 * self.heartbeat_interval.0
+    /// Reports are due every second heartbeat, and whenever their flags change.
+    fn take_report_due(&mut self) -> bool {
+        let is_due = self.sent.is_none_or(|(flags, at)| {
+            flags != self.flags() || self.now.0 >= at.0 + 2 * self.heartbeat_interval.0
         });
-        is_due.then(|| self.sent.insert((report, self.now)).0)
+        if is_due {
+            self.sent = Some((self.flags(), self.now));
+        }
+        is_due
+    }
+
+    fn flags(&self) -> Flags {
+        let Self { has_space, quorum_has_space, .. } = *self;
+        Flags { has_space, quorum_has_space, is_cooling_down: self.now < self.cooldown_until }
     }
 
     fn could_lead(&self, peer: NodeId) -> bool {
-        self.report_of(peer).is_some_and(|report| report.has_space && report.quorum_has_space)
+        self.report_of(peer)
+            .is_some_and(|report| report.flags.has_space && report.flags.quorum_has_space)
     }
 
     /// A peer without space may be paused, so that its latency is outdated.
     fn is_much_faster(&self, peer: NodeId, latency: Ticks) -> bool {
-        self.report_of(peer).is_some_and(|it| it.has_space && SLOW_FACTOR * it.fsync.0 < latency.0)
+        self.report_of(peer)
+            .is_some_and(|it| it.flags.has_space && SLOW_FACTOR * it.fsync.0 < latency.0)
     }
 
     fn is_cooling_down(&self) -> bool {
         let mut reports = self.peers.keys().filter_map(|peer| self.report_of(*peer));
-        self.now < self.cooldown_until || reports.any(|report| report.is_cooling_down)
+        self.now < self.cooldown_until || reports.any(|report| report.flags.is_cooling_down)
     }
 
     fn has_older_peer(&self) -> bool {

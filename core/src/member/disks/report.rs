@@ -1,38 +1,52 @@
-//! What a member tells its peers about its disks.
+//! What a member tells a peer about its disks.
 
-use crate::types::Ticks;
+use crate::types::{Index, Ticks};
 
 /// A member's disk space and fsync latency. Reports may be lost, and the latest one is valid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskReport {
-    /// Whether both of its disks are above their reserves.
-    pub(super) has_space: bool,
-    /// Whether it, or a successor, reaches a quorum of members with space.
-    pub(super) quorum_has_space: bool,
-    /// Whether it has transferred leadership because of slow fsyncs within the last minute.
-    pub(super) is_cooling_down: bool,
+    pub(super) flags: Flags,
     pub(super) fsync: Ticks,
+    /// The sender's last log index.
+    pub(super) last_index: Index,
+    /// The bytes of the sender's entries that the recipient lacks; 0 if it would need a snapshot.
+    pub(super) backlog: u64,
+}
+
+/// The part of a report on which a peer may have to act immediately.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Flags {
+    /// Whether both of the sender's disks are above their reserves.
+    pub has_space: bool,
+    /// Whether it, or a successor, reaches a quorum of members with space.
+    pub quorum_has_space: bool,
+    /// Whether it has transferred leadership because of slow fsyncs within the last minute.
+    pub is_cooling_down: bool,
 }
 
 impl DiskReport {
-    /// The wire form: the latency in the low 32 bits, and then one bit per flag.
+    /// The length of the wire form.
+    pub const BYTES: usize = 24;
+
+    /// The wire form: three big-endian words. The first has the flags above 32 bits of latency.
     #[must_use]
-    pub fn to_bits(self) -> u64 {
-        self.fsync.0.min(u32::MAX.into())
-            | u64::from(self.has_space) << 32
-            | u64::from(self.quorum_has_space) << 33
-            | u64::from(self.is_cooling_down) << 34
+    pub fn encode(self) -> [u8; Self::BYTES] {
+        let first = self.fsync.0.min(u32::MAX.into())
+            | u64::from(self.flags.has_space) << 32
+            | u64::from(self.flags.quorum_has_space) << 33
+            | u64::from(self.flags.is_cooling_down) << 34;
+        let words = [first, self.last_index.0, self.backlog].map(u64::to_be_bytes);
+        core::array::from_fn(|byte| words[byte / 8][byte % 8])
     }
 
     /// Reads the wire form. Unknown flags are ignored.
     #[must_use]
-    pub fn from_bits(bits: u64) -> Self {
-        let flag = |position: u32| bits >> position & 1 == 1;
-        Self {
-            has_space: flag(32),
-            quorum_has_space: flag(33),
-            is_cooling_down: flag(34),
-            fsync: Ticks(bits & u64::from(u32::MAX)),
-        }
+    pub fn decode(bytes: &[u8; Self::BYTES]) -> Self {
+        let word = |position: usize| u64::from_be_bytes(bytes.as_chunks().0[position]);
+        let flag = |bit: u32| word(0) >> bit & 1 == 1;
+        let flags =
+            Flags { has_space: flag(32), quorum_has_space: flag(33), is_cooling_down: flag(34) };
+        let fsync = Ticks(word(0) & u64::from(u32::MAX));
+        Self { flags, fsync, last_index: Index(word(1)), backlog: word(2) }
     }
 }

@@ -11,15 +11,19 @@ pub enum SpaceState {
     /// The cluster depends on it, or has an older member. A write that does not fit raises NOSPACE.
     #[default]
     Required,
+    /// It is above its reserve, but every quorum includes a member that is not. A write raises NOSPACE.
+    QuorumFull,
     /// It is below its reserve, and has no recent report from a leader.
     Undecided,
-    /// It is below its reserve, and a quorum continues without it. Its clients must use another
-    /// member, so it treats them as if it had no leader.
+    /// It is below its reserve, and a quorum continues without it or its backlog does not fit. Its
+    /// clients must use another member, so it treats them as if it had no leader.
     Paused,
 }
 
 impl SpaceState {
-    pub(super) fn pauses_appends(self) -> bool {
+    /// Whether the member ignores AppendEntries.
+    #[must_use]
+    pub fn pauses_appends(self) -> bool {
         matches!(self, Self::Undecided | Self::Paused)
     }
 
@@ -29,6 +33,7 @@ impl SpaceState {
         match self {
             Self::Available | Self::Paused => of_quota,
             Self::Required => with_disks,
+            Self::QuorumFull => of_quota.exhausted(),
             Self::Undecided => with_disks.without_alarm(),
         }
     }

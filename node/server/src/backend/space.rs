@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use quorate_core::actors::Sizes;
 use quorate_core::api::etcdserverpb::AlarmMember;
-use quorate_core::member::SpaceState;
+use quorate_core::member::{RESUME_BYTES, SpaceState};
 use quorate_core::router::{DiskRoom, Room};
 use quorate_core::snap::{SnapshotRoom, room_for_tables};
 use quorate_core::store::{Store, alarm_name};
@@ -28,6 +28,9 @@ use crate::metrics::Metrics;
 use crate::supervisor;
 
 pub use self::disks::{Directories, measure};
+
+/// What health checks and the status report. It names no path, because they need no authentication.
+pub const PAUSED: &str = "appends are paused, because a disk is below its reserve";
 
 /// After so long the disks are looked at again, if something was written.
 const LOOK: Duration = Duration::from_millis(100);
@@ -104,26 +107,32 @@ impl Space {
         state.capacity(of_quota, with_disks)
     }
 
-    /// The bytes beyond the reserve, as last measured.
-    pub fn writable(&self) -> u64 {
-        let (data, wal) = self.measured_disks();
-        DiskRoom::writable(data, wal, self.lock().in_use)
+    /// The data disk, the WAL's disk and the store's size, as last measured.
+    pub fn usage(&self) -> ([DiskRoom; 2], u64) {
+        (self.measured_disks().into(), self.lock().in_use)
+    }
+
+    /// Why the member ignores entries, if it does.
+    pub fn describe_pause(&self) -> Option<String> {
+        let is_paused = self.lock().state.pauses_appends();
+        is_paused.then(|| format!("appends are paused: {}", self.describe_shortage()))
     }
 
     /// Names the fuller disk, and what the member needs on it.
     pub fn describe_shortage(&self) -> String {
-        let ((data, wal), in_use) = (self.measured_disks(), self.lock().in_use);
+        let ([data, wal], in_use) = self.usage();
         let Directories { data: data_path, log: wal_path } = &self.disks.directories;
         let (name, path, disk, in_use) = match data.left(in_use) <= wal.left(0) {
             true => ("data", data_path.parent().unwrap_or(data_path), data, in_use),
             false => ("WAL", wal_path.as_path(), wal, 0),
         };
+        let needed = disk.needed(in_use).div_ceil(1 << 20);
         format!(
-            "the {name} disk ({}) has {} MiB free, which is below this member's reserve of {} MiB: \
-             free disk space",
+            "the {name} disk ({}) is below this member's reserve of {needed} MiB, with {} MiB free: \
+             free disk space until it has {} MiB",
             path.display(),
             disk.free >> 20,
-            disk.needed(in_use).div_ceil(1 << 20)
+            needed + (RESUME_BYTES >> 20)
         )
     }
 

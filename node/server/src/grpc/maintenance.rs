@@ -23,6 +23,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::backup::{self, BackupStream};
 use super::{serve, unexpected};
+use crate::backend::space::PAUSED;
 use crate::member::Member;
 use crate::responses::{Failing, Supervision};
 
@@ -37,7 +38,10 @@ impl maintenance_server::Maintenance for Maintenance {
     ) -> Result<Response<StatusResponse>, Status> {
         match serve(&self.0, request, |_| RouterRequest::Status).await? {
             RouterResponse::Status(status) => Ok(Response::new(StatusResponse {
-                errors: status.errors.into_iter().chain(self.0.catching_up.describe()).collect(),
+                errors: (status.errors.into_iter())
+                    .chain(self.0.catching_up.describe())
+                    .chain(self.0.space.is_paused().then(|| PAUSED.to_owned()))
+                    .collect(),
                 version: version::ETCD.to_owned(),
                 db_size: i64::try_from(self.0.space.size(&self.0.store())).unwrap_or(i64::MAX),
                 db_size_quota: self.0.space.quota(),

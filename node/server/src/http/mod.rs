@@ -23,6 +23,7 @@ use quorate_core::router::{self, Call, Caller};
 use quorate_core::store::alarm_name;
 use tonic::body::Body;
 
+use crate::backend::space::PAUSED;
 use crate::link::Peers;
 use crate::member::Member;
 use crate::metrics::HealthCheck;
@@ -176,7 +177,7 @@ impl Pages {
     /// Reads one key, which need not exist.
     async fn read(&self, serializable: bool) -> Result<(), String> {
         if !serializable && self.member.space.is_paused() {
-            return Err("appends are paused, because a disk is below its reserve".to_owned());
+            return Err(PAUSED.to_owned());
         }
         let key = Bytes::from_static(b"health");
         let range = RangeRequest { key, serializable, limit: 1, ..RangeRequest::default() };

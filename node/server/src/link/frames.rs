@@ -5,7 +5,7 @@
 //!   | length with the bit of a beat      | numbers of 8 bytes | ..            from protocol 3 on
 //!   | length with the bits of a farewell | text |                             from protocol 3 on
 //!   | length with the bits of a probe    | 0: question, 1: answer | time |    from protocol 4 on
-//!   | length with the bits of a probe    | 2 | disk report |                  from protocol 5 on
+//!   | length with the bits of a probe    | 2 | disk report of 24 bytes |      from protocol 5 on
 //! ```
 //!
 //! Invariants:
@@ -73,7 +73,7 @@ pub fn probe(probe: Probe) -> Vec<u8> {
 
 /// The frame of a disk report.
 pub fn disk_report(report: DiskReport) -> Vec<u8> {
-    other(IS_OTHER | IS_PROBE, &[&[2][..], &report.to_bits().to_be_bytes()].concat())
+    other(IS_OTHER | IS_PROBE, &[&[2][..], &report.encode()].concat())
 }
 
 /// The frame that tells the other side why a connection ends. Before protocol 3 it is bare text.
@@ -158,7 +158,7 @@ impl Frames {
             let length = (head & !marks) as usize;
             let is_probe = is_other && head & IS_PROBE != 0;
             let is_beat = is_other && !is_probe && head & IS_FAREWELL == 0;
-            if is_probe && length != PROBE {
+            if is_probe && length != PROBE && length != 1 + DiskReport::BYTES {
                 return Err(Refused::Probe(length).into());
             } else if is_beat
                 && (length > LARGEST_BEAT || !length.is_multiple_of(NUMBER) || length == 0)
@@ -195,12 +195,12 @@ fn read_beat(content: &[u8]) -> Beat {
 }
 
 fn read_probe(content: &[u8]) -> Frame<'static> {
-    let number = content.last_chunk().map_or(0, |number| u64::from_be_bytes(*number));
-    match content.first() {
-        Some(0) => Frame::Probe(Probe::Question(number)),
-        Some(2) => Frame::DiskReport(DiskReport::from_bits(number)),
-        _ => Frame::Probe(Probe::Answer(number)),
+    if let Some(report) = content.last_chunk() {
+        return Frame::DiskReport(DiskReport::decode(report));
     }
+    let time = content.last_chunk().map_or(0, |time| u64::from_be_bytes(*time));
+    let is_question = content.first() == Some(&0);
+    Frame::Probe(if is_question { Probe::Question(time) } else { Probe::Answer(time) })
 }
 
 impl fmt::Display for Refused {

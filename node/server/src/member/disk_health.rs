@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_common::clock::TICK;
-use quorate_core::member::{Consensus, DiskReport, SpaceState};
+use quorate_core::member::{Consensus, DiskOutput, DiskReport, SpaceState};
 use quorate_core::types::{NodeId, Ticks};
 
 use super::Member;
@@ -43,7 +43,8 @@ impl DiskHealth {
         for (peer, report) in std::mem::take(&mut *member.peer_disks.lock()) {
             consensus.report_peer_disks(peer, report);
         }
-        let output = consensus.tick_disks(ticks, member.space.writable());
+        let (disks, in_use) = member.space.usage();
+        let output = consensus.tick_disks(ticks, disks, in_use);
         let before = member.space.set_state(output.state);
         self.is_paused = output.state == SpaceState::Paused;
         let was_below = std::mem::replace(&mut self.is_below_reserve, output.is_below_reserve);
@@ -52,29 +53,33 @@ impl DiskHealth {
             (true, false) => tracing::info!("disk space is above the reserve again"),
             (false, false) | (true, true) => {}
         }
-        if output.is_below_reserve && (before != output.state || !was_below) {
-            log_consequence(output.state);
+        if before != output.state || was_below != output.is_below_reserve {
+            log_consequence(output);
         }
         if let Some((target, latency)) = output.slow_transfer {
             let fsync = TICK * u32::try_from(latency.0).unwrap_or(u32::MAX);
             tracing::warn!(%target, ?fsync, "slow disk: transferring leadership");
         }
-        if let Some(report) = output.report {
-            peers.links().values().for_each(|link| link.send_disk_report(report));
+        if output.is_report_due {
+            for (peer, link) in &*peers.links() {
+                link.send_disk_report(consensus.disk_report(*peer));
+            }
         }
     }
 }
 
-fn log_consequence(state: SpaceState) {
-    if state == SpaceState::Paused {
-        tracing::warn!(
-            "paused appends until disk space is freed; a quorum continues without this member, \
-             and its clients get \"no leader\""
-        );
-    } else if state == SpaceState::Required {
-        tracing::warn!(
+fn log_consequence(output: DiskOutput) {
+    match output.state {
+        SpaceState::Paused => tracing::warn!(
+            "paused appends until disk space is freed; this member's clients get \"no leader\""
+        ),
+        SpaceState::Required if output.is_below_reserve => tracing::warn!(
             "using the disk space reserve, because no quorum has space or a member runs an older \
-             release; a write through this member raises NOSPACE"
-        );
+             release; a write raises NOSPACE"
+        ),
+        SpaceState::QuorumFull => tracing::warn!(
+            "too many other members are below their disk space reserve; a write raises NOSPACE"
+        ),
+        _ => {}
     }
 }

@@ -151,7 +151,7 @@ impl SnapshotThread {
         if let Some(incoming) = &mut self.incoming {
             incoming.kept += begin.elapsed();
             // Not for the parts that were under way behind a refused one.
-            log(piece, refusal.as_ref());
+            log(piece, refusal.as_ref(), &self.member);
         }
         let catching_up = &self.member.catching_up;
         catching_up.advance(piece.chunk.end());
@@ -208,10 +208,14 @@ impl SnapshotThread {
 
 /// Logs each snapshot that is whole or refused. That is never often: the sender of a refused one
 /// makes a pause before it tries again.
-fn log(Piece { from, chunk, .. }: &Piece, refusal: Option<&SnapshotRefusal>) {
+fn log(Piece { from, chunk, .. }: &Piece, refusal: Option<&SnapshotRefusal>, member: &Member) {
     let (snapshot, bytes) = (chunk.snapshot, chunk.end());
     match refusal {
-        Some(why) => tracing::error!(%from, "rejected {chunk}: {why}"),
+        Some(why) => {
+            let pause = member.space.describe_pause().filter(|_| chunk.offset == 0);
+            let why = pause.unwrap_or_else(|| why.to_string());
+            tracing::error!(%from, "rejected {chunk}: {why}");
+        }
         None if chunk.last => tracing::info!(%from, %snapshot, bytes, "received a snapshot"),
         None => {}
     }
