@@ -1,7 +1,7 @@
 //! Appends bytes to a CRC-32C when only their own CRC is known.
 //!
 //! The CRC of `a ++ b` is `crc(a) * x^(8 * len(b)) + crc(b)`, as polynomials over GF(2). The
-//! `crc32c` crate computes that power anew in each call, which takes longer than reading the bytes.
+//! `crc32c` crate recomputes that power in each call, which takes longer than reading the bytes.
 
 /// With `x^0` in the highest bit, as all polynomials here.
 const POLYNOMIAL: u32 = 0x82F6_3B78;
