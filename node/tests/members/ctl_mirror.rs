@@ -2,6 +2,7 @@
 
 use std::iter;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use crate::common::cluster::started;
 use crate::common::etcd::Etcd;
@@ -9,6 +10,9 @@ use crate::common::secured::Secured;
 use crate::common::session::Stream;
 use crate::common::tls::QUORATE;
 use crate::common::{Server, ended, wait};
+
+/// How often a mirror prints its count.
+const COUNT_INTERVAL: Duration = Duration::from_secs(30);
 
 fn command(program: &[&str], endpoint: &str, line: &str) -> Command {
     let mut command = Command::new(program[0]);
@@ -55,8 +59,14 @@ fn fill(endpoint: &str, prefix: &str, count: usize) {
     }
 }
 
+/// Waits until the copy equals the source, and fails if it stops changing before that. etcdctl
+/// needs one fsync per key, so the total time depends on the disk.
 fn wait_same(what: &str, source: (&str, &str), copy: (&str, &str)) {
-    wait(what, || (ctl(source.0, source.1) == ctl(copy.0, copy.1)).then_some(()));
+    let (expected, mut copied) = (ctl(source.0, source.1), String::new());
+    assert_ne!(expected, "");
+    while copied != expected {
+        copied = wait(what, || Some(ctl(copy.0, copy.1)).filter(|now| *now != copied));
+    }
 }
 
 #[test]
@@ -88,7 +98,8 @@ fn both_programs_copy_the_same() {
     assert_eq!(ctl(&etcd.endpoint, "get --prefix copy/other"), "");
     // Both tell their counts at the same pace. Changes count, so the first counts may differ.
     for mirror in [&mut by_us, &mut by_them] {
-        let mut count = || mirror.next_lines(1)[0].trim_end().parse::<u32>().unwrap();
+        let mut count =
+            || mirror.next_periodic_line(COUNT_INTERVAL).trim_end().parse::<u32>().unwrap();
         // A slow machine may not have copied all of them when the first count comes.
         let count = iter::repeat_with(&mut count).find(|count| *count >= 1061).unwrap();
         assert!(count < 2000, "{count}");

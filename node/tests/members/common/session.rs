@@ -327,6 +327,14 @@ impl Stream {
         self.shown[seen..].to_vec()
     }
 
+    /// Returns the next line of a process that prints one every `interval`.
+    pub fn next_periodic_line(&mut self, interval: Duration) -> String {
+        let seen = self.shown.len();
+        self.shown.extend(self.lines.recv_timeout(interval));
+        self.wait_lines(seen + 1);
+        self.shown[seen].clone()
+    }
+
     /// Whether it shows nothing for a while.
     pub fn is_silent(&mut self) -> bool {
         self.shown.extend(self.lines.recv_timeout(A_WHILE));
