@@ -117,11 +117,6 @@ impl Room {
         Self { left: 0, ..self }
     }
 
-    /// The same, but a write that does not fit raises no alarm.
-    pub(crate) const fn without_alarm(self) -> Self {
-        Self { is_told: true, ..self }
-    }
-
     /// Whether so many bytes may be added.
     pub(super) fn fits(self, cost: u64) -> bool {
         cost <= self.left

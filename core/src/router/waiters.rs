@@ -9,7 +9,7 @@
 //! as after any timeout.
 //!
 //! Until the member is ready, every call of a client waits here, even a serializable read, or one
-//! that requires a leader. Only the client's own deadline ends that wait.
+//! that requires a leader. Only the client's own deadline or a pause (MA-11) ends that wait.
 //!
 //! Invariants:
 //! - Q4. The number of waiting calls and the bytes of their commands are bounded.
@@ -17,9 +17,10 @@
 //! Not here: timeouts. Consensus counts the time.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 
 use crate::api::Unavailable;
-use crate::member::Input;
+use crate::member::{Input, SpaceState};
 use crate::request::Answer;
 use crate::request::Request;
 use crate::types::{NodeId, RequestId};
@@ -52,6 +53,7 @@ pub struct Waiters<T> {
     /// The request whose answer says that the member is ready.
     catching_up: Option<RequestId>,
     ready: bool,
+    is_paused: bool,
     /// The calls that wait for nothing but that.
     until_ready: BTreeSet<u64>,
 }
@@ -70,6 +72,7 @@ impl<T> Waiters<T> {
             stopped: false,
             catching_up: None,
             ready: false,
+            is_paused: false,
             until_ready: BTreeSet::new(),
         }
     }
@@ -122,10 +125,23 @@ impl<T> Waiters<T> {
     /// Adds a waiter for [`Answer::Ready`], if there is room.
     pub fn wait_until_ready(&mut self, waiter: T) -> Result<RequestId, Unavailable> {
         assert!(!self.ready, "the member is ready already");
+        if self.is_paused {
+            return Err(Unavailable::NoLeader);
+        }
         let id = self.id();
         self.wait(id, 0, waiter)?;
         self.until_ready.insert(id.n);
         Ok(id)
+    }
+
+    /// Records how disk space affects the member, and returns the responses that follow from it.
+    /// A paused member cannot become ready, so no call waits for that.
+    #[must_use]
+    pub fn set_space_state(&mut self, state: SpaceState) -> Vec<(RequestId, Answer)> {
+        self.is_paused = state == SpaceState::Paused;
+        let (member, boot) = (self.member, self.boot);
+        let reject = |&n| (RequestId { member, boot, n }, Answer::Failed(Unavailable::NoLeader));
+        if self.is_paused { self.until_ready.iter().map(reject).collect() } else { Vec::new() }
     }
 
     /// Hands answers to their waiters. Those without one are dropped: they are for another member's

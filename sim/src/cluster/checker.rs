@@ -143,6 +143,8 @@ observations! {
     fn on_slow_read(member: usize, read: &SlowRead, result: &Result<(), Failure>);
     /// The response to another client's small read would have to wait for memory.
     fn on_small_read_queued(member: usize);
+    /// A member has decided how its disk space affects it.
+    fn on_space_state(member: usize);
     /// The applier wakes consensus.
     fn on_apply_wakeup(member: usize);
     /// A member accepts the snapshot chunk at this offset.

@@ -104,7 +104,7 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) -> Check {
     hooks.checker.on_inputs(cluster, member, &inputs)?;
     cluster.member_times[member].advance(Ticks(ticks));
     if ticks > 0 {
-        disk_reports::tick(cluster, member, Ticks(ticks));
+        disk_reports::tick(cluster, hooks, member, Ticks(ticks));
     }
     let Some(running) = cluster.hosts[member].running() else { return Ok(()) };
     let round = running.consensus.drain(inputs.drain(..));

@@ -2,10 +2,13 @@
 //!
 //! As in the server, a report waits at its recipient until the next tick.
 
-use quorate_core::member::{DiskReport, SpaceState};
-use quorate_core::types::Ticks;
+use std::collections::BTreeMap;
 
-use super::{Cluster, Name, disk_space, links};
+use quorate_core::member::{DiskReport, SpaceState};
+use quorate_core::types::{NodeId, Ticks};
+
+use super::hooks::Hooks;
+use super::{Cluster, Name, disk_space, links, router};
 use crate::base::counters::Counter;
 use crate::base::ids::id;
 use crate::base::time::{Micros, Span, TICK};
@@ -14,8 +17,18 @@ use crate::base::time::{Micros, Span, TICK};
 #[derive(Debug, Default)]
 pub struct Disks {
     pub state: SpaceState,
-    /// Reports in flight to it, with their times of arrival and their senders.
-    incoming: Vec<(Micros, usize, Option<DiskReport>)>,
+    /// For the checker: the [spare bytes](disk_space::spare) that each peer really had when it sent
+    /// its last delivered report, or `None` if its release predates reports.
+    pub spare_at_peers: BTreeMap<NodeId, Option<u64>>,
+    incoming: Vec<InFlight>,
+}
+
+#[derive(Debug)]
+struct InFlight {
+    arrival: Micros,
+    sender: NodeId,
+    report: Option<DiskReport>,
+    spare: u64,
 }
 
 impl Disks {
@@ -25,7 +38,7 @@ impl Disks {
 }
 
 /// Runs before each turn of consensus that has a tick.
-pub fn tick(cluster: &mut Cluster, member: usize, ticks: Ticks) {
+pub fn tick(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, ticks: Ticks) {
     if !cluster.plan.settings.disk_reports {
         return;
     }
@@ -35,12 +48,15 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: Ticks) {
     }
     let ([data, wal], now) = (disk_space::file_systems(cluster, member), cluster.now);
     let Some(running) = cluster.hosts[member].running() else { return };
-    for (_, peer, report) in running.disks.incoming.extract_if(.., |(at, ..)| *at <= now) {
-        running.consensus.report_peer_disks(id(peer), report);
+    let arrived = running.disks.incoming.extract_if(.., |it| it.arrival <= now);
+    for InFlight { sender, report, spare, .. } in arrived {
+        running.consensus.report_peer_disks(sender, report);
+        running.disks.spare_at_peers.insert(sender, report.map(|_| spare));
     }
     let (disks, in_use) = ([data.measured, wal.measured], running.store.size_in_use());
     let output = running.consensus.tick_disks(ticks, disks, in_use);
     let before = std::mem::replace(&mut running.disks.state, output.state);
+    let rejections = running.waiters.set_space_state(output.state);
     if (before == SpaceState::Paused) != running.disks.is_paused() {
         let is_paused = running.disks.is_paused();
         let change = if is_paused { "pauses appends for lack of space" } else { "is not paused" };
@@ -56,18 +72,21 @@ pub fn tick(cluster: &mut Cluster, member: usize, ticks: Ticks) {
     if output.is_report_due {
         broadcast(cluster, member, true);
     }
+    cluster.report(hooks.checker.on_space_state(cluster, member));
+    router::answer(cluster, hooks, member, rejections);
 }
 
 fn broadcast(cluster: &mut Cluster, member: usize, has_reports: bool) {
+    let spare = disk_space::spare(cluster, member);
     for peer in (0..cluster.hosts.len()).filter(|peer| *peer != member) {
         let sender = cluster.hosts[member].as_running().filter(|_| has_reports);
         let report =
             sender.map(|it| DiskReport::decode(&it.consensus.disk_report(id(peer)).encode()));
         if links::has_live_route(cluster, member, peer)
-            && let Some(at) = cluster.network.report_arrival(cluster.now, member, peer)
+            && let Some(arrival) = cluster.network.report_arrival(cluster.now, member, peer)
             && let Some(running) = cluster.hosts[peer].running()
         {
-            running.disks.incoming.push((at, member, report));
+            running.disks.incoming.push(InFlight { arrival, sender: id(member), report, spare });
         }
     }
 }

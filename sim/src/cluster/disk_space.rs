@@ -69,6 +69,14 @@ pub fn file_systems(cluster: &Cluster, member: usize) -> [FileSystem; 2] {
     })
 }
 
+/// The bytes that a member can write to its fuller disk without using the reserve.
+pub fn spare(cluster: &Cluster, member: usize) -> u64 {
+    let [data, wal] = file_systems(cluster, member);
+    let used = cluster.hosts[member].store().map_or(0, |store| store.size_in_use());
+    // A merge rewrites all records. What a running one has written is no longer free anyway.
+    data.spare.saturating_sub(used.saturating_sub(data.measured.merging)).min(wal.spare)
+}
+
 /// The capacity for client writes, as the member computes it.
 pub fn capacity(cluster: &Cluster, member: usize) -> Room {
     let Some(store) = cluster.hosts[member].store() else { return Room::ENDLESS };

@@ -260,8 +260,7 @@ pub fn are_connected(cluster: &Cluster) -> bool {
 /// Whether a member speaks to another one, or that one to it, over a connection that has died unnoticed.
 pub fn has_dead_route(cluster: &Cluster, member: usize) -> bool {
     let is_dead = |from: usize, to: usize| {
-        let route = cluster.hosts[from].peer_links().and_then(|links| links.get(&to)?.route);
-        route.is_some_and(|end| !cluster.network.connections.carries(end))
+        route_to(cluster, from, to).is_some_and(|end| !cluster.network.connections.carries(end))
     };
     let mut peers = (0..cluster.hosts.len()).filter(|peer| !cluster.hosts[*peer].retired);
     peers.any(|peer| is_dead(member, peer) || is_dead(peer, member))
@@ -269,11 +268,14 @@ pub fn has_dead_route(cluster: &Cluster, member: usize) -> bool {
 
 /// Whether what a member sends to a peer leaves on a working connection.
 pub fn has_live_route(cluster: &Cluster, member: usize, peer: usize) -> bool {
-    let route = cluster.hosts[member].peer_links().and_then(|links| links.get(&peer)?.route);
     let is_live = |end: End| {
         cluster.network.connections.carries(end) && live_owner(cluster, end.other()).is_some()
     };
-    !cluster.plan.settings.peer_connections || route.is_some_and(is_live)
+    !cluster.plan.settings.peer_connections || route_to(cluster, member, peer).is_some_and(is_live)
+}
+
+fn route_to(cluster: &Cluster, member: usize, peer: usize) -> Option<End> {
+    cluster.hosts[member].peer_links()?.get(&peer)?.route
 }
 
 /// Whether the time for that is over.

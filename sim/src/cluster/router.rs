@@ -135,6 +135,12 @@ pub fn run(cluster: &mut Cluster, hooks: &mut Hooks, member: usize) {
     }
 }
 
+/// Whether the caller still waits for a call whose admission has just been decided.
+fn is_wanted(cluster: &mut Cluster, hooks: &mut Hooks, origin: CallOrigin) -> bool {
+    let CallOrigin::Lock(id, _) = origin else { return true };
+    hooks.callers.admit_lock_call(cluster, id)
+}
+
 fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOrigin, call: Call) {
     let (outdated, learner) = (cluster.has_former(cluster), cluster.is_learner(member));
     // A server looks at this apart from the store, and the cluster may grow in between.
@@ -173,9 +179,7 @@ fn admit(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, origin: CallOr
             Err(why) => Err(why.into()),
         },
     };
-    if let CallOrigin::Lock(id, _) = origin
-        && !hooks.callers.admit_lock_call(cluster, id)
-    {
+    if !is_wanted(cluster, hooks, origin) {
         return;
     }
     match route {
@@ -398,7 +402,13 @@ pub fn answer(
     for (id, item, answer) in told {
         let (origin, mut route) = match item {
             PendingCall::Admitted(origin, route) => (origin, route),
-            PendingCall::New(..) => {
+            PendingCall::New(origin, _) => {
+                if let Answer::Failed(error) = answer {
+                    if is_wanted(cluster, hooks, origin) {
+                        responses::respond(cluster, hooks, member, origin, Err(error.into()));
+                    }
+                    continue;
+                }
                 assert_eq!(answer, Answer::Ready, "{id} waited for nothing else");
                 requeue(cluster, member, item);
                 continue;

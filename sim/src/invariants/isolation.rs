@@ -63,9 +63,13 @@ impl Checker for Isolation {
         let CallOrigin::Client(_, number) = origin else { return Ok(()) };
         let Some((_, since)) = self.pending.remove(&number) else { return Ok(()) };
         match result {
-            // The transfer away from a slow leader may come later than ten election timeouts.
+            // With less than the default election timeout, ten of them can pass before a slow
+            // leader may transfer leadership.
             Err(Failure::Unavailable(Unavailable::LeaderChanged))
-                if self.slow_since.is_some_and(|slow| since <= slow_deadline(cluster, slow)) =>
+                if cluster.plan.settings.election_timeout < SECOND
+                    && self
+                        .slow_since
+                        .is_some_and(|slow| since <= slow_deadline(cluster, slow)) =>
             {
                 Ok(())
             }

@@ -12,6 +12,7 @@ use quorate_core::member::SpaceState;
 use quorate_core::request::Request as Question;
 use quorate_core::store::{Step, Store};
 
+use crate::base::ids::id;
 use crate::base::violation::{Invariant, Violation};
 use crate::cluster::checker::{Check, Checker};
 use crate::cluster::disk_space::{self, PAIR};
@@ -19,6 +20,8 @@ use crate::cluster::{Cluster, Name};
 
 /// The bytes charged for a lease.
 const LEASE: u64 = 64;
+/// The spare bytes from which a member must no longer consider its disk full.
+const AMPLE: u64 = 8 << 20;
 /// An upper bound on the bytes charged per byte of a request.
 const MAX_CHARGE_PER_BYTE: u64 = 48;
 
@@ -26,6 +29,31 @@ const MAX_CHARGE_PER_BYTE: u64 = 48;
 pub struct Quota;
 
 impl Checker for Quota {
+    /// Compares a member's state with the simulated disks: its own now, and each peer's when that
+    /// sent its last delivered report. `isolation.rs` checks when a full member must pause.
+    fn on_space_state(&mut self, cluster: &Cluster, member: usize) -> Check {
+        let Some(running) = cluster.hosts[member].as_running() else { return Ok(()) };
+        let (spare, peers) = (disk_space::spare(cluster, member), &running.disks.spare_at_peers);
+        let (state, voters) = (running.disks.state, running.consensus.configuration());
+        let is_dispensable = voters.is_quorum(|voter| voter != id(member));
+        let has_space = |voter| peers.get(&voter).copied().flatten().is_none_or(|it| it >= AMPLE);
+        let is_justified = match state {
+            SpaceState::Available => spare > 0 && is_dispensable,
+            SpaceState::QuorumFull => !voters.is_quorum(has_space),
+            SpaceState::Paused | SpaceState::Undecided => spare < AMPLE,
+            _ => spare < AMPLE || !is_dispensable || peers.values().any(Option::is_none),
+        };
+        if is_justified {
+            return Ok(());
+        }
+        let what = format!(
+            "{} is in the disk space state {state:?}; expected another, with {spare} bytes beyond \
+             its reserve and {peers:?} at its peers",
+            Name(member)
+        );
+        Violation::of(Invariant::Isolation, what)
+    }
+
     /// Checks a request of `weight` bytes that a member has just proposed or rejected. It must accept
     /// what certainly fits, and must not propose what exceeds any of its limits.
     fn on_routed(
@@ -39,15 +67,13 @@ impl Checker for Quota {
         else {
             return Ok(());
         };
-        let ([data, wal], used) = (disk_space::file_systems(cluster, member), store.size_in_use());
-        // A merge rewrites all records. What a running one has written is no longer free anyway.
-        let on_data_disk = data.spare.saturating_sub(used.saturating_sub(data.measured.merging));
+        let (spare, used) = (disk_space::spare(cluster, member), store.size_in_use());
         let of_quota = quota.saturating_sub(used);
-        // `isolation.rs` checks when a member's disks must not limit writes.
+        // `on_space_state` has verified this state.
         let left = match disk_space::state(cluster, member) {
             SpaceState::Available | SpaceState::Paused => of_quota,
             SpaceState::QuorumFull => 0,
-            _ => of_quota.min(on_data_disk).min(wal.spare),
+            _ => of_quota.min(spare),
         };
         let action = proposed(asked);
         let is_rejected = matches!(asked, Err(Refusal::NoSpace))
@@ -62,9 +88,8 @@ impl Checker for Quota {
         };
         let what = format!(
             "{} {wrong}, but {left} bytes are available: it uses {used} of a quota of {quota}, \
-             with {on_data_disk} usable on the data disk and {} on the WAL disk",
-            Name(member),
-            wal.spare
+             with {spare} usable on its disks",
+            Name(member)
         );
         Violation::of(Invariant::AccurateResponses, what)
     }

@@ -83,6 +83,17 @@ fn a_full_member_raises_no_alarm_when_it_is_partitioned_or_restarted() {
 }
 
 #[test]
+fn a_member_that_restarts_paused_rejects_requests_instead_of_holding_them() {
+    // The first request waits for readiness until the partition heals; the second finds the pause.
+    let run = Replay::without_defaults(
+        "duration 20s; fault at 3s for 17s low-disk-space 1; fault at 6s for 1s crash 1; \
+         fault at 6s for 3s isolate 1; op client 1 think 5s put k1; \
+         op client 0 think 8500ms range k1 serializable; op client 0 think 3s range k1 serializable",
+    );
+    assert_eq!(run.count("etcdserver: no leader"), 2, "{:#?}", run.0);
+}
+
+#[test]
 fn any_member_raises_the_alarm_when_a_majority_is_full() {
     // The only client uses member 1.
     let faults = "fault at 4s for 16s low-disk-space 2; fault at 8s for 12s low-disk-space 3";

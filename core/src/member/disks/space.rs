@@ -34,7 +34,8 @@ impl SpaceState {
             Self::Available | Self::Paused => of_quota,
             Self::Required => with_disks,
             Self::QuorumFull => of_quota.exhausted(),
-            Self::Undecided => with_disks.without_alarm(),
+            // As beside older members, a write that does not fit raises no alarm.
+            Self::Undecided => with_disks.among_old_members(true),
         }
     }
 

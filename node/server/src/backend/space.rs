@@ -57,7 +57,6 @@ struct Capacity {
     of_quota: Room,
     with_disks: Room,
     in_use: u64,
-    state: SpaceState,
 }
 
 impl Space {
@@ -72,9 +71,8 @@ impl Space {
     ) -> Self {
         supervisor::note_store_size(store.size_in_use());
         let disks = Disks::new(directories, &tables);
-        let (files, state) = (AtomicU64::new(tables.bytes()), SpaceState::default());
-        let capacity =
-            Capacity { of_quota: Room::ENDLESS, with_disks: Room::ENDLESS, in_use: 0, state };
+        let files = AtomicU64::new(tables.bytes());
+        let capacity = Capacity { of_quota: Room::ENDLESS, with_disks: Room::ENDLESS, in_use: 0 };
         let space = Self {
             member,
             quota,
@@ -82,7 +80,7 @@ impl Space {
             files,
             disks,
             capacity: Mutex::new(capacity),
-            state: watch::Sender::new(state),
+            state: watch::Sender::default(),
             defragmenting: watch::Sender::new(0),
             stops_for_defragmentation,
         };
@@ -103,8 +101,8 @@ impl Space {
 
     /// The room for what clients write.
     pub fn room(&self) -> Room {
-        let Capacity { of_quota, with_disks, state, .. } = *self.lock();
-        state.capacity(of_quota, with_disks)
+        let Capacity { of_quota, with_disks, .. } = *self.lock();
+        self.state().capacity(of_quota, with_disks)
     }
 
     /// The data disk, the WAL's disk and the store's size, as last measured.
@@ -114,7 +112,7 @@ impl Space {
 
     /// Why the member ignores entries, if it does.
     pub fn describe_pause(&self) -> Option<String> {
-        let is_paused = self.lock().state.pauses_appends();
+        let is_paused = self.state().pauses_appends();
         is_paused.then(|| format!("appends are paused: {}", self.describe_shortage()))
     }
 
@@ -138,7 +136,7 @@ impl Space {
 
     /// Publishes the core's decision, and returns the previous one.
     pub fn set_state(&self, state: SpaceState) -> SpaceState {
-        let before = std::mem::replace(&mut self.lock().state, state);
+        let before = self.state();
         if before != state {
             self.state.send_replace(state);
         }
@@ -151,7 +149,7 @@ impl Space {
 
     /// Whether the member has paused its appends, while a quorum continues without it.
     pub fn is_paused(&self) -> bool {
-        self.lock().state == SpaceState::Paused
+        self.state() == SpaceState::Paused
     }
 
     /// The free bytes of the fullest disk that the member writes to, at the last look.
@@ -169,7 +167,7 @@ impl Space {
     /// The space for a snapshot's chunks from `offset` on, at this moment.
     pub fn room_for_snapshot(&self, offset: u64) -> SnapshotRoom {
         let (data, (_, wal)) = (measure(&self.disks.directories.data), self.measured_disks());
-        let free = self.lock().state.free_for_snapshot(data, wal, offset);
+        let free = self.state().free_for_snapshot(data, wal, offset);
         SnapshotRoom { free, store: self.files.load(Ordering::Relaxed) }
     }
 
@@ -244,6 +242,10 @@ impl Space {
     /// Whether clients should go to other members for now.
     pub fn keeps_clients_away(&self) -> bool {
         self.is_paused() || (self.stops_for_defragmentation && *self.defragmenting.borrow() > 0)
+    }
+
+    fn state(&self) -> SpaceState {
+        *self.state.borrow()
     }
 
     fn lock(&self) -> MutexGuard<'_, Capacity> {

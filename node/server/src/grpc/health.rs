@@ -38,7 +38,7 @@ impl health_server::Health for Health {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
-        self.0.ready().await.map_err(status)?;
+        self.0.waiters.ready().await.map_err(status)?;
         if request.get_ref().service != ALL {
             return Err(Status::not_found("unknown service"));
         }
@@ -49,7 +49,7 @@ impl health_server::Health for Health {
         &self,
         _: Request<HealthListRequest>,
     ) -> Result<Response<HealthListResponse>, Status> {
-        self.0.ready().await.map_err(status)?;
+        self.0.waiters.ready().await.map_err(status)?;
         let statuses = [(ALL.to_owned(), response(present(&self.0)))].into();
         Ok(Response::new(HealthListResponse { statuses }))
     }
@@ -60,7 +60,7 @@ impl health_server::Health for Health {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        self.0.ready().await.map_err(status)?;
+        self.0.waiters.ready().await.map_err(status)?;
         let is_known = request.get_ref().service == ALL;
         let (answers, stream) = channel(1);
         let member = Arc::clone(&self.0);

@@ -28,8 +28,6 @@ impl PeerReports {
 #[derive(Default)]
 pub struct DiskHealth {
     is_below_reserve: bool,
-    /// Whether the member treats its clients as if it had no leader.
-    pub is_paused: bool,
 }
 
 impl DiskHealth {
@@ -46,7 +44,9 @@ impl DiskHealth {
         let (disks, in_use) = member.space.usage();
         let output = consensus.tick_disks(ticks, disks, in_use);
         let before = member.space.set_state(output.state);
-        self.is_paused = output.state == SpaceState::Paused;
+        if before != output.state {
+            member.waiters.set_space_state(output.state);
+        }
         let was_below = std::mem::replace(&mut self.is_below_reserve, output.is_below_reserve);
         match (was_below, output.is_below_reserve) {
             (false, true) => tracing::warn!("{}", member.space.describe_shortage()),

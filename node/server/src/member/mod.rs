@@ -28,7 +28,7 @@ use quorate_common::clock::TICK;
 use quorate_common::net::executor;
 use quorate_core::actors::{self, INBOX_BYTES, LastCalls, Load, Urgency};
 use quorate_core::api::{Failure, Header, Response as Applied, TokenId, Unavailable};
-use quorate_core::member::{Config, Input, SpaceState};
+use quorate_core::member::{Config, Input};
 use quorate_core::raft::Envelope;
 use quorate_core::request::{Answer, Request as ConsensusRequest};
 use quorate_core::router::{
@@ -531,18 +531,8 @@ impl Member {
             match call.admission(self.standing(call)) {
                 Admission::Enter => return Ok(()),
                 Admission::Refuse(why) => return Err(why),
-                Admission::Wait => Box::pin(self.ready()).await?,
+                Admission::Wait => self.waiters.ready().await?,
             }
-        }
-    }
-
-    /// Waits until the member is ready. One that has paused its appends cannot become ready.
-    pub async fn ready(&self) -> Result<(), Unavailable> {
-        let mut state = self.space.watch_state();
-        tokio::select! {
-            biased;
-            ready = self.waiters.ready() => ready,
-            _ = state.wait_for(|state| *state == SpaceState::Paused) => Err(Unavailable::NoLeader),
         }
     }
 

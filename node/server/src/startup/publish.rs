@@ -42,7 +42,7 @@ pub async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: C
                 let answer = member.call(Call { caller: Caller::System, request }).await;
                 if let Err(failure) = &answer {
                     tracing::warn!("cannot publish this member's name yet: {failure}");
-                } else if !ready && member.waiters.ready().await.is_ok() {
+                } else if !ready && becomes_ready(&member).await {
                     ready = true;
                     block_in_place(|| quarantine::discard(&config.data_dir.join("member")));
                     tracing::info!("published local member to cluster through raft");
@@ -63,6 +63,17 @@ pub async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: C
                 passed = wait(time) => PublishInput::Tick(passed),
             },
         };
+    }
+}
+
+/// Waits until the member is ready or stops. Unlike a client, it outlasts a pause or a full queue.
+async fn becomes_ready(member: &Member) -> bool {
+    loop {
+        match member.waiters.ready().await {
+            Ok(()) => return true,
+            Err(Unavailable::Stopped) => return false,
+            Err(_) => sleep(TICK).await,
+        }
     }
 }
 

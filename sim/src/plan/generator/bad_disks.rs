@@ -36,7 +36,8 @@ impl Plan {
 
 fn single_fault(seed: u64, fate: Fate) -> Plan {
     let pick = |name, all: &[u64]| all[fate.named(name).below(all.len() as u64) as usize];
-    let (members, election) = (pick("members", &[3, 3, 5]), pick("election", &[200, 400]) * MILLI);
+    let (members, election) =
+        (pick("members", &[3, 3, 5]), pick("election", &[200, 400, 1000]) * MILLI);
     let mut settings = Settings {
         seed,
         members,
@@ -71,7 +72,9 @@ fn single_fault(seed: u64, fate: Fate) -> Plan {
             (None, 0)
         }
     };
-    settings.duration = start + 10 * election + extra + 2 * SECOND;
+    // Long enough for a request that is sent after the ten election timeouts to time out.
+    let request_timeout = 5 * SECOND + 2 * election;
+    settings.duration = start + 10 * election + extra + request_timeout + SECOND;
     let mut plan = Plan { ops: small_requests(&settings, fate), settings, ..Plan::default() };
     if let Some(fault) = fault {
         plan.add_fault_at(start, plan.settings.duration - start, fault);

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_core::api::Unavailable;
-use quorate_core::member::Input;
+use quorate_core::member::{Input, SpaceState};
 use quorate_core::request::Answer;
 use quorate_core::router::{self, WaitLimits};
 use quorate_core::store::OmittedPairs;
@@ -110,6 +110,12 @@ impl Waiters {
                 unreachable!("{} waited for the member to be ready and got {other:?}", pending.id())
             }
         }
+    }
+
+    /// Rejects the requests that wait for readiness, if `state` prevents it.
+    pub fn set_space_state(&self, state: SpaceState) {
+        let rejections = self.lock().set_space_state(state);
+        self.answer(rejections);
     }
 
     /// Puts somebody who waits until the member is ready into the table; none if it is ready.

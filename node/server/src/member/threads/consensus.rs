@@ -232,7 +232,7 @@ impl Driver {
         self.next.writes.push_all(round.writes);
         let view = self.consensus.view();
         self.logged.update(member.identity.member, &view);
-        member.status.publish(view, self.disks.is_paused);
+        member.status.publish(view, member.space.is_paused());
         self.next.apply.hand_over(round.install, round.apply, by);
         self.peers.send(&round.sends);
         self.next.orders.push_all(round.orders);

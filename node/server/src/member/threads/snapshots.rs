@@ -212,7 +212,8 @@ fn log(Piece { from, chunk, .. }: &Piece, refusal: Option<&SnapshotRefusal>, mem
     let (snapshot, bytes) = (chunk.snapshot, chunk.end());
     match refusal {
         Some(why) => {
-            let pause = member.space.describe_pause().filter(|_| chunk.offset == 0);
+            let is_for_space = chunk.offset == 0 && matches!(why, SnapshotRefusal::NoRoom(_));
+            let pause = member.space.describe_pause().filter(|_| is_for_space);
             let why = pause.unwrap_or_else(|| why.to_string());
             tracing::error!(%from, "rejected {chunk}: {why}");
         }
