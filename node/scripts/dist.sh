@@ -64,7 +64,7 @@ names() {
 cp "$PROGRAM" "$WORK/program"
 "${OBJCOPY:-objcopy}" --strip-debug "$WORK/program" 2>/dev/null || true # That of another machine may be missing.
 names "$WORK/$NAME"
-install -m 644 node/packaging/{quorate.service,alerts.yml} LICENSE CHANGELOG.md "$WORK/$NAME"
+install -m 644 node/packaging/{quorate.service,alerts.yml,statefulset.yaml} LICENSE SECURITY.md CHANGELOG.md "$WORK/$NAME"
 install -D -m 644 -t "$WORK/$NAME/docs" docs/*.md docs/growth.svg
 pack "$WORK" "$NAME" | gzip -n >"dist/$NAME.tar.gz"
 
@@ -98,7 +98,7 @@ printf '{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+js
   "$CONFIG" "$LAYER" >"$WORK/manifest"
 MANIFEST=$(blob manifest.v1+json "$WORK/manifest")
 printf '{"schemaVersion":2,"manifests":[%s]}' \
-  "${MANIFEST%\}},\"annotations\":{\"org.opencontainers.image.ref.name\":\"$VERSION\"}}" >"$WORK/image/index.json"
+  "${MANIFEST%\}},\"annotations\":{\"org.opencontainers.image.ref.name\":\"$VERSION\",\"io.containerd.image.name\":\"localhost/quorate:$VERSION\"}}" >"$WORK/image/index.json"
 printf '{"imageLayoutVersion":"1.0.0"}' >"$WORK/image/oci-layout"
 pack "$WORK/image" oci-layout index.json blobs >"dist/$NAME.oci.tar"
 ls -l dist/"$NAME"*

@@ -241,6 +241,25 @@ check_statefulset_steps() {
   [[ $(api GET "$core/pods/etcd-0" | jq .metadata.uid) == "$pod" ]] || fail "the StatefulSet's Pod was replaced"
 }
 
+# Applies the packaged manifest with strict validation. Its Pods must all be created, although none
+# becomes ready, in a namespace that enforces the restricted Pod Security Standard.
+check_packaged_statefulset() {
+  local namespace=namespaces/packaged file group kind name version
+  version=$("$QUORATE" --version | sed -n 's/^Quorate Version: //p')
+  grep -qx " *image: localhost/quorate:$version" node/packaging/statefulset.yaml ||
+    fail "statefulset.yaml does not use the image of version $version"
+  retry api POST /api/v1/namespaces \
+    '{"metadata": {"name": "packaged", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}'
+  csplit --quiet --suppress-matched --prefix "$DIR/packaged-" node/packaging/statefulset.yaml '/^---$/' '{*}'
+  for file in "$DIR"/packaged-*; do
+    group=$(sed -n 's|^apiVersion: v1|api/v1|p; s|^apiVersion: |apis/|p' "$file")
+    kind=$(sed -n 's/^kind: //p' "$file")
+    name=$(sed -n 's/^  name: //p' "$file")
+    retry api PATCH "/$group/$namespace/${kind,,}s/$name?fieldManager=test&fieldValidation=Strict" "$(<"$file")"
+  done
+  retry has_pods 3 "/api/v1/$namespace"
+}
+
 # --- Scenario
 
 step "start Kubernetes $VERSION on one member"
@@ -265,6 +284,9 @@ check
 
 step "prepare a StatefulSet for a migration"
 check_statefulset_steps
+
+step "apply the packaged StatefulSet"
+check_packaged_statefulset
 
 if [[ -n ${FROM:-} ]]; then
   step "migrate from etcd, one member at a time"

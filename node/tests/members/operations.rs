@@ -14,7 +14,7 @@ use crate::common::ports::free_port;
 use crate::common::{ended, quorate};
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
-const PAGES: [&str; 3] = ["operations.md", "membership.md", "backup.md"];
+const PAGES: [&str; 4] = ["operations.md", "membership.md", "backup.md", "migration.md"];
 
 /// What must have happened before the first command that has these words.
 const BEFORE: [(&str, &str); 4] = [

@@ -90,7 +90,8 @@ Setting both is an error. Unlisted etcd flags are accepted and logged as having 
 #[command(override_usage = USAGE, after_help = VARIABLES, next_line_help = true)]
 #[command(next_help_heading = "Member")]
 struct Flags {
-    /// YAML configuration file; if set, all other flags and environment variables are ignored
+    /// YAML configuration file; if set, environment variables and other flags are ignored, except
+    /// --migrate-from-etcd, --migrate-dry-run, --help and --version
     #[arg(long, value_name = "FILE", help_heading = NO_HEADING)]
     config_file: Option<PathBuf>,
     /// Print the version and exit
