@@ -57,7 +57,8 @@ fn next(state: &State, text: &str) -> State {
     let stated = || last.and_then(|term| term.parse().ok()).unwrap_or(state.term);
     match first {
         "start" => State { term: state.term, role: STARTING },
-        "is" | "loses" | "ends:" => State { term: state.term, role: DOWN },
+        "loses" | "ends:" => State { term: state.term, role: DOWN },
+        "is" if text == "is killed" => State { term: state.term, role: DOWN },
         "leads" => State { term: stated(), role: "leader" },
         "turns" => {
             let role = ROLES.into_iter().find(|role| text.split(' ').nth(1) == Some(role));
@@ -119,6 +120,7 @@ mod tests {
             "0.000020 n1 turns candidate in term 2",
             "0.000020 n1 persist w1 term=2 vote=1",
             "0.000030 n1 leads term 2",
+            "0.000035 n1 is spared",
             "0.000040 n1 persist w2 term=2 vote=1 entries 2@2",
             "0.000050 n1 persist w3 term=3 vote=-",
             "0.000060 n1 ends: no space",
