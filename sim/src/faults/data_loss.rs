@@ -16,8 +16,6 @@ use crate::env::data_directory::DataDirectory;
 use crate::env::disk::Disk;
 use crate::plan::types::Files;
 
-/// The names of snapshot files begin with this.
-const SNAPSHOTS: &str = "snap/";
 /// What a log that was damaged before had promised.
 const PROMISED: &str = "promised.wal";
 
@@ -29,19 +27,22 @@ pub fn rot(cluster: &mut Cluster, hooks: &mut Hooks, member: usize, files: Files
     }
     process::crash(cluster, hooks, member, false);
     let fate = cluster.fate("rot").of(u64::from(fault));
-    let among = |name: &str| match files {
-        Files::Log | Files::WholeLog => !name.starts_with(SNAPSHOTS),
-        Files::Entries => !name.starts_with(SNAPSHOTS) && name != PROMISED,
-        Files::Snapshot => name.starts_with(SNAPSHOTS),
-    };
+    let base = cluster.raft_model.log(member).base.index;
     let host = &mut cluster.hosts[member];
     if files == Files::WholeLog {
         (host.rotten, host.rot_unread, host.data.log) = (true, true, Disk::default());
         cluster.out.count(Counter::LogsLost);
         return cluster.log(format_args!("{} has lost its log", Name(member)));
     }
-    let Some((name, place)) = host.data.log.rot(among, fate) else { return };
-    (host.rotten, host.rot_unread) = (true, true);
+    let disk = if files == Files::Snapshot { &mut host.data.snapshots } else { &mut host.data.log };
+    let among = |name: &str| files != Files::Entries || name != PROMISED;
+    let Some((name, place)) = disk.rot(among, fate) else { return };
+    if files != Files::Snapshot {
+        (host.rotten, host.rot_unread) = (true, true);
+    }
+    // Until a snapshot is in the backend, the keyspace consists of its file and the WAL record that
+    // names it. If either is corrupted, only a peer can supply the keyspace.
+    host.store_lost |= host.data.synced_position().index < base;
     cluster.out.count(Counter::BitsRotten);
     cluster.log(format_args!("{} has rot in {name} at {place}", Name(member)));
 }
