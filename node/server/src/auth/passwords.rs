@@ -9,8 +9,8 @@ use std::time::Instant;
 
 use quorate_common::clock::{TICK, passed};
 use quorate_common::logging::throttle::Throttle;
-use quorate_core::actors::{Attempt, LogIns, Source};
 use quorate_core::api::Unavailable;
+use quorate_core::limits::{Attempt, LogIns, Source};
 use quorate_core::store::PasswordHash;
 use tokio::sync::oneshot;
 use tonic::Status;

@@ -17,7 +17,7 @@ use fjall::AbstractTree;
 use fjall::compaction::Leveled;
 use quorate_common::clock::TICK;
 use quorate_common::descriptors;
-use quorate_core::actors::Unmerged;
+use quorate_core::maintenance::Unmerged;
 use quorate_core::types::Ticks;
 use rustix::fs::statvfs;
 

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_core::actors::Sizes;
 use quorate_core::api::etcdserverpb::AlarmMember;
+use quorate_core::maintenance::Sizes;
 use quorate_core::member::{RESUME_BYTES, SpaceState};
 use quorate_core::router::{DiskRoom, Room};
 use quorate_core::snap::{SnapshotRoom, room_for_tables};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_common::go::parse_duration;
-use quorate_core::actors::Comparisons;
+use quorate_core::maintenance::Comparisons;
 use quorate_core::types::Ticks;
 
 use super::bool_of;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use quorate_common::go::parse_duration;
-use quorate_core::actors::{REVISION_INTERVAL, Retention};
+use quorate_core::maintenance::{REVISION_INTERVAL, Retention};
 use quorate_core::types::Ticks;
 
 use super::features::{Feature, Features};

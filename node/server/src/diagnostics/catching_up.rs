@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use quorate_common::clock::TICK;
 use quorate_common::metrics::exposition::{Page, label};
-use quorate_core::actors::Download;
+use quorate_core::startup::Download;
 use quorate_core::types::Ticks;
 
 /// The state that is on its way, if there is one.

@@ -17,9 +17,9 @@ use std::task::{Context, Poll};
 
 use quorate_common::grpc::protocol::status;
 use quorate_common::net::executor;
-use quorate_core::actors::{KeepAliveLimits, KeepAlives, KeptAlive};
 use quorate_core::api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use quorate_core::api::{Failure, Subject, TokenId, Unavailable};
+use quorate_core::router::{KeepAliveLimits, KeepAlives, KeptAlive};
 use quorate_core::types::{LeaseId, LeaseLife};
 use tokio::sync::mpsc;
 use tokio_stream::Stream;

@@ -26,9 +26,9 @@ use std::time::Duration;
 use parking_lot::{RwLock, RwLockReadGuard};
 use quorate_common::clock::TICK;
 use quorate_common::net::executor;
-use quorate_core::actors::{self, INBOX_BYTES, LastCalls, Load, Urgency};
 use quorate_core::api::{Failure, Header, Response as Applied, TokenId, Unavailable};
-use quorate_core::member::{Config, Input};
+use quorate_core::limits::Load;
+use quorate_core::member::{self, Config, INBOX_BYTES, Input, LastCalls, Urgency};
 use quorate_core::raft::Envelope;
 use quorate_core::request::{Answer, Request as ConsensusRequest};
 use quorate_core::router::{
@@ -132,7 +132,7 @@ pub struct Member {
     apply_progress: Arc<AtomicBool>,
     limits: Limits,
     /// Bounds the messages of other members that wait in the inbox.
-    received: Mutex<actors::Inbox>,
+    received: Mutex<member::Inbox>,
     /// Not the standard library's lock: a long read would take that again for page after page, before the apply
     /// thread has woken up.
     store: RwLock<Store>,
@@ -188,7 +188,7 @@ impl Member {
                 requests: flags.requests,
                 page: KEYS_PER_STEP,
             },
-            received: Mutex::new(actors::Inbox::new(INBOX_BYTES, None)),
+            received: Mutex::new(member::Inbox::new(INBOX_BYTES, None)),
             store: RwLock::new(store),
             held: Mutex::new(held),
         }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_common::clock::{TICK, passed};
-use quorate_core::actors::{AutoCompaction, CompactionInput, CompactionStep, Retention};
 use quorate_core::api::etcdserverpb::CompactionRequest;
 use quorate_core::api::{Failure, Refusal};
+use quorate_core::maintenance::{AutoCompaction, CompactionInput, CompactionStep, Retention};
 use quorate_core::raft::RoleKind;
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::types::Ticks;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_common::clock::passed;
-use quorate_core::actors::{
-    Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
-};
 use quorate_core::api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_core::api::etcdserverpb::{AlarmRequest, AlarmType};
+use quorate_core::maintenance::{
+    Comparison, ComparisonInput, ComparisonOutput, Comparisons, HashQuestion, Sight,
+};
 use quorate_core::raft::RoleKind;
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::store::KvHash;

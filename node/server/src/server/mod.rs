@@ -23,7 +23,8 @@ use quorate_common::net::hosts::Hosts;
 use quorate_common::net::listener::Settings;
 use quorate_common::net::tcp::Dialer;
 use quorate_common::{descriptors, systemd};
-use quorate_core::actors::{self, Comparisons};
+use quorate_core::limits;
+use quorate_core::maintenance::Comparisons;
 use quorate_core::types::NodeId;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -211,7 +212,7 @@ async fn serve_ports(
     // them.
     let end = (stopped.clone(), Duration::ZERO);
     let shares = descriptors::shares();
-    let connections = actors::Connections::of_members(shares.members, None);
+    let connections = limits::Connections::of_members(shares.members, None);
     let connections = Connections::new("members", connections);
     runtime.spawn(critical(Arc::clone(&connections).close_silent()));
     let port = PeerPort::new(member, Arc::clone(peers), acceptor, Arc::clone(&connections));
@@ -222,7 +223,7 @@ async fn serve_ports(
     let pages = (config.origins.clone(), config.profiles);
     let apis = Apis { gateway: config.gateway, v2: config.v2 };
     let port = ClientPort::new(member, Arc::clone(peers), pages, apis, limit);
-    let connections = actors::Connections::of_clients(shares.clients);
+    let connections = limits::Connections::of_clients(shares.clients);
     let connections = Connections::new("clients", connections);
     let end = (stopped, PATIENCE);
     let hosts = Hosts::default();

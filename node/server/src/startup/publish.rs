@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use quorate_common::clock::TICK;
 use quorate_common::systemd;
-use quorate_core::actors::{
+use quorate_core::api::{Failure, Unavailable};
+use quorate_core::member::{
     Publish, PublishInput, PublishStep, Resign, ResignInput, ResignStep, Resigned,
 };
-use quorate_core::api::{Failure, Unavailable};
 use quorate_core::raft::RoleKind;
 use quorate_core::router::{Call, Caller, Request};
 use quorate_core::types::Ticks;

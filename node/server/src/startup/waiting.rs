@@ -18,7 +18,7 @@ use quorate_common::net::listener::{Handler, Port, Settings};
 use quorate_common::net::tcp::Dialer;
 use quorate_common::tls::client::Client;
 use quorate_common::tls::server::{Server, SharedServer};
-use quorate_core::actors;
+use quorate_core::limits;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -123,7 +123,7 @@ async fn serve(
         // Its sender is gone: the start goes on.
         _ = stopped.changed() => return,
     }
-    let connections = actors::Connections::of_clients(max_connections);
+    let connections = limits::Connections::of_clients(max_connections);
     let connections = Connections::new("a starting member", connections);
     port.serve(handler, connections, settings, (stopped, PATIENCE)).await;
 }

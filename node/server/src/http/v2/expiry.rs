@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use quorate_common::clock::{TICK, now};
-use quorate_core::actors::V2Expiry;
 use quorate_core::api::wire::V2Change;
 use quorate_core::api::wire::v2_change::Change;
+use quorate_core::maintenance::V2Expiry;
 use quorate_core::raft::RoleKind;
 use quorate_core::router::{Call, Caller, Request};
 use tokio::time::timeout;

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 use quorate_common::grpc::request_body::{Share, after};
-use quorate_core::actors::RECEIVING_TIME;
+use quorate_core::limits::RECEIVING_TIME;
 
 use super::Asked;
 use crate::config::bool_of;

@@ -35,7 +35,7 @@
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_core::actors::Urgency;
+use quorate_core::member::Urgency;
 
 /// A bounded queue with one receiver.
 pub struct Inbox<T> {

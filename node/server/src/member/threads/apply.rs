@@ -29,13 +29,12 @@ use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use quorate_core::actors::{self, Urgency, are_brief};
 use quorate_core::api::etcdserverpb;
-use quorate_core::member::Input;
+use quorate_core::member::{self, Input, Urgency};
 use quorate_core::raft::{Entry, RoleKind};
 use quorate_core::request::Answer;
 use quorate_core::snap::file_name;
-use quorate_core::store::{self, AppliedStep, Image, Left, Store};
+use quorate_core::store::{self, AppliedStep, Image, Left, Store, are_brief};
 use quorate_core::types::{LogId, RequestId};
 use quorate_core::watch::WatchInput;
 
@@ -265,7 +264,7 @@ impl ApplyThread {
             attach_snapshot(&mut ready, &file).unwrap_or_else(|error| give_up(&file, &error));
         ready.limit_cache(self.cache_bytes);
         let mut store = self.member.store_mut();
-        let (former, told) = actors::install(&mut store, ready);
+        let (former, told) = member::install(&mut store, ready);
         let (revision, keys) = (store.revision(), store.keys());
         self.member.watchers.backlog().close();
         self.member.auth.note(&store);

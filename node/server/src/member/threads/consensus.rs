@@ -21,8 +21,8 @@ use std::time::{Duration, Instant};
 
 use quorate_common::clock::TICK;
 use quorate_common::net::executor::after_other_requests;
-use quorate_core::actors::{Consensus, Gathering, Load, Round, Urgency, Wait};
-use quorate_core::member::Input;
+use quorate_core::limits::Load;
+use quorate_core::member::{Consensus, Gathering, Input, Round, Urgency, Wait};
 use quorate_core::raft::RoleKind;
 use quorate_core::snap::Order;
 use quorate_core::types::{NodeId, Ticks};

@@ -19,13 +19,14 @@ use std::time::Instant;
 
 use quorate_common::clock::{TICK, passed};
 use quorate_common::metrics::values::Gauge;
-use quorate_core::actors::{BACKLOG_BYTES, Backlog, Dispatch, Load, StoreAccess, Watching};
 use quorate_core::api::Subject;
+use quorate_core::limits::Load;
 use quorate_core::store::{OmittedPrevious, Values};
 use quorate_core::types::{Term, Ticks};
 use quorate_core::wal::Identity;
 use quorate_core::watch::{
-    Audience, Ending, Fetch, Fetched, Hub, Message, Settings, StreamId, WatchInput,
+    Audience, BACKLOG_BYTES, Backlog, Dispatch, Ending, Fetch, Fetched, Hub, Message, Settings,
+    StoreAccess, StreamId, WatchInput, Watching,
 };
 use tonic::Status;
 

@@ -29,12 +29,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use quorate_common::version;
-use quorate_core::actors::{self, Consensus};
-use quorate_core::member::{Config as MemberConfig, FORWARDS, Input};
+use quorate_core::member::{Config as MemberConfig, Consensus, FORWARDS, Input};
 use quorate_core::raft::{RETENTION_BYTES, WINDOW_BYTES};
 use quorate_core::snap::SnapshotFiles;
 use quorate_core::snapshotter::Snapshotter;
-use quorate_core::startup::Started;
+use quorate_core::startup::{self, Started};
 use quorate_core::store::{self, Image, Values};
 use quorate_core::types::{Index, Ticks};
 use quorate_core::wal::{Identity, Wal};
@@ -106,7 +105,7 @@ impl Threads {
         let snapshotter = Snapshotter::new(identity, PART_BYTES, SnapshotFiles::default(), None)
             .caching(RECENT, SMALL_CACHE.min(config.space.cache_bytes));
         let loaded = store.applied().index;
-        let consensus = actors::start(settings, &mut recovered, &store, givers)?;
+        let consensus = startup::start(settings, &mut recovered, &store, givers)?;
         let consensus = Consensus::new(consensus);
         let status = MemberStatus::new(consensus.view());
         let waiters = Waiters::new(identity.member, boot, answers);
