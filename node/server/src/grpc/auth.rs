@@ -60,7 +60,7 @@ impl Auth {
     async fn hash<T>(&self, request: &Request<T>, password: String) -> Result<String, Status> {
         let caller = caller(&self.0, request.metadata(), request.extensions());
         let call = Call { caller, request: RouterRequest::AuthStatus };
-        self.0.call(call).await.map_err(status)?;
+        self.0.calls().call(call).await.map_err(status)?;
         self.0.auth.passwords.hash(password).await
     }
 }
@@ -100,7 +100,7 @@ impl auth_server::Auth for Auth {
         let (simple, token) = auth.new_token().map_err(Status::unavailable)?.unzip();
         let call = Call { caller, request: RouterRequest::LogIn { user: user.clone(), token } };
         let check = PasswordCheck { from, user, password };
-        let (header, token) = match self.0.log_in(call, check).await.map_err(status)? {
+        let (header, token) = match self.0.calls().log_in(call, check).await.map_err(status)? {
             RouterResponse::Applied(Applied::LoggedIn { header, index }) => {
                 (header, simple.map(|token| token.text(index)).unwrap_or_default())
             }

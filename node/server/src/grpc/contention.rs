@@ -112,9 +112,10 @@ impl Task {
             match work.next() {
                 Next::Admit(request) => {
                     let call = Call { caller: self.caller.clone(), request };
+                    let calls = self.member.calls();
                     tokio::select! {
                         biased;
-                        admitted = self.member.admit(&call) => work.admitted(admitted),
+                        admitted = calls.admit(&call) => work.admitted(admitted),
                         () = client.closed() => work.give_up(),
                         () = &mut over => work.give_up(),
                     }
@@ -124,7 +125,7 @@ impl Task {
                         *needs_leader &= !work.is_leaving();
                     }
                     let call = Call { caller: self.caller.clone(), request };
-                    let answer = self.member.call(call).await;
+                    let answer = self.member.calls().call(call).await;
                     if is_over || self.client.is_closed() {
                         work.give_up();
                     }
@@ -187,7 +188,7 @@ impl Task {
 
     async fn open(&mut self, requests: Vec<WatchCreateRequest>) -> Result<Watches, CallFailure> {
         let call = Call { caller: self.caller.clone(), request: RouterRequest::Stream };
-        let subject = match self.member.call(call).await? {
+        let subject = match self.member.calls().call(call).await? {
             RouterResponse::Stream(subject) => subject,
             other => unexpected("stream", &other),
         };

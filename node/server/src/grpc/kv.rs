@@ -73,7 +73,7 @@ fn serve_unary<Q: Message + Default + 'static>(
     Box::pin(async move {
         let mut delivery = Delivery::new(Some(client));
         let result = match receive(body, limit).await.map(translate) {
-            Ok(request) => member.call_for(Call { caller, request }, &mut delivery).await,
+            Ok(request) => member.calls().call_for(Call { caller, request }, &mut delivery).await,
             Err(status) => return Ok(status.into_http()),
         };
         let (encoded, failing) = match result {

@@ -93,7 +93,8 @@ async fn serve_list<T>(
     let caller = caller(member, request.metadata(), request.extensions());
     let mut delivery = Delivery::new(request.extensions().get().copied());
     let call = Call { caller, request: translate(request.into_inner()) };
-    let mut response = Response::new(member.call_for(call, &mut delivery).await.map_err(status)?);
+    let mut response =
+        Response::new(member.calls().call_for(call, &mut delivery).await.map_err(status)?);
     if let Some(ticket) = delivery.reservation.ticket().cloned() {
         response.extensions_mut().insert(Supervision { ticket, pins_history: false });
     }

@@ -43,13 +43,13 @@ pub async fn serve<T>(
 ) -> Result<RouterResponse, Status> {
     let caller = caller(member, request.metadata(), request.extensions());
     let call = Call { caller, request: translate(request.into_inner()) };
-    member.call(call).await.map_err(status)
+    member.calls().call(call).await.map_err(status)
 }
 
 /// Waits until a client may open a stream. Returns who it is.
 pub async fn admit_stream(caller: Caller, member: &Member) -> Result<Subject, Status> {
     let call = Call { caller, request: RouterRequest::Stream };
-    match member.call(call).await.map_err(status)? {
+    match member.calls().call(call).await.map_err(status)? {
         RouterResponse::Stream(client) => Ok(client),
         other => unexpected("stream", &other),
     }

@@ -49,7 +49,7 @@ pub async fn serve(
     let caller = caller(&member, &MetadataMap::from_headers(head.headers), &head.extensions);
     let call = Call { caller, request: RouterRequest::RangeStream(receive(body, limit).await?) };
     let summary = Summary::of_call(&call.request);
-    let route = Some(member.begin(call).await.map_err(status)?);
+    let route = Some(member.calls().begin(call).await.map_err(status)?);
     let report = Report::of_stream(summary);
     let mut pages = Box::new(Pages { member, page: None, route, report });
     let mut delivery = Delivery::new(Some(client));
@@ -68,13 +68,13 @@ impl Pages {
         self.page = None;
         let Some(mut route) = self.route.take() else { return Ok(()) };
         let (member, mut watch) = (&self.member, Stopwatch::new());
-        let result = member.advance(&mut route, None, delivery, &mut watch).await;
+        let result = member.calls().advance(&mut route, None, delivery, &mut watch).await;
         self.report.add_step(&watch, result.err());
         result?;
         let (found, header) = if route.next() == Next::Send {
             (self.route.insert(route).page(), None)
         } else {
-            let response = member.finish(&mut route);
+            let response = member.calls().finish(&mut route);
             member.metrics.keys.count_read(&response);
             let RouterResponse::Range(found) = response else {
                 unexpected("streamed range", &response)
@@ -106,6 +106,6 @@ impl Pages {
 
 impl Drop for Pages {
     fn drop(&mut self) {
-        self.member.note_call(&self.report);
+        self.member.calls().note_call(&self.report);
     }
 }

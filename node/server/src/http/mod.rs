@@ -182,7 +182,7 @@ impl Pages {
         let key = Bytes::from_static(b"health");
         let range = RangeRequest { key, serializable, limit: 1, ..RangeRequest::default() };
         let call = Call { caller: Caller::Health, request: router::Request::Range(range) };
-        self.member.call(call).await.map(drop).map_err(|failure| failure.to_string())
+        self.member.calls().call(call).await.map(drop).map_err(|failure| failure.to_string())
     }
 }
 

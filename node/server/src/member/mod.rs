@@ -1,15 +1,10 @@
-//! The member as its services see it: a call goes in, its answer comes out.
-//!
-//! ```text
-//!   Call --> admitted? --> Route: Ask ---> waiters, inbox --> consensus --> answer --+
-//!                            ^    Look --> the store, under its lock, for one page --+
-//!                            |    Verify --> passwords ------------------------------+
-//!                            +-------------------- until it is done -----------------+
-//! ```
-//! Not here: any decision. Core's router says what a call needs next.
+//! The state that a member's threads and services share: the store, the queues to and from
+//! consensus, and the member's status. [`Calls`] executes requests against it.
 
+mod calls;
 pub mod delivery;
 mod disk_health;
+mod drain;
 pub mod etcd_log;
 mod loads;
 pub mod queues;
@@ -20,45 +15,42 @@ pub mod threads;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::{RwLock, RwLockReadGuard};
 use quorate_common::clock::TICK;
-use quorate_common::net::executor;
-use quorate_core::api::{Failure, Header, Response as Applied, TokenId, Unavailable};
+use quorate_core::api::{Header, Unavailable};
 use quorate_core::limits::Load;
-use quorate_core::member::{self, Config, INBOX_BYTES, Input, LastCalls, Urgency};
+use quorate_core::member::{self, Config, INBOX_BYTES, Input, Urgency};
 use quorate_core::raft::Envelope;
 use quorate_core::request::{Answer, Request as ConsensusRequest};
-use quorate_core::router::{
-    Admission, Call, Caller, Limits, MemberState, Next, Request, Response, Route,
-};
-use quorate_core::store::{Held, OmittedPairs, PIECE_BYTES, Store, Values};
-use quorate_core::types::{NodeId, Ticks};
+use quorate_core::router::Limits;
+use quorate_core::store::{Held, Store, Values};
+use quorate_core::types::NodeId;
 use quorate_core::wal::Identity;
 use tokio::sync::{Notify, watch};
 
-use self::delivery::{Delivery, EAGER_BYTES, is_streamed};
+use self::calls::Calls;
 use self::disk_health::PeerReports;
+use self::drain::Drain;
 use self::loads::Loads;
 use self::queues::inbox::{Inbox, Sleeper};
 use self::queues::waiters::{By, PendingRequest, Waiters};
 use self::releases::KnownReleases;
 use self::threads::consensus::{self, Driver, DueRound};
 use self::threads::hub::Watchers;
-use crate::auth::{Authenticator, PasswordCheck};
+use crate::auth::Authenticator;
 use crate::backend::space::Space;
 use crate::config::membership::MemberChanges;
 use crate::config::{self, Compared};
 use crate::datadir::identity::DirectoryIdentity;
 use crate::datadir::rejection;
 use crate::diagnostics::catching_up::CatchingUp;
-use crate::diagnostics::requests::{self, LogRequests};
-use crate::diagnostics::slow::{Part, Report, SlowLog, Stopwatch, Summary};
+use crate::diagnostics::requests::LogRequests;
+use crate::diagnostics::slow::SlowLog;
 use crate::diagnostics::status::MemberStatus;
+use crate::metrics::Metrics;
 use crate::metrics::v2::Counts;
-use crate::metrics::{Asked, Metrics};
 use crate::responses::Responses;
 use crate::supervisor;
 
@@ -108,8 +100,8 @@ pub struct Member {
     pub members_changed: Notify,
     /// Whether this member is a learner.
     is_learner: AtomicBool,
-    /// Whether new calls are for other members, since this one is about to stop.
-    turns_away: AtomicBool,
+    /// Drains client requests during a shutdown.
+    pub drain: Drain,
     /// Told when this member has been removed.
     removed: Notify,
     /// What takes too long, for the log.
@@ -141,16 +133,22 @@ pub struct Member {
     held: Mutex<Held>,
 }
 
+/// The components that startup prepares for [`Member::new`].
+pub struct MemberParts {
+    pub directory: Arc<DirectoryIdentity>,
+    pub waiters: Waiters,
+    pub status: MemberStatus,
+    pub auth: Authenticator,
+    pub space: Space,
+    pub store: Store,
+    /// Whether the member must first receive its keyspace from a peer.
+    pub lacks_store: bool,
+}
+
 impl Member {
     /// A member whose threads are still to be started.
-    pub fn new(
-        (config, flags): (&Config, &config::Config),
-        directory: Arc<DirectoryIdentity>,
-        waiters: Waiters,
-        status: MemberStatus,
-        (auth, space, slow): (Authenticator, Space, SlowLog),
-        (store, metrics, lacks_store): (Store, Arc<Metrics>, bool),
-    ) -> Self {
+    pub fn new(config: &Config, flags: &config::Config, parts: MemberParts) -> Self {
+        let MemberParts { directory, waiters, status, auth, space, store, lacks_store } = parts;
         auth.note(&store);
         let mut held = Held::default();
         held.synced(store.removed());
@@ -167,18 +165,18 @@ impl Member {
             auth,
             space,
             peer_disks: PeerReports::default(),
-            slow,
+            slow: SlowLog::new(flags.slow),
             log_requests: flags.log_requests,
             member_changes: flags.member_changes,
             compared: flags.compared,
             catching_up: CatchingUp::new(lacks_store),
             members_changed: Notify::new(),
             is_learner,
-            turns_away: AtomicBool::new(false),
+            drain: Drain::default(),
             removed: Notify::new(),
             v2_changes: watch::Sender::new(false),
             v2_counts: Counts::new(),
-            metrics,
+            metrics: Metrics::new(flags.extensive_metrics),
             leader_timeout: TICK * 3 * u32::try_from(config.election.0).unwrap_or(u32::MAX / 3),
             loads: Loads::default(),
             responses: Responses::new(flags.space.response_bytes),
@@ -297,156 +295,9 @@ impl Member {
         Header { cluster, member, term: self.status.term() }
     }
 
-    /// Carries out a call, and returns its whole response.
-    pub async fn call(&self, call: Call) -> Result<Response, Failure> {
-        let mut delivery = Delivery::new(None);
-        let response = self.carry_out(call, None, Values::deferred(), &mut delivery).await?;
-        delivery.report.inspect(|report| self.note_call(report));
-        match (delivery.omitted, response) {
-            (Some(omitted), Response::Applied(partial)) => {
-                Ok(Response::Applied(Box::pin(self.load_omitted(*omitted, partial)).await?))
-            }
-            (_, response) => Ok(response),
-        }
-    }
-
-    /// Like [`Member::call`], but a large response leaves its values to be loaded while it is sent.
-    pub fn call_for(
-        &self,
-        call: Call,
-        delivery: &mut Delivery,
-    ) -> impl Future<Output = Result<Response, Failure>> {
-        self.carry_out(call, None, Values::deferred().streaming_after(EAGER_BYTES), delivery)
-    }
-
-    /// Carries out a log-in with this password.
-    pub async fn log_in(&self, call: Call, password: PasswordCheck) -> Result<Response, Failure> {
-        self.carry_out(call, Some(password), Values::deferred(), &mut Delivery::new(None)).await
-    }
-
-    async fn carry_out(
-        &self,
-        call: Call,
-        password: Option<PasswordCheck>,
-        values: Values,
-        delivery: &mut Delivery,
-    ) -> Result<Response, Failure> {
-        let is_own = matches!(call.caller, Caller::System | Caller::Health);
-        let is_range = matches!(call.request, Request::Range(_));
-        let summary = Summary::of_call(&call.request);
-        self.admit(&call).await?;
-        let mut route = self.route(call, values)?;
-        let mut watch = Stopwatch::new();
-        let done = self.advance(&mut route, password.as_ref(), delivery, &mut watch).await;
-        let outcome = done.map(|()| self.finish(&mut route));
-        let report = || Report::new(watch, summary, &outcome, delivery.omitted.as_deref());
-        if !is_own && (delivery.omitted.is_some() || outcome.as_ref().is_ok_and(is_streamed)) {
-            delivery.report = Some(Box::new(report()));
-        } else if !is_own && self.slow.may_be_slow(&watch) {
-            self.note_call(&report());
-        } else if is_range {
-            self.note_range(&watch, outcome.is_ok());
-        }
-        outcome
-    }
-
-    /// Logs a client's call if it was slow, and times it if it is a range.
-    pub fn note_call(&self, report: &Report) {
-        if let Some((watch, is_ok)) = report.of_range() {
-            self.note_range(watch, is_ok);
-        }
-        self.slow.note_call(report);
-    }
-
-    fn note_range(&self, watch: &Stopwatch, is_ok: bool) {
-        let read = watch.part(Part::Store);
-        if !read.is_zero() {
-            self.metrics.server.ranges.of(is_ok).observe(read);
-        }
-    }
-
-    /// Completes the response to a write. It has been applied, so a failure is a timeout.
-    async fn load_omitted(
-        &self,
-        omitted: OmittedPairs,
-        partial: Applied,
-    ) -> Result<Applied, Unavailable> {
-        let (mut message, mut values) = (omitted.into_message(&partial), Values::deferred());
-        let mut encoded = Vec::with_capacity(message.len());
-        while !message.is_empty() {
-            match message.next_piece(|| self.store(), PIECE_BYTES, &mut values) {
-                Poll::Ready(piece) => {
-                    encoded.extend_from_slice(&piece.or(Err(Unavailable::Timeout))?);
-                }
-                Poll::Pending => self.load_and_cache(&mut values).await?,
-            }
-        }
-        Ok(OmittedPairs::decode(&partial, encoded.into()))
-    }
-
-    /// Admits a call. [`Member::advance`] carries it out.
-    pub async fn begin(&self, call: Call) -> Result<Route, Failure> {
-        self.admit(&call).await?;
-        self.route(call, Values::deferred())
-    }
-
-    fn route(&self, call: Call, values: Values) -> Result<Route, Failure> {
-        let mut route = Route::new(call, self.auth.is_enabled(), &self.limits)?;
-        *route.values() = values;
-        if route.may_need_features() {
-            route.enable_features(&self.store(), &self.releases.levels())?;
-        }
-        Ok(route.at_lone_member(self.status.is_alone()))
-    }
-
-    /// Takes a call to its next page, or to its end.
-    pub async fn advance(
-        &self,
-        route: &mut Route,
-        password: Option<&PasswordCheck>,
-        delivery: &mut Delivery,
-        watch: &mut Stopwatch,
-    ) -> Result<(), Failure> {
-        loop {
-            match route.next() {
-                Next::Ask => {
-                    let (mut pending, asked, round) = self.ask(route)?;
-                    let unanswered = self.metrics.server.ask(asked);
-                    round.run().await;
-                    let answer = pending.answer().await;
-                    unanswered.answered(&answer, watch.lap(Part::Consensus));
-                    delivery.omitted = pending.omitted.take();
-                    route.answered(answer)?;
-                }
-                Next::Look if delivery.reservation.is_waiting() => {
-                    let granted = Box::pin(delivery.reservation.wait()).await;
-                    watch.lap(Part::Memory);
-                    granted.or(Err(Unavailable::Timeout))?;
-                }
-                Next::Look if route.values().is_waiting() => {
-                    // Boxed, to keep the future of every other call small.
-                    Box::pin(self.load_and_cache(route.values())).await?;
-                }
-                Next::Look => {
-                    let looked = self.look(route, delivery);
-                    watch.lap(Part::Store);
-                    self.loads.count_hits(route.values());
-                    looked?;
-                    if route.next() == Next::Look && !route.values().is_waiting() {
-                        executor::leave_connection().await;
-                    }
-                }
-                Next::Verify => {
-                    let Some(password) = password else { panic!("{route:?} has no password") };
-                    let check = self.auth.passwords.check(password, route.password());
-                    // Boxed, or each call would have room for it.
-                    let right = Box::pin(check).await?;
-                    watch.lap(Part::Password);
-                    route.verified(right)?;
-                }
-                Next::Send | Next::Done => return Ok(()),
-            }
-        }
+    /// Returns the driver that executes calls on this member.
+    pub fn calls(&self) -> Calls<'_> {
+        Calls::new(self)
     }
 
     /// Loads the values that a client's read has requested, and offers them to the cache.
@@ -455,13 +306,6 @@ impl Member {
         self.loads.load(values).await?;
         self.loads.offer(values, || self.try_store_mut());
         Ok(())
-    }
-
-    /// The response to a call that is done.
-    pub fn finish(&self, route: &mut Route) -> Response {
-        let response = route.finish().complete(&self.header());
-        requests::note_response(&response);
-        response
     }
 
     /// Whether this member is a learner.
@@ -500,79 +344,6 @@ impl Member {
             }
         }
         Ok(())
-    }
-
-    /// Whether new calls are to go to other members.
-    pub fn turns_away(&self) -> bool {
-        self.turns_away.load(Ordering::Relaxed)
-    }
-
-    /// Serves the requests that clients sent before they received GOAWAY, then rejects new ones and
-    /// waits for the last responses.
-    pub async fn finish_calls(&self) {
-        Self::wait_for_calls(|| 0).await;
-        self.turns_away.store(true, Ordering::Relaxed);
-        Self::wait_for_calls(|| self.waiters.count()).await;
-    }
-
-    /// Waits for requests in transit, and for a bounded time until none is `pending`.
-    async fn wait_for_calls(pending: impl Fn() -> usize) {
-        let (mut calls, mut passed) = (LastCalls::new(), Ticks(0));
-        while calls.wait(passed, pending()) {
-            passed = Ticks(1);
-            tokio::time::sleep(TICK).await;
-        }
-    }
-
-    /// Waits until a call may begin, or is refused.
-    pub async fn admit(&self, call: &Call) -> Result<(), Unavailable> {
-        requests::note_call(call);
-        loop {
-            match call.admission(self.standing(call)) {
-                Admission::Enter => return Ok(()),
-                Admission::Refuse(why) => return Err(why),
-                Admission::Wait => self.waiters.ready().await?,
-            }
-        }
-    }
-
-    /// It takes a lock to learn whether there is a leader, so only a caller that needs one has it
-    /// looked up.
-    fn standing(&self, call: &Call) -> MemberState {
-        let asks = matches!(call.caller, Caller::Client { needs_leader: true, .. });
-        let led = !asks || self.status.follows_leader();
-        let outdated = self.releases.has_old_members();
-        let versions = match call.request.needs_versions() {
-            true => self.releases.can_read_versions(&self.store()),
-            false => Ok(()),
-        };
-        let (ready, learner) = (self.waiters.is_ready(), self.is_learner());
-        MemberState { ready, led, outdated, learner, versions }
-    }
-
-    /// Sends consensus the request that the call needs next. Returns also what it is, for the
-    /// metrics.
-    fn ask(&self, route: &mut Route) -> Result<(PendingRequest<'_>, Asked, DueRound<'_>), Failure> {
-        let pending = self.waiters.begin(route.weight())?;
-        let outdated = self.releases.has_old_members();
-        let room = self.space.room().among_old_members(outdated);
-        let request = route.ask(pending.id(), room, &self.limits)?;
-        let asked = match request {
-            ConsensusRequest::Propose(_) => Asked::Proposal,
-            ConsensusRequest::Read | ConsensusRequest::CatchUp => Asked::Read,
-            ConsensusRequest::KeepAlive(_)
-            | ConsensusRequest::TimeToLive(_)
-            | ConsensusRequest::MoveLeader(_)
-            | ConsensusRequest::Resign => Asked::Other,
-        };
-        let round = self.send(&pending, request)?;
-        Ok((pending, asked, round))
-    }
-
-    fn look(&self, route: &mut Route, delivery: &mut Delivery) -> Result<(), Failure> {
-        let find = |token: &TokenId| self.auth.find(token);
-        let reserve = |bytes| delivery.reservation.reserve(&self.responses, bytes);
-        Ok(route.look_within(&self.store(), find, || self.status.view(), &self.limits, reserve)?)
     }
 
     fn send(

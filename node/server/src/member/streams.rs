@@ -59,7 +59,7 @@ impl Member {
     async fn catch_up(&self) -> Result<(), Failure> {
         let request = Request::Members { linearizable: true };
         // Boxed, or every stream would carry what so few need.
-        Box::pin(self.call(Call { caller: Caller::System, request })).await.map(drop)
+        Box::pin(self.calls().call(Call { caller: Caller::System, request })).await.map(drop)
     }
 
     /// Asks the leader to renew a lease. A caller may wait for many renewals at a time.

@@ -34,7 +34,7 @@ const COMPACTED: HeaderName = HeaderName::from_static("quorate-compacted");
 pub async fn own(member: &Member, revision: i64) -> Result<KvHash, String> {
     // A health check is answered before the member is ready, too.
     let call = Call { caller: Caller::Health, request: RouterRequest::HashKv(revision) };
-    match member.call(call).await {
+    match member.calls().call(call).await {
         Ok(RouterResponse::HashKv(told)) => Ok(KvHash {
             hash: told.hash,
             revision,

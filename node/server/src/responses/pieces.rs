@@ -102,7 +102,7 @@ impl Drop for Pieces {
     fn drop(&mut self) {
         if let Some((mut report, time)) = self.report.take() {
             report.add_load_time(time.get());
-            self.member.note_call(&report);
+            self.member.calls().note_call(&report);
         }
         // What a client has left unread must not hold up a thread that serves others.
         if self.message.len() > LARGE_DROP_BYTES

@@ -41,7 +41,7 @@ pub async fn compact_history(member: Arc<Member>, retention: Retention) {
 /// Returns whether history is compacted up to there.
 async fn compact(member: &Member, revision: i64) -> bool {
     let request = Request::Compact(CompactionRequest { revision, physical: false });
-    match member.call(Call { caller: Caller::System, request }).await {
+    match member.calls().call(Call { caller: Caller::System, request }).await {
         Ok(_) => {
             tracing::info!(revision, "compacted history");
             true

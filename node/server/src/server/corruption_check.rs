@@ -154,7 +154,7 @@ async fn raise(member: &Member, wrong: NodeId) {
         alarm: AlarmType::Corrupt.into(),
     };
     let call = Call { caller: Caller::System, request: Request::Alarm(request) };
-    if let Err(why) = member.call(call).await {
+    if let Err(why) = member.calls().call(call).await {
         tracing::warn!(member = %wrong, "cannot raise the CORRUPT alarm: {why}");
     }
 }

@@ -253,7 +253,7 @@ async fn serve_ports(
     // Close the listeners and send GOAWAY before any request is rejected. gRPC retries a
     // rejected request only once, and without GOAWAY it would do so on the same connection.
     let _ = drain.send(true);
-    member.finish_calls().await;
+    member.drain.finish_calls(&member.waiters).await;
     member.waiters.stop();
     member.watchers.stop();
     member.v2_changes.send_replace(true);

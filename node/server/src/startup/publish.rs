@@ -39,7 +39,7 @@ pub async fn publish(member: Arc<Member>, supervisor: Arc<Supervisor>, config: C
             PublishStep::Look => PublishInput::Listed(member.store().lists(id, &name, &urls)),
             PublishStep::Ask => {
                 let request = Request::Publish(name.clone(), urls.clone());
-                let answer = member.call(Call { caller: Caller::System, request }).await;
+                let answer = member.calls().call(Call { caller: Caller::System, request }).await;
                 if let Err(failure) = &answer {
                     tracing::warn!("cannot publish this member's name yet: {failure}");
                 } else if !ready && becomes_ready(&member).await {
@@ -82,7 +82,8 @@ pub async fn resign(member: &Member) {
     let leads = || member.status.view().role == RoleKind::Leader;
     let mut machine = Resign::new(None);
     let request = Call { caller: Caller::System, request: Request::Resign };
-    let mut answer = pin!(member.call(request));
+    let calls = member.calls();
+    let mut answer = pin!(calls.call(request));
     let mut input = ResignInput::Told { leads: leads() };
     let resigned = loop {
         input = match machine.step(input) {

@@ -290,7 +290,7 @@ impl Handler for ClientPort {
             return ResponseFuture::of(self.answer_v2(request, remote));
         }
         let is_json = self.0.apis.gateway && gateway::is_of_gateway(request.uri().path());
-        if self.0.pages.member.turns_away() && is_any_members(request.uri().path()) {
+        if self.0.pages.member.drain.turns_away() && is_any_members(request.uri().path()) {
             return ResponseFuture::of(ready(unprocessed()));
         }
         if !is_json || request.method() == Method::OPTIONS {

@@ -25,7 +25,7 @@ pub async fn end_keys(member: Arc<Member>) {
             V2Expiry::Propose(until) => {
                 let change = V2Change { path: "/".to_owned(), change: Some(Change::Expire(until)) };
                 let request = Request::V2Change(change);
-                lost = member.call(Call { caller: Caller::System, request }).await.is_err();
+                lost = member.calls().call(Call { caller: Caller::System, request }).await.is_err();
                 continue;
             }
             V2Expiry::Wait(time) => {

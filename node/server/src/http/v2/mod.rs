@@ -98,6 +98,7 @@ impl Session {
     async fn call(&self, request: RouterRequest) -> Result<RouterResponse, Failure> {
         let (needs_leader, credentials) = (false, self.credentials.clone());
         self.member
+            .calls()
             .call(Call { caller: Caller::Client { needs_leader, credentials }, request })
             .await
     }
@@ -117,7 +118,7 @@ async fn credentials(
         let request = RouterRequest::LogIn { user: user.clone(), token: None };
         let caller = Caller::Client { needs_leader: false, credentials: Credentials::None };
         let check = PasswordCheck { from, user, password };
-        return match member.log_in(Call { caller, request }, check).await? {
+        return match member.calls().log_in(Call { caller, request }, check).await? {
             RouterResponse::LoggedIn(_, login) => Ok(Credentials::Signed(login)),
             other => crate::grpc::unexpected("log-in", &other),
         };

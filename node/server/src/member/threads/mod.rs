@@ -54,13 +54,11 @@ use crate::backend::space::{Directories, Space};
 use crate::backend::{History, RECENT, SMALL_CACHE, Storage};
 use crate::config::Config;
 use crate::datadir::identity::DirectoryIdentity;
-use crate::diagnostics::slow::SlowLog;
 use crate::diagnostics::status::MemberStatus;
 use crate::disk::Disk;
 use crate::link::Peers;
-use crate::member::Member;
 use crate::member::etcd_log::Checkpoints;
-use crate::metrics::Metrics;
+use crate::member::{Member, MemberParts};
 use crate::supervisor::spawn;
 
 /// Batches of rows that may wait for the storage thread. Then applying waits.
@@ -113,14 +111,8 @@ impl Threads {
         let directories = Directories { data: snap.clone(), log: disk.directory().to_owned() };
         let (stops, tables) = (config.space.stops_for_defragmentation, storage.tables());
         let space = Space::new(identity.member, quota, stops, tables, &store, directories);
-        let member = Arc::new(Member::new(
-            (&settings, config),
-            directory,
-            waiters,
-            status,
-            (auth, space, SlowLog::new(config.slow)),
-            (store, Metrics::new(config.extensive_metrics), lacks_store),
-        ));
+        let parts = MemberParts { directory, waiters, status, auth, space, store, lacks_store };
+        let member = Arc::new(Member::new(&settings, config, parts));
         member.inbox.push_all(member.waiters.catch_up().into_iter().collect());
         member.inbox.push(Input::Runs(identity.member, Some(version::RELEASE)));
         let hub = HubThread::new(hub, Arc::clone(&member));
