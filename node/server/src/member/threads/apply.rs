@@ -38,6 +38,7 @@ use quorate_core::store::{self, AppliedStep, Image, Left, Store, are_brief};
 use quorate_core::types::{LogId, RequestId};
 use quorate_core::watch::WatchInput;
 
+use super::compactor::{Compactor, Step};
 use super::hub::HubTask;
 use super::snapshots::Snapshots;
 use super::storage::Task;
@@ -63,15 +64,6 @@ const RESPONSE_BYTES: usize = (u32::MAX as usize).saturating_mul(4);
 /// How long rows are gathered into a batch, if they do not fill it before.
 const BATCH_AGE: Duration = Duration::from_secs(3);
 
-/// Changes that one step of removal looks at, while the store is locked once.
-const SWEEP: usize = 1000;
-/// Between two steps of removal.
-const SWEEP_PAUSE: Duration = Duration::from_millis(10);
-/// Between two steps of the hash that precedes removal. It visits every key but writes nothing.
-const HASH_PAUSE: Duration = Duration::from_millis(1);
-/// Between two steps while all that is left to remove is still being read.
-const PINNED_PAUSE: Duration = Duration::from_millis(100);
-
 /// Changes that one step of archiving looks at.
 const ARCHIVE: usize = 1000;
 /// Between two such steps, while no entries are applied.
@@ -89,10 +81,8 @@ pub struct ApplyThread {
     pub snapshots: Snapshots,
     /// When the gathered rows are old enough, if there are any.
     pub rows_due: Option<Instant>,
-    /// When the next step of removal is due.
-    pub sweep_due: Option<Instant>,
-    /// When the removal began that is under way.
-    pub sweeping: Option<Instant>,
+    /// Removes compacted history.
+    pub compactor: Compactor,
     /// The member list whose changes have been logged.
     pub members: Vec<etcdserverpb::Member>,
     /// The work that was taken from the inbox and is unfinished.
@@ -107,8 +97,6 @@ pub struct ApplyThread {
     pub cache_bytes: u64,
     /// When the next replaced pairs are archived.
     pub archiving: Option<Instant>,
-    /// The origin of the times that [`store::Held`] gets.
-    pub started: Instant,
     /// To the storage thread. When it cannot keep up, applying waits.
     pub tasks: SyncSender<Task>,
 }
@@ -181,7 +169,10 @@ impl ApplyThread {
     /// When there is something to do, even without more work.
     fn until(&self) -> Option<Instant> {
         let unfinished = (!self.queue.is_empty()).then(Instant::now);
-        [unfinished, self.rows_due, self.sweep_due, self.archiving].into_iter().flatten().min()
+        [unfinished, self.rows_due, self.compactor.due(), self.archiving]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Applies brief entries while the thread sleeps, unless somebody reads the store. Returns until when the
@@ -222,7 +213,7 @@ impl ApplyThread {
                 Work::Archive => self.archiving = Some(Instant::now()),
                 Work::Install(snapshot) => {
                     self.install(snapshot);
-                    self.sweep_due = Some(Instant::now());
+                    self.compactor.schedule(Some(Instant::now()));
                 }
             }
         }
@@ -245,8 +236,9 @@ impl ApplyThread {
     }
 
     fn do_what_is_due(&mut self) {
-        if self.sweep_due.is_some_and(|due| due <= Instant::now()) {
-            self.sweep_due = self.sweep();
+        if self.compactor.due().is_some_and(|due| due <= Instant::now()) {
+            let due = self.sweep();
+            self.compactor.schedule(due);
         }
         if self.archiving.is_some_and(|due| due <= Instant::now()) {
             self.archive();
@@ -321,12 +313,7 @@ impl ApplyThread {
     fn publish(&mut self, step: AppliedStep, mut store: StoreMut<'_>, by: By) {
         let mut effects = step.effects;
         let (applied, removed) = (store.applied(), store.removed());
-        if self.sweep_due.is_none() && store.has_to_sweep() {
-            self.sweep_due = Some(Instant::now());
-            self.sweeping = self.sweep_due;
-            // A small keyspace is hashed before the client gets its response.
-            store.hash_compaction(SWEEP);
-        }
+        self.compactor.start_if_needed(&mut store);
         let auth = effects.auth.then(|| WatchInput::auth(&store));
         if auth.is_some() {
             self.member.auth.note(&store);
@@ -390,35 +377,16 @@ impl ApplyThread {
 
     /// Takes one step of removal; returns when the next one is due.
     fn sweep(&mut self) -> Option<Instant> {
-        let mut store = self.member.store_mut();
-        if store.hash_compaction(SWEEP) {
-            return Some(Instant::now() + HASH_PAUSE);
+        let step = self.compactor.step(&self.member, &mut self.image);
+        if let Step::Swept { removed, left } = step {
+            // Also without rows, and though nobody waits yet: a defragmentation may come when nothing is written any more.
+            if left == Left::Nothing && !self.member.update_held(|held| held.is_durable(removed)) {
+                self.send();
+            } else {
+                self.send_if_awaited(removed);
+            }
         }
-        let begin = Instant::now();
-        let swept = store.sweep(SWEEP);
-        let removed = store.removed();
-        self.member.space.note(&store);
-        drop(store);
-        let (is_blocked, now) = (swept.left == Left::Pinned, self.started.elapsed());
-        self.member.update_held(|held| held.note_blocked(is_blocked, now));
-        let is_over = matches!(swept.left, Left::Nothing);
-        let compaction = self.sweeping.take_if(|_| is_over);
-        self.member.metrics.keys.count_sweep(swept.rows.len(), begin.elapsed(), compaction);
-        if let Some(revision) = removed.filter(|_| is_over) {
-            etcd_log::compaction_finished(revision, compaction);
-        }
-        self.image.push(swept.rows);
-        // Also without rows, and though nobody waits yet: a defragmentation may come when nothing is written any more.
-        if is_over && !self.member.update_held(|held| held.is_durable(removed)) {
-            self.send();
-        } else {
-            self.send_if_awaited(removed);
-        }
-        match swept.left {
-            Left::Nothing => None,
-            Left::More => Some(Instant::now() + SWEEP_PAUSE),
-            Left::Pinned => Some(Instant::now() + PINNED_PAUSE),
-        }
+        step.pause().map(|pause| Instant::now() + pause)
     }
 
     /// Takes one step of archiving, and notes when the next one is due.

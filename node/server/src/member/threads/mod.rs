@@ -12,6 +12,7 @@
 
 pub mod apply;
 pub mod closer;
+mod compactor;
 pub mod consensus;
 pub mod hub;
 pub mod loader;
@@ -26,7 +27,6 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::PathBuf;
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
 
 use quorate_common::version;
 use quorate_core::member::{Config as MemberConfig, Consensus, FORWARDS, Input};
@@ -40,6 +40,7 @@ use quorate_core::wal::{Identity, Wal};
 
 use self::apply::{Applier, ApplyThread};
 use self::closer::Closer;
+use self::compactor::Compactor;
 use self::consensus::{Driver, Next};
 use self::hub::HubThread;
 use self::preallocate::Preallocator;
@@ -203,15 +204,13 @@ impl Parts {
             member: share(),
             work,
             rows_due: None,
-            sweep_due: Some(Instant::now()),
-            sweeping: None,
+            compactor: Compactor::new(),
             members: member.store().members().to_vec(),
             applier: store::Applier::new(Values::deferred()),
             queue: VecDeque::new(),
             clock: None,
             snap,
             cache_bytes,
-            started: Instant::now(),
             archiving: None,
             snapshots,
             tasks,
