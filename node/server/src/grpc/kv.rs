@@ -15,7 +15,7 @@ use quorate_common::grpc::request_body::Received;
 use quorate_core::api::etcdserverpb::ResponseHeader;
 use quorate_core::api::{Failure, Response as Applied, Unavailable};
 use quorate_core::router::{Call, Request as RouterRequest, Response as RouterResponse};
-use quorate_core::store::{InParts, LazyMessage};
+use quorate_core::store::{Found, FoundTxn, InParts, LazyMessage};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::BoxFuture;
@@ -104,19 +104,11 @@ fn encode(
     match response {
         RouterResponse::Range(found) => {
             let header = Some(member.header().at(found.revision()));
-            let encoded = match is_streamed {
-                true => Encoded::Lazy(found.into_message(header)),
-                false => encode_found(found, header),
-            };
-            (encoded, Failing::Retryable)
+            encode_found(found, header, is_streamed, Found::into_message)
         }
         RouterResponse::Txn(found) => {
             let header = found.header;
-            let encoded = match is_streamed {
-                true => Encoded::Lazy(found.into_message(header)),
-                false => encode_found(found, header),
-            };
-            (encoded, Failing::Retryable)
+            encode_found(found, header, is_streamed, FoundTxn::into_message)
         }
         RouterResponse::Applied(applied) => {
             let encoded = match (delivery.omitted.take(), applied) {
@@ -133,10 +125,20 @@ fn encode(
     }
 }
 
-fn encode_found(mut found: impl InParts, header: Option<ResponseHeader>) -> Encoded {
-    Encoded::Whole(unary::encode_with(found.encoded_len(header), |out| {
-        assert!(found.take_part(header, usize::MAX, out), "a small result is loaded");
-    }))
+/// Encodes the result of a range or a read-only transaction.
+fn encode_found<T: InParts>(
+    mut found: T,
+    header: Option<ResponseHeader>,
+    is_streamed: bool,
+    into_message: fn(T, Option<ResponseHeader>) -> LazyMessage,
+) -> (Encoded, Failing) {
+    let encoded = match is_streamed {
+        true => Encoded::Lazy(into_message(found, header)),
+        false => Encoded::Whole(unary::encode_with(found.encoded_len(header), |out| {
+            assert!(found.take_part(header, usize::MAX, out), "a small result is loaded");
+        })),
+    };
+    (encoded, Failing::Retryable)
 }
 
 fn respond(
@@ -148,27 +150,26 @@ fn respond(
     if let Some(ticket) = delivery.reservation.ticket() {
         ticket.shrink(encoded.memory());
     }
-    let mut response = match encoded {
-        Encoded::Whole(message) => success(unary::body(message)),
+    match encoded {
+        Encoded::Whole(message) => success(match delivery.reservation.ticket() {
+            Some(ticket) => responses::hold(unary::body(message), Arc::clone(ticket)),
+            None => unary::body(message),
+        }),
         Encoded::Lazy(message) => {
             let Some(mut message) = responses::framed(message) else {
                 return too_large(failing).into_http();
             };
             let pinned = message.take_pin().map_or(Pinned::Nothing, Pinned::Pin);
-            let ticket = delivery.reservation.register(&member.responses).cloned();
-            let ticket = ticket.expect("the response is for a client");
+            let ticket = delivery.reservation.into_ticket(&member.responses);
             let mut pieces = Pieces::new(member, message, failing);
             let load_time = delivery.report.take().map(|report| pieces.complete(report));
             let body = responses::into_body(pieces.into_stream());
-            let mut response = success(responses::supervise(body, ticket, pinned, failing));
+            let mut response =
+                success(responses::supervise_and_hold(body, ticket, pinned, failing));
             load_time.map(|time| response.extensions_mut().insert(time));
             response
         }
-    };
-    if let Some(ticket) = delivery.reservation.ticket() {
-        response = response.map(|body| responses::hold(body, Arc::clone(ticket)));
     }
-    response
 }
 
 /// gRPC cannot carry a message of 4 GiB.

@@ -54,12 +54,10 @@ pub async fn serve(
     let mut pages = Box::new(Pages { member, page: None, route, report });
     let mut delivery = Delivery::new(Some(client));
     pages.read_page(&mut delivery).await.map_err(status)?;
-    let ticket = delivery.reservation.register(&pages.member.responses).cloned();
-    let ticket = ticket.expect("the response is for a client");
+    let ticket = delivery.reservation.into_ticket(&pages.member.responses);
     let pinned = if pages.route.is_some() { Pinned::Body } else { Pinned::Nothing };
     let body = responses::into_body(stream::try_unfold(pages, Pages::next_piece));
-    let body = responses::supervise(body, Arc::clone(&ticket), pinned, Failing::Retryable);
-    Ok(success(responses::hold(body, ticket)))
+    Ok(success(responses::supervise_and_hold(body, ticket, pinned, Failing::Retryable)))
 }
 
 impl Pages {

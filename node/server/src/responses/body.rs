@@ -104,8 +104,17 @@ pub fn supervise_if_marked(mut response: Response<Body>) -> Response<Body> {
         return response;
     };
     let pinned = if pins_history { Pinned::Body } else { Pinned::Nothing };
-    response
-        .map(|body| hold(supervise(body, Arc::clone(&ticket), pinned, Failing::Retryable), ticket))
+    response.map(|body| supervise_and_hold(body, ticket, pinned, Failing::Retryable))
+}
+
+/// Makes a body cancelable, and keeps its memory reserved until its last frame is sent.
+pub fn supervise_and_hold(
+    body: Body,
+    ticket: Arc<Ticket>,
+    pinned: Pinned,
+    failing: Failing,
+) -> Body {
+    hold(supervise(body, Arc::clone(&ticket), pinned, failing), ticket)
 }
 
 /// Keeps a ticket until the transport has sent or dropped all frames of a body.

@@ -23,7 +23,9 @@ use quorate_core::router::{ResponseAction, ResponseId, ResponseLimits, ResponseM
 use quorate_core::types::Ticks;
 
 use self::body::Sending;
-pub use self::body::{Failing, Pinned, Supervision, hold, supervise, supervise_if_marked};
+pub use self::body::{
+    Failing, Pinned, Supervision, hold, supervise, supervise_and_hold, supervise_if_marked,
+};
 pub use self::pieces::{LoadTime, Pieces, framed, into_body};
 use crate::member::Member;
 
@@ -268,8 +270,13 @@ impl Reservation {
         self.ticket.as_ref()
     }
 
+    /// Returns the ticket for a streamed body. Panics if the response has no client.
+    pub fn into_ticket(mut self, responses: &Arc<Responses>) -> Arc<Ticket> {
+        Arc::clone(self.register(responses).expect("the response is for a client"))
+    }
+
     /// Returns the ticket of a response for a client, however small it is.
-    pub fn register(&mut self, responses: &Arc<Responses>) -> Option<&Arc<Ticket>> {
+    fn register(&mut self, responses: &Arc<Responses>) -> Option<&Arc<Ticket>> {
         let client = self.client?;
         Some(self.ticket.get_or_insert_with(|| responses.open(client)))
     }
