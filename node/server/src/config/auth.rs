@@ -9,6 +9,7 @@ use clap::Args;
 use quorate_common::go::parse_duration;
 
 use super::Remark;
+use super::flags::Misuse;
 use crate::auth::{JwtOptions, Options};
 
 /// The work factors that bcrypt knows, and the usual one.
@@ -42,7 +43,7 @@ impl AuthFlags {
         self,
         takes_certificates: bool,
         remarks: &mut Vec<Remark>,
-    ) -> Result<Options, String> {
+    ) -> Result<Options, Misuse> {
         let cost = if COSTS.contains(&self.bcrypt_cost) { self.bcrypt_cost } else { COST };
         if cost != self.bcrypt_cost {
             let text =
@@ -53,7 +54,7 @@ impl AuthFlags {
             ("simple", _) => None,
             ("jwt", options) => Some(jwt(options)?),
             // The value is not quoted: the flag's name suggests that it takes a token.
-            _ => return Err("--auth-token must be simple or jwt,OPTIONS".to_owned()),
+            _ => return Err(Misuse::new("--auth-token must be simple or jwt,OPTIONS")),
         };
         let ttl = if self.auth_token_ttl == 0 { SIMPLE_TTL } else { self.auth_token_ttl };
         Ok(Options { jwt, ttl: Duration::from_secs(ttl), cost, takes_certificates })
@@ -91,7 +92,7 @@ mod tests {
     fn check(token: &str, cost: u32) -> (Result<Options, String>, usize) {
         let (auth_token, mut remarks) = (token.to_owned(), Vec::new());
         let flags = AuthFlags { auth_token, auth_token_ttl: 300, bcrypt_cost: cost };
-        (flags.check(false, &mut remarks), remarks.len())
+        (flags.check(false, &mut remarks).map_err(|misuse| misuse.text), remarks.len())
     }
 
     #[test]

@@ -16,6 +16,7 @@ use quorate_core::request::{LARGEST_REQUEST_BYTES, RequestLimits};
 use quorate_core::types::Ticks;
 
 use super::features::Features;
+use super::flags::Misuse;
 use super::{Config, Flags, Remark};
 
 /// More causes a warning, as in etcd.
@@ -25,7 +26,7 @@ const RECOMMENDED_REQUEST_BYTES: usize = 10 << 20;
 const SHORTEST_ELECTION: Ticks = Ticks(5);
 
 /// What the flags come to.
-pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
+pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, Misuse> {
     let (heartbeat, election) = (flags.heartbeat_interval, flags.election_timeout);
     check_times(heartbeat, election)?;
     remarks.extend(check_request_bytes(flags.max_request_bytes));
@@ -42,11 +43,10 @@ pub fn check(flags: Flags, mut remarks: Vec<Remark>) -> Result<Config, String> {
     let all = [&listen_client[..], &flags.listen_metrics_urls].concat();
     check_apart("--listen-peer-urls", &flags.listen_peer_urls, &all)?;
     if flags.listen_metrics_urls.iter().any(Url::is_secure) && !flags.tls.has_server_certificate() {
-        return Err(
+        return Err(Misuse::new(
             "--listen-metrics-urls: client TLS key/cert (--cert-file, --key-file) must be \
-                    provided for metrics secure url"
-                .to_owned(),
-        );
+                    provided for metrics secure url",
+        ));
     }
     let takes_certificates = flags.tls.client_cert_auth;
     let (client_tls, peer_tls) = flags.tls.check(&all, &flags.listen_peer_urls)?;
@@ -132,11 +132,12 @@ fn processors() -> usize {
 }
 
 /// Whether flags that were given, and not only have their defaults, go together.
-pub fn check_given(is_given: impl Fn(&str) -> bool) -> Result<(), String> {
+pub fn check_given(is_given: impl Fn(&str) -> bool) -> Result<(), Misuse> {
     if is_given("listen_client_urls") && !is_given("advertise_client_urls") {
-        return Err("--advertise-client-urls is required when --listen-client-urls is set \
-                    explicitly"
-            .to_owned());
+        return Err(Misuse::new(
+            "--advertise-client-urls is required when --listen-client-urls is set \
+                    explicitly",
+        ));
     }
     for name in [
         "snapshot-catchup-entries",
@@ -149,29 +150,29 @@ pub fn check_given(is_given: impl Fn(&str) -> bool) -> Result<(), String> {
     ] {
         let id = name.replace('-', "_");
         if is_given(&id) && is_given(&format!("experimental_{id}")) {
-            return Err(format!(
+            return Err(Misuse::new(format!(
                 "cannot set --experimental-{name} and --{name} at the same time, please use \
                  --{name} only"
-            ));
+            )));
         }
     }
     Ok(())
 }
 
-fn check_times(heartbeat: u64, election: u64) -> Result<(), String> {
+fn check_times(heartbeat: u64, election: u64) -> Result<(), Misuse> {
     if heartbeat == 0 {
-        return Err("--heartbeat-interval must be >0 (set to 0ms)".to_owned());
+        return Err(Misuse::new("--heartbeat-interval must be >0 (set to 0ms)"));
     }
     if election < heartbeat.saturating_mul(5) {
-        return Err(format!(
+        return Err(Misuse::new(format!(
             "--election-timeout[{election}ms] should be at least as 5 times as \
              --heartbeat-interval[{heartbeat}ms]"
-        ));
+        )));
     }
     if election > 50_000 {
-        return Err(format!(
+        return Err(Misuse::new(format!(
             "--election-timeout[{election}ms] is too long, and should be set less than 50000ms"
-        ));
+        )));
     }
     Ok(())
 }
@@ -193,9 +194,11 @@ fn check_request_bytes(bytes: usize) -> Option<Remark> {
 }
 
 /// Otherwise the port would seem to be taken by another process.
-fn check_apart(flag: &str, urls: &[Url], taken: &[Url]) -> Result<(), String> {
+fn check_apart(flag: &str, urls: &[Url], taken: &[Url]) -> Result<(), Misuse> {
     match urls.iter().find(|url| taken.contains(url) && !url.wants_free_port()) {
-        Some(url) => Err(format!("{flag}: {url} is already a client listen URL: use another port")),
+        Some(url) => Err(Misuse::new(format!(
+            "{flag}: {url} is already a client listen URL: use another port"
+        ))),
         None => Ok(()),
     }
 }

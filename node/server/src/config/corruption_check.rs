@@ -11,6 +11,7 @@ use quorate_core::types::Ticks;
 
 use super::bool_of;
 use super::features::{Feature, Features};
+use super::flags::Misuse;
 
 /// The flags about comparing members.
 #[derive(Args, Debug)]
@@ -51,7 +52,7 @@ pub struct Compared {
 
 impl ComparisonFlags {
     /// What the flags mean.
-    pub fn check(self, features: Features) -> Result<Compared, String> {
+    pub fn check(self, features: Features) -> Result<Compared, Misuse> {
         let at_start = features
             .is_on(Feature::InitialCorruptCheck, self.experimental_initial_corrupt_check)?;
         let compactions = features
@@ -60,7 +61,7 @@ impl ComparisonFlags {
         let looks =
             self.experimental_compact_hash_check_time.unwrap_or(self.compact_hash_check_time);
         if looks.is_zero() {
-            return Err("--compact-hash-check-time must be >0 (set to 0s)".to_owned());
+            return Err(Misuse::new("--compact-hash-check-time must be >0 (set to 0s)"));
         }
         let while_leading = Comparisons {
             regular: (!regular.is_zero()).then(|| ticks(regular)),

@@ -21,6 +21,7 @@ use quorate_client::v2_discovery::Service;
 use quorate_common::go::parse_duration;
 use quorate_common::tls::{Options, Pair};
 
+use super::flags::Misuse;
 use super::{Remark, bool_of};
 
 /// The flags about discovery.
@@ -116,7 +117,7 @@ impl DiscoveryFlags {
         self,
         is_listed: bool,
         remarks: &mut Vec<Remark>,
-    ) -> Result<Option<Discovery>, String> {
+    ) -> Result<Option<Discovery>, Misuse> {
         let endpoints = self.discovery_endpoints.as_deref().unwrap_or_default();
         let ways = [
             is_listed,
@@ -125,13 +126,16 @@ impl DiscoveryFlags {
             self.discovery_srv.is_some(),
         ];
         if ways.into_iter().filter(|is_given| *is_given).count() > 1 {
-            return Err("multiple discovery or bootstrap flags are set. Choose one of \
+            return Err(Misuse::new(
+                "multiple discovery or bootstrap flags are set. Choose one of \
                         \"initial-cluster\", \"discovery\", \"discovery-endpoints\" or \
-                        \"discovery-srv\""
-                .to_owned());
+                        \"discovery-srv\"",
+            ));
         }
         if self.discovery_token.is_some() == endpoints.is_empty() {
-            return Err("both --discovery-token and --discovery-endpoints must be set".to_owned());
+            return Err(Misuse::new(
+                "both --discovery-token and --discovery-endpoints must be set",
+            ));
         }
         let lonely = [
             ("discovery-srv-name", self.discovery_srv_name.is_some(), "discovery-srv", ways[3]),
@@ -155,32 +159,34 @@ impl DiscoveryFlags {
         self.registry(token).map(|registry| Some(Discovery::Registry(Box::new(registry))))
     }
 
-    fn registry(self, token: String) -> Result<Registry, String> {
+    fn registry(self, token: String) -> Result<Registry, Misuse> {
         if token.split('/').any(|part| matches!(part, "" | "." | "..")) {
-            return Err(format!(
+            return Err(Misuse::new(format!(
                 "--discovery-token: \"{token}\" is used in a key path, so no segment may be \
                  empty, . or .."
-            ));
+            )));
         }
         let endpoints = self.discovery_endpoints.unwrap_or_default();
         let endpoints: Vec<String> = endpoints.split(',').map(|it| it.trim().to_owned()).collect();
         if endpoints.iter().any(String::is_empty) {
-            return Err("--discovery-endpoints must not contain empty endpoints".to_owned());
+            return Err(Misuse::new("--discovery-endpoints must not contain empty endpoints"));
         }
         let own = match (self.discovery_cert, self.discovery_key) {
             (Some(certificate), Some(key)) => Some(Pair { certificate, key }),
             (None, None) => None,
             (Some(_), None) | (None, Some(_)) => {
-                return Err(
-                    "--discovery-cert and --discovery-key must be given together".to_owned()
-                );
+                return Err(Misuse::new(
+                    "--discovery-cert and --discovery-key must be given together",
+                ));
             }
         };
         let (user, password) = (self.discovery_user, self.discovery_password.unwrap_or_default());
         let user = user.unwrap_or_default();
         // A server cannot ask for it.
         if !user.is_empty() && !user.contains(':') && password.is_empty() {
-            return Err(format!("--discovery-user={user} needs a --discovery-password"));
+            return Err(Misuse::new(format!(
+                "--discovery-user={user} needs a --discovery-password"
+            )));
         }
         let trusted = self.discovery_cacert;
         let is_secure = own.is_some() || trusted.is_some() || !self.discovery_insecure_transport;

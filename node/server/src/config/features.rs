@@ -1,6 +1,6 @@
 //! `--feature-gates`: some of etcd's features, by name.
 
-use super::flags::{did_you_mean, nearest};
+use super::flags::{Misuse, did_you_mean, nearest};
 use super::{Remark, bool_of};
 
 const LOCAL_ADDRESS: &str = "SetMemberLocalAddr";
@@ -52,7 +52,7 @@ impl Feature {
 
 impl Features {
     /// What a list of names and values says. Adds a remark about names that set nothing.
-    pub fn read(gates: &[String], remarks: &mut Vec<Remark>) -> Result<Self, String> {
+    pub fn read(gates: &[String], remarks: &mut Vec<Remark>) -> Result<Self, Misuse> {
         let (mut features, mut others) = (Self::default(), Vec::new());
         for gate in gates.iter().map(|gate| gate.trim()).filter(|gate| !gate.is_empty()) {
             let wrong = || format!("--feature-gates: \"{gate}\" is not of the form Name=true");
@@ -84,13 +84,13 @@ impl Features {
     }
 
     /// Whether a feature is on, by its gate or by what its `old` flag says. Not both may be given.
-    pub fn is_on(self, feature: Feature, old: Option<bool>) -> Result<bool, String> {
+    pub fn is_on(self, feature: Feature, old: Option<bool>) -> Result<bool, Misuse> {
         let (name, flag) = (feature.name(), feature.old_flag());
         match (self.gates[feature as usize], old) {
-            (Some(_), Some(_)) => Err(format!(
+            (Some(_), Some(_)) => Err(Misuse::new(format!(
                 "cannot specify both {flag} and --feature-gates={name} at the same time, \
                  please use --feature-gates={name} only"
-            )),
+            ))),
             (gate, old) => Ok(gate.or(old).unwrap_or(self.all_alpha)),
         }
     }

@@ -18,7 +18,7 @@ use quorate_common::url::without_password;
 use super::unused::{self, Remark};
 
 /// An invalid command line: what to print, and the exit code of the process.
-#[derive(Debug)]
+#[derive(PartialEq, Eq, Debug)]
 pub struct Misuse {
     /// The whole explanation.
     pub text: String,
@@ -31,13 +31,17 @@ impl Misuse {
     pub fn new(text: impl fmt::Display) -> Self {
         Self { text: text.to_string(), code: 1 }
     }
-}
 
-impl Misuse {
     /// The same, where the settings are from a file: its name comes first.
     pub fn within(mut self, file: &str) -> Self {
         self.text.insert_str(0, file);
         self
+    }
+}
+
+impl From<String> for Misuse {
+    fn from(parse_error: String) -> Self {
+        Self::new(parse_error)
     }
 }
 

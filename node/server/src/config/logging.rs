@@ -13,6 +13,7 @@ use serde::Deserialize;
 use tracing_subscriber::filter::LevelFilter;
 
 use super::bool_of;
+use super::flags::Misuse;
 use crate::diagnostics::requests::LogRequests;
 use crate::diagnostics::slow::Thresholds;
 
@@ -96,7 +97,7 @@ impl LogFlags {
     }
 
     /// What the log is to be.
-    pub fn check(self) -> Result<LogConfig, String> {
+    pub fn check(self) -> Result<LogConfig, Misuse> {
         let mut outputs: Vec<Output> = Vec::with_capacity(self.log_outputs.len());
         for output in self.log_outputs {
             if !outputs.contains(&output) {
@@ -105,9 +106,9 @@ impl LogFlags {
         }
         let files = outputs.iter().filter(|output| matches!(output, Output::File(_))).count();
         if self.enable_log_rotation && files != 1 {
-            return Err(format!(
+            return Err(Misuse::new(format!(
                 "--enable-log-rotation needs one file in --log-outputs, but found {files}"
-            ));
+            )));
         }
         let rotation = self.enable_log_rotation.then(|| rotation(&self.log_rotation_config_json));
         Ok(LogConfig {

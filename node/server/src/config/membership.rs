@@ -5,6 +5,7 @@
 use clap::Args;
 
 use super::bool_of;
+use super::flags::Misuse;
 
 /// The flags about changing the members.
 #[derive(Args, Debug)]
@@ -46,10 +47,10 @@ pub struct MemberChanges {
 
 impl MembershipFlags {
     /// What the flags mean.
-    pub fn check(&self) -> Result<MemberChanges, String> {
+    pub fn check(&self) -> Result<MemberChanges, Misuse> {
         let most_learners = self.experimental_max_learners.unwrap_or(self.max_learners);
         if most_learners == 0 {
-            return Err("--max-learners must be >0 (set to 0)".to_owned());
+            return Err(Misuse::new("--max-learners must be >0 (set to 0)"));
         }
         Ok(MemberChanges { strict: self.strict_reconfig_check, most_learners })
     }

@@ -377,7 +377,7 @@ pub fn read_with(line: &[OsString], variables: &[(OsString, OsString)]) -> Resul
         let default = environment("QUORATE_DEFAULT_DATA_DIR").filter(|path| !path.is_empty());
         flags.data_dir = flags.data_dir.or(default.map(PathBuf::from));
     }
-    let refused = |why: String| Misuse::new(why).within(&from);
+    let refused = |misuse: Misuse| misuse.within(&from);
     if proxy::is_asked_for(&matches) {
         remarks.extend(unused::check(&matches).map_err(refused)?);
         let config = proxy::check(flags, &matches, remarks).map_err(refused)?;

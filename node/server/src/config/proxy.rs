@@ -14,6 +14,7 @@ use quorate_common::logging::LogConfig;
 use quorate_common::url::Url;
 
 use super::check::founders_of;
+use super::flags::Misuse;
 use super::{Flags, PortTls, Remark, bool_of};
 
 /// What the proxy is told.
@@ -64,8 +65,8 @@ pub fn check(
     flags: Flags,
     matches: &ArgMatches,
     remarks: Vec<Remark>,
-) -> Result<ProxyConfig, String> {
-    let time = |name: &str, usual: u64| -> Result<Duration, String> {
+) -> Result<ProxyConfig, Misuse> {
+    let time = |name: &str, usual: u64| -> Result<Duration, Misuse> {
         let Some(text) = matches.get_one::<String>(name) else {
             return Ok(Duration::from_millis(usual));
         };
@@ -75,7 +76,7 @@ pub fn check(
         Ok(Duration::from_millis(millis))
     };
     let Some(cluster) = &flags.initial_cluster else {
-        return Err("--proxy needs --initial-cluster to locate the members".to_owned());
+        return Err(Misuse::new("--proxy needs --initial-cluster to locate the members"));
     };
     let peers: Vec<Url> = founders_of(cluster)?.into_values().flatten().collect();
     let mut listen = flags.listen_client_urls;

@@ -12,6 +12,7 @@ use quorate_core::maintenance::{REVISION_INTERVAL, Retention};
 use quorate_core::types::Ticks;
 
 use super::features::{Feature, Features};
+use super::flags::Misuse;
 use super::{Remark, bool_of};
 
 /// More causes a warning, as in etcd.
@@ -63,7 +64,7 @@ pub struct Space {
 
 impl SpaceFlags {
     /// What the flags mean. Adds a remark about a large quota.
-    pub fn check(self, features: Features, remarks: &mut Vec<Remark>) -> Result<Space, String> {
+    pub fn check(self, features: Features, remarks: &mut Vec<Remark>) -> Result<Space, Misuse> {
         let quota = self.quota_backend_bytes;
         if let Some(quota) = quota.filter(|quota| *quota > RECOMMENDED_QUOTA) {
             let text = format!(
@@ -111,7 +112,7 @@ fn time(text: &str) -> Option<Option<Retention>> {
 mod tests {
     use super::*;
 
-    fn read(mode: &str, retention: &str) -> Result<Option<Retention>, String> {
+    fn read(mode: &str, retention: &str) -> Result<Option<Retention>, Misuse> {
         let flags = SpaceFlags {
             quota_backend_bytes: None,
             value_cache_bytes: 0,
@@ -139,7 +140,7 @@ mod tests {
         for (mode, text) in
             [("revision", "5m"), ("revision", "-1"), ("periodic", "-1"), ("periodic", "x")]
         {
-            let refusal = read(mode, text).unwrap_err();
+            let refusal = read(mode, text).unwrap_err().text;
             assert!(refusal.contains(&format!("\"{text}\" is not valid for")), "{refusal}");
         }
     }

@@ -13,7 +13,7 @@ fn of_file(text: &str) -> Result<Config, String> {
     std::fs::write(file.path(), text).unwrap();
     let (words, remarks) = file::read(file.path(), &command())?;
     let matches = command().get_matches_from([OsString::from("quorate")].into_iter().chain(words));
-    check::check(Flags::from_arg_matches(&matches).unwrap(), remarks)
+    check::check(Flags::from_arg_matches(&matches).unwrap(), remarks).map_err(|misuse| misuse.text)
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn a_proxy_that_checks_no_certificate_takes_no_allowed_names() {
     let words = ["quorate", "--peer-auto-tls", "--peer-cert-allowed-cn=m"];
     let flags = Flags::from_arg_matches(&command().get_matches_from(words)).unwrap();
     let checked = flags.tls.check(&flags.listen_client_urls, &[]);
-    assert!(checked.is_err_and(|why| why.contains("disables certificate verification")));
+    assert!(checked.is_err_and(|why| why.text.contains("disables certificate verification")));
 }
 
 #[test]

@@ -14,6 +14,7 @@ use quorate_common::tls::flags::{pair, suites, versions};
 use quorate_common::tls::{Allowed, Options, generated};
 use quorate_common::url::Url;
 
+use super::flags::Misuse;
 use super::{SECURITY, bool_of};
 
 /// The flags about TLS.
@@ -149,7 +150,7 @@ impl TlsFlags {
     }
 
     /// The TLS of the port of clients, and of that of members.
-    pub fn check(self, clients: &[Url], members: &[Url]) -> Result<(PortTls, PortTls), String> {
+    pub fn check(self, clients: &[Url], members: &[Url]) -> Result<(PortTls, PortTls), Misuse> {
         let versions = versions(&self.tls_min_version, &self.tls_max_version)?;
         let (suites, unknown) = suites(self.cipher_suites, versions)?;
         let common = Options { versions, suites, ..Options::default() };
@@ -171,10 +172,9 @@ impl TlsFlags {
             hosts: self.peer_cert_allowed_hostname,
         };
         if !allowed.common_names.is_empty() && !allowed.hosts.is_empty() {
-            return Err(
-                "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive"
-                    .to_owned(),
-            );
+            return Err(Misuse::new(
+                "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive",
+            ));
         }
         let peer = Options {
             own: pair(self.peer_cert_file, self.peer_key_file, "peer-")?,
@@ -205,31 +205,31 @@ fn port(
     (auto, years): (bool, u32),
     urls: &[Url],
     prefix: &str,
-) -> Result<PortTls, String> {
+) -> Result<PortTls, Misuse> {
     let secure = urls.iter().find(|url| url.is_secure());
     let makes = auto && options.own.is_none();
     if let Some(url) = secure
         && !makes
         && options.own.is_none()
     {
-        return Err(format!(
+        return Err(Misuse::new(format!(
             "{url} needs a certificate: set --{prefix}cert-file and --{prefix}key-file, or \
              generate one with --{prefix}auto-tls"
-        ));
+        )));
     }
     let has_list = !(options.allowed.common_names.is_empty() && options.allowed.hosts.is_empty());
     if has_list && secure.is_some() && (makes || !options.asks_clients) {
-        return Err(format!(
+        return Err(Misuse::new(format!(
             "allowed certificate names are set, but client certificates are not required: set \
              --{prefix}trusted-ca-file, --{prefix}cert-file and --{prefix}key-file"
-        ));
+        )));
     }
     // A proxy has no URLs for members: it only calls them.
     if has_list && makes && urls.is_empty() {
-        return Err(format!(
+        return Err(Misuse::new(format!(
             "allowed certificate names are set, but --{prefix}auto-tls disables certificate \
              verification: set --{prefix}trusted-ca-file instead"
-        ));
+        )));
     }
     let mut warnings = Vec::new();
     if options.revoked.is_some() && secure.is_some() && !options.asks_clients {

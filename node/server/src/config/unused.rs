@@ -11,6 +11,7 @@
 use clap::{Arg, ArgMatches, Command};
 
 use self::Effect::{Missing, Nothing, Refused};
+use super::flags::Misuse;
 
 /// What becomes of such a flag.
 enum Effect {
@@ -161,7 +162,7 @@ pub fn is_switch(word: &str) -> bool {
 
 /// What there is to say about those that were given, once for all with the same reason. An error:
 /// one of them cannot be accepted.
-pub fn check(matches: &ArgMatches) -> Result<Vec<Remark>, String> {
+pub fn check(matches: &ArgMatches) -> Result<Vec<Remark>, Misuse> {
     let mut reasons: Vec<(bool, &str, Vec<String>)> = Vec::new();
     let is_proxy = crate::config::proxy::is_asked_for(matches);
     for (name, quiet, effect) in FLAGS {
@@ -174,7 +175,7 @@ pub fn check(matches: &ArgMatches) -> Result<Vec<Remark>, String> {
             let (is_warning, why) = match effect {
                 Nothing(why) => (false, *why),
                 Missing(why) => (true, *why),
-                Refused(why) => return Err(format!("--{name}={value}: {why}")),
+                Refused(why) => return Err(Misuse::new(format!("--{name}={value}: {why}"))),
             };
             match reasons.iter_mut().find(|reason| (reason.0, reason.1) == (is_warning, why)) {
                 Some((.., names)) => names.push(format!("--{name}")),
