@@ -31,7 +31,7 @@ pub struct Disk {
 
 /// An operation that failed, in words.
 #[derive(Debug)]
-pub struct Failed(String);
+pub struct Failed(String, io::Error);
 
 impl Disk {
     /// The files in `directory`.
@@ -60,7 +60,7 @@ impl Disk {
             let what = describe(op);
             let full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
             let advice = if full { "; free disk space" } else { "" };
-            Failed(format!("cannot {what} in {}: {error}{advice}", self.directory.display()))
+            Failed(format!("cannot {what} in {}: {error}{advice}", self.directory.display()), error)
         })
     }
 
@@ -127,8 +127,9 @@ impl ReadDisk for Disk {
     type Error = Failed;
 
     fn list(&self) -> Result<Vec<String>, Failed> {
-        let failed =
-            |error: io::Error| Failed(format!("cannot list {}: {error}", self.directory.display()));
+        let failed = |error: io::Error| {
+            Failed(format!("cannot list {}: {error}", self.directory.display()), error)
+        };
         let mut names = Vec::new();
         // A read-only command cannot create a missing directory first.
         if !self.directory.try_exists().map_err(failed)? {
@@ -143,13 +144,19 @@ impl ReadDisk for Disk {
     fn read(&self, name: &str) -> Result<Bytes, Failed> {
         let path = self.directory.join(name);
         let read = retry(|| fs::read(&path)).map(Bytes::from);
-        read.map_err(|error| Failed(format!("cannot read {}: {error}", path.display())))
+        read.map_err(|error| Failed(format!("cannot read {}: {error}", path.display()), error))
     }
 }
 
 impl std::fmt::Display for Failed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Failed {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(&self.1)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
 use crate::builder::Config;
-use crate::error::{Classify, Error, ErrorKind};
+use crate::error::{Error, ErrorKind};
 use crate::supervisor::{Phase, ProcessHooks, Supervisor};
 use crate::transport::sockets::Addresses;
 use crate::{config, server};
@@ -44,7 +44,7 @@ impl Server {
             shared.advance(Phase::Stopped);
         };
         let thread = thread::Builder::new().name("member".to_owned()).stack_size(STACK_BYTES);
-        let thread = thread.spawn(run).or_kind(ErrorKind::System)?;
+        let thread = thread.spawn(run).map_err(|error| ErrorKind::System.with_cause(error))?;
         let Ok(addresses) = addresses.recv() else {
             let _ = thread.join();
             return Err(supervisor.result().expect_err("only an error prevents the addresses"));

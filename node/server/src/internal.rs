@@ -1,12 +1,11 @@
 //! What the `quorate` binary, its offline tools and `--proxy` need. Not a stable API.
 
+pub use crate::compat::{check_migration, fetch_members, unfence};
 pub use crate::config::initial_cluster::Founders;
 pub use crate::config::{Config as MemberConfig, ProxyConfig, Task, command, founders_of, read};
 pub use crate::datadir::{DRAFT, DataDir};
 pub use crate::handle::{is_loading, start_dedicated};
-pub use crate::migration::dry_run::check as check_migration;
-pub use crate::migration::unfence::{FORCE_WARNING, Unfenced, unfence, unfence_with};
-pub use crate::peer::members_request::send as fetch_members;
+pub use crate::migration::unfence::{FORCE_WARNING, Unfenced, unfence_with};
 pub use crate::startup::offline::{
     Salvage, abort, defragment_stopped, read_stopped, read_without_log, run_tool, salvage_stopped,
 };

@@ -34,6 +34,7 @@
 mod auth;
 mod backend;
 mod builder;
+mod compat;
 mod config;
 mod datadir;
 mod descriptors;

@@ -105,7 +105,7 @@ impl Supervisor {
             .on_thread_start(move || supervisor.adopt_thread())
             .enable_all()
             .build()
-            .map_err(|error| ErrorKind::System.with(format_args!("cannot start threads: {error}")))
+            .map_err(|error| ErrorKind::System.wrap("cannot start threads", error))
     }
 
     /// Waits for all threads from [`spawn`], including those that start in the meantime.
@@ -137,18 +137,25 @@ fn current() -> Option<Arc<Supervisor>> {
 }
 
 /// Starts another thread of the calling thread's member.
-pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), String> {
+pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Error> {
     let supervisor = current().expect("only a member starts threads");
     let shared = Arc::clone(&supervisor);
     let thread = thread::Builder::new().name(name.to_owned()).spawn(move || shared.run(work));
-    let thread = thread.map_err(|error| format!("cannot start the {name} thread: {error}"))?;
+    let thread = thread.map_err(|error| {
+        ErrorKind::System.wrap(format!("cannot start the {name} thread"), error)
+    })?;
     supervisor.threads.lock().push(thread);
     Ok(())
 }
 
 /// Stops the calling thread's member with a fatal error.
 pub fn fail(kind: ErrorKind, message: impl std::fmt::Display) -> ! {
-    fail_after(|| (), kind.with(message))
+    fail_with(kind.with(message))
+}
+
+/// Like [`fail`], for an error that has a source.
+pub fn fail_with(error: Error) -> ! {
+    fail_after(|| (), error)
 }
 
 /// Like [`fail`]. Errors that `cleanup` causes on other threads do not replace `error`.

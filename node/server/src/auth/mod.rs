@@ -26,6 +26,8 @@ use quorate_core::store::Store;
 use quorate_core::tokens::Tokens;
 use quorate_core::types::{ClusterId, Index, Ticks};
 
+use crate::error::{Classify, Error, ErrorKind};
+
 pub use self::jwt::{Jwt, JwtOptions};
 pub use self::passwords::{PasswordCheck, Passwords};
 
@@ -61,10 +63,15 @@ pub struct SimpleToken(String);
 
 impl Authenticator {
     /// Reads the keys that the options name.
-    pub fn new(options: &Options, cluster: ClusterId) -> Result<Self, String> {
+    pub fn new(options: &Options, cluster: ClusterId) -> Result<Self, Error> {
         let ttl = u64::try_from(options.ttl.as_millis()).unwrap_or(u64::MAX / 2);
         Ok(Self {
-            jwt: options.jwt.as_ref().map(|jwt| Jwt::new(jwt, cluster)).transpose()?,
+            jwt: options
+                .jwt
+                .as_ref()
+                .map(|jwt| Jwt::new(jwt, cluster))
+                .transpose()
+                .or_kind(ErrorKind::Tls)?,
             tokens: Mutex::new((Tokens::new(Ticks::from_millis(ttl)), Instant::now())),
             passwords: Passwords::new(options.cost),
             enabled: AtomicBool::new(false),

@@ -66,6 +66,8 @@ impl fmt::Display for StorageError {
     }
 }
 
+impl std::error::Error for StorageError {}
+
 /// The remedy for corruption in `path`, which is in a data directory's `member/`.
 pub fn salvage_advice(path: &Path) -> String {
     let root = path.ancestors().find(|path| path.ends_with("member")).and_then(Path::parent);

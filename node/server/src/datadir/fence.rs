@@ -18,6 +18,8 @@ use quorate_common::fs::{make_directory, remove_all_if_there, sync_directory};
 use quorate_core::migration::Status;
 use quorate_core::types::NodeId;
 
+use crate::error::{Error, ErrorKind};
+
 /// The name of the fence. etcd used it for the data of its v2 proxy.
 pub const FENCE: &str = "proxy";
 const STATUS: &str = "status";
@@ -64,36 +66,38 @@ impl Fence {
     }
 
     /// Creates the fence durably.
-    pub fn raise(&self) -> Result<(), String> {
+    pub fn raise(&self) -> Result<(), Error> {
         let raised = make_directory(&self.path())
             .and_then(|()| fs::write(self.path().join("README"), README))
             .and_then(|()| sync_directory(&self.root));
-        raised.map_err(|error| format!("cannot create {}: {error}", self.path().display()))
+        raised.map_err(|error| Error::file("create", &self.path(), error))
     }
 
     /// Returns `None` until the member has offered its log or learned the decision.
-    pub fn read(&self) -> Result<Option<Status>, String> {
+    pub fn read(&self) -> Result<Option<Status>, Error> {
         let path = self.path().join(STATUS);
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
             Err(error) if is_absent(&error) => return Ok(None),
-            Err(error) => return Err(format!("cannot read {}: {error}", path.display())),
+            Err(error) => {
+                return Err(Error::file("read", &path, error));
+            }
         };
         let intact = |(body, sum): &(&[u8], &[u8; 4])| crc32c::crc32c(body).to_be_bytes() == **sum;
         let body = bytes.split_last_chunk().filter(intact);
         let status = body.and_then(|(body, _)| Status::decode(body).ok());
         status.map(Some).ok_or_else(|| {
-            format!(
+            ErrorKind::Storage.with(format!(
                 "{} is corrupted; if all members have migrated, delete {}; otherwise replace this \
                  member",
                 path.display(),
                 self.path().display()
-            )
+            ))
         })
     }
 
     /// Replaces the status atomically and durably, and creates the fence if it is missing.
-    pub fn write(&self, status: &Status) -> Result<(), String> {
+    pub fn write(&self, status: &Status) -> Result<(), Error> {
         if !self.exists() {
             self.raise()?;
         }
@@ -104,7 +108,7 @@ impl Fence {
             .and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()))
             .and_then(|()| fs::rename(&draft, &path))
             .and_then(|()| sync_directory(&self.path()));
-        written.map_err(|error| format!("cannot write {}: {error}", path.display()))
+        written.map_err(|error| Error::file("write", &path, error))
     }
 
     /// Deletes all converted data, including incomplete files.
@@ -122,11 +126,11 @@ impl Fence {
     }
 
     /// Keeps both servers from starting until the fence is removed.
-    pub fn begin_return(&self) -> Result<(), String> {
+    pub fn begin_return(&self) -> Result<(), Error> {
         self.raise()?;
         let path = self.path().join(RETURNING);
         let created = fs::write(&path, "").and_then(|()| sync_directory(&self.path()));
-        created.map_err(|error| format!("cannot create {}: {error}", path.display()))
+        created.map_err(|error| Error::file("create", &path, error))
     }
 
     pub fn is_returning(&self) -> bool {
@@ -134,12 +138,12 @@ impl Fence {
     }
 
     /// Replaces the fence with a directory in place of etcd's database.
-    pub fn seal(&self) -> Result<(), String> {
+    pub fn seal(&self) -> Result<(), Error> {
         let path = self.snap().join("db");
         // If a stray file has that name, etcd still fails on Quorate's WAL.
         if !path.is_file() {
             let made = make_directory(&path).and_then(|()| fs::write(path.join("README"), README));
-            made.map_err(|error| format!("cannot create {}: {error}", path.display()))?;
+            made.map_err(|error| Error::file("create", &path, error))?;
         }
         self.remove()
     }
@@ -149,12 +153,12 @@ impl Fence {
     }
 
     /// Deletes the fence and the converted data, whatever the status is.
-    pub fn remove(&self) -> Result<(), String> {
+    pub fn remove(&self) -> Result<(), Error> {
         let removed = self
             .remove_converted()
             .and_then(|()| remove_all_if_there(&self.path()))
             .and_then(|()| sync_directory(&self.root));
-        removed.map_err(|error| format!("cannot remove {}: {error}", self.path().display()))
+        removed.map_err(|error| Error::file("remove", &self.path(), error))
     }
 }
 

@@ -9,6 +9,7 @@ use std::fs;
 use std::path::Path;
 
 use super::DRAFT;
+use crate::error::{Error, ErrorKind};
 
 /// Files by which the data of other servers is known, and what that data is.
 const MARKS: [(&str, &str); 8] = [
@@ -23,35 +24,36 @@ const MARKS: [(&str, &str); 8] = [
 ];
 
 /// Refuses a directory that belongs to something else.
-pub fn refuse_foreign(root: &Path) -> Result<(), String> {
+pub fn refuse_foreign(root: &Path) -> Result<(), Error> {
     if is_ours(&root.join("member")) {
         return Ok(());
     }
     let shown = root.display();
     if is_of_etcd(&root.join("member")) {
-        return Err(format!(
+        return Err(ErrorKind::Startup.with(format!(
             "{shown} contains the data of an etcd member; nothing was changed. To migrate it \
              in place, restart each member in turn with --migrate-from-etcd. To convert a copy \
              instead, stop etcd and run\n  quorate utl migrate --data-dir {shown} --new-data-dir \
              {shown}.quorate\n  quorate --data-dir {shown}.quorate   (and the other flags)"
-        ));
+        )));
     }
     if root.join(DRAFT).exists() && !root.join("member").exists() {
-        return Err(format!(
+        return Err(ErrorKind::Startup.with(format!(
             "{shown} contains an unfinished restore; nothing was changed. Run the restore again, \
              after removing its --wal-dir if it had one, or remove {shown}/{} to start without its keys",
             DRAFT
-        ));
+        )));
     }
     if root.join("wal").is_dir() && root.join("store").is_dir() {
-        return Err(format!(
+        return Err(ErrorKind::Startup.with(format!(
             "{shown} is a subdirectory of a data directory; nothing was changed. Use --data-dir {}",
             root.parent().unwrap_or(root).display()
-        ));
+        )));
     }
     let mark = MARKS.iter().find(|(mark, _)| root.join(mark).exists());
     mark.map_or(Ok(()), |(_, whose)| {
-        Err(format!("{shown} is {whose}; nothing was changed. Use another --data-dir"))
+        Err(ErrorKind::Startup
+            .with(format!("{shown} is {whose}; nothing was changed. Use another --data-dir")))
     })
 }
 
@@ -100,7 +102,7 @@ mod tests {
             (&["PG_VERSION", "base/1"], "PostgreSQL"),
         ] {
             let root = with(files);
-            let refusal = refuse_foreign(root.path()).unwrap_err();
+            let refusal = refuse_foreign(root.path()).unwrap_err().to_string();
             assert!(refusal.contains(words), "{files:?}: {refusal}");
         }
         for files in [

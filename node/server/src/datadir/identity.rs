@@ -16,7 +16,7 @@ use super::rejection::Advice;
 use super::{DataDir, Founding};
 use crate::disk::Disk;
 use crate::error::ErrorKind;
-use crate::supervisor::{self, PanicGuard, fail};
+use crate::supervisor::{self, PanicGuard, fail_with};
 
 /// The admission of this member, and the directory of its identity file.
 pub struct DirectoryIdentity {
@@ -77,7 +77,7 @@ impl DirectoryIdentity {
         if !writes.is_empty() {
             // This is rare, and the runtime moves the thread's other tasks to another one.
             let saved = block_in_place(|| writes.iter().try_for_each(|op| disk.execute(op)));
-            saved.unwrap_or_else(|failed| fail(ErrorKind::Storage, failed));
+            saved.unwrap_or_else(|failed| fail_with(ErrorKind::Storage.with_cause(failed)));
         }
         self.is_admitted.store(admission.state() == AdmissionState::Admitted, Ordering::Release);
         if let AdmissionState::Rejected(_) = admission.state() {

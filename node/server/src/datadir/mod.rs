@@ -63,19 +63,15 @@ impl DataDir {
     /// Creates the directories that are missing, and takes the lock. The log is in `wal`, or in the
     /// data directory.
     pub fn open(root: &Path, wal: Option<&Path>) -> Result<Self, Error> {
-        refuse_foreign(root).or_kind(ErrorKind::Startup)?;
+        refuse_foreign(root)?;
         let migration = Fence::of(root).read().or_kind(ErrorKind::Startup)?;
         let member = root.join("member");
         let made_root = !root.exists();
         for directory in
             [root.to_owned(), member.clone()].iter().chain(wal.map(Path::to_owned).iter())
         {
-            make_directory(directory).map_err(|error| {
-                ErrorKind::Storage.with(format!(
-                    "cannot create the data directory {}: {error}; {CHECK_DISK}",
-                    directory.display()
-                ))
-            })?;
+            make_directory(directory)
+                .map_err(|error| disk_error("create the data directory", directory, error))?;
         }
         check_mode(root);
         let mut locks = vec![lock(&member.join(LOCK))?];
@@ -86,10 +82,7 @@ impl DataDir {
         let was_empty = is_empty(&member) && (!wal.exists() || is_empty(&wal));
         let founding = Founding { root: root.to_owned(), wal: wal.clone(), made_root, was_empty };
         for directory in [&wal, &member.join("store"), &member.join("snap")] {
-            make_directory(directory).map_err(|error| {
-                ErrorKind::Storage
-                    .with(format!("cannot create {}: {error}; {CHECK_DISK}", directory.display()))
-            })?;
+            make_directory(directory).map_err(|error| disk_error("create", directory, error))?;
         }
         let data = Self { root: root.to_owned(), member, wal, founding, migration, locks };
         if measure(&data.store()).free < STARTUP_SPACE {
@@ -109,7 +102,7 @@ impl DataDir {
                 root.display()
             )));
         }
-        refuse_foreign(root).or_kind(ErrorKind::Startup)?;
+        refuse_foreign(root)?;
         let member = root.join("member");
         let mut locks = Vec::from_iter(lock_member(root)?);
         if let Some(wal) = wal {
@@ -243,9 +236,7 @@ fn check_mode(root: &Path) {
 
 fn lock(path: &Path) -> Result<File, Error> {
     let open = OpenOptions::new().create(true).truncate(false).write(true).open(path);
-    let file = open.map_err(|error| {
-        ErrorKind::Storage.with(format!("cannot open {}: {error}; {CHECK_DISK}", path.display()))
-    })?;
+    let file = open.map_err(|error| disk_error("open", path, error))?;
     let root = path.parent().and_then(Path::parent).unwrap_or(path);
     file.try_lock().map(|()| file).map_err(|error| lock_error(error, root, "--data-dir"))
 }
@@ -253,9 +244,7 @@ fn lock(path: &Path) -> Result<File, Error> {
 /// Locks a directory without a file in it: the log knows all files that are its own.
 pub fn lock_directory(path: &Path, flag: &str) -> Result<File, Error> {
     let file = File::open(path);
-    let file = file.map_err(|error| {
-        ErrorKind::Storage.with(format!("cannot open {}: {error}; {CHECK_DISK}", path.display()))
-    })?;
+    let file = file.map_err(|error| disk_error("open", path, error))?;
     file.try_lock().map(|()| file).map_err(|error| lock_error(error, path, flag))
 }
 
@@ -268,11 +257,13 @@ pub fn lock_member(root: &Path) -> Result<Option<File>, Error> {
 fn lock_shared(path: &Path, directory: &Path, flag: &str) -> Result<Option<File>, Error> {
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => file.map_err(|error| {
-            ErrorKind::Storage.with(format!("cannot open {}: {error}", path.display()))
-        })?,
+        file => file.map_err(|error| Error::file("open", path, error))?,
     };
     file.try_lock_shared().map(|()| Some(file)).map_err(|error| lock_error(error, directory, flag))
+}
+
+fn disk_error(action: &str, path: &Path, error: io::Error) -> Error {
+    Error::file(action, path, error).map_message(|message| format!("{message}; {CHECK_DISK}"))
 }
 
 fn lock_error(error: TryLockError, directory: &Path, flag: &str) -> Error {
@@ -281,6 +272,8 @@ fn lock_error(error: TryLockError, directory: &Path, flag: &str) -> Error {
         TryLockError::WouldBlock => ErrorKind::DataDirLocked.with(format!(
             "data directory {directory} is in use by another process; stop it, or give this member a \
              {flag} of its own")),
-        TryLockError::Error(error) => ErrorKind::Storage.with(format!("cannot lock {directory}: {error}")),
+        TryLockError::Error(error) => {
+            ErrorKind::Storage.wrap(format!("cannot lock {directory}"), error)
+        }
     }
 }

@@ -27,6 +27,7 @@ use crate::config::discovery::Discovery;
 use crate::config::ids::member_id;
 use crate::config::{Config, named_founders, texts};
 use crate::diagnostics::waiting::Waiting;
+use crate::error::{Classify, Error, ErrorKind};
 
 /// How long a service of the v2 API may take to answer.
 const SERVICE_PATIENCE: Duration = Duration::from_secs(5);
@@ -36,7 +37,7 @@ pub async fn find(
     config: &Config,
     discovery: &Discovery,
     waiting: &Waiting,
-) -> Result<Config, String> {
+) -> Result<Config, Error> {
     let (registrar, token, patience) = match discovery {
         Discovery::Domain(domain) => return records::find(config, domain).await,
         Discovery::Registry(registry) => {
@@ -49,7 +50,7 @@ pub async fn find(
         }
     };
     if !config.may_found {
-        return Err(errors::joins_by_registry(config));
+        return Err(ErrorKind::Startup.with(errors::joins_by_registry(config)));
     }
     let id = member_id(&texts(&config.advertise_peer), token).to_string();
     let mut value: Vec<String> =
@@ -59,9 +60,12 @@ pub async fn find(
     let patience = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX / 2);
     let machine = Registration::new(id, value.join(","), Ticks::from_millis(patience));
     let found = drive(machine, &registrar, waiting).await;
-    let values = found.map_err(|refusal| errors::refused(config, discovery, &refusal))?;
+    let values = found
+        .map_err(|refusal| errors::refused(config, discovery, &refusal))
+        .or_kind(ErrorKind::Startup)?;
     let founders = named_founders(&values.join(","), "the discovery service")
-        .map_err(|why| format!("{}: {why}; use a new token", errors::source(discovery)))?;
+        .map_err(|why| format!("{}: {why}; use a new token", errors::source(discovery)))
+        .or_kind(ErrorKind::Startup)?;
     tracing::info!("the initial members are {}", values.join(", "));
     Ok(with_founders(config, founders, (&config.name, token)))
 }

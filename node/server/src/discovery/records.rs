@@ -10,21 +10,24 @@ use quorate_core::discovery::{Address, Mismatch, founders, own_among};
 
 use super::with_founders;
 use crate::config::{Config, texts};
+use crate::error::{Classify, Error, ErrorKind};
 
 /// The flags with the members in them that DNS names.
-pub async fn find(config: &Config, domain: &Domain) -> Result<Config, String> {
-    let records =
-        domain.records(Whom::Members).await.map_err(|why| format!("--discovery-srv: {why}"))?;
+pub async fn find(config: &Config, domain: &Domain) -> Result<Config, Error> {
+    let records = domain
+        .records(Whom::Members)
+        .await
+        .map_err(|why| ErrorKind::Startup.wrap("--discovery-srv", why))?;
     let services = domain.services(Whom::Members);
     let urls = records.iter().map(Record::url).map(|url| url.parse::<Url>());
-    let urls: Vec<Url> = urls
-        .collect::<Result<_, _>>()
-        .map_err(|why| format!("--discovery-srv: invalid record in {services}: {why}"))?;
+    let urls: Vec<Url> = urls.collect::<Result<_, _>>().map_err(|why| {
+        ErrorKind::Startup.wrap(format!("--discovery-srv: invalid record in {services}"), why)
+    })?;
     // Names are looked up as everywhere else, which blocks.
     let advertised = config.advertise_peer.clone();
     let addresses = |urls: Vec<Url>| urls.iter().map(address).collect::<Vec<_>>();
     let looked_up = tokio::task::spawn_blocking(move || (addresses(urls), addresses(advertised)));
-    let (records, own) = looked_up.await.map_err(|error| error.to_string())?;
+    let (records, own) = looked_up.await.map_err(|error| ErrorKind::Startup.with_cause(error))?;
     let is_secure = own.iter().any(|own| own.is_secure);
     let all = founders(records, is_secure);
     let listed = all.iter().map(Address::to_string).collect::<Vec<_>>().join(", ");
@@ -32,11 +35,12 @@ pub async fn find(config: &Config, domain: &Domain) -> Result<Config, String> {
         Ok(own) => name(&all[own]),
         // Whoever joins only needs others to ask.
         Err(Mismatch::Missing) if !config.may_found => String::new(),
-        Err(why) => return Err(explain(config, &why, &services, &listed)),
+        Err(why) => return Err(ErrorKind::Startup.with(explain(config, &why, &services, &listed))),
     };
     let mut named = BTreeMap::new();
     for address in &all {
-        named.insert(name(address), vec![address.to_string().parse()?]);
+        let url = address.to_string().parse::<Url>().or_kind(ErrorKind::Startup)?;
+        named.insert(name(address), vec![url]);
     }
     tracing::info!("discovered members in DNS: {listed}");
     Ok(with_founders(config, named, (&own, &config.token)))

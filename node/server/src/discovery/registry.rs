@@ -24,6 +24,7 @@ use quorate_core::api::mvccpb::KeyValue;
 use quorate_core::discovery::{Answer, Entry, MOST_MEMBERS, Question};
 
 use crate::config::discovery::Registry;
+use crate::error::{Classify, Error, ErrorKind};
 
 /// Entries that are read: some members may have come too late.
 const MOST_ENTRIES: usize = 10 * MOST_MEMBERS;
@@ -55,8 +56,10 @@ pub fn size_key(token: &str) -> String {
 
 impl Asked {
     /// A client of the cluster with the registry.
-    pub fn new(registry: &Registry) -> Result<Self, String> {
-        let client = Client::with_given_timeout(&registry.client).map_err(Failure::into_text)?;
+    pub fn new(registry: &Registry) -> Result<Self, Error> {
+        let client = Client::with_given_timeout(&registry.client)
+            .map_err(Failure::into_text)
+            .or_kind(ErrorKind::Startup)?;
         Ok(Self { client: client.quiet(), prefix: format!("{}members/", prefix(&registry.token)) })
     }
 

@@ -17,6 +17,7 @@ use super::{convert, report};
 use crate::config::Config;
 use crate::datadir::fence::Fence;
 use crate::diagnostics::waiting::Waiting;
+use crate::error::{Error, ErrorKind};
 use crate::startup::waiting::Doors;
 use crate::supervisor::{Phase, Supervisor};
 
@@ -27,9 +28,9 @@ pub fn run(
     doors: &Doors<'_>,
     supervisor: &Supervisor,
     participant: Participant,
-    obstacle: Option<String>,
+    obstacle: Option<Error>,
     on_wait: &dyn Fn(),
-) -> Result<Option<Status>, String> {
+) -> Result<Option<Status>, Error> {
     let (config, own) = (doors.config, participant.agreement().status());
     let mut urls = own.log.members.iter().flat_map(|member| &member.peer_ur_ls);
     let dialer = doors.dialer(urls.any(|url| url.parse().is_ok_and(|url: Url| url.is_secure())))?;
@@ -67,13 +68,13 @@ struct Driver<'a> {
     download: JoinSet<Result<Log, String>>,
     download_error: Option<String>,
     /// Why the data cannot be converted.
-    obstacle: Option<String>,
+    obstacle: Option<Error>,
     /// `None` once this member has reported that it has started.
     on_wait: Option<&'a dyn Fn()>,
 }
 
 impl Driver<'_> {
-    async fn run(&mut self) -> Result<Status, String> {
+    async fn run(&mut self) -> Result<Status, Error> {
         let exchange = Arc::clone(&self.exchange);
         let participant = &exchange.participant;
         let (mut clock, mut changed) = (Instant::now(), Instant::now());
@@ -102,10 +103,14 @@ impl Driver<'_> {
                     return Ok(*status);
                 }
                 Action::GiveUp => {
-                    let why = self.obstacle.as_ref().expect("only a blocked member gives up");
-                    return Err(report::blocked(self.config, &participant.lock(), why));
+                    let error = self.obstacle.take().expect("only a blocked member gives up");
+                    return Err(error.map_message(|why| {
+                        report::blocked(self.config, &participant.lock(), &why)
+                    }));
                 }
-                Action::Diverged(chosen) => return Err(report::diverged(self.config, &chosen)),
+                Action::Diverged(chosen) => {
+                    return Err(ErrorKind::Startup.with(report::diverged(self.config, &chosen)));
+                }
             }
             (clock, changed) = (Instant::now(), Instant::now());
             exchange.dial.send_replace(());

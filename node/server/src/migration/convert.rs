@@ -16,6 +16,7 @@ use super::rehearsal::Rehearsal;
 use crate::backend::space::measure;
 use crate::config::Config;
 use crate::datadir::fence::Fence;
+use crate::error::{Classify, Error, ErrorKind};
 use crate::etcd::{self, Etcd, Members, Membership, Position};
 use crate::startup::existing::is_advertised;
 
@@ -38,18 +39,20 @@ pub struct Conversion {
 }
 
 /// Converts the data, shows that a member can start from it, and fences the directory.
-pub fn prepare(config: &Config, fence: &Fence) -> Result<Status, String> {
+pub fn prepare(config: &Config, fence: &Fence) -> Result<Status, Error> {
     let shown = config.data_dir.display();
     tracing::info!("converting the data of etcd in {shown}");
     let prepared = || {
-        fence.remove_converted().map_err(|error| format!("cannot write to {shown}: {error}"))?;
+        fence
+            .remove_converted()
+            .map_err(|error| ErrorKind::Startup.wrap(format!("cannot write to {shown}"), error))?;
         let rehearsal = Rehearsal::new(config)?;
         let status = Conversion::read(config)?.write(fence)?;
         let owner = status.identity().member;
         let (real, scratch) = (fence.converted(owner), rehearsal.fence().converted(owner));
         let linked =
             fs::hard_link(&real, &scratch).or_else(|_| fs::copy(&real, &scratch).map(drop));
-        linked.map_err(|error| format!("cannot copy {}: {error}", real.display()))?;
+        linked.map_err(|error| Error::file("copy", &real, error))?;
         rehearsal.run(&status)?;
         fence.raise().map(|()| status)
     };
@@ -62,49 +65,55 @@ pub fn prepare(config: &Config, fence: &Fence) -> Result<Status, String> {
 
 impl Source {
     /// Reads the data directory, and changes nothing.
-    pub fn read(config: &Config) -> Result<Self, String> {
+    pub fn read(config: &Config) -> Result<Self, Error> {
         let Position { owner, last, committed, members, .. } =
-            Position::read(&config.data_dir, config.wal_dir.as_deref())?;
+            Position::read(&config.data_dir, config.wal_dir.as_deref())
+                .or_kind(ErrorKind::Startup)?;
         let status = describe(owner, last, &members);
         check_members(config, &status.log)?;
         Ok(Self { status, committed })
     }
 
     /// Rejects a WAL that has lost entries which the database has applied.
-    pub fn check_wal(&self, config: &Config) -> Result<(), String> {
+    pub fn check_wal(&self, config: &Config) -> Result<(), Error> {
         let (Log { term, index, .. }, applied) = (&self.status.log, self.committed);
         if self.status.log.reaches(applied) {
             return Ok(());
         }
-        Err(format!(
+        Err(ErrorKind::Startup.with(format!(
             "the WAL in {} is older than the database: it ends at entry {index}@{term}, but the \
              database has applied entry {applied}; set --wal-dir to the directory that etcd used, \
              or restart etcd and stop it when it has caught up",
             etcd::wal_of(&config.data_dir, config.wal_dir.as_deref()).display()
-        ))
+        )))
     }
 }
 
 impl Conversion {
     /// Reads the data directory, and changes nothing.
-    pub fn read(config: &Config) -> Result<Self, String> {
+    pub fn read(config: &Config) -> Result<Self, Error> {
         let Etcd { mut store, last, owner, members, has_v2_keys } =
-            etcd::read_unlocked(&config.data_dir, config.wal_dir.as_deref(), config.election)?;
-        let members = members?;
-        let owner = owner.filter(|_| last.term > Term(0)).ok_or("etcd's WAL has no entries")?;
+            etcd::read_unlocked(&config.data_dir, config.wal_dir.as_deref(), config.election)
+                .or_kind(ErrorKind::Startup)?;
+        let members = members.or_kind(ErrorKind::Startup)?;
+        let owner = owner
+            .filter(|_| last.term > Term(0))
+            .ok_or("etcd's WAL has no entries")
+            .or_kind(ErrorKind::Startup)?;
         let status = describe(owner, last, &members);
         check_v2(config, has_v2_keys)?;
         // A restored directory has no serving cluster that an alarm could stop.
         check_space(config, &store, !status.log.is_restored())?;
         if status.log.base().index <= store.applied().index {
-            return Err("etcd's WAL does not belong to its database: check --wal-dir".to_owned());
+            return Err(ErrorKind::Startup
+                .with("etcd's WAL does not belong to its database: check --wal-dir"));
         }
         store.continue_at(status.log.base(), listed(&members.current).collect());
         Ok(Self { store, status })
     }
 
     /// Writes the converted data durably.
-    pub fn write(mut self, fence: &Fence) -> Result<Status, String> {
+    pub fn write(mut self, fence: &Fence) -> Result<Status, Error> {
         let identity = self.status.identity();
         let mut file = DataFile::create(fence.converted(identity.member))?;
         let mut capture = self.store.capture(identity.cluster);
@@ -154,34 +163,36 @@ fn listed(members: &Members) -> impl Iterator<Item = Member> {
     })
 }
 
-fn check_members(config: &Config, log: &Log) -> Result<(), String> {
+fn check_members(config: &Config, log: &Log) -> Result<(), Error> {
     for peer in log.members.iter().filter(|member| member.id != log.owner) {
         let id = NodeId(peer.id);
         for url in &peer.peer_ur_ls {
-            url.parse::<Url>().map_err(|error| format!("peer URL of member {id}: {error}"))?;
+            url.parse::<Url>().map_err(|error| {
+                ErrorKind::Startup.wrap(format!("peer URL of member {id}"), error)
+            })?;
         }
         if is_advertised(config, peer) {
-            return Err(format!(
+            return Err(ErrorKind::Startup.with(format!(
                 "the data belongs to member {}, but --initial-advertise-peer-urls to member {id}",
                 NodeId(log.owner)
-            ));
+            )));
         }
         if config.force_new_cluster {
-            return Err("--force-new-cluster cannot remove members during a migration: run etcd \
-                        with that flag first"
-                .to_owned());
+            return Err(ErrorKind::Startup.with(
+                "--force-new-cluster cannot remove members during a migration: run etcd \
+                        with that flag first",
+            ));
         }
     }
     Ok(())
 }
 
-fn check_v2(config: &Config, has_keys: bool) -> Result<(), String> {
+fn check_v2(config: &Config, has_keys: bool) -> Result<(), Error> {
     if has_keys && config.v2 {
-        return Err(
+        return Err(ErrorKind::Startup.with(
             "clients have written v2 keys, which are not migrated: export them, and migrate \
-                    without --enable-v2"
-                .to_owned(),
-        );
+                    without --enable-v2",
+        ));
     }
     if has_keys {
         tracing::warn!("clients have written v2 keys, which are not migrated");
@@ -191,7 +202,7 @@ fn check_v2(config: &Config, has_keys: bool) -> Result<(), String> {
 
 /// A member stores its own converted data, that of the chosen log, and then its backend. If that
 /// leaves a disk below its reserve, the first write raises the NOSPACE alarm.
-fn check_space(config: &Config, store: &Store, keeps_reserve: bool) -> Result<(), String> {
+fn check_space(config: &Config, store: &Store, keeps_reserve: bool) -> Result<(), Error> {
     let size = store.size_in_use();
     let wal = etcd::wal_of(&config.data_dir, config.wal_dir.as_deref());
     let data = 2 * size + room_for_tables(size) + (32 << 20);
@@ -200,12 +211,12 @@ fn check_space(config: &Config, store: &Store, keeps_reserve: bool) -> Result<()
         let reserve = disk.reserve();
         let needed = needed + if keeps_reserve { reserve } else { 0 };
         if disk.free < needed {
-            return Err(format!(
+            return Err(ErrorKind::Startup.with(format!(
                 "it needs {} MiB of free disk space in {}, which has {} MiB",
                 needed >> 20,
                 directory.display(),
                 disk.free >> 20
-            ));
+            )));
         }
     }
     Ok(())

@@ -1,11 +1,13 @@
 //! Writes converted data under a temporary name, so that a file with the final name is complete.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use quorate_common::fs::sync_directory;
+
+use crate::error::Error;
 
 /// A file that is being written. Dropping it deletes what is incomplete.
 pub struct DataFile {
@@ -16,16 +18,17 @@ pub struct DataFile {
 }
 
 impl DataFile {
-    pub fn create(path: PathBuf) -> Result<Self, String> {
+    pub fn create(path: PathBuf) -> Result<Self, Error> {
         let mut options = OpenOptions::new();
         let file = options.write(true).create(true).truncate(true).mode(0o600).open(draft(&path));
-        Ok(Self { file: file.map_err(|error| failed(&path, &error))?, path, size: 0, checksum: 0 })
+        let file = file.map_err(|error| Error::file("write", &path, error))?;
+        Ok(Self { file, path, size: 0, checksum: 0 })
     }
 
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.size += bytes.len() as u64;
         self.checksum = crc32c::crc32c_append(self.checksum, bytes);
-        self.file.write_all(bytes).map_err(|error| failed(&self.path, &error))
+        self.file.write_all(bytes).map_err(|error| Error::file("write", &self.path, error))
     }
 
     /// The size and CRC-32C of the bytes so far.
@@ -34,11 +37,11 @@ impl DataFile {
     }
 
     /// Makes the file durable under its final name.
-    pub fn finish(self) -> Result<(), String> {
+    pub fn finish(self) -> Result<(), Error> {
         (self.file.sync_all())
             .and_then(|()| fs::rename(draft(&self.path), &self.path))
             .and_then(|()| self.path.parent().map_or(Ok(()), sync_directory))
-            .map_err(|error| failed(&self.path, &error))
+            .map_err(|error| Error::file("write", &self.path, error))
     }
 }
 
@@ -51,8 +54,4 @@ impl Drop for DataFile {
 
 fn draft(path: &Path) -> PathBuf {
     path.with_extension("part")
-}
-
-fn failed(path: &Path, error: &io::Error) -> String {
-    format!("cannot write {}: {error}", path.display())
 }

@@ -16,6 +16,7 @@ use super::report::describe;
 use super::unfence::is_freshly_restored;
 use crate::config::Config;
 use crate::datadir::fence::Fence;
+use crate::error::{Classify, Error, ErrorKind};
 use crate::etcd;
 use crate::startup::announce;
 use crate::startup::security::Security;
@@ -24,18 +25,19 @@ use crate::startup::security::Security;
 const ATTEMPTS: usize = 3;
 
 /// Returns the report, or the first obstacle.
-pub async fn check(config: &Config) -> Result<String, String> {
+pub async fn check(config: &Config) -> Result<String, Error> {
     announce::configuration(config);
     let security = Security::read(config)?;
     let root = &config.data_dir;
-    if !etcd::is_here(root)? {
-        return Err(format!("{} does not contain the data of an etcd member", root.display()));
+    if !etcd::is_here(root).or_kind(ErrorKind::Storage)? {
+        return Err(ErrorKind::Startup
+            .with(format!("{} does not contain the data of an etcd member", root.display())));
     }
     let fence = Fence::of(root);
     if !fence.exists() || !is_freshly_restored(root, config.wal_dir.as_deref()) {
         super::unfinished(config, &fence, true)?;
     }
-    descriptors::raise().and_then(|_| descriptors::check())?;
+    descriptors::raise().and_then(|_| descriptors::check()).or_kind(ErrorKind::System)?;
     check_addresses(config)?;
     let read = || Source::read(config)?.check_wal(config).and_then(|()| Conversion::read(config));
     let conversion = (1..ATTEMPTS).fold(read(), |result, _| result.or_else(|_| read()))?;
@@ -66,15 +68,16 @@ pub async fn check(config: &Config) -> Result<String, String> {
 }
 
 /// etcd holds the ports, so this binds a free port of each address.
-fn check_addresses(config: &Config) -> Result<(), String> {
+fn check_addresses(config: &Config) -> Result<(), Error> {
     for url in config.listen_client.iter().chain(&config.listen_peer).chain(&config.listen_metrics)
     {
-        if let Place::Address(mut address) = url.listen_place()?
+        if let Place::Address(mut address) = url.listen_place().or_kind(ErrorKind::Listen)?
             && !address.ip().is_unspecified()
         {
             address.set_port(0);
-            TcpListener::bind(address)
-                .map_err(|error| format!("cannot listen on {url}: {error}"))?;
+            TcpListener::bind(address).map_err(|error| {
+                ErrorKind::Listen.wrap(format!("cannot listen on {url}"), error)
+            })?;
         }
     }
     Ok(())

@@ -28,10 +28,10 @@ use tonic::codegen::BoxFuture;
 
 use super::data_file::DataFile;
 use crate::datadir::fence::Fence;
+use crate::error::Cause;
+use crate::peer::error::RequestError;
 use crate::peer::handshake::Greeting;
-use crate::peer::migration_request::{
-    self, PATH, RUNS_ETCD, TIMEOUT, downloaded_member, timed_out,
-};
+use crate::peer::migration_request::{self, PATH, TIMEOUT, downloaded_member, timed_out};
 
 const READ_BYTES: u64 = 1 << 20;
 const OTHER_HISTORY: &str = "only one of the two has a freshly restored directory; restore all \
@@ -77,12 +77,12 @@ impl Exchange {
     /// Requests the status of `peer`, at the first of its URLs that responds.
     pub async fn contact(&self, peer: NodeId) {
         let expected = Identity { member: peer, ..self.own };
-        let mut response = Err("it has no valid peer URL".to_owned());
+        let mut response = Err(RequestError::Failed("it has no valid peer URL".to_owned()));
         for url in self.urls(peer) {
             response =
                 migration_request::exchange((&url, &self.dialer), expected, &self.status()).await;
             // While etcd runs at one of its URLs, a process at another is a copy.
-            if response.as_ref().err().is_none_or(|error| error == RUNS_ETCD) {
+            if response.as_ref().err().is_none_or(|error| *error == RequestError::RunsEtcd) {
                 break;
             }
         }
@@ -91,7 +91,7 @@ impl Exchange {
                 self.errors.lock().insert(peer, OTHER_HISTORY.to_owned())
             }
             Ok(_) => self.errors.lock().remove(&peer),
-            Err(error) => self.errors.lock().insert(peer, error.clone()),
+            Err(error) => self.errors.lock().insert(peer, error.to_string()),
         };
         self.participant.lock().on_response(peer, response.ok());
         self.received.notify_one();
@@ -109,20 +109,20 @@ impl Exchange {
         Err(last)
     }
 
-    async fn download_from(&self, url: &Url, log: &Log) -> Result<(), String> {
+    async fn download_from(&self, url: &Url, log: &Log) -> Result<(), Cause> {
         let (peer, owner) = ((url, &self.dialer), NodeId(log.owner));
         let mut body = migration_request::download(peer, &self.status(), owner).await?;
         let mut file = DataFile::create(self.fence.converted(owner))?;
         while file.digest().0 <= log.size
             && let Some(frame) = timeout(TIMEOUT, body.frame()).await.map_err(|_| timed_out())?
         {
-            let bytes = frame.map_err(|error| error.to_string())?.into_data().unwrap_or_default();
+            let bytes = frame?.into_data().unwrap_or_default();
             block_in_place(|| file.write(&bytes))?;
         }
         if file.digest() != (log.size, log.checksum) {
-            return Err("the data does not match its checksum".to_owned());
+            return Err("the data does not match its checksum".into());
         }
-        block_in_place(|| file.finish())
+        Ok(block_in_place(|| file.finish())?)
     }
 
     fn urls(&self, peer: NodeId) -> Vec<Url> {

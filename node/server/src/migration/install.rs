@@ -17,16 +17,17 @@ use super::archive::Archive;
 use crate::config::Config;
 use crate::datadir::fence::Fence;
 use crate::disk::Disk;
+use crate::error::{Error, ErrorKind};
 use crate::etcd::wal_of;
 use crate::member::threads::fresh;
 use crate::startup::load::LAYOUT;
 
 /// Installs the decision in `status`, and records that the migration is complete.
-pub fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), String> {
+pub fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), Error> {
     let (root, snap, store) =
         (&config.data_dir, fence.snap(), config.data_dir.join("member/store"));
     let wal = wal_of(root, config.wal_dir.as_deref());
-    let failed = |error: io::Error| format!("cannot migrate {}: {error}", root.display());
+    let failed = |error: io::Error| Error::file("migrate", root, error);
     let chosen = status.decision().expect("the agreement has decided");
     let Log { term, index, owner, .. } = *chosen;
     tracing::info!(term, index, "continuing from the etcd log of member {}", NodeId(owner));
@@ -64,8 +65,7 @@ pub fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), Str
     }
     execute(&root.join("member"), &new_roster)?;
     // It marks the directory as Quorate's, even if member/wal has segments from before --wal-dir.
-    make_directory(&store)
-        .map_err(|error| format!("cannot create {}: {error}", store.display()))?;
+    make_directory(&store).map_err(|error| Error::file("create", &store, error))?;
     status.set_stage(Stage::Complete);
     fence.write(&status)?;
     let [snap, wal] = archive.etcd();
@@ -74,7 +74,10 @@ pub fn run(config: &Config, fence: &Fence, mut status: Status) -> Result<(), Str
     Ok(())
 }
 
-fn execute(directory: &Path, operations: &[FileOp]) -> Result<(), String> {
+fn execute(directory: &Path, operations: &[FileOp]) -> Result<(), Error> {
     let mut disk = Disk::new(directory);
-    operations.iter().try_for_each(|op| disk.execute(op)).map_err(|error| error.to_string())
+    operations
+        .iter()
+        .try_for_each(|op| disk.execute(op))
+        .map_err(|error| ErrorKind::Storage.with_cause(error))
 }

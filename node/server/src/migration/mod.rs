@@ -49,7 +49,7 @@ pub struct Migration {
 }
 
 /// The participant, and what blocks its conversion if that is already known.
-type Start = (Participant, Option<String>);
+type Start = (Participant, Option<Error>);
 
 impl Migration {
     /// Locks and inspects the directory. Returns `None` if there is nothing to migrate.
@@ -79,13 +79,13 @@ impl Migration {
         let agreed = agree::run(doors, supervisor, participant, obstacle, on_wait);
         let Some(decided) = agreed.or_kind(ErrorKind::Startup)? else { return Ok(false) };
         rehearsal::remove_scratch(&config.data_dir, config.wal_dir.as_deref());
-        install::run(config, &self.fence, decided).or_kind(ErrorKind::Storage)?;
+        install::run(config, &self.fence, decided)?;
         Ok(true)
     }
 }
 
 /// Returns `None` if the flags do not ask for a migration. The normal startup then rejects etcd's data.
-fn inspect(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Start>, String> {
+fn inspect(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Start>, Error> {
     let (root, wal) = (&config.data_dir, config.wal_dir.as_deref());
     // The operator has replaced member/, and left the fence.
     if fence.is_own() && is_freshly_restored(root, wal) {
@@ -101,61 +101,65 @@ fn inspect(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Star
         if !fence.exists() {
             return Ok(None);
         }
-        return Err(format!(
+        return Err(ErrorKind::Startup.with(format!(
             "{0} is fenced for a migration from etcd: start with --migrate-from-etcd to continue, \
              or run `quorate utl unfence --data-dir {0}` to return to etcd",
             root.display()
-        ));
+        )));
     }
-    let source = Source::read(config).map_err(|why| report::unreadable(config, &why))?;
+    let source = Source::read(config)
+        .map_err(|error| error.map_message(|why| report::unreadable(config, &why)))?;
     let obstacle = source.check_wal(config).err();
     Ok(Some((Participant::new(source.status, source.committed), obstacle)))
 }
 
 /// The status from which a startup resumes, if any. `has_etcd`: whether `member/` is etcd's.
-fn unfinished(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Status>, String> {
+fn unfinished(config: &Config, fence: &Fence, has_etcd: bool) -> Result<Option<Status>, Error> {
     let shown = config.data_dir.display();
     if fence.is_returning() {
-        return Err(format!(
+        return Err(ErrorKind::Startup.with(format!(
             "the return of {shown} to etcd was interrupted: repeat `quorate utl unfence --force`"
-        ));
+        )));
     }
     let wal = Disk::new(&etcd::wal_of(&config.data_dir, config.wal_dir.as_deref()));
     match fence.read()? {
         Some(status) if status.stage() < Stage::Complete => Ok(Some(status)),
-        status if has_etcd && (status.is_some() || wal::owner(&wal).is_some()) => Err(format!(
-            "{shown} has already migrated, so the etcd files in it are stale; nothing was changed. \
-             Put this member's Quorate files back, or replace the member. To return the whole \
-             cluster to these files, move Quorate's WAL out of {}, and lift any fence with `quorate \
-             utl unfence --force`",
-            wal.directory().display()
-        )),
+        status if has_etcd && (status.is_some() || wal::owner(&wal).is_some()) => {
+            Err(ErrorKind::Startup.with(format!(
+                "{shown} has already migrated, so the etcd files in it are stale; nothing was \
+                 changed. Put this member's Quorate files back, or replace the member. To return \
+                 the whole cluster to these files, move Quorate's WAL out of {}, and lift any \
+                 fence with `quorate utl unfence --force`",
+                wal.directory().display()
+            )))
+        }
         Some(_) | None => Ok(None),
     }
 }
 
-fn resume(config: &Config, fence: &Fence, status: Status) -> Result<Participant, String> {
+fn resume(config: &Config, fence: &Fence, status: Status) -> Result<Participant, Error> {
     if status.stage() == Stage::Decided {
         // etcd's files were compared with the decision, and may have moved since.
         return Ok(Participant::resume(status, LogId::default()));
     }
     check_held(fence, &status)?;
-    let position = Position::read(&config.data_dir, config.wal_dir.as_deref())?;
+    let position =
+        Position::read(&config.data_dir, config.wal_dir.as_deref()).or_kind(ErrorKind::Startup)?;
     Ok(Participant::resume(status, position.committed))
 }
 
 /// A member that has lost data which it offered or accepted must not count toward a quorum (MG3).
-fn check_held(fence: &Fence, status: &Status) -> Result<(), String> {
+fn check_held(fence: &Fence, status: &Status) -> Result<(), Error> {
     for log in status.choice.iter().chain([&status.log]) {
         let path = fence.converted(NodeId(log.owner));
         if path.metadata().map(|file| file.len()).ok() != Some(log.size) {
-            return Err(format!(
+            return Err(ErrorKind::Startup.with(format!(
                 "{} is missing or truncated, and the migration from etcd relies on it: put it back, \
                  or let the other members finish and then replace this one, with an empty data \
                  directory. If they are not a \
                  quorum, stop them all, and return each to etcd with `quorate utl unfence --force`",
                 path.display()
-            ));
+            )));
         }
     }
     Ok(())

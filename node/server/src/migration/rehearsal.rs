@@ -21,6 +21,7 @@ use crate::auth::Authenticator;
 use crate::config::Config;
 use crate::datadir::DataDir;
 use crate::datadir::fence::Fence;
+use crate::error::{Error, ErrorKind};
 use crate::etcd::wal_of;
 use crate::startup::existing::Joining;
 use crate::startup::load::load_scratch;
@@ -38,10 +39,10 @@ pub struct Rehearsal<'a> {
 }
 
 impl<'a> Rehearsal<'a> {
-    pub fn new(real: &'a Config) -> Result<Self, String> {
+    pub fn new(real: &'a Config) -> Result<Self, Error> {
         let (root, wal) = (&real.data_dir, wal_of(&real.data_dir, real.wal_dir.as_deref()));
         check_permissions(root, &wal)?;
-        let failed = |error: io::Error| format!("cannot write to {}: {error}", root.display());
+        let failed = |error: io::Error| Error::file("write to", root, error);
         let lock = File::open(root.join("member/snap")).map_err(failed)?;
         lock.lock().map_err(failed)?;
         remove_scratch(root, Some(&wal));
@@ -66,8 +67,8 @@ impl<'a> Rehearsal<'a> {
     }
 
     /// Starts as if this member's log had been chosen.
-    pub fn run(self, status: &Status) -> Result<(), String> {
-        with_default(NoSubscriber::new(), || self.start(status)).map_err(|why| {
+    pub fn run(self, status: &Status) -> Result<(), Error> {
+        let explain = |why: String| {
             let paths = |config: &Config| {
                 [wal_of(&config.data_dir, config.wal_dir.as_deref()), config.data_dir.clone()]
                     .map(|path| path.display().to_string())
@@ -78,16 +79,17 @@ impl<'a> Rehearsal<'a> {
                 "Quorate would not start from the converted data: {why}; check the disk, and move \
                  away any file there that etcd did not create"
             )
-        })
+        };
+        with_default(NoSubscriber::new(), || self.start(status))
+            .map_err(|error| error.map_message(explain))
     }
 
-    fn start(&self, status: &Status) -> Result<(), String> {
+    fn start(&self, status: &Status) -> Result<(), Error> {
         let (config, fence, choice) = (&self.scratch, self.fence(), Some(status.log.clone()));
         let decided = Status { stage: Stage::Decided.into(), choice, ..status.clone() };
         fence.raise()?;
         install::run(config, &fence, decided)?;
-        let data = DataDir::open(&config.data_dir, config.wal_dir.as_deref());
-        let data = data.map_err(|error| error.to_string())?;
+        let data = DataDir::open(&config.data_dir, config.wal_dir.as_deref())?;
         let state = load_scratch(config, &data, &NoPeers)?;
         let urls = state.started.members.iter().flat_map(|member| &member.peer_ur_ls);
         Security::read(config)?.complete(config, data.root(), urls)?;
@@ -116,8 +118,8 @@ impl Drop for Rehearsal<'_> {
 struct NoPeers;
 
 impl Others for NoPeers {
-    fn find(&self, _: Option<Identity>, _: &'static str) -> Result<Joining, String> {
-        Err("it would need a snapshot from a peer".to_owned())
+    fn find(&self, _: Option<Identity>, _: &'static str) -> Result<Joining, Error> {
+        Err(ErrorKind::Startup.with("it would need a snapshot from a peer"))
     }
 }
 
@@ -134,13 +136,13 @@ pub fn remove_scratch(root: &Path, wal: Option<&Path>) {
 }
 
 /// A stand-in does not have the permissions of its original.
-fn check_permissions(root: &Path, wal: &Path) -> Result<(), String> {
+fn check_permissions(root: &Path, wal: &Path) -> Result<(), Error> {
     let own = ["member", "member/snap", "member/lock"].map(|part| root.join(part));
     let paths = [root.to_owned(), wal.to_owned(), Fence::of(root).path()].into_iter().chain(own);
     let mut paths = paths.chain(Archive::of(root, Some(wal)).etcd()).filter(|path| path.exists());
     paths.try_for_each(|path| {
         let writable = access(&path, Access::WRITE_OK);
-        writable.map_err(|error| format!("cannot write to {}: {error}", path.display()))
+        writable.map_err(|error| Error::file("write to", &path, error.into()))
     })
 }
 

@@ -28,11 +28,6 @@ pub enum Unfenced {
     RolledBack([PathBuf; 2]),
 }
 
-/// [`unfence_with`] the default WAL directory, and without force.
-pub fn unfence(root: &Path) -> Result<(), String> {
-    unfence_with(root, None, false).map(drop)
-}
-
 /// Lifts the fence if no peer can rely on the log in this directory, or with `force`.
 pub fn unfence_with(root: &Path, wal: Option<&Path>, force: bool) -> Result<Unfenced, String> {
     let (fence, archive) = (Fence::of(root), Archive::of(root, wal));
@@ -69,7 +64,7 @@ pub fn unfence_with(root: &Path, wal: Option<&Path>, force: bool) -> Result<Unfe
         }
     };
     remove_scratch(root, wal);
-    fence.remove().map(|()| unfenced)
+    fence.remove().map(|()| unfenced).map_err(|error| error.to_string())
 }
 
 /// Whether etcd's tools have restored `member/`, and neither etcd nor a migration has run on it.
@@ -125,7 +120,7 @@ fn roll_back(
         let earlier = earlier.display();
         return Err(format!("{earlier} is left from an earlier return to etcd: move or delete it"));
     }
-    fence.begin_return()?;
+    fence.begin_return().map_err(|error| error.to_string())?;
     archive.restore().map_err(|error| format!("cannot return {shown} to etcd: {error}"))?;
     Ok(if is_archived { Unfenced::RolledBack(archive.quorate()) } else { Unfenced::Forced })
 }

@@ -16,6 +16,7 @@ use quorate_core::startup::Start;
 use quorate_core::types::NodeId;
 use tokio::task::AbortHandle;
 
+use super::error::RequestError;
 use super::handshake::{self, Greeting, PATH};
 use super::{deferral, directory_headers, identity_check, release_headers};
 use crate::datadir::identity::DirectoryIdentity;
@@ -123,8 +124,14 @@ pub fn request(
 
 /// The refusal in a response, as text.
 pub async fn refusal(response: Response<Incoming>) -> String {
+    read_error(response).await.to_string()
+}
+
+/// Reads the status and the reason from an error response.
+pub async fn read_error(response: Response<Incoming>) -> RequestError {
     let status = response.status();
     let body = Limited::new(response.into_body(), REASON).collect().await;
     let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
-    handshake::Refusal { status, text: text.unwrap_or_default(), directory: None }.to_string()
+    let text = text.unwrap_or_default();
+    RequestError::Rejected(handshake::Refusal { status, text, directory: None })
 }

@@ -21,7 +21,8 @@ use quorate_core::types::NodeId;
 use tokio::time::timeout;
 use tonic::body::Body;
 
-use super::dial::{refusal, request};
+use super::dial::{read_error, request};
+use super::error::RequestError;
 use super::handshake::{Greeting, Refusal};
 use super::{deferral, directory_headers, release_headers};
 use crate::datadir::identity::DirectoryIdentity;
@@ -83,8 +84,8 @@ pub async fn send(
     (urls, dialer): (&[String], &Dialer),
     peer: NodeId,
     directory: &DirectoryIdentity,
-) -> Result<startup::JoinReply, String> {
-    let mut trouble = "the member has no peer URL".to_owned();
+) -> Result<startup::JoinReply, RequestError> {
+    let mut trouble = RequestError::Failed("the member has no peer URL".to_owned());
     for url in urls {
         let url = url.parse()?;
         let answered = async {
@@ -98,7 +99,7 @@ pub async fn send(
                 if !matches!(met, Some(Err(_))) {
                     return Ok(answer);
                 }
-                trouble = "the peer's data directory has changed".to_owned();
+                trouble = RequestError::Failed("the peer's data directory has changed".to_owned());
             }
             Err(error) => trouble = error,
         }
@@ -110,7 +111,7 @@ async fn send_to(
     (stream, url): (Stream, &Url),
     peer: NodeId,
     directory: &DirectoryIdentity,
-) -> Result<(startup::JoinReply, Option<Introduction>), String> {
+) -> Result<(startup::JoinReply, Option<Introduction>), RequestError> {
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection);
@@ -127,7 +128,7 @@ async fn send_to(
             (None, _) if status == StatusCode::NOT_FOUND => {
                 Ok((startup::JoinReply::CannotTell, None))
             }
-            (None, _) => Err(refusal(response).await),
+            (None, _) => Err(read_error(response).await),
         };
     connection.abort();
     answered

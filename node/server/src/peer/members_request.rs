@@ -27,7 +27,8 @@ use quorate_core::version::{ClusterVersion, Release};
 use tokio::time::timeout;
 use tonic::body::Body;
 
-use super::dial::refusal;
+use super::dial::read_error;
+use super::error::RequestError;
 use super::handshake::number;
 use crate::member::Member;
 
@@ -68,13 +69,19 @@ pub fn answer(member: &Member) -> Response<Body> {
 }
 
 /// Asks the member at a URL.
-pub async fn send(url: &Url, dialer: &Dialer) -> Result<(RunningCluster, ClusterVersion), String> {
+pub async fn send(
+    url: &Url,
+    dialer: &Dialer,
+) -> Result<(RunningCluster, ClusterVersion), RequestError> {
     let stream = dialer.open(url).await?;
     let answered = timeout(TIMEOUT, send_to(stream, url)).await;
     answered.map_err(|_| format!("no response within {TIMEOUT:?}"))?
 }
 
-async fn send_to(stream: Stream, url: &Url) -> Result<(RunningCluster, ClusterVersion), String> {
+async fn send_to(
+    stream: Stream,
+    url: &Url,
+) -> Result<(RunningCluster, ClusterVersion), RequestError> {
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| describe(&error))?;
     let connection = tokio::spawn(connection);
@@ -83,7 +90,7 @@ async fn send_to(stream: Stream, url: &Url) -> Result<(RunningCluster, ClusterVe
     let response = sender.send_request(question).await.map_err(|error| describe(&error))?;
     let id = number(response.headers(), &CLUSTER).map(ClusterId);
     let Some(id) = id.filter(|_| response.status() == StatusCode::OK) else {
-        return Err(refusal(response).await);
+        return Err(read_error(response).await);
     };
     let version = response.headers().get(VERSION).and_then(|value| value.to_str().ok());
     let release = version.and_then(Release::parse).unwrap_or(Release::FIRST);

@@ -22,15 +22,14 @@ use quorate_core::wal::Identity;
 use tokio::time::timeout;
 use tonic::body::Body;
 
-use super::dial::refusal;
+use super::dial::read_error;
+use super::error::RequestError;
 use super::http_request::send;
 
 /// The path of an exchange.
 pub const PATH: &str = "/quorate/migration";
 /// How long a peer may take for a response, or for the next part of one.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
-/// The error for a peer that has not been replaced.
-pub const RUNS_ETCD: &str = "it runs etcd";
 const MAX_STATUS_BYTES: usize = 256 << 10;
 const NO_MIGRATION: &str = "it runs Quorate, and no migration is in progress there; restore it from \
      the same backup, or replace the member that has etcd's files";
@@ -40,11 +39,11 @@ pub async fn exchange(
     peer: (&Url, &Dialer),
     expected: Identity,
     own: &Status,
-) -> Result<Status, String> {
+) -> Result<Status, RequestError> {
     let status = read_status(post(peer, PATH, own).await?).await?;
     let Identity { cluster, member } = status.identity();
     if status.identity() != expected {
-        return Err(format!("it is member {member} of cluster {cluster}"));
+        return Err(format!("it is member {member} of cluster {cluster}").into());
     }
     Ok(status)
 }
@@ -54,7 +53,7 @@ pub async fn download(
     peer: (&Url, &Dialer),
     own: &Status,
     owner: NodeId,
-) -> Result<Incoming, String> {
+) -> Result<Incoming, RequestError> {
     post(peer, &format!("{PATH}/{owner}"), own).await
 }
 
@@ -83,13 +82,13 @@ pub fn timed_out() -> String {
     format!("no response within {TIMEOUT:?}")
 }
 
-async fn post(peer: (&Url, &Dialer), path: &str, own: &Status) -> Result<Incoming, String> {
+async fn post(peer: (&Url, &Dialer), path: &str, own: &Status) -> Result<Incoming, RequestError> {
     let request = async {
         let response = send(peer, Method::POST, path, Bytes::from(own.encode_to_vec())).await?;
         match response.status() {
             StatusCode::OK => Ok(response.into_body()),
-            StatusCode::NOT_FOUND => Err(RUNS_ETCD.to_owned()),
-            _ => Err(refusal(response).await),
+            StatusCode::NOT_FOUND => Err(RequestError::RunsEtcd),
+            _ => Err(read_error(response).await),
         }
     };
     timeout(TIMEOUT, request).await.map_err(|_| timed_out())?

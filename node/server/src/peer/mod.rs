@@ -29,6 +29,7 @@ mod connections;
 mod deferral;
 pub mod dial;
 mod directory_headers;
+pub mod error;
 mod evidence_header;
 pub mod handshake;
 pub mod hash_request;

@@ -77,11 +77,11 @@ pub fn run(
             clients: supervisor.runtime("clients", config.workers)?,
             members: supervisor.runtime("members", 1)?,
         });
-        let ports = Ports::bind(&config, runtimes, peer_listener).or_kind(ErrorKind::Listen)?;
+        let ports = Ports::bind(&config, runtimes, peer_listener)?;
         if supervisor.hooks.is_none() {
             ports.assign_free_ports(&mut config);
         }
-        let security = Security::read(&config).or_kind(ErrorKind::Tls)?;
+        let security = Security::read(&config)?;
         let start_timeout =
             supervisor.hooks.map(|_| StartTimeout::extend_while_loading(&runtimes.clients));
         let report_addresses = || _ = opened.send(ports.addresses(&config));
@@ -125,9 +125,8 @@ fn serve(
     let others = state.started.members.iter().filter(|member| NodeId(member.id) != own);
     let others: Vec<_> =
         others.map(|member| (NodeId(member.id), member.peer_ur_ls.clone())).collect();
-    let security = security
-        .complete(config, data.root(), others.iter().flat_map(|(_, urls)| urls.iter()))
-        .or_kind(ErrorKind::Tls)?;
+    let security =
+        security.complete(config, data.root(), others.iter().flat_map(|(_, urls)| urls.iter()))?;
     let dialer = Dialer { tls: security.to_members.clone(), source: config.peer_source };
     let peers = Arc::new(Peers::new(others, dialer));
     let voters = state.started.voters.clone().map(|voters| {
@@ -141,8 +140,7 @@ fn serve(
         voters
     });
     let (answers, wakeup) = AnswerQueue::new()
-        .map_err(|error| format!("cannot create a pipe: {error}"))
-        .or_kind(ErrorKind::System)?;
+        .map_err(|error| ErrorKind::System.wrap("cannot create a pipe", error))?;
     supervisor.advance(Phase::Running);
     let (member, threads) =
         Threads::start(config, state, data.snap(), &peers, answers).or_kind(ErrorKind::Startup)?;
@@ -238,7 +236,7 @@ async fn serve_ports(
     let ended = tokio::select! {
         () = supervisor.reached(Phase::Stopping) => Ok(()),
         () = member.releases.too_early() => {
-            startup::load::check_release(&member.store()).or_kind(ErrorKind::Version)
+            startup::load::check_release(&member.store())
         }
         () = member.removed() => {
             let id = member.identity.member;

@@ -27,6 +27,7 @@ use tokio::time::{sleep, timeout};
 use crate::config::{Config, texts};
 use crate::datadir::rejection::{Advice, WITHOUT_QUORUM};
 use crate::diagnostics::waiting::Waiting;
+use crate::error::{Error, ErrorKind};
 use crate::link::Peers;
 use crate::peer::http_request::is_etcd;
 use crate::peer::members_request;
@@ -43,22 +44,20 @@ pub async fn find(
     dialer: &Dialer,
     own: Option<Identity>,
     waiting: &Waiting,
-) -> Result<Joining, String> {
+) -> Result<Joining, Error> {
     let others = others(config);
     if others.is_empty() && own.is_some() {
-        return Err(
+        return Err(ErrorKind::Startup.with(
             "if this member has peers, list them in --initial-cluster so that it can fetch a \
-             snapshot"
-                .to_owned(),
-        );
+             snapshot",
+        ));
     }
     if others.is_empty() {
-        return Err(
+        return Err(ErrorKind::Startup.with(
             "--initial-cluster-state is existing, but --initial-cluster lists no other member; \
              set the state to new to bootstrap a cluster, or use the value that quorate ctl \
-             member add prints"
-                .to_owned(),
-        );
+             member add prints",
+        ));
     }
     let (mut search, mut trouble) = (Search::new(others.len()), Vec::new());
     // A peer that runs etcd, and whether another one runs Quorate.
@@ -69,14 +68,16 @@ pub async fn find(
                 let url = others[place];
                 match members_request::send(url, dialer).await {
                     Ok((cluster, cluster_version)) => {
-                        cluster_version.admit(version::RELEASE).map_err(|why| why.to_string())?;
+                        cluster_version
+                            .admit(version::RELEASE)
+                            .map_err(|why| ErrorKind::Startup.with(why))?;
                         if let Some(own) = cluster.identify(own, |it| is_advertised(config, it)) {
                             return Ok((own, cluster));
                         }
                         search.not_listed();
                         has_quorate = true;
                     }
-                    Err(why) if why.starts_with("404") && runs_etcd(url, dialer).await => {
+                    Err(why) if why.is_not_found() && runs_etcd(url, dialer).await => {
                         trouble.push(format!("{url}: it runs etcd"));
                         etcd = Some(url);
                     }
@@ -85,7 +86,7 @@ pub async fn find(
             }
             SearchStep::Pause(pause) => {
                 if let Some(url) = etcd.filter(|_| own.is_none() && !has_quorate) {
-                    return Err(added_to_etcd(url));
+                    return Err(ErrorKind::Startup.with(added_to_etcd(url)));
                 }
                 let trouble = std::mem::take(&mut trouble).join("; ");
                 if waiting.note(&trouble) && !trouble.is_empty() {
@@ -93,7 +94,7 @@ pub async fn find(
                 }
                 sleep(TICK * u32::try_from(pause.0).unwrap_or(u32::MAX)).await;
             }
-            SearchStep::GiveUp => return Err(no_member(config, own)),
+            SearchStep::GiveUp => return Err(ErrorKind::Startup.with(no_member(config, own))),
         }
     }
 }

@@ -8,6 +8,7 @@ use quorate_core::types::{ClusterId, LogId};
 use crate::backend::{Recovery, Storage, StorageError, clear_store, has_backend, read_snapshot};
 use crate::datadir::{DataDir, quarantine};
 use crate::disk::Disk;
+use crate::error::{Error, ErrorKind};
 
 /// The files of a data directory during startup.
 pub struct Files<'a> {
@@ -34,7 +35,7 @@ impl<'a> Files<'a> {
     }
 
     /// Executes one step of the planner.
-    pub fn execute(&mut self, operation: Operation) -> Result<(), String> {
+    pub fn execute(&mut self, operation: Operation) -> Result<(), Error> {
         let (path, snapshots) = (self.data.store(), self.data.snap());
         let written = match operation {
             Operation::Wal(op) => return self.execute(Operation::File(Area::Wal, op)),
@@ -44,7 +45,7 @@ impl<'a> Files<'a> {
                     Area::Wal => &mut self.wal,
                     Area::Snapshots => &mut self.snapshots,
                 };
-                return disk.execute(&op).map_err(|failed| failed.to_string());
+                return disk.execute(&op).map_err(|error| ErrorKind::Storage.with_cause(error));
             }
             Operation::Report(notice) => {
                 match notice.is_warning() {
@@ -67,7 +68,9 @@ impl<'a> Files<'a> {
             }
             Operation::WriteBackend(rows) => self.open_storage().write(rows),
         };
-        written.map_err(|error| write_error(self.data, &error))
+        written.map_err(|error| {
+            ErrorKind::Storage.with(write_error(self.data, &error)).caused_by(error)
+        })
     }
 
     fn open_storage(&mut self) -> &mut Storage {

@@ -16,7 +16,7 @@ use crate::datadir::identity::DirectoryIdentity;
 use crate::link::Peers;
 use crate::member::Member;
 use crate::peer::acceptor::{Acceptor, OnceJoined};
-use crate::peer::handshake::OTHER_CLUSTER;
+use crate::peer::error::RequestError;
 use crate::peer::join_request;
 
 /// How often the core is told the time.
@@ -103,7 +103,7 @@ struct JoinLog {
     /// The last warning, which is not repeated.
     warned: String,
     /// The last error of each member, which is not repeated either.
-    errors: BTreeMap<NodeId, String>,
+    errors: BTreeMap<NodeId, RequestError>,
 }
 
 impl JoinLog {
@@ -111,7 +111,7 @@ impl JoinLog {
         Self { since: Instant::now(), warned: String::new(), errors: BTreeMap::new() }
     }
 
-    fn note(&mut self, peer: NodeId, answer: Result<startup::JoinReply, String>) -> Input {
+    fn note(&mut self, peer: NodeId, answer: Result<startup::JoinReply, RequestError>) -> Input {
         match answer {
             Ok(answer) => Input::Answered(peer, answer),
             Err(error) => {
@@ -147,7 +147,11 @@ impl JoinLog {
             }
         });
         let others = others.collect::<Vec<_>>().join(", ");
-        let added = if others.contains(OTHER_CLUSTER) {
+        let is_other_cluster = newcomer.answers().any(|(peer, answer)| {
+            answer.is_none()
+                && self.errors.get(&peer).is_some_and(RequestError::is_cluster_mismatch)
+        });
+        let added = if is_other_cluster {
             "; if it was added to a running cluster, empty its --data-dir and start it with \
              --initial-cluster-state existing"
         } else {

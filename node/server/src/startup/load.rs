@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use quorate_common::version;
 use quorate_core::migration::Status;
-use quorate_core::startup::{self, ErrorKind, Incarnation, Options, Planner, StartError, Step};
+use quorate_core::startup::{self, Incarnation, Options, Planner, StartError, Step};
 use quorate_core::store::Store;
 use quorate_core::wal::{self, Layout};
 
@@ -18,6 +18,7 @@ use crate::datadir::identity::DirectoryIdentity;
 use crate::datadir::rejection::Advice;
 use crate::datadir::{CHECK_DISK, DataDir};
 use crate::diagnostics::waiting::NEEDS_STORE;
+use crate::error::{Classify, Error, ErrorKind};
 use crate::member::threads::{DurableState, fresh};
 
 /// The size of a WAL segment, which is preallocated: enough for some ten thousand small puts, and
@@ -33,7 +34,7 @@ pub fn load_or_found(
     config: &Config,
     data: &DataDir,
     cluster: &dyn Others,
-) -> Result<DurableState, String> {
+) -> Result<DurableState, Error> {
     load(config, data, cluster, explain).inspect_err(|_| data.founding().undo())
 }
 
@@ -42,13 +43,13 @@ pub fn load_scratch(
     config: &Config,
     data: &DataDir,
     cluster: &dyn Others,
-) -> Result<DurableState, String> {
+) -> Result<DurableState, Error> {
     load(config, data, cluster, |_, _, error| error.cause.clone())
 }
 
 /// Rejects a cluster whose version is later than that of this member.
-pub fn check_release(store: &Store) -> Result<(), String> {
-    store.version().admit(version::RELEASE).map_err(|why| why.to_string())
+pub fn check_release(store: &Store) -> Result<(), Error> {
+    store.version().admit(version::RELEASE).map_err(|why| ErrorKind::Version.with(why))
 }
 
 fn load(
@@ -56,20 +57,22 @@ fn load(
     data: &DataDir,
     cluster: &dyn Others,
     explain: fn(&Config, &Files<'_>, &StartError) -> String,
-) -> Result<DurableState, String> {
+) -> Result<DurableState, Error> {
     let mut planner = Planner::new(options(config), Incarnation(fresh()), fresh());
     let mut files = Files::new(data, config.space.cache_bytes);
     let started = loop {
         let step = planner.step(&mut files, |member| is_advertised(config, member));
-        match step.map_err(|error| explain(config, &files, &error))? {
+        let explained =
+            |error| ErrorKind::Startup.with(explain(config, &files, &error)).caused_by(error);
+        match step.map_err(explained)? {
             Step::Execute(operations) => {
                 let executed = operations.into_iter().try_for_each(|it| files.execute(it));
-                executed.map_err(|error| format!("{error}; {CHECK_DISK}"))?;
+                executed.map_err(|error| error.map_message(|it| format!("{it}; {CHECK_DISK}")))?;
             }
             Step::Bootstrap => {
                 let discovered = cluster.discover()?;
                 let initial = discovered.as_ref().unwrap_or(config).founders();
-                initial.check()?;
+                initial.check().or_kind(ErrorKind::Startup)?;
                 let members = initial.members();
                 planner.bootstrap(initial.identity(&members), members);
             }
@@ -87,7 +90,7 @@ fn load(
                         );
                         let failed =
                             |why| format!("{cause}; nothing was changed; {why}. {salvage}");
-                        cluster.find(own, NEEDS_STORE).map_err(failed)?
+                        cluster.find(own, NEEDS_STORE).map_err(|error| error.map_message(failed))?
                     }
                 };
                 planner.cluster_found(identity, found);
@@ -119,29 +122,29 @@ fn options(config: &Config) -> Options {
 /// Adds the recovery steps for data that cannot be put back.
 fn explain(config: &Config, files: &Files<'_>, error: &StartError) -> String {
     // Intact segments that do not belong together cannot be salvaged.
-    let is_mixed_up = error.kind == ErrorKind::StateLost
+    let is_mixed_up = error.kind == startup::ErrorKind::StateLost
         && wal::recover(&files.wal, LAYOUT).is_err_and(|damage| !damage.is_of_the_disk());
-    let is_mismatch = is_mixed_up || error.kind == ErrorKind::Mismatch;
+    let is_mismatch = is_mixed_up || error.kind == startup::ErrorKind::Mismatch;
     // A WAL that does not match may belong to a healthy member, which must not be removed.
     let owner = wal::owner(&files.wal).filter(|_| !is_mismatch);
     let advice = Advice::new(config, owner.map(|identity| identity.member));
     // The planner reports an unreadable identity file like a corrupted one.
     let identity = fs::read(files.member.directory().join(startup::FILE));
     let is_unreadable = identity.is_err_and(|error| error.kind() != io::ErrorKind::NotFound);
-    let kind = if is_unreadable { ErrorKind::Io } else { error.kind };
+    let kind = if is_unreadable { startup::ErrorKind::Io } else { error.kind };
     let alone = match kind {
-        ErrorKind::Rejected(member, rejection) => {
+        startup::ErrorKind::Rejected(member, rejection) => {
             Advice::new(config, Some(member)).exit(rejection, None)
         }
-        ErrorKind::Io => {
+        startup::ErrorKind::Io => {
             let steps = with_peers(config, files, &advice, &advice.salvage());
             return format!(
                 "{error}; {CHECK_DISK}. The following applies only to a failed disk. {steps}"
             );
         }
-        ErrorKind::StateLost if is_mixed_up => advice.save_backend(),
-        ErrorKind::StateLost | ErrorKind::BackendCorrupt => advice.salvage(),
-        ErrorKind::Mismatch if !error.is_wrong_member => advice.save_backend(),
+        startup::ErrorKind::StateLost if is_mixed_up => advice.save_backend(),
+        startup::ErrorKind::StateLost | startup::ErrorKind::BackendCorrupt => advice.salvage(),
+        startup::ErrorKind::Mismatch if !error.is_wrong_member => advice.save_backend(),
         _ => return error.to_string(),
     };
     format!("{error}. {}", with_peers(config, files, &advice, &alone))

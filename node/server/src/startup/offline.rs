@@ -2,6 +2,7 @@
 
 mod salvage;
 
+use std::fmt::Display;
 use std::thread;
 
 use quorate_core::startup::{
@@ -32,7 +33,7 @@ pub fn run_tool<T: Send>(tool: impl FnOnce() -> T + Send) -> Result<T, Error> {
         let thread = thread::Builder::new().name("utl".to_owned()).stack_size(STACK_BYTES);
         thread.spawn_scoped(scope, || supervisor.run(|| output = Some(tool()))).map(drop)
     })
-    .map_err(|error| ErrorKind::System.with(format_args!("cannot start a thread: {error}")))?;
+    .map_err(|error| ErrorKind::System.wrap("cannot start a thread", error))?;
     supervisor.result().map(|()| output.expect("the supervisor records every failure"))
 }
 
@@ -58,8 +59,7 @@ pub fn read_stopped(data: &DataDir) -> Result<(Store, Option<LogId>), String> {
     Markers::read(&files)
         .and_then(|markers| markers.check_owner(&files, wal.identity.cluster))
         .map_err(|error| error.to_string())?;
-    let keyspace =
-        Keyspace::read(&mut files, &wal).map_err(|error| with_advice(data, error.to_string()))?;
+    let keyspace = Keyspace::read(&mut files, &wal).map_err(|error| with_advice(data, error))?;
     Ok((replayed(keyspace.store, &wal), wal.promised))
 }
 
@@ -95,13 +95,10 @@ pub fn defragment_stopped(data: &DataDir) -> Result<(), String> {
 
 fn read_error(data: &DataDir, error: StorageError) -> String {
     let error = BackendError::from(error).in_backend(&data.store().display().to_string());
-    with_advice(data, error.to_string())
+    with_advice(data, error)
 }
 
-/// Names `--salvage`, unless the startup error already does.
-fn with_advice(data: &DataDir, error: String) -> String {
-    if error.contains("--salvage") {
-        return error;
-    }
+/// Appends the remedy, which is `--salvage`.
+fn with_advice(data: &DataDir, error: impl Display) -> String {
     format!("{error}; {}", salvage_advice(data.member()))
 }

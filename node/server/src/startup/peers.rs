@@ -13,19 +13,20 @@ use crate::config::Config;
 use crate::config::discovery::Discovery;
 use crate::diagnostics::waiting::Waiting;
 use crate::discovery;
+use crate::error::{Error, ErrorKind};
 use crate::supervisor::{Phase, Supervisor};
 
 /// The other members, as a start sees them.
 pub trait Others {
     /// Finds those with whom this member founds a cluster, if the flags only say where they are found.
     /// Returns the flags as if they had named them.
-    fn discover(&self) -> Result<Option<Config>, String> {
+    fn discover(&self) -> Result<Option<Config>, Error> {
         Ok(None)
     }
 
     /// Finds the running cluster of this member: the one that it was added to, or, if it knows who it is,
     /// the one that it has always belonged to. Meanwhile its ports say `what` it waits for.
-    fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, String>;
+    fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, Error>;
 }
 
 /// Those that `--initial-cluster` names, or that are found as the flags say.
@@ -40,19 +41,21 @@ pub struct NamedOthers<'a> {
 impl NamedOthers<'_> {
     fn until_shutdown<T>(
         &self,
-        search: impl Future<Output = Result<T, String>>,
-    ) -> Result<T, String> {
+        search: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
         self.doors.runtimes.members.block_on(async {
             tokio::select! {
                 found = search => found,
-                () = self.supervisor.reached(Phase::Stopping) => Err("shutting down".to_owned()),
+                () = self.supervisor.reached(Phase::Stopping) => {
+                    Err(ErrorKind::Startup.with("shutting down"))
+                }
             }
         })
     }
 }
 
 impl Others for NamedOthers<'_> {
-    fn discover(&self) -> Result<Option<Config>, String> {
+    fn discover(&self) -> Result<Option<Config>, Error> {
         let config = self.doors.config;
         let Some(discovery) = &config.discovery else { return Ok(None) };
         let waiting = Waiting::new("it is discovering the initial members", None);
@@ -61,7 +64,7 @@ impl Others for NamedOthers<'_> {
         found.map(Some)
     }
 
-    fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, String> {
+    fn find(&self, own: Option<Identity>, what: &'static str) -> Result<Joining, Error> {
         // A registry is for those who found a cluster. It may be gone by now.
         let is_in_dns = matches!(self.doors.config.discovery, Some(Discovery::Domain(_)));
         let found = if own.is_none() || is_in_dns { self.discover()? } else { None };

@@ -15,6 +15,7 @@ use quorate_common::tls::{Options, doubts_about_revoked, problems_of};
 use quorate_common::url::Url;
 
 use crate::config::{Config, PortTls};
+use crate::error::{Classify, Error, ErrorKind};
 
 /// What begins TLS; none where no URL asks for it.
 pub struct Security {
@@ -29,15 +30,17 @@ pub struct Security {
 impl Security {
     /// Reads all files that the flags name. What is wrong with them but does not keep the member
     /// from serving is logged.
-    pub fn read(config: &Config) -> Result<Self, String> {
+    pub fn read(config: &Config) -> Result<Self, Error> {
         if let Some(jwt) = &config.auth.jwt {
-            jwt.check()?;
+            jwt.check().or_kind(ErrorKind::Tls)?;
         }
-        let server = |tls: &PortTls, advertised, whom| -> Result<Option<SharedServer>, String> {
+        let server = |tls: &PortTls, advertised, whom| -> Result<Option<SharedServer>, Error> {
             tls.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
             if tls.is_used && !tls.makes_certificate() {
                 warn(&tls.options, advertised, whom);
-                return Ok(Some(Arc::new(Server::new(tls.options.clone())?)));
+                return Ok(Some(Arc::new(
+                    Server::new(tls.options.clone()).or_kind(ErrorKind::Tls)?,
+                )));
             }
             if let Some(pair) = &tls.options.own {
                 let file = pair.certificate.display();
@@ -54,7 +57,7 @@ impl Security {
         Ok(Self {
             clients: server(&config.client_tls, &config.advertise_client, "clients")?,
             members: server(&config.peer_tls, &config.advertise_peer, "members")?,
-            to_members: reads.then(client).transpose()?,
+            to_members: reads.then(client).transpose().or_kind(ErrorKind::Tls)?,
         })
     }
 
@@ -65,24 +68,34 @@ impl Security {
         config: &Config,
         data_dir: &Path,
         mut others: impl Iterator<Item = &'a String>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let ports = [
             (&mut self.clients, &config.client_tls, "client"),
             (&mut self.members, &config.peer_tls, "peer"),
         ];
         for (server, tls, name) in ports {
             if server.is_none() && tls.is_used {
-                *server = Some(Arc::new(Server::new(tls.complete(data_dir, name)?)?));
+                *server = Some(tls_server(tls, data_dir, name)?);
             }
         }
         let dials = config.advertise_peer.iter().any(Url::is_secure)
             || others.any(|url| url.parse::<Url>().is_ok_and(|url| url.is_secure()));
         if self.to_members.is_none() && dials {
-            let options = config.peer_tls.complete(data_dir, "peer")?;
-            self.to_members = Some(Arc::new(Client::new(options, b"")?));
+            self.to_members = Some(tls_client(&config.peer_tls, data_dir)?);
         }
         Ok(self)
     }
+}
+
+/// Sets up TLS for the port called `name`, generating its certificate if necessary.
+pub fn tls_server(tls: &PortTls, data_dir: &Path, name: &str) -> Result<SharedServer, Error> {
+    tls.complete(data_dir, name).and_then(Server::new).map(Arc::new).or_kind(ErrorKind::Tls)
+}
+
+/// Sets up TLS for connections to peers, generating the certificate if necessary.
+pub fn tls_client(tls: &PortTls, data_dir: &Path) -> Result<SharedClient, Error> {
+    let client = tls.complete(data_dir, "peer").and_then(|options| Client::new(options, b""));
+    client.map(Arc::new).or_kind(ErrorKind::Tls)
 }
 
 fn warn(options: &Options, advertised: &[Url], whom: &str) {

@@ -35,6 +35,7 @@ use crate::backend::{Recovery, Storage};
 use crate::config::{self, Config, Task};
 use crate::datadir::DataDir;
 use crate::disk::Disk;
+use crate::error::{Classify, Error, ErrorKind};
 use crate::member::threads::DurableState;
 
 const SEED: u64 = 11;
@@ -67,8 +68,9 @@ struct Member {
 type Given = Option<(Identity, Store)>;
 
 impl Others for Given {
-    fn find(&self, own: Option<Identity>, _: &str) -> Result<Joining, String> {
-        let (identity, store) = self.clone().ok_or("there is no other member")?;
+    fn find(&self, own: Option<Identity>, _: &str) -> Result<Joining, Error> {
+        let (identity, store) =
+            self.clone().ok_or("there is no other member").or_kind(ErrorKind::Startup)?;
         assert_eq!(own, Some(identity));
         Ok((identity, RunningCluster::of(identity.cluster, &store).unwrap()))
     }
@@ -156,7 +158,7 @@ fn killed(installing: bool) -> (TempDir, u64, Given) {
 fn start(root: &Path, others: &Given) -> Result<u64, String> {
     let data = DataDir::open(root, None).map_err(|error| error.to_string())?;
     let Started { wal: recovered, mut store, lacks_store, .. } =
-        load_or_found(&config(root), &data, others)?.started;
+        load_or_found(&config(root), &data, others).map_err(|error| error.to_string())?.started;
     if let Some((_, given)) = others.as_ref().filter(|_| lacks_store) {
         assert!(given.applied().index >= recovered.base.index, "a state that is of no use");
         store = given.clone();
@@ -375,11 +377,11 @@ fn a_snapshot_that_cannot_be_read_is_not_given_up_like_one_that_is_cut_short() {
     let file = files(&root.join("member/snap")).into_keys().next().unwrap();
     let file = root.join("member/snap").join(file);
     let lacks_store = || {
-        let data = DataDir::open(&root, None).map_err(|error| error.to_string())?;
+        let data = DataDir::open(&root, None)?;
         load_or_found(&config(&root), &data, &given).map(|state| state.started.lacks_store)
     };
     fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
-    assert!(lacks_store().unwrap_err().contains("nothing was changed"));
+    assert!(lacks_store().unwrap_err().to_string().contains("nothing was changed"));
     fs::remove_dir(&file).and_then(|()| fs::write(&file, "Q")).unwrap();
     assert_eq!(lacks_store(), Ok(true));
 }
@@ -392,10 +394,10 @@ fn a_new_cluster_that_was_forced_earlier_keeps_no_key_space_from_being_replaced(
     fs::remove_dir_all(root.join("member/store")).unwrap();
     let config = Config { force_new_cluster: true, ..*config(&root) };
     let asks_others = || {
-        let data = DataDir::open(&root, None).map_err(|error| error.to_string())?;
+        let data = DataDir::open(&root, None)?;
         load_or_found(&config, &data, &given).map(|state| state.started.lacks_store)
     };
-    assert!(asks_others().unwrap_err().contains("restore a backup"));
+    assert!(asks_others().unwrap_err().to_string().contains("restore a backup"));
     File::create(root.join("member/forced")).unwrap();
     assert_eq!(asks_others(), Ok(true));
 }

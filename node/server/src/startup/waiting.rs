@@ -16,15 +16,15 @@ use quorate_common::net::connections::Connections;
 use quorate_common::net::hosts::Hosts;
 use quorate_common::net::listener::{Handler, Port, Settings};
 use quorate_common::net::tcp::Dialer;
-use quorate_common::tls::client::Client;
-use quorate_common::tls::server::{Server, SharedServer};
+use quorate_common::tls::server::SharedServer;
 use quorate_core::limits;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::security::Security;
+use super::security::{Security, tls_client, tls_server};
 use crate::config::{Config, PortTls};
 use crate::diagnostics::waiting::Waiting;
+use crate::error::Error;
 use crate::transport::sockets::{Ports, Runtimes};
 use crate::transport::starting::{StartingPort, Whose};
 
@@ -50,7 +50,7 @@ pub struct Telling(#[expect(dead_code, reason = "the ports wait for its end")] w
 
 impl Doors<'_> {
     /// Begins to tell it on all ports.
-    pub fn tell(&self, waiting: &Arc<Waiting>) -> Result<Telling, String> {
+    pub fn tell(&self, waiting: &Arc<Waiting>) -> Result<Telling, Error> {
         let peers = StartingPort::new(Arc::clone(waiting), Whose::Members, &self.config.origins);
         self.open(waiting, peers, SILENCE)
     }
@@ -60,16 +60,15 @@ impl Doors<'_> {
         &self,
         waiting: &Arc<Waiting>,
         peers: impl Handler,
-    ) -> Result<Telling, String> {
+    ) -> Result<Telling, Error> {
         self.open(waiting, peers, Duration::ZERO)
     }
 
     /// How to connect to peers. `needs_tls`: whether any of their URLs requires it.
-    pub fn dialer(&self, needs_tls: bool) -> Result<Dialer, String> {
+    pub fn dialer(&self, needs_tls: bool) -> Result<Dialer, Error> {
         let mut tls = self.security.to_members.clone();
         if needs_tls && tls.is_none() {
-            let options = self.config.peer_tls.complete(&self.config.data_dir, "peer")?;
-            tls = Some(Arc::new(Client::new(options, b"")?));
+            tls = Some(tls_client(&self.config.peer_tls, &self.config.data_dir)?);
         }
         Ok(Dialer { tls, source: self.config.peer_source })
     }
@@ -79,7 +78,7 @@ impl Doors<'_> {
         waiting: &Arc<Waiting>,
         peers: impl Handler,
         delay: Duration,
-    ) -> Result<Telling, String> {
+    ) -> Result<Telling, Error> {
         let (stop, stopped) = watch::channel(false);
         let Self { ports, runtimes, config, security } = self;
         let shares = descriptors::shares();
@@ -104,11 +103,11 @@ impl Doors<'_> {
         read: &Option<SharedServer>,
         tls: &PortTls,
         name: &str,
-    ) -> Result<Option<SharedServer>, String> {
+    ) -> Result<Option<SharedServer>, Error> {
         if read.is_some() || !tls.is_used {
             return Ok(read.clone());
         }
-        Ok(Some(Arc::new(Server::new(tls.complete(&self.config.data_dir, name)?)?)))
+        tls_server(tls, &self.config.data_dir, name).map(Some)
     }
 }
 

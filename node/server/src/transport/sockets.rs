@@ -7,6 +7,7 @@ use quorate_common::url::Url;
 use tokio::runtime::Runtime;
 
 use crate::config::{Config, texts};
+use crate::error::{Classify, Error, ErrorKind};
 
 /// The runtimes that serve connections. Members have one of their own, with a single thread:
 /// several ones would wake each other for every message, and between members one message follows
@@ -29,19 +30,23 @@ impl Ports {
         config: &Config,
         runtimes: &Runtimes,
         peer_listener: Option<TcpListener>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let (clients, metrics) = {
             let _inside = runtimes.clients.enter();
             (
-                Port::bind(&config.listen_client, "--listen-client-urls")?,
-                Port::bind(&config.listen_metrics, "--listen-metrics-urls")?,
+                Port::bind(&config.listen_client, "--listen-client-urls")
+                    .or_kind(ErrorKind::Listen)?,
+                Port::bind(&config.listen_metrics, "--listen-metrics-urls")
+                    .or_kind(ErrorKind::Listen)?,
             )
         };
         let _inside = runtimes.members.enter();
         let members = match peer_listener {
             Some(socket) => Port::adopt(socket, config.listen_peer.iter().any(Url::is_secure))
-                .map_err(|error| format!("cannot use the peer listener: {error}"))?,
-            None => Port::bind(&config.listen_peer, "--listen-peer-urls")?,
+                .map_err(|error| ErrorKind::Listen.wrap("cannot use the peer listener", error))?,
+            None => {
+                Port::bind(&config.listen_peer, "--listen-peer-urls").or_kind(ErrorKind::Listen)?
+            }
         };
         Ok(Self { clients, metrics, members: members.for_peers() })
     }

@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 
 use super::waiters::Reply;
 use crate::error::ErrorKind;
-use crate::supervisor::fail;
+use crate::supervisor::fail_with;
 
 /// An answer, and who gets it.
 type Delivery = (oneshot::Sender<Reply>, Reply);
@@ -55,17 +55,14 @@ impl AnswerQueue {
         drop(deliveries);
         // The next byte comes only after the task has emptied the queue, so the pipe has room.
         if was_empty && let Err(error) = (&self.wakeup).write_all(&[0]) {
-            fail(
-                ErrorKind::System,
-                format_args!("cannot wake the tasks waiting for responses: {error}"),
-            );
+            fail_with(ErrorKind::System.wrap("cannot wake the tasks waiting for responses", error));
         }
     }
 
     /// Delivers the answers, for as long as the runtime runs.
     pub async fn deliver(&self, wakeup: Wakeup) {
         let mut wakeup = Receiver::from_owned_fd(wakeup.0.into()).unwrap_or_else(|error| {
-            fail(ErrorKind::System, format_args!("cannot wait for responses: {error}"));
+            fail_with(ErrorKind::System.wrap("cannot wait for responses", error));
         });
         loop {
             wait_for_byte(&mut wakeup).await;
@@ -89,7 +86,7 @@ async fn wait_for_byte(wakeup: &mut Receiver) {
     let read =
         std::future::poll_fn(|context| Pin::new(&mut *wakeup).poll_read(context, &mut bytes));
     if let Err(error) = read.await {
-        fail(ErrorKind::System, format_args!("cannot wait for responses: {error}"));
+        fail_with(ErrorKind::System.wrap("cannot wait for responses", error));
     }
 }
 

@@ -9,6 +9,7 @@
 use std::fs::File;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
+use crate::error::Error;
 use crate::supervisor::spawn;
 
 /// Files that may wait. Each takes a descriptor, and room on the disk.
@@ -20,7 +21,7 @@ pub struct Closer(SyncSender<File>);
 
 impl Closer {
     /// Starts the thread. It ends with its owner.
-    pub fn start() -> Result<Self, String> {
+    pub fn start() -> Result<Self, Error> {
         let (files, received) = sync_channel(WAITING);
         spawn("close", move || received.into_iter().for_each(drop))?;
         Ok(Self(files))

@@ -4,8 +4,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use quorate_core::store::Values;
 
-use crate::error::ErrorKind;
-use crate::supervisor::{fail, spawn};
+use crate::supervisor::{fail_with, spawn};
 
 /// A helper thread, which starts with the first load and exits when this is dropped.
 #[derive(Default)]
@@ -23,7 +22,7 @@ impl Loader {
                     wake();
                 }
             });
-            started.unwrap_or_else(|error| fail(ErrorKind::System, error));
+            started.unwrap_or_else(|error| fail_with(error));
             (requests, loaded)
         });
         let _ = requests.send(values); // This fails only if the member is stopping.

@@ -57,6 +57,7 @@ use crate::config::Config;
 use crate::datadir::identity::DirectoryIdentity;
 use crate::diagnostics::status::MemberStatus;
 use crate::disk::Disk;
+use crate::error::{Classify, Error, ErrorKind};
 use crate::link::Peers;
 use crate::member::etcd_log::Checkpoints;
 use crate::member::{Member, MemberParts};
@@ -87,7 +88,7 @@ impl Threads {
         snap: PathBuf,
         peers: &Arc<Peers>,
         answers: AnswerQueue,
-    ) -> Result<(Arc<Member>, Self), String> {
+    ) -> Result<(Arc<Member>, Self), Error> {
         let boot = fresh();
         let settings = settings(config, &state, boot);
         let hub = hub::settings(
@@ -104,7 +105,8 @@ impl Threads {
         let snapshotter = Snapshotter::new(identity, PART_BYTES, SnapshotFiles::default(), None)
             .caching(RECENT, SMALL_CACHE.min(config.space.cache_bytes));
         let loaded = store.applied().index;
-        let consensus = startup::start(settings, &mut recovered, &store, givers)?;
+        let consensus =
+            startup::start(settings, &mut recovered, &store, givers).or_kind(ErrorKind::Startup)?;
         let consensus = Consensus::new(consensus);
         let status = MemberStatus::new(consensus.view());
         let waiters = Waiters::new(identity.member, boot, answers);
@@ -154,7 +156,7 @@ struct Parts {
 }
 
 impl Parts {
-    fn spawn(self, member: &Arc<Member>, peers: &Arc<Peers>) -> Result<Threads, String> {
+    fn spawn(self, member: &Arc<Member>, peers: &Arc<Peers>) -> Result<Threads, Error> {
         let Self {
             consensus,
             heartbeat,

@@ -11,8 +11,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use quorate_core::wal::{FileOp, Preallocated, Preallocation};
 
 use crate::disk::Disk;
-use crate::error::ErrorKind;
-use crate::supervisor::{self, fail, spawn};
+use crate::error::{Error, ErrorKind};
+use crate::supervisor::{self, fail_with, spawn};
 
 /// The log's side of the thread.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct Preallocator {
 
 impl Preallocator {
     /// Starts the thread for the log in this directory. It ends with its owner.
-    pub fn start(directory: &Path) -> Result<Self, String> {
+    pub fn start(directory: &Path) -> Result<Self, Error> {
         let (orders, received) = channel();
         let (finished, results) = channel();
         let mut disk = Disk::new(directory);
@@ -66,7 +66,9 @@ fn execute(disk: &mut Disk, order: Preallocation) -> Preallocated {
                 tracing::warn!("{failed}; continuing with the current WAL segment");
                 return order.failed();
             }
-            Err(failed) => fail(ErrorKind::Storage, format_args!("{failed}; exiting")),
+            Err(failed) => {
+                fail_with(ErrorKind::Storage.with(format!("{failed}; exiting")).caused_by(failed))
+            }
         }
     }
     disk.close_all();

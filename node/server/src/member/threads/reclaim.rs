@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
+use crate::error::Error;
 use crate::member::Member;
 use crate::supervisor::spawn;
 
@@ -20,7 +21,7 @@ pub struct Reclaimer {
 
 impl Reclaimer {
     /// Starts the thread.
-    pub fn start(member: &Arc<Member>) -> Result<Self, String> {
+    pub fn start(member: &Arc<Member>) -> Result<Self, Error> {
         let (wakeups, woken) = sync_channel(1);
         let member = Arc::clone(member);
         spawn("reclaim", move || run(&member, &woken))?;

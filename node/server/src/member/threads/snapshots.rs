@@ -28,7 +28,7 @@ use crate::link::Peers;
 use crate::member::Member;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
 use crate::metrics::peers::{Received, Sent};
-use crate::supervisor::fail;
+use crate::supervisor::fail_with;
 
 /// Bytes of rows in a part of a snapshot.
 pub const PART_BYTES: usize = 256 << 10;
@@ -192,10 +192,8 @@ impl SnapshotThread {
         for op in ops {
             let begin = Instant::now();
             self.disk.execute(op).unwrap_or_else(|failed| {
-                fail(
-                    ErrorKind::Storage,
-                    format_args!("{failed}; exiting because the snapshot cannot be persisted"),
-                )
+                let message = format!("{failed}; exiting because the snapshot cannot be persisted");
+                fail_with(ErrorKind::Storage.with(message).caused_by(failed))
             });
             if matches!(op, FileOp::Sync { .. }) {
                 self.member.metrics.disk.snapshot_syncs.observe(begin.elapsed());

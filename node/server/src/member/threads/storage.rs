@@ -22,11 +22,10 @@ use super::apply::Work;
 use super::reclaim::Reclaimer;
 use crate::backend::error::give_up;
 use crate::backend::{History, Storage, Tables};
-use crate::error::ErrorKind;
 use crate::member::Member;
 use crate::member::etcd_log::Checkpoints;
 use crate::member::queues::inbox::Inbox;
-use crate::supervisor::{fail, spawn};
+use crate::supervisor::{fail_with, spawn};
 
 /// The rows that fjall replays from its journal are a second copy of the store's. From so many bytes on, they
 /// are worth a table.
@@ -70,8 +69,7 @@ impl StorageThread {
     /// Runs until the apply thread has ended.
     pub fn run(mut self) {
         let _monitor = self.monitor();
-        let mut reclaimer =
-            Reclaimer::start(&self.member).unwrap_or_else(|error| fail(ErrorKind::System, error));
+        let mut reclaimer = Reclaimer::start(&self.member).unwrap_or_else(|error| fail_with(error));
         self.renew();
         if self.storage.replayed_bytes() >= REPLAYED_BYTES
             && self.member.space.free_on_disk() >= ROOM
@@ -169,7 +167,7 @@ impl StorageThread {
                 member.space.note_tables(|| member.store());
             }
         });
-        thread.unwrap_or_else(|error| fail(ErrorKind::System, error));
+        thread.unwrap_or_else(|error| fail_with(error));
         end
     }
 }

@@ -19,7 +19,7 @@ use crate::disk::Disk;
 use crate::error::ErrorKind;
 use crate::member::Member;
 use crate::member::queues::inbox::{Inbox, InboxState, WakeOn};
-use crate::supervisor::{self, fail};
+use crate::supervisor::{self, fail_with};
 
 /// What the thread owns.
 pub struct WalThread {
@@ -85,10 +85,8 @@ impl WalThread {
         supervisor::check();
         let begin = Instant::now();
         if let Err(failed) = self.disk.execute(op) {
-            fail(
-                ErrorKind::Storage,
-                format_args!("{failed}; exiting because the WAL cannot be persisted"),
-            );
+            let message = format!("{failed}; exiting because the WAL cannot be persisted");
+            fail_with(ErrorKind::Storage.with(message).caused_by(failed));
         }
         let metrics = &self.member.metrics.disk;
         match op {
