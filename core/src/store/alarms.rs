@@ -18,8 +18,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::Store;
-use super::apply::{Effects, Outcome};
+use super::effects::{Outcome, Recorder};
 use super::rows::{Row, RowKey};
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::{AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
@@ -69,6 +68,16 @@ impl Alarms {
         self.0.iter().map(|alarm| alarm.row())
     }
 
+    pub fn contains(&self, alarm: Alarm) -> bool {
+        self.0.contains(&alarm)
+    }
+
+    /// Returns the active alarms of `kind`, or all of them if it is 0.
+    pub fn list(&self, kind: i32) -> Vec<AlarmMember> {
+        let alarms = self.0.iter().filter(|alarm| kind == 0 || alarm.kind == kind);
+        alarms.map(|alarm| alarm.message()).collect()
+    }
+
     /// Why a command has no effect while these alarms are raised.
     pub fn refusal(&self, action: &Action) -> Option<Refusal> {
         let is_raised = |kind: AlarmType| self.0.iter().any(|alarm| alarm.kind == kind as i32);
@@ -79,6 +88,47 @@ impl Alarms {
         } else {
             (is_raised(AlarmType::Nospace) && cost(action) > 0).then_some(Refusal::NoSpace)
         }
+    }
+
+    /// As in etcd, an answer names the alarm if it is raised now, or was until now.
+    pub(super) fn change_alarm(
+        &mut self,
+        request: &AlarmRequest,
+        out: &mut Recorder<'_>,
+    ) -> Outcome {
+        let alarm = Alarm { member: NodeId(request.member_id), kind: request.alarm };
+        let concerned = match AlarmAction::try_from(request.action) {
+            Ok(AlarmAction::Activate) if alarm.kind != 0 => {
+                self.raise(alarm, out);
+                true
+            }
+            Ok(AlarmAction::Deactivate) => self.disarm(alarm, out),
+            Ok(AlarmAction::Activate | AlarmAction::Get) | Err(_) => false,
+        };
+        let alarms = concerned.then(|| alarm.message()).into_iter().collect();
+        Ok(Response::Alarm(AlarmResponse { header: out.header(), alarms }))
+    }
+
+    /// A member says so of itself.
+    pub(super) fn raise_alarm(&mut self, raised: &AlarmMember, out: &mut Recorder<'_>) -> Response {
+        self.raise(Alarm { member: NodeId(raised.member_id), kind: raised.alarm }, out);
+        Response::Done
+    }
+
+    fn raise(&mut self, alarm: Alarm, out: &mut Recorder<'_>) {
+        if self.0.insert(alarm) {
+            out.effects.alarms = true;
+            out.effects.rows.push(alarm.row());
+        }
+    }
+
+    fn disarm(&mut self, alarm: Alarm, out: &mut Recorder<'_>) -> bool {
+        let was_raised = self.0.remove(&alarm);
+        if was_raised {
+            out.effects.alarms = true;
+            out.replace(Some(alarm.row()), None);
+        }
+        was_raised
     }
 }
 
@@ -102,66 +152,5 @@ fn changes_data(action: &Action) -> bool {
         | Action::Voters(_)
         | Action::Downgrade(_)
         | Action::Running(_) => false,
-    }
-}
-
-impl Store {
-    /// The alarms of a kind that are raised; 0: all.
-    #[must_use]
-    pub fn alarms(&self, kind: i32) -> Vec<AlarmMember> {
-        let alarms = self.alarms.0.iter().filter(|alarm| kind == 0 || alarm.kind == kind);
-        alarms.map(|alarm| alarm.message()).collect()
-    }
-
-    /// Whether a member has said that it has no room.
-    #[must_use]
-    pub fn is_without_room(&self, member: NodeId) -> bool {
-        self.alarms.0.contains(&Alarm { member, kind: AlarmType::Nospace.into() })
-    }
-
-    /// Why a command has no effect: an alarm is raised.
-    pub(super) fn check_alarms(&self, action: &Action) -> Result<(), Refusal> {
-        self.alarms.refusal(action).map_or(Ok(()), Err)
-    }
-
-    /// As in etcd, an answer names the alarm if it is raised now, or was until now.
-    pub(super) fn change_alarm(
-        &mut self,
-        request: &AlarmRequest,
-        effects: &mut Effects,
-    ) -> Outcome {
-        let alarm = Alarm { member: NodeId(request.member_id), kind: request.alarm };
-        let concerned = match AlarmAction::try_from(request.action) {
-            Ok(AlarmAction::Activate) if alarm.kind != 0 => {
-                self.raise(alarm, effects);
-                true
-            }
-            Ok(AlarmAction::Deactivate) => self.disarm(alarm, effects),
-            Ok(AlarmAction::Activate | AlarmAction::Get) | Err(_) => false,
-        };
-        let alarms = concerned.then(|| alarm.message()).into_iter().collect();
-        Ok(Response::Alarm(AlarmResponse { header: self.header(), alarms }))
-    }
-
-    /// A member says so of itself.
-    pub(super) fn raise_alarm(&mut self, raised: &AlarmMember, effects: &mut Effects) -> Response {
-        self.raise(Alarm { member: NodeId(raised.member_id), kind: raised.alarm }, effects);
-        Response::Done
-    }
-
-    fn raise(&mut self, alarm: Alarm, effects: &mut Effects) {
-        if self.alarms.0.insert(alarm) {
-            effects.alarms = true;
-            effects.rows.push(alarm.row());
-        }
-    }
-
-    fn disarm(&mut self, alarm: Alarm, effects: &mut Effects) -> bool {
-        let was_raised = self.alarms.0.remove(&alarm);
-        if was_raised {
-            effects.alarms = true;
-            self.replace(Some(alarm.row()), None, &mut effects.rows);
-        }
-        was_raised
     }
 }

@@ -20,102 +20,28 @@
 //! transactions (`txn.rs`), compaction (`compact.rs`), and the division into steps (`steps.rs`).
 
 use alloc::vec::Vec;
+use core::mem;
 use core::task::Poll;
 
 use prost::Message;
 
 use super::auth::command_target;
-use super::held::Held;
-use super::lease::Span;
-use super::mvcc::{Values, Written};
+use super::effects::{Effects, Outcome, Recorder};
+use super::mvcc::Values;
 use super::operation::Operation;
 use super::rows::{Row, Tally};
 use super::steps::Applier;
 use super::txn::Txn;
-use super::write::{Allowance, Context, Delete};
-use super::{OmittedPairs, OmittedPrevious, Standing, Store};
-use crate::api::etcdserverpb::{LeaseRevokeRequest, PutRequest, ResponseHeader};
+use super::write::{Allowance, Context, Delete, Writer};
+use super::{OmittedPairs, OmittedPrevious, Store};
+use crate::api::etcdserverpb::{LeaseRevokeRequest, PutRequest};
 use crate::api::wire::command::Action;
-use crate::api::wire::{Caller, Command, Configuration, LeaseEnd, Publish, V2Action};
-use crate::api::{Login, Refusal, Response, Subject, TokenId, Unavailable, short_header};
+use crate::api::wire::{Caller, Command, LeaseEnd};
+use crate::api::{Refusal, Response, Subject, Unavailable};
 use crate::digest::Digest;
 use crate::entry::Entry;
-use crate::request::{Answer, requester};
-use crate::types::{Index, LeaseId, LogId, NodeId, RequestId, Seconds};
-use crate::version::ClusterVersion;
-
-/// What applied entries lead to. Each list is in the order of the entries.
-#[derive(Debug, Default)]
-pub struct Effects {
-    /// For the waiting calls. Those of other members' clients are dropped.
-    pub answers: Vec<(RequestId, Answer)>,
-    /// Answers that wait until removal is durable.
-    pub held: Held,
-    /// For the durable copy.
-    pub rows: Vec<Row>,
-    /// For the watchers: a whole number of transactions.
-    pub events: Vec<Written>,
-    /// For consensus.
-    pub facts: Vec<Fact>,
-    /// For each lease that ended with keys, how many were deleted.
-    pub released: Vec<usize>,
-    /// The simple tokens that were given out, and to whom.
-    pub log_ins: Vec<(TokenId, Login)>,
-    /// Whether users, roles, or the check of them changed.
-    pub auth: bool,
-    /// Whether an alarm was raised or disarmed.
-    pub alarms: bool,
-    /// Whether the members changed, or who counts among them.
-    pub members: bool,
-    /// The learners that were to be promoted, and why some were not.
-    pub promotions: Vec<Result<(), Refusal>>,
-    /// Whether the version of the cluster changed, or a downgrade began or ended.
-    pub version: bool,
-    /// What was done to keys of API version 2, and whether it had an effect.
-    pub v2: Vec<(V2Action, bool)>,
-    /// Bytes of the keys and values that were put.
-    pub put_bytes: usize,
-}
-
-/// A change by an entry that consensus must know of: it keeps the time of leases.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fact {
-    /// The store was replaced: earlier facts do not count any more, and all that do follow.
-    Restored,
-    /// A lease was granted.
-    LeaseGranted(LeaseId, Span),
-    /// A client revoked a lease.
-    LeaseRevoked(LeaseId),
-    /// A lease ended because its time was up.
-    LeaseExpired(LeaseId),
-    /// The remaining time from which the next leader counts; none after a renewal (LE-14).
-    LeaseRemaining(LeaseId, Option<Seconds>),
-    /// A member is listed, and stands like this.
-    MemberListed(NodeId, Standing),
-    /// A member was removed, for ever.
-    MemberRemoved(NodeId),
-    /// The version of the cluster.
-    Version(ClusterVersion),
-}
-
-impl Fact {
-    /// Whether a lease ended.
-    #[must_use]
-    pub const fn ends_lease(&self) -> bool {
-        match self {
-            Self::LeaseRevoked(_) | Self::LeaseExpired(_) => true,
-            Self::Restored
-            | Self::LeaseGranted(..)
-            | Self::LeaseRemaining(..)
-            | Self::MemberListed(..)
-            | Self::MemberRemoved(_)
-            | Self::Version(_) => false,
-        }
-    }
-}
-
-/// The result of a command: an answer or a refusal.
-pub(super) type Outcome = Result<Response, Refusal>;
+use crate::request::{Answer, check, requester};
+use crate::types::{Index, LogId, RequestId};
 
 /// An entry that has been decoded and authorized.
 #[derive(Debug)]
@@ -176,6 +102,28 @@ impl Store {
         Applier::new(Values::default()).step(self, entries, is_awaited, applied).effects
     }
 
+    /// Executes `action` regardless of permissions and alarms. Only for a store that has not joined
+    /// a cluster yet. The applied index advances only if the state changes.
+    ///
+    /// Returns whether the state changed, or an error if the action could not have been proposed.
+    pub fn import(&mut self, action: Action) -> Result<bool, Refusal> {
+        check(&action)?;
+        let (applied, compacted) = (self.applied, self.compact_revision());
+        let alarms = self.check_alarms(&action).is_err().then(|| mem::take(&mut self.alarms));
+        let (action, caller) = (Some(action), Subject::System.caller());
+        let command = Command { action, caller, ..Command::default() }.encode_to_vec().into();
+        let entry = Entry { index: applied.index.next(), term: applied.term, command };
+        let effects = self.replay(&entry);
+        if let Some(alarms) = alarms {
+            self.alarms = alarms;
+        }
+        let has_changed = !effects.rows.is_empty() || self.compact_revision() != compacted;
+        if !has_changed {
+            self.applied = applied;
+        }
+        Ok(has_changed)
+    }
+
     /// Starts an entry. A command that changes no keys takes effect here.
     pub(super) fn start(
         &mut self,
@@ -219,14 +167,15 @@ impl Store {
         task: &mut Task,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Outcome>> {
+        let mut writer = self.writer();
         let outcome = match task {
-            Task::Put(put) => self.write_put(put, cx).map(|put| Ok(Response::Put(put))),
+            Task::Put(put) => writer.write_put(put, cx).map(|put| Ok(Response::Put(put))),
             Task::Delete(delete) => {
-                self.write_delete(delete, cx).map(Response::DeleteRange).map(Ok)
+                writer.write_delete(delete, cx).map(Response::DeleteRange).map(Ok)
             }
-            Task::Txn(txn) => self.txn(txn, cx),
-            Task::Revoke(revoke) => self.lease_revoke(*revoke, cx),
-            Task::Expire(end) => self.lease_end(*end, cx).map(|()| Ok(Response::Done)),
+            Task::Txn(txn) => writer.txn(txn, cx),
+            Task::Revoke(revoke) => writer.lease_revoke(*revoke, cx),
+            Task::Expire(end) => writer.lease_end(*end, cx).map(|()| Ok(Response::Done)),
             Task::Done(outcome) => return Poll::Ready(outcome.take()),
         };
         outcome.map(Some)
@@ -269,66 +218,46 @@ impl Store {
         self.permit(&Subject::of_command(caller), method, target)
     }
 
+    /// Why a command has no effect: an alarm is raised.
+    fn check_alarms(&self, action: &Action) -> Result<(), Refusal> {
+        self.alarms.refusal(action).map_or(Ok(()), Err)
+    }
+
     fn act(
         &mut self,
         action: Action,
         (at, id): (Index, Option<RequestId>),
         effects: &mut Effects,
     ) -> Result<Task, Refusal> {
+        let out = &mut Recorder { effects, revision: self.revision(), tally: &mut self.tally };
         let outcome = match action {
-            Action::Put(put) => return self.check_put(&put).map(|()| Task::Put(put)),
+            Action::Put(put) => return self.writer().check_put(&put).map(|()| Task::Put(put)),
             Action::DeleteRange(delete) => return Ok(Task::Delete(Delete::new(delete))),
             Action::Txn(txn) => return Ok(Task::Txn(Txn::new(txn))),
             Action::LeaseRevoke(revoke) => return Ok(Task::Revoke(revoke)),
             Action::LeaseEnd(end) => return Ok(Task::Expire(end)),
             Action::Compact(compaction) => self.compact(&compaction),
-            Action::LeaseGrant(grant) => self.lease_grant(&grant, at, effects),
-            Action::LeaseCheckpoint(checkpoint) => Ok(self.lease_checkpoint(&checkpoint, effects)),
-            Action::Configuration(members) => Ok(self.configure(members, effects)),
-            Action::Publish(publish) => Ok(self.publish(publish, effects)),
-            Action::MemberChange(change) => self.change_members(&change, id, effects),
-            Action::Voters(voters) => Ok(self.settle_voters(&voters, effects)),
-            Action::Auth(command) => self.change_auth(&command, at, effects),
-            Action::Alarm(request) => self.change_alarm(&request, effects),
-            Action::RaisedAlarm(raised) => Ok(self.raise_alarm(&raised, effects)),
-            Action::Downgrade(ask) => self.downgrade(&ask, effects),
-            Action::Running(running) => Ok(self.follow_releases(running, effects)),
-            Action::V2Change(change) => Ok(self.change_v2(&change, effects)),
+            Action::LeaseGrant(grant) => self.leases.lease_grant(&grant, at, out),
+            Action::LeaseCheckpoint(checkpoint) => {
+                Ok(self.leases.lease_checkpoint(&checkpoint, out))
+            }
+            Action::Configuration(members) => Ok(self.cluster.apply_configuration(members, out)),
+            Action::Publish(publish) => Ok(self.cluster.apply_publish(publish, out)),
+            Action::MemberChange(change) => self.cluster.change_members(&change, id, out),
+            Action::Voters(voters) => Ok(self.cluster.settle_voters(&voters, out)),
+            Action::Auth(command) => self.auth.change_auth(&command, at, out),
+            Action::Alarm(request) => self.alarms.change_alarm(&request, out),
+            Action::RaisedAlarm(raised) => Ok(self.alarms.raise_alarm(&raised, out)),
+            Action::Downgrade(ask) => self.version.downgrade(&ask, out),
+            Action::Running(running) => Ok(self.version.follow_releases(running, out)),
+            Action::V2Change(change) => Ok(self.v2.change_v2(&change, &mut self.version, out)),
         };
         Ok(Task::Done(Some(outcome)))
     }
 
-    fn check_put(&self, put: &PutRequest) -> Result<(), Refusal> {
-        assert!(!put.key.is_empty(), "a command with an empty key is not proposed");
-        self.check_lease(put)?;
-        self.check_kept(put)
-    }
-
-    fn configure(&mut self, configuration: Configuration, effects: &mut Effects) -> Response {
-        let before = self.cluster.row();
-        self.cluster.configure(configuration.members);
-        self.replace(before, self.cluster.row(), &mut effects.rows);
-        self.tell_members(effects);
-        Response::Done
-    }
-
-    /// Ignored if it comes from a member that was removed.
-    fn publish(&mut self, publish: Publish, effects: &mut Effects) -> Response {
-        let before = self.cluster.row();
-        if self.cluster.publish(publish) {
-            self.replace(before, self.cluster.row(), &mut effects.rows);
-            self.tell_members(effects);
-        }
-        Response::Done
-    }
-
-    /// Replaces a row of the table, adds it, or removes it.
-    pub(super) fn replace(&mut self, before: Option<Row>, after: Option<Row>, rows: &mut Vec<Row>) {
-        if let Some(row) = &before {
-            self.tally.remove_row(row);
-        }
-        let removed = || before.map(|row| Row { key: row.key, value: None });
-        rows.extend(after.or_else(removed));
+    fn writer(&mut self) -> Writer<'_> {
+        let Self { space, leases, tally, feature_level, .. } = self;
+        Writer { space, leases, tally, feature_level }
     }
 
     /// Adds the effect of an entry to the sums and the rolling hash.
@@ -346,10 +275,6 @@ impl Store {
         self.state_hash = digest.finish();
         self.size = self.size.max(self.tally.bytes);
     }
-
-    pub(super) fn header(&self) -> Option<ResponseHeader> {
-        short_header(self.revision())
-    }
 }
 
 /// An empty command is a new leader's no-op; any other has an action.
@@ -364,28 +289,6 @@ fn decode(entry: &Entry) -> Command {
 /// Whether the answer waits until the compacted history is removed.
 fn is_physical(command: &Command) -> bool {
     matches!(&command.action, Some(Action::Compact(compaction)) if compaction.physical)
-}
-
-impl Effects {
-    /// Adds an answer. It is held until all up to the revision that it awaits is removed.
-    fn answer(&mut self, id: RequestId, answer: Answer, awaits: Option<i64>) {
-        match awaits {
-            None => self.answers.push((id, answer)),
-            Some(revision) => self.held.hold(revision, id, answer),
-        }
-    }
-
-    /// Allocates for the deletion of `keys` and their lease, because growing would copy the lists.
-    pub(super) fn reserve(&mut self, keys: usize) {
-        self.rows.reserve(keys + 1);
-        self.events.reserve(keys);
-    }
-
-    /// Adds a change of a key, for the durable copy and for the watchers.
-    pub(super) fn write(&mut self, written: Written) {
-        self.rows.push(Row::record(written.at, &written.record));
-        self.events.push(written);
-    }
 }
 
 /// A number for the kind of an outcome. It must never change: it goes into the rolling hash.

@@ -22,7 +22,7 @@
 use alloc::vec::Vec;
 
 use super::Store;
-use super::apply::Outcome;
+use super::effects::Outcome;
 use super::mvcc::{KvHash, Left, Stored};
 use super::rows::{Row, RowKey};
 use crate::api::etcdserverpb::{CompactionRequest, CompactionResponse};

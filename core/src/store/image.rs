@@ -61,20 +61,17 @@ pub struct Batch {
     pub large: bool,
 }
 
-impl Store {
-    /// How many of its rows fill a batch.
-    #[must_use]
-    pub fn batch_rows(&self) -> usize {
-        let rows = usize::try_from(self.tally.rows / BATCHES).unwrap_or(usize::MAX);
-        rows.clamp(FEWEST_ROWS, MOST_ROWS)
-    }
-}
-
 impl Image {
     /// No rows.
     #[must_use]
     pub fn new(_: Option<Bug>) -> Self {
         Self { rows: Vec::new(), bytes: 0, commands: 0, full_rows: FEWEST_ROWS, last: None }
+    }
+
+    /// Returns the number of rows in a full batch, for a store with `total` rows.
+    pub(super) fn batch_rows(total: u64) -> usize {
+        let rows = usize::try_from(total / BATCHES).unwrap_or(usize::MAX);
+        rows.clamp(FEWEST_ROWS, MOST_ROWS)
     }
 
     /// Adds the rows of an applied entry, or of a step of removal.

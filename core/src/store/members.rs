@@ -10,70 +10,90 @@
 
 use alloc::vec::Vec;
 
-use super::Store;
-use super::apply::{Effects, Outcome};
+use super::cluster::Cluster;
+use super::effects::{Outcome, Recorder};
 use crate::api::etcdserverpb::{Member, ResponseHeader};
 use crate::api::wire::member_change::Change;
-use crate::api::wire::{MemberChange, Voters};
+use crate::api::wire::{self, MemberChange, Publish, Voters};
 use crate::api::{Refusal, Response};
 use crate::quorum::{Configuration, majority};
 use crate::request::Answer;
 use crate::types::{NodeId, RequestId};
 
-impl Store {
+impl Cluster {
+    pub(super) fn apply_configuration(
+        &mut self,
+        configuration: wire::Configuration,
+        out: &mut Recorder<'_>,
+    ) -> Response {
+        let before = self.row();
+        self.configure(configuration.members);
+        out.replace(before, self.row());
+        self.tell_members(out);
+        Response::Done
+    }
+
+    /// Ignored if it comes from a member that was removed.
+    pub(super) fn apply_publish(&mut self, publish: Publish, out: &mut Recorder<'_>) -> Response {
+        let before = self.row();
+        if self.publish(publish) {
+            out.replace(before, self.row());
+            self.tell_members(out);
+        }
+        Response::Done
+    }
+
     /// A client changes the members. If it removes one that still counts, the answer comes later.
     pub(super) fn change_members(
         &mut self,
         change: &MemberChange,
         request: Option<RequestId>,
-        effects: &mut Effects,
+        out: &mut Recorder<'_>,
     ) -> Outcome {
         let (Some(what), Some(request)) = (&change.change, request) else {
             panic!("a change of members without a change or a client is not proposed")
         };
         let checked = self.check_members(change, what);
         if let Change::Promote(_) = what {
-            effects.promotions.push(checked);
+            out.effects.promotions.push(checked);
         }
         checked?;
-        let before = self.cluster.row();
+        let before = self.row();
         let member = match what {
             Change::Add(member) => {
-                self.cluster.add(member.clone());
+                self.add(member.clone());
                 Some(member.clone())
             }
             Change::Remove(id) => {
-                self.cluster.remove(NodeId(*id), request);
+                self.remove(NodeId(*id), request);
                 None
             }
-            Change::Promote(id) => {
-                self.cluster.change(NodeId(*id), |member| member.is_learner = false)
-            }
-            Change::Update(update) => self.cluster.change(NodeId(update.id), |member| {
+            Change::Promote(id) => self.change(NodeId(*id), |member| member.is_learner = false),
+            Change::Update(update) => self.change(NodeId(update.id), |member| {
                 member.peer_ur_ls.clone_from(&update.peer_ur_ls);
             }),
         };
-        self.replace(before, self.cluster.row(), &mut effects.rows);
-        self.tell_members(effects);
+        out.replace(before, self.row());
+        self.tell_members(out);
         Ok(self.members_changed(member))
     }
 
     /// The leader has changed who counts in quorums.
-    pub(super) fn settle_voters(&mut self, voters: &Voters, effects: &mut Effects) -> Response {
-        let before = self.cluster.row();
-        let gone = self.cluster.settle(Configuration::from(voters));
-        self.replace(before, self.cluster.row(), &mut effects.rows);
-        self.tell_members(effects);
+    pub(super) fn settle_voters(&mut self, voters: &Voters, out: &mut Recorder<'_>) -> Response {
+        let before = self.row();
+        let gone = self.settle(Configuration::from(voters));
+        out.replace(before, self.row());
+        self.tell_members(out);
         for (_, request) in gone {
-            effects.answers.push((request, Answer::Applied(Ok(self.members_changed(None)))));
+            out.effects.answers.push((request, Answer::Applied(Ok(self.members_changed(None)))));
         }
         Response::Done
     }
 
     /// Tells consensus of all members, and the driver that they have changed.
-    pub(super) fn tell_members(&self, effects: &mut Effects) {
-        effects.facts.extend(self.cluster.facts());
-        effects.members = true;
+    fn tell_members(&self, out: &mut Recorder<'_>) {
+        out.effects.facts.extend(self.facts());
+        out.effects.members = true;
     }
 
     /// Responses of the cluster service carry no revision (CL-4).
@@ -95,7 +115,7 @@ impl Store {
     }
 
     fn known(&self, id: NodeId) -> Result<&Member, Refusal> {
-        self.cluster.member(id).ok_or(Refusal::MemberNotFound)
+        self.member(id).ok_or(Refusal::MemberNotFound)
     }
 
     /// No two members have a peer URL in common.
@@ -120,10 +140,10 @@ impl Store {
             return Err(Refusal::Unhealthy);
         }
         let id = NodeId(member.id);
-        if self.cluster.has_removed(id) {
+        if self.has_removed(id) {
             return Err(Refusal::MemberNotFound);
         }
-        if self.cluster.member(id).is_some() {
+        if self.member(id).is_some() {
             return Err(Refusal::MemberExists);
         }
         self.check_urls(member)?;
@@ -170,7 +190,7 @@ impl Store {
 
     /// The members that count, or are to. Those that are about to leave are not among them.
     fn counted(&self) -> Vec<&Member> {
-        let stays = |member: &&Member| !self.cluster.is_leaving(NodeId(member.id));
+        let stays = |member: &&Member| !self.is_leaving(NodeId(member.id));
         self.members().iter().filter(|member| !member.is_learner).filter(stays).collect()
     }
 }

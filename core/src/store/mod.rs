@@ -37,9 +37,9 @@ mod auth;
 mod backup;
 mod cluster;
 mod compact;
+mod effects;
 mod held;
 mod image;
-mod import;
 mod inline_apply;
 mod lease;
 mod load;
@@ -48,6 +48,7 @@ mod members;
 mod mvcc;
 mod omitted;
 mod operation;
+mod read;
 mod refill;
 mod rows;
 mod snapshot;
@@ -65,10 +66,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::{fmt, iter};
 
-use bytes::Bytes;
-
 pub use self::alarms::{Alarm, alarm_name};
-pub use self::apply::{Effects, Fact};
 pub use self::archive::{pair_at, pair_key};
 pub use self::auth::{Auth, PasswordHash, Target, command_target};
 pub use self::backup::{
@@ -76,6 +74,7 @@ pub use self::backup::{
 };
 pub use self::cluster::Standing;
 pub use self::compact::Swept;
+pub use self::effects::{Effects, Fact};
 pub use self::held::Held;
 pub use self::image::{Batch, Image};
 pub use self::inline_apply::are_brief;
@@ -100,18 +99,20 @@ pub use self::v2::V2Limits;
 pub use crate::api::v2_path;
 
 use self::alarms::Alarms;
+use self::auth::Authorizer;
 use self::cluster::Cluster;
 use self::lease::Leases;
-use self::mvcc::{KeySpace, blocking};
+use self::mvcc::KeySpace;
 use self::rows::{Position, Tally};
 use self::v2::V2Keys;
 use self::versions::Version;
-use crate::api::Refusal;
-use crate::api::etcdserverpb::{LeaseTimeToLiveResponse, Member, RangeRequest, TxnRequest};
+use crate::api::etcdserverpb::{AlarmMember, AlarmType, Member, ResponseHeader};
+use crate::api::{Method, Refusal, Subject, Unavailable, short_header};
 use crate::digest::Digest;
 use crate::feature::FeatureLevel;
 use crate::quorum::Configuration;
-use crate::types::{LeaseId, LeaseLife, LogId, NodeId};
+use crate::types::{ClusterId, LeaseId, LogId, NodeId};
+use crate::version::{ClusterVersion, Releases};
 
 /// The state that the log replicates.
 #[derive(Clone)]
@@ -269,24 +270,76 @@ impl Store {
         self.leases.keys(lease)
     }
 
-    /// The answer to a question about a lease (LE-11). `life` is what the leader said. The lease
-    /// may have ended since: then it does not exist.
+    /// The alarms of a kind that are raised; 0: all.
     #[must_use]
-    pub fn time_to_live(
+    pub fn alarms(&self, kind: i32) -> Vec<AlarmMember> {
+        self.alarms.list(kind)
+    }
+
+    /// Whether a member has said that it has no room.
+    #[must_use]
+    pub fn is_without_room(&self, member: NodeId) -> bool {
+        self.alarms.contains(Alarm { member, kind: AlarmType::Nospace.into() })
+    }
+
+    /// Users and roles, as of the last applied entry.
+    #[must_use]
+    pub fn auth(&self) -> &Arc<Auth> {
+        &self.auth
+    }
+
+    /// Whether `subject` may make a call now.
+    pub fn permit(
         &self,
-        lease: LeaseId,
-        life: Option<LeaseLife>,
-        keys: bool,
-    ) -> LeaseTimeToLiveResponse {
-        let life = life.filter(|_| self.leases.exists(lease));
-        let keys = (keys && life.is_some()).then(|| self.keys_of(lease)).into_iter().flatten();
-        LeaseTimeToLiveResponse {
-            header: self.header(),
-            id: lease.0,
-            ttl: life.map_or(-1, |life| life.left.0),
-            granted_ttl: life.map_or(0, |life| life.granted.0),
-            keys: keys.map(Bytes::copy_from_slice).collect(),
+        subject: &Subject,
+        method: Method,
+        target: Target<'_>,
+    ) -> Result<(), Refusal> {
+        Authorizer { auth: &self.auth, leases: &self.leases }.permit(subject, method, target)
+    }
+
+    /// The version of the cluster.
+    #[must_use]
+    pub fn version(&self) -> ClusterVersion {
+        self.version.current()
+    }
+
+    /// Whether only members that know of versions can read the log and the store.
+    #[must_use]
+    pub fn needs_versions(&self) -> bool {
+        self.version.is_set()
+    }
+
+    /// Whether an entry may be proposed that only members can read who know of versions. After the first one,
+    /// all others are turned away: so nobody is asked, and members may be down.
+    pub fn may_require_versions(&self, known: &Releases) -> Result<(), Unavailable> {
+        if self.needs_versions() {
+            return Ok(());
         }
+        known.can_read_versions(self.members().iter().map(|member| NodeId(member.id)))
+    }
+
+    /// The index of the last change of such a key.
+    #[must_use]
+    pub fn v2_index(&self) -> u64 {
+        self.v2.index()
+    }
+
+    /// Lets the store keep other events than those of a real member.
+    pub fn keep_v2_events(&mut self, limits: V2Limits) {
+        self.v2.set_limits(limits);
+    }
+
+    /// Which events it keeps.
+    #[must_use]
+    pub fn v2_limits(&self) -> V2Limits {
+        self.v2.limits()
+    }
+
+    /// When the next of these keys is to end, in milliseconds of Unix time.
+    #[must_use]
+    pub fn v2_next_end(&self) -> Option<i64> {
+        self.v2.next_expiry()
     }
 
     /// Bytes of all stored rows but the position.
@@ -312,95 +365,6 @@ impl Store {
         self.space.keys()
     }
 
-    /// Reads a range from its beginning, or continues at `cursor`, and visits at most `budget`
-    /// keys. All steps of one read see the same revision.
-    pub fn range(
-        &self,
-        request: &RangeRequest,
-        cursor: Option<Cursor>,
-        budget: usize,
-    ) -> Result<Step, Refusal> {
-        Ok(self.find(request, cursor, budget)?.map(|found| found.response()))
-    }
-
-    /// As [`Store::range`], but returns the records instead of a message.
-    pub fn find(
-        &self,
-        request: &RangeRequest,
-        cursor: Option<Cursor>,
-        budget: usize,
-    ) -> Result<Step<Found>, Refusal> {
-        self.space.find(request, cursor, budget, &mut Values::default())
-    }
-
-    /// Reads the first page of a streamed range, or the one at `cursor`, and visits at most `budget`
-    /// keys. All pages show one revision, and the read ends if that is compacted meanwhile.
-    pub fn stream(
-        &self,
-        request: &RangeRequest,
-        cursor: Option<StreamCursor>,
-        budget: usize,
-    ) -> Result<StreamStep, Refusal> {
-        self.space.stream(request, cursor, budget, &mut Values::default())
-    }
-
-    /// Executes a transaction that only reads ([`txn_kind`](crate::request::txn_kind)) from its
-    /// beginning, or continues at `cursor`, and visits at most `budget` keys. All steps see the
-    /// same revision.
-    pub fn read_txn(
-        &self,
-        txn: &TxnRequest,
-        cursor: Option<TxnCursor>,
-        budget: usize,
-    ) -> Result<TxnStep, Refusal> {
-        self.space.read_txn(txn, cursor, budget, &mut Values::default())
-    }
-
-    /// Hashes the records up to a revision as etcd's HashKV does, from the beginning or from
-    /// `cursor` on, and visits at most `budget` records. 0 means the current revision.
-    pub fn hash_kv(
-        &self,
-        revision: i64,
-        cursor: Option<HashCursor>,
-        budget: usize,
-    ) -> Result<HashStep, Refusal> {
-        self.space.hash(revision, cursor, budget, &mut Values::default())
-    }
-
-    /// Hashes every record that this member stores (MA-6), those below the compact revision
-    /// included: so members may differ until their removal is finished.
-    pub fn hash_stored(
-        &self,
-        cursor: Option<HashCursor>,
-        budget: usize,
-    ) -> Result<HashStep, Refusal> {
-        self.space.hash_stored(cursor, budget, &mut Values::default())
-    }
-
-    /// All changes of the main revisions in `from..=to`, in order, each with the pair as of the
-    /// revision before it; none for a creation, and none if that revision is compacted (WA-9).
-    /// Never returns a part of a main revision: it ends with the one in which it reaches `budget`
-    /// changes.
-    ///
-    /// `needs` is asked about the revision and the key of each change, and only what it names is read. Changes that are
-    /// left out count for the budget.
-    pub fn events(
-        &self,
-        from: i64,
-        to: i64,
-        budget: usize,
-        needs: impl FnMut(Revision, &[u8]) -> Option<Detail>,
-    ) -> Result<Events, Refusal> {
-        let mut selection = Selection::new(from, to, budget);
-        self.space.select(&mut selection, usize::MAX, needs)?;
-        Ok(blocking(|values| selection.read(values)))
-    }
-
-    /// The keyspace, for reads that defer their loads. The methods above block on the backend.
-    pub(crate) fn keyspace(&self) -> &KeySpace {
-        &self.space
-    }
-
     /// How many reads and copies are under way that take several steps.
     #[must_use]
     pub fn readers(&self) -> usize {
@@ -412,6 +376,28 @@ impl Store {
     #[must_use]
     pub fn freeze(&self) -> Freeze {
         self.space.freeze()
+    }
+
+    /// Captures the present state. Until the capture is dropped, no record is removed physically.
+    #[must_use]
+    pub fn capture(&self, cluster: ClusterId) -> Capture {
+        Capture::new(self, cluster)
+    }
+
+    /// Begins a backup of the present state. Until it is dropped, no record is removed physically.
+    #[must_use]
+    pub fn back_up(&self) -> Backup {
+        Backup::new(self)
+    }
+
+    /// How many of its rows fill a batch.
+    #[must_use]
+    pub fn batch_rows(&self) -> usize {
+        Image::batch_rows(self.tally.rows)
+    }
+
+    fn header(&self) -> Option<ResponseHeader> {
+        short_header(self.revision())
     }
 
     /// The row that names the last applied entry. It is written in one batch with the last of the

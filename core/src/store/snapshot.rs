@@ -89,22 +89,18 @@ struct Block {
     rows: u32,
 }
 
-impl Store {
-    /// Captures the present state. Until the capture is dropped, no record is removed physically.
-    #[must_use]
-    pub fn capture(&self, cluster: ClusterId) -> Capture {
-        let mut before = self.other_rows();
+impl Capture {
+    pub(super) fn new(store: &Store, cluster: ClusterId) -> Self {
+        let mut before = store.other_rows();
         let behind = before.partition_point(|row| row.key[..] < rows::FIRST_RECORD[..]);
         let behind = before.split_off(behind);
         let next = Some(Revision { main: 0, sub: 0 });
-        let (position, freeze) = (self.position(), self.freeze());
+        let (position, freeze) = (store.position(), store.freeze());
         // The heads of the blocks are left out: they are few.
-        let total = HEADER as u64 + self.tally.bytes + self.tally.rows * ROW as u64;
-        Capture { cluster, position, before, behind, next, offset: 0, total, sum: 0, freeze }
+        let total = HEADER as u64 + store.tally.bytes + store.tally.rows * ROW as u64;
+        Self { cluster, position, before, behind, next, offset: 0, total, sum: 0, freeze }
     }
-}
 
-impl Capture {
     /// The last applied entry of the state.
     #[must_use]
     pub fn id(&self) -> LogId {

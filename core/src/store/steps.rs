@@ -17,7 +17,8 @@ use alloc::vec::Vec;
 use core::mem;
 use core::task::Poll;
 
-use super::apply::{Effects, Started};
+use super::apply::Started;
+use super::effects::Effects;
 use super::lease::Detached;
 use super::write::{Allowance, Context};
 use super::{OmittedPairs, OmittedPrevious, Operation, Store, Values};

@@ -29,10 +29,9 @@ use alloc::vec::Vec;
 use core::mem;
 use core::task::{Poll, ready};
 
-use super::Store;
-use super::apply::Outcome;
+use super::effects::Outcome;
 use super::mvcc::{CompareCursor, Cursor, Found, Hold, InParts, Step, Window};
-use super::write::{Context, Delete, PAIR_BYTES};
+use super::write::{Context, Delete, PAIR_BYTES, Writer};
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{
@@ -101,11 +100,11 @@ impl Operation {
     }
 }
 
-impl Store {
+impl Writer<'_> {
     pub(super) fn txn(&mut self, txn: &mut Txn, cx: &mut Context<'_>) -> Poll<Outcome> {
         let outcome = ready!(self.check_and_run(txn, cx));
         // Even if it was rejected, older members cannot apply a log that contains it.
-        self.feature_level = self.feature_level.max(txn.level);
+        *self.feature_level = txn.level.max(*self.feature_level);
         Poll::Ready(outcome)
     }
 
@@ -140,7 +139,8 @@ impl Store {
     fn holds(&self, branch: &mut Branch, cx: &mut Context<'_>) -> Poll<bool> {
         let Branch { request, held, compare: cursor, .. } = branch;
         while let Some(compare) = request.compare.get(*held) {
-            match self.space.compare(compare, self.revision(), cursor, &mut cx.budget, cx.values) {
+            let revision = self.space.revision();
+            match self.space.compare(compare, revision, cursor, &mut cx.budget, cx.values) {
                 None => return Poll::Pending,
                 Some(false) => return Poll::Ready(false),
                 Some(true) => (*held, *cursor) = (*held + 1, CompareCursor::default()),

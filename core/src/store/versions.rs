@@ -10,13 +10,11 @@ use alloc::string::ToString;
 
 use prost::Message;
 
-use super::Store;
-use super::apply::{Effects, Fact, Outcome};
+use super::effects::{Fact, Outcome, Recorder};
 use super::rows::{Damage, Row, RowKey};
-use crate::api::etcdserverpb::{DowngradeInfo, DowngradeResponse};
-use crate::api::{Response, Unavailable, wire};
-use crate::types::NodeId;
-use crate::version::{ClusterVersion, Release, Releases, Running};
+use crate::api::etcdserverpb::{DowngradeResponse, ResponseHeader};
+use crate::api::{Response, wire};
+use crate::version::{ClusterVersion, Release, Running};
 
 /// The version; none if no entry was ever about versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -41,79 +39,54 @@ impl Version {
         let same = version.row().is_some_and(|row| row.value.as_deref() == Some(value));
         if same { Ok(version) } else { Err(damage()) }
     }
-}
 
-impl Store {
-    /// The version of the cluster.
-    #[must_use]
-    pub fn version(&self) -> ClusterVersion {
-        self.version.0.unwrap_or(ClusterVersion::FIRST)
+    pub fn current(self) -> ClusterVersion {
+        self.0.unwrap_or(ClusterVersion::FIRST)
     }
 
-    /// Whether only members that know of versions can read the log and the store.
-    #[must_use]
-    pub fn needs_versions(&self) -> bool {
-        self.version.0.is_some()
+    pub fn is_set(self) -> bool {
+        self.0.is_some()
     }
 
-    /// Whether an entry may be proposed that only members can read who know of versions. After the first one,
-    /// all others are turned away: so nobody is asked, and members may be down.
-    pub fn may_require_versions(&self, known: &Releases) -> Result<(), Unavailable> {
-        if self.needs_versions() {
-            return Ok(());
-        }
-        known.can_read_versions(self.members().iter().map(|member| NodeId(member.id)))
-    }
-
-    /// The answer to a call about a downgrade. Its version has two numbers.
-    #[must_use]
-    pub fn downgrade_response(&self) -> DowngradeResponse {
-        DowngradeResponse { header: self.header(), version: self.version().release.to_string() }
-    }
-
-    /// The downgrade that is under way.
-    #[must_use]
-    pub fn downgrade_info(&self) -> DowngradeInfo {
-        let target = self.version().target;
-        let target_version = target.map(Release::whole).unwrap_or_default();
-        DowngradeInfo { enabled: target.is_some(), target_version }
+    pub fn downgrade_response(self, header: Option<ResponseHeader>) -> DowngradeResponse {
+        DowngradeResponse { header, version: self.current().release.to_string() }
     }
 
     /// A client begins a downgrade, or cancels the one that is under way.
-    pub(super) fn downgrade(&mut self, ask: &wire::Downgrade, effects: &mut Effects) -> Outcome {
+    pub(super) fn downgrade(&mut self, ask: &wire::Downgrade, out: &mut Recorder<'_>) -> Outcome {
         let target = ask.target.map(Release::from);
-        let version = self.version();
+        let version = self.current();
         if let Some(target) = target {
             version.check_target(target)?;
         }
-        self.set_version(ClusterVersion { target, ..version }, effects);
-        Ok(Response::Downgrade(self.downgrade_response()))
+        self.set_version(ClusterVersion { target, ..version }, out);
+        Ok(Response::Downgrade(self.downgrade_response(out.header())))
     }
 
     /// The leader has seen which releases the members run.
     pub(super) fn follow_releases(
         &mut self,
         running: wire::Running,
-        effects: &mut Effects,
+        out: &mut Recorder<'_>,
     ) -> Response {
         let running = Running::try_from(running).expect("a leader names two releases");
-        self.set_version(self.version().among(running), effects);
+        self.set_version(self.current().among(running), out);
         Response::Done
     }
 
     /// From now on, only members that know of versions may take part: an entry that the first release
     /// does not know makes it stop for ever.
-    pub(super) fn require_versions(&mut self, effects: &mut Effects) {
-        if !self.needs_versions() {
-            self.set_version(self.version(), effects);
+    pub(super) fn require_versions(&mut self, out: &mut Recorder<'_>) {
+        if !self.is_set() {
+            self.set_version(self.current(), out);
         }
     }
 
-    fn set_version(&mut self, version: ClusterVersion, effects: &mut Effects) {
-        let before = self.version.row();
-        self.version = Version(Some(version));
-        self.replace(before, self.version.row(), &mut effects.rows);
-        effects.facts.push(Fact::Version(version));
-        effects.version = true;
+    fn set_version(&mut self, version: ClusterVersion, out: &mut Recorder<'_>) {
+        let before = self.row();
+        self.0 = Some(version);
+        out.replace(before, self.row());
+        out.effects.facts.push(Fact::Version(version));
+        out.effects.version = true;
     }
 }

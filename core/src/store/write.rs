@@ -11,20 +11,33 @@ use alloc::vec::Vec;
 use core::mem;
 use core::task::{Poll, ready};
 
-use super::apply::Effects;
+use super::effects::Effects;
+use super::lease::Leases;
 use super::mvcc::{
-    BYTES_PER_CHANGE, Kind, MAX_LOAD_COST, Pairs, Put, Reference, Revision, Stored, Values, Written,
+    BYTES_PER_CHANGE, KeySpace, Kind, MAX_LOAD_COST, Pairs, Put, Reference, Revision, Stored,
+    Values, Written,
 };
-use super::{OmittedPairs, OmittedPrevious, Store};
+use super::rows::Tally;
+use super::{OmittedPairs, OmittedPrevious};
 use crate::api::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, ResponseHeader,
 };
 use crate::api::mvccpb::KeyValue;
 use crate::api::{KeyRange, Refusal, short_header};
+use crate::feature::FeatureLevel;
 use crate::types::LeaseId;
 
 /// The memory that a key-value takes in a response, besides its bytes.
 pub const PAIR_BYTES: usize = 100;
+
+/// Changes keys, and keeps their leases consistent with them. It also executes transactions
+/// (`txn.rs`) and lease revocations (`lease/apply.rs`).
+pub struct Writer<'a> {
+    pub space: &'a mut KeySpace,
+    pub leases: &'a mut Leases,
+    pub tally: &'a mut Tally,
+    pub feature_level: &'a mut FeatureLevel,
+}
 
 /// The resources of one step of one entry.
 pub struct Context<'a> {
@@ -168,7 +181,13 @@ impl Victims {
     }
 }
 
-impl Store {
+impl Writer<'_> {
+    pub(super) fn check_put(&self, put: &PutRequest) -> Result<(), Refusal> {
+        assert!(!put.key.is_empty(), "a command with an empty key is not proposed");
+        self.check_lease(put)?;
+        self.check_kept(put)
+    }
+
     /// The lease that a put names must exist (KV-18).
     pub(super) fn check_lease(&self, put: &PutRequest) -> Result<(), Refusal> {
         let exists = put.lease == 0 || self.leases.exists(LeaseId(put.lease));

@@ -19,8 +19,7 @@ use crate::api::etcdserverpb::{
 use crate::api::wire::auth_command::Change;
 use crate::api::wire::{AuthCommand, LogIn};
 use crate::api::{KeyRange, Login, Refusal, Response, TokenId};
-use crate::store::Store;
-use crate::store::apply::{Effects, Outcome};
+use crate::store::effects::{Outcome, Recorder};
 use crate::store::rows::Row;
 use crate::types::Index;
 
@@ -39,34 +38,32 @@ type Replaced = (Option<Row>, Option<Row>);
 /// The rows that a change replaces, besides that of the state.
 type Changed = Result<Vec<Replaced>, Refusal>;
 
-impl Store {
+impl Auth {
     /// `at` is the index of the entry.
     pub(in crate::store) fn change_auth(
-        &mut self,
+        self: &mut Arc<Self>,
         command: &AuthCommand,
         at: Index,
-        effects: &mut Effects,
+        out: &mut Recorder<'_>,
     ) -> Outcome {
         let Some(change) = &command.change else { panic!("an empty change is not proposed") };
         if let Change::LogIn(log_in) = change {
-            effects.log_ins.push(self.auth.log_in(log_in)?);
-            return Ok(Response::LoggedIn { header: self.header(), index: at });
+            out.effects.log_ins.push(self.log_in(log_in)?);
+            return Ok(Response::LoggedIn { header: out.header(), index: at });
         }
-        let before = self.auth.state_row();
-        let mut replaced = Arc::make_mut(&mut self.auth).change(change)?;
-        let after = self.auth.state_row();
+        let before = self.state_row();
+        let mut replaced = Arc::make_mut(self).change(change)?;
+        let after = self.state_row();
         if before != after {
             replaced.push((before, after));
-            effects.auth = true;
+            out.effects.auth = true;
         }
         for (before, after) in replaced {
-            self.replace(before, after, &mut effects.rows);
+            out.replace(before, after);
         }
-        Ok(Response::Auth(self.header()))
+        Ok(Response::Auth(out.header()))
     }
-}
 
-impl Auth {
     /// Whether a log-in counts whose password was checked some time ago.
     fn log_in(&self, log_in: &LogIn) -> Result<(TokenId, Login), Refusal> {
         if !self.enabled {

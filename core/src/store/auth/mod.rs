@@ -36,16 +36,11 @@ use core::fmt;
 use bytes::Bytes;
 
 use self::rights::{Rights, Roles, SharedRights};
-use super::Store;
 use crate::api::Refusal;
 use crate::api::authpb::Permission;
 use crate::api::authpb::permission::Type;
-use crate::api::etcdserverpb::{
-    AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse, AuthUserGetResponse,
-    AuthUserListResponse,
-};
 
-pub use self::permit::{Target, command_target};
+pub use self::permit::{Authorizer, Target, command_target};
 
 /// The user and the role that may do everything.
 const ROOT: &str = "root";
@@ -121,7 +116,20 @@ impl Auth {
         user.password.as_ref().map(Some).ok_or(Refusal::NoPasswordUser)
     }
 
-    fn role_response(&self, name: &str) -> Result<Vec<Permission>, Refusal> {
+    pub(super) fn user_names(&self) -> Vec<String> {
+        names(self.users.keys())
+    }
+
+    pub(super) fn role_names(&self) -> Vec<String> {
+        names(self.roles.keys())
+    }
+
+    pub(super) fn user_roles(&self, name: &str) -> Result<Vec<String>, Refusal> {
+        let user = self.users.get(name).ok_or(Refusal::UserNotFound)?;
+        Ok(names(&*user.roles))
+    }
+
+    pub(super) fn role_response(&self, name: &str) -> Result<Vec<Permission>, Refusal> {
         let role = self.roles.get(name).ok_or(Refusal::RoleNotFound)?;
         if name == ROOT {
             let range_end = Bytes::from_static(&[0]);
@@ -129,44 +137,6 @@ impl Auth {
             return Ok(vec![Permission { perm_type, key: Bytes::new(), range_end }]);
         }
         Ok(rows::permissions(role))
-    }
-}
-
-impl Store {
-    /// Users and roles, as of the last applied entry.
-    #[must_use]
-    pub fn auth(&self) -> &Arc<Auth> {
-        &self.auth
-    }
-
-    /// Whether users are checked, and the auth revision.
-    #[must_use]
-    pub fn auth_status(&self) -> AuthStatusResponse {
-        let Auth { enabled, revision, .. } = *self.auth;
-        AuthStatusResponse { header: self.header(), enabled, auth_revision: revision }
-    }
-
-    /// All users, by name.
-    #[must_use]
-    pub fn users(&self) -> AuthUserListResponse {
-        AuthUserListResponse { header: self.header(), users: names(self.auth.users.keys()) }
-    }
-
-    /// The roles of a user.
-    pub fn user(&self, name: &str) -> Result<AuthUserGetResponse, Refusal> {
-        let user = self.auth.users.get(name).ok_or(Refusal::UserNotFound)?;
-        Ok(AuthUserGetResponse { header: self.header(), roles: names(&*user.roles) })
-    }
-
-    /// All roles, by name.
-    #[must_use]
-    pub fn roles(&self) -> AuthRoleListResponse {
-        AuthRoleListResponse { header: self.header(), roles: names(self.auth.roles.keys()) }
-    }
-
-    /// The permissions of a role.
-    pub fn role(&self, name: &str) -> Result<AuthRoleGetResponse, Refusal> {
-        Ok(AuthRoleGetResponse { header: self.header(), perm: self.auth.role_response(name)? })
     }
 }
 

@@ -25,7 +25,7 @@ use crate::api::wire::auth_command::Change;
 use crate::api::wire::command::Action;
 use crate::api::wire::{AuthCommand, member_change};
 use crate::api::{KeyRange, Login, Method, Refusal, Right, Subject};
-use crate::store::Store;
+use crate::store::lease::Leases;
 use crate::types::LeaseId;
 
 /// What a call is about, as far as its right depends on that.
@@ -105,8 +105,13 @@ fn auth_method(change: &Change) -> Method {
     }
 }
 
-impl Store {
-    /// Whether `subject` may make a call now.
+/// Checks the permissions for a request. Access to a lease depends on its attached keys.
+pub struct Authorizer<'a> {
+    pub auth: &'a Auth,
+    pub leases: &'a Leases,
+}
+
+impl Authorizer<'_> {
     pub fn permit(
         &self,
         subject: &Subject,
@@ -150,7 +155,9 @@ impl Store {
             Target::Txn(txn) => self.permits_txn(rights, txn),
             Target::Lease(lease) => self.is_within(lease, &rights.write),
             Target::KeysOfLease(lease) => self.is_within(lease, &rights.read),
-            Target::Leases => self.leases().all(|(lease, _)| self.is_within(lease, &rights.read)),
+            Target::Leases => {
+                self.leases.spans().all(|(lease, _)| self.is_within(lease, &rights.read))
+            }
             Target::Nothing => true,
             Target::User(_) | Target::Role(_) => false,
         }

@@ -78,23 +78,19 @@ pub enum BackupStep {
     Replaced,
 }
 
-impl Store {
-    /// Begins a backup of the present state. Until it is dropped, no record is removed physically.
-    #[must_use]
-    pub fn back_up(&self) -> Backup {
-        Backup {
-            revision: self.revision(),
-            tables: tables(self),
+impl Backup {
+    pub(super) fn new(store: &Store) -> Self {
+        Self {
+            revision: store.revision(),
+            tables: tables(store),
             pages: Pages::counting(),
             records: Tree::new(),
             next: Revision { main: 0, sub: 0 },
             stage: Stage::Counts,
-            freeze: self.freeze(),
+            freeze: store.freeze(),
         }
     }
-}
 
-impl Backup {
     /// Whether pages are only counted yet, which takes much less time than writing them.
     #[must_use]
     pub fn is_counting(&self) -> bool {

@@ -13,39 +13,62 @@
 
 use core::task::{Poll, ready};
 
-use super::Span;
+use super::{Leases, Span};
 use crate::api::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse,
 };
 use crate::api::wire::{LeaseCheckpoint, LeaseEnd, LeaseRemaining};
 use crate::api::{Refusal, Response};
-use crate::store::Store;
-use crate::store::apply::{Effects, Fact, Outcome};
+use crate::store::effects::{Fact, Outcome, Recorder};
 use crate::store::rows::Row;
-use crate::store::write::{Context, Victims};
+use crate::store::write::{Context, Victims, Writer};
 use crate::types::{Index, LeaseId, Seconds};
 
-impl Store {
+impl Leases {
     /// Applies the grant in the entry at index `at`.
     pub(in crate::store) fn lease_grant(
         &mut self,
         grant: &LeaseGrantRequest,
         at: Index,
-        effects: &mut Effects,
+        out: &mut Recorder<'_>,
     ) -> Outcome {
         let (id, ttl) = (LeaseId(grant.id), Seconds(grant.ttl));
         assert!(id.0 != 0 && ttl >= Seconds(1), "both are chosen before the proposal");
-        if self.leases.exists(id) {
+        if self.exists(id) {
             return Err(Refusal::LeaseExists);
         }
         let span = Span { since: at, ttl, remaining: None };
-        self.leases.grant(id, span);
-        effects.rows.push(span.row(id));
-        effects.facts.push(Fact::LeaseGranted(id, span));
-        let (header, id, ttl) = (self.header(), grant.id, grant.ttl);
+        self.grant(id, span);
+        out.effects.rows.push(span.row(id));
+        out.effects.facts.push(Fact::LeaseGranted(id, span));
+        let (header, id, ttl) = (out.header(), grant.id, grant.ttl);
         Ok(Response::LeaseGrant(LeaseGrantResponse { header, id, ttl, ..Default::default() }))
     }
 
+    pub(in crate::store) fn lease_checkpoint(
+        &mut self,
+        checkpoint: &LeaseCheckpoint,
+        out: &mut Recorder<'_>,
+    ) -> Response {
+        for lease in &checkpoint.leases {
+            self.apply_remaining(lease, out);
+        }
+        Response::Done
+    }
+
+    fn apply_remaining(&mut self, lease: &LeaseRemaining, out: &mut Recorder<'_>) {
+        let id = LeaseId(lease.id);
+        let target = self.span(id).filter(|span| span.since == Index(lease.since));
+        let Some(before) = target else { return };
+        let remaining = lease.remaining.map(Seconds);
+        self.set_remaining(id, remaining);
+        out.tally.remove_row(&before.row(id));
+        out.effects.rows.push(Span { remaining, ..before }.row(id));
+        out.effects.facts.push(Fact::LeaseRemaining(id, remaining));
+    }
+}
+
+impl Writer<'_> {
     pub(in crate::store) fn lease_revoke(
         &mut self,
         revoke: LeaseRevokeRequest,
@@ -69,28 +92,6 @@ impl Store {
             cx.effects.facts.push(Fact::LeaseExpired(id));
         }
         Poll::Ready(())
-    }
-
-    pub(in crate::store) fn lease_checkpoint(
-        &mut self,
-        checkpoint: &LeaseCheckpoint,
-        effects: &mut Effects,
-    ) -> Response {
-        for lease in &checkpoint.leases {
-            self.set_remaining(lease, effects);
-        }
-        Response::Done
-    }
-
-    fn set_remaining(&mut self, lease: &LeaseRemaining, effects: &mut Effects) {
-        let id = LeaseId(lease.id);
-        let target = self.leases.span(id).filter(|span| span.since == Index(lease.since));
-        let Some(before) = target else { return };
-        let remaining = lease.remaining.map(Seconds);
-        self.leases.set_remaining(id, remaining);
-        self.tally.remove_row(&before.row(id));
-        effects.rows.push(Span { remaining, ..before }.row(id));
-        effects.facts.push(Fact::LeaseRemaining(id, remaining));
     }
 
     fn end(&mut self, id: LeaseId, span: Span, cx: &mut Context<'_>) -> Poll<()> {

@@ -31,9 +31,9 @@ mod tree;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::Store;
-use super::apply::Effects;
+use super::effects::Recorder;
 use super::rows::Row;
+use super::versions::Version;
 use crate::api::wire::{V2Action, V2Change, V2Event};
 use crate::api::{Response, V2Answer, V2Refusal};
 
@@ -52,67 +52,60 @@ pub struct V2Keys {
 /// Rows that a change replaces: what they were, and what they are now.
 type Replaced = Vec<(Option<Row>, Option<Row>)>;
 
-impl Store {
-    /// Reads a key, or a directory with its keys, or with everything in it.
-    #[must_use]
-    pub fn v2_get(&self, path: &str, recursive: bool) -> V2Answer {
-        let found = self.v2.tree.get(path).map(|node| {
-            let node = Some(self.v2.tree.show(path, node, recursive));
+impl V2Keys {
+    pub fn get(&self, path: &str, recursive: bool) -> V2Answer {
+        let found = self.tree.get(path).map(|node| {
+            let node = Some(self.tree.show(path, node, recursive));
             Some(V2Event { action: V2Action::V2Get.into(), node, ..V2Event::default() })
         });
         self.v2_answer(found)
     }
 
-    /// The first event from the index `since` on that is about a key or, if `recursive`, about anything
-    /// in a directory; none if there was none yet. 0 stands for the next change.
-    #[must_use]
-    pub fn v2_event(&self, path: &str, recursive: bool, since: u64) -> V2Answer {
-        let since = if since == 0 { self.v2_index() + 1 } else { since };
-        self.v2_answer(self.v2.history.find(path, recursive, since).map(Option::<&_>::cloned))
+    pub fn event(&self, path: &str, recursive: bool, since: u64) -> V2Answer {
+        let since = if since == 0 { self.index() + 1 } else { since };
+        self.v2_answer(self.history.find(path, recursive, since).map(Option::<&_>::cloned))
     }
 
-    /// The index of the last change of such a key.
-    #[must_use]
-    pub fn v2_index(&self) -> u64 {
-        self.v2.history.index()
+    pub fn index(&self) -> u64 {
+        self.history.index()
     }
 
-    /// Lets the store keep other events than those of a real member.
-    pub fn keep_v2_events(&mut self, limits: V2Limits) {
-        self.v2.history.limits = limits;
+    pub fn set_limits(&mut self, limits: V2Limits) {
+        self.history.limits = limits;
     }
 
-    /// Which events it keeps.
-    #[must_use]
-    pub fn v2_limits(&self) -> V2Limits {
-        self.v2.history.limits
+    pub fn limits(&self) -> V2Limits {
+        self.history.limits
     }
 
-    /// When the next of these keys is to end, in milliseconds of Unix time.
-    #[must_use]
-    pub fn v2_next_end(&self) -> Option<i64> {
-        self.v2.tree.next_end().map(|(end, _)| end)
+    pub fn next_expiry(&self) -> Option<i64> {
+        self.tree.next_end().map(|(end, _)| end)
     }
 
     /// From the first change on, members that do not know such entries are turned away.
-    pub(super) fn change_v2(&mut self, change: &V2Change, effects: &mut Effects) -> Response {
-        self.require_versions(effects);
-        let (before, mut replaced) = (self.v2_index(), Replaced::new());
-        let outcome = self.v2.change(change, &mut replaced);
+    pub(super) fn change_v2(
+        &mut self,
+        change: &V2Change,
+        version: &mut Version,
+        out: &mut Recorder<'_>,
+    ) -> Response {
+        version.require_versions(out);
+        let (before, mut replaced) = (self.index(), Replaced::new());
+        let outcome = self.change(change, &mut replaced);
         for (before, after) in replaced {
-            self.replace(before, after, &mut effects.rows);
+            out.replace(before, after);
         }
         match change::action(change) {
             V2Action::V2Expire => {
-                let ended = (before..self.v2_index()).map(|_| (V2Action::V2Expire, true));
-                effects.v2.extend(ended);
+                let ended = (before..self.index()).map(|_| (V2Action::V2Expire, true));
+                out.effects.v2.extend(ended);
             }
-            action => effects.v2.push((action, outcome.is_ok())),
+            action => out.effects.v2.push((action, outcome.is_ok())),
         }
         Response::V2(Box::new(self.v2_answer(outcome)))
     }
 
     fn v2_answer(&self, outcome: Result<Option<V2Event>, V2Refusal>) -> V2Answer {
-        V2Answer { index: self.v2_index(), outcome }
+        V2Answer { index: self.index(), outcome }
     }
 }
