@@ -33,10 +33,12 @@
 
 mod access;
 mod keep_alive;
+mod login;
 mod reading;
 mod response;
 mod room;
 mod route;
+mod stage;
 mod waiters;
 
 use alloc::string::String;

@@ -4,6 +4,7 @@ use alloc::sync::Arc;
 use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use crate::api::Unavailable;
+use crate::router::Route;
 
 /// Responses up to this size are exempt.
 const SMALL: usize = 256 << 10;
@@ -17,6 +18,18 @@ pub struct ResponseBudget(Arc<AtomicUsize>);
 #[deprecated(since = "0.4.0", note = "use `ResponseMemory`")]
 #[derive(Debug, Default)]
 pub struct Reservation(Option<(ResponseBudget, usize)>);
+
+/// Lets [`Route`] hold a reservation without naming a deprecated type.
+pub type RouteReservation = Reservation;
+
+impl Route {
+    /// Charges the unfinished result of a read to `budget`. Call it between two steps.
+    #[deprecated(since = "0.4.0", note = "use `Route::look_within`")]
+    pub fn reserve(&mut self, budget: &ResponseBudget) -> Result<(), Unavailable> {
+        let bytes = self.read_memory();
+        budget.grow(&mut self.reservation, bytes)
+    }
+}
 
 impl ResponseBudget {
     /// Creates a budget of `bytes`.

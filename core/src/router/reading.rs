@@ -9,7 +9,8 @@ use core::mem;
 
 use prost::Message as _;
 
-use super::route::{LogIn, Stage};
+use super::login::LogIn;
+use super::stage::Stage;
 use super::{Response, V2Get, V2Wait};
 use crate::api::etcdserverpb::downgrade_request::DowngradeAction;
 use crate::api::etcdserverpb::{

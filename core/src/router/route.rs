@@ -24,34 +24,26 @@
 //! Not here: what the store finds (`reading.rs`, `store/`), what consensus does with a request
 //! (`member.rs`).
 
-use alloc::string::String;
 use core::mem;
 
-use bytes::Bytes;
 use prost::Message as _;
 
 use super::access::Access;
+use super::login::LogIn;
 use super::reading::Reading;
-use super::{Call, Caller, Limits, Request, Response, Room, WaitLimits};
-#[allow(deprecated)]
-use super::{Reservation, ResponseBudget};
-use crate::api::etcdserverpb::{
-    AlarmMember, AlarmType, LeaseKeepAliveResponse, LeaseTimeToLiveRequest, RangeRequest,
-    ResponseHeader,
-};
-use crate::api::wire::auth_command::Change;
+use super::stage::Stage;
+use super::{Call, Caller, Limits, Response, Room, WaitLimits};
+use crate::api::etcdserverpb::{AlarmMember, AlarmType, LeaseKeepAliveResponse};
 use crate::api::wire::command::Action;
-use crate::api::wire::{self, AuthCommand};
-use crate::api::{Failure, Login, Method, Refusal, TokenId, Unavailable, short_header};
+use crate::api::{Failure, Login, Refusal, TokenId, Unavailable, short_header};
+use crate::compat::response_budget::RouteReservation;
 use crate::feature::{FeatureLevel, ReportedLevels};
 use crate::raft::View;
 use crate::request::{
-    self, Request as Question, TxnKind, check_range, check_streamed_range, check_txn,
+    self, Answer, Origin, Request as Question, RequestLimits, cost, kept_bytes, may_repeat_keys,
+    txn_level,
 };
-use crate::request::{
-    Answer, Origin, RequestLimits, cost, kept_bytes, may_repeat_keys, txn_kind, txn_level,
-};
-use crate::store::{Found, PasswordHash, Store, StreamCursor, Target, Values, command_target};
+use crate::store::{Found, PasswordHash, Store, Values};
 use crate::types::{LeaseId, LeaseLife, NodeId, RequestId};
 
 /// The limit on the values that one command stores again with `ignore_value`. They stay in memory
@@ -88,53 +80,13 @@ pub struct Route {
     level: FeatureLevel,
     values: Values,
     /// Only for [`Route::reserve`].
-    #[allow(deprecated)]
-    reservation: Reservation,
-}
-
-#[derive(Debug)]
-pub(super) enum Stage {
-    /// This command is to be proposed.
-    Propose(Action),
-    /// The command was proposed. A log-in may have to be repeated.
-    Proposed(Option<LogIn>),
-    /// There is no room for the command, and the alarm about that was proposed.
-    Refused,
-    /// The read waits for a read index.
-    Confirm(Reading),
-    /// The leader is to renew a lease. The revision is the one from before the request, and becomes
-    /// that of the answer: a client may compare it with the revision in which the lease ended, and
-    /// must not find the renewal to be the later one.
-    Renew(LeaseId, i64),
-    /// The leader is to return the remaining time of a lease.
-    Inquire(LeaseTimeToLiveRequest),
-    /// Leadership is to be transferred to this member; none: to any other.
-    Move(Option<NodeId>),
-    /// The store may be read.
-    Read(Reading),
-    /// A page is to be sent, and then the next one is to be read.
-    Send(Found, RangeRequest, StreamCursor),
-    /// The password is to be checked against this hash; none: there is no such user.
-    Verify(LogIn, Option<PasswordHash>),
-    Done(Response),
-}
-
-/// A log-in.
-#[derive(Clone, Debug)]
-pub(super) struct LogIn {
-    pub user: String,
-    /// The hash of the simple token that the client will get; none for a signed one.
-    pub token: Option<TokenId>,
-    /// The auth revision at which the hash of the password was read.
-    pub revision: u64,
-    pub header: Option<ResponseHeader>,
+    pub(crate) reservation: RouteReservation,
 }
 
 impl Route {
     /// The first stage of an admitted call. Reads are checked here, commands in [`Route::ask`].
     /// `guarded` says whether this member knows that users are checked. If it is behind, commands
     /// are refused when they are applied.
-    #[allow(deprecated, reason = "it initializes `reservation`")]
     pub fn new(call: Call, guarded: bool, limits: &Limits) -> Result<Self, Refusal> {
         let own = matches!(call.caller, Caller::System | Caller::Health);
         let access = Access::new(call.caller);
@@ -151,12 +103,9 @@ impl Route {
         &mut self.values
     }
 
-    /// Charges the unfinished result of a read to `budget`. Call it between two steps.
-    #[deprecated(since = "0.4.0", note = "use `Route::look_within`")]
-    #[allow(deprecated)]
-    pub fn reserve(&mut self, budget: &ResponseBudget) -> Result<(), Unavailable> {
-        let Stage::Read(reading) = &self.stage else { return Ok(()) };
-        budget.grow(&mut self.reservation, reading.memory())
+    /// Returns the memory that the partial result of a read uses, or 0 for other requests.
+    pub(crate) fn read_memory(&self) -> usize {
+        if let Stage::Read(reading) = &self.stage { reading.memory() } else { 0 }
     }
 
     /// Tells whether the member seems to decide alone what is committed ([`View::alone`]). If so, a
@@ -439,123 +388,6 @@ impl Route {
             stage => panic!("{stage:?} has no answer yet"),
         }
     }
-}
-
-impl Stage {
-    fn of(request: Request, limits: RequestLimits) -> Result<Self, Refusal> {
-        Ok(match request {
-            Request::Range(range) => {
-                check_range(&range)?;
-                let local = range.serializable;
-                confirmed(Reading::Range(range, None), local)
-            }
-            Request::RangeStream(range) => {
-                check_streamed_range(&range)?;
-                let local = range.serializable;
-                confirmed(Reading::Stream(range, None), local)
-            }
-            Request::Txn(txn) => match txn_kind(&txn) {
-                TxnKind::Write => Self::Propose(Action::Txn(txn)),
-                kind @ (TxnKind::LinearizableRead | TxnKind::SerializableRead) => {
-                    check_txn(&txn, limits.txn_ops)?;
-                    let local = kind == TxnKind::SerializableRead;
-                    confirmed(Reading::Txn(txn, None), local)
-                }
-            },
-            Request::Put(put) => Self::Propose(Action::Put(put)),
-            Request::DeleteRange(delete) => Self::Propose(Action::DeleteRange(delete)),
-            Request::Compact(compact) => Self::Propose(Action::Compact(compact)),
-            Request::LeaseGrant(grant) => Self::Propose(Action::LeaseGrant(grant)),
-            Request::LeaseRevoke(revoke) => Self::Propose(Action::LeaseRevoke(revoke)),
-            Request::Auth(command) => Self::Propose(Action::Auth(command)),
-            Request::Publish(name, client_urls) => {
-                Self::Propose(Action::Publish(wire::Publish { id: 0, name, client_urls }))
-            }
-            Request::KeepAlive(lease) => Self::Read(Reading::Renewal(lease)),
-            Request::TimeToLive(ask) => Self::Inquire(ask),
-            Request::Leases => Self::Read(Reading::Leases),
-            Request::Members { linearizable } => confirmed(Reading::Members, !linearizable),
-            Request::Status => Self::Read(Reading::Status),
-            Request::Hash => Self::Read(Reading::Hash(None)),
-            Request::HashKv(revision) => Self::Read(Reading::HashKv(revision, None)),
-            Request::Alarms(kind) => Self::Confirm(Reading::Alarms(kind)),
-            Request::Alarm(request) => Self::Propose(Action::Alarm(request)),
-            Request::ChangeMembers(change) => Self::Propose(Action::MemberChange(change)),
-            Request::Downgrade(ask) => Self::Confirm(Reading::Downgrade(ask)),
-            Request::MoveLeader(target) => Self::Move(Some(target)),
-            Request::Resign => Self::Move(None),
-            Request::Stream => Self::Read(Reading::Caller),
-            Request::Permit(method) => Self::Read(Reading::Permit(method)),
-            Request::LogIn { user, token } => {
-                let log_in = LogIn { user, token, revision: 0, header: None };
-                Self::Confirm(Reading::Password(log_in))
-            }
-            Request::AuthStatus => Self::Confirm(Reading::AuthStatus),
-            Request::Users => Self::Confirm(Reading::Users),
-            Request::User(name) => Self::Confirm(Reading::User(name)),
-            Request::Roles => Self::Confirm(Reading::Roles),
-            Request::Role(name) => Self::Confirm(Reading::Role(name)),
-            Request::V2Change(change) => Self::Propose(Action::V2Change(change)),
-            Request::V2Get(get) => {
-                let local = get.serializable;
-                confirmed(Reading::V2Key(get), local)
-            }
-            Request::V2Wait(wait) => Self::Read(Reading::V2Event(wait)),
-        })
-    }
-
-    /// Whether its command stores values once more. An invalid transaction does not: it must be told so, and raise no alarm.
-    fn keeps_values(&self, limits: RequestLimits) -> bool {
-        let Self::Propose(action) = self else { return false };
-        let is_invalid =
-            || matches!(action, Action::Txn(txn) if check_txn(txn, limits.txn_ops).is_err());
-        kept_bytes(action, |_| 1) > 0 && !is_invalid()
-    }
-
-    /// The call, and what it is about; none if this stage does not look at the store.
-    fn target(&self) -> Option<(Method, Target<'_>)> {
-        match self {
-            Self::Propose(action) => command_target(action),
-            Self::Move(_) => Some((Method::MoveLeader, Target::Nothing)),
-            Self::Read(reading) => Some(reading.target()),
-            Self::Proposed(_)
-            | Self::Refused
-            | Self::Confirm(_)
-            | Self::Renew(..)
-            | Self::Inquire(_)
-            | Self::Send(..)
-            | Self::Verify(..)
-            | Self::Done(_) => None,
-        }
-    }
-}
-
-impl LogIn {
-    /// The log-in that a command completes.
-    fn of(action: &Action) -> Option<Self> {
-        let Action::Auth(AuthCommand { change: Some(Change::LogIn(log_in)) }) = action else {
-            return None;
-        };
-        let token = <[u8; 32]>::try_from(&log_in.token[..]).ok().map(TokenId);
-        Some(Self { user: log_in.user.clone(), token, revision: log_in.revision, header: None })
-    }
-
-    /// The stage after the password was found to be right. A signed token needs no entry.
-    fn go_on(self) -> Stage {
-        let Self { user, token, revision, header } = self;
-        let Some(TokenId(token)) = token else {
-            let login = Login { user: user.into(), revision: Some(revision) };
-            return Stage::Done(Response::LoggedIn(header, login));
-        };
-        let token = Bytes::copy_from_slice(&token);
-        let change = Some(Change::LogIn(wire::LogIn { user, revision, token }));
-        Stage::Propose(Action::Auth(AuthCommand { change }))
-    }
-}
-
-/// A serializable read needs no read index (Q2).
-fn confirmed(reading: Reading, local: bool) -> Stage {
-    if local { Stage::Read(reading) } else { Stage::Confirm(reading) }
 }
 
 /// The TTL of a lease that does not exist is 0 (LE-9).

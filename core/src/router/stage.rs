@@ -1,0 +1,135 @@
+//! The states of a request in the router, and the initial state for each kind of request.
+//! `route.rs` has the transitions.
+
+use super::login::LogIn;
+use super::reading::Reading;
+use super::{Request, Response};
+use crate::api::etcdserverpb::{LeaseTimeToLiveRequest, RangeRequest};
+use crate::api::wire::command::Action;
+use crate::api::{Method, Refusal, wire};
+use crate::request::{
+    RequestLimits, TxnKind, check_range, check_streamed_range, check_txn, kept_bytes, txn_kind,
+};
+use crate::store::{Found, PasswordHash, StreamCursor, Target, command_target};
+use crate::types::{LeaseId, NodeId};
+
+#[derive(Debug)]
+pub(super) enum Stage {
+    /// This command is to be proposed.
+    Propose(Action),
+    /// The command was proposed. A log-in may have to be repeated.
+    Proposed(Option<LogIn>),
+    /// There is no room for the command, and the alarm about that was proposed.
+    Refused,
+    /// The read waits for a read index.
+    Confirm(Reading),
+    /// The leader is to renew a lease. The revision is the one from before the request, and becomes
+    /// that of the answer: a client may compare it with the revision in which the lease ended, and
+    /// must not find the renewal to be the later one.
+    Renew(LeaseId, i64),
+    /// The leader is to return the remaining time of a lease.
+    Inquire(LeaseTimeToLiveRequest),
+    /// Leadership is to be transferred to this member; none: to any other.
+    Move(Option<NodeId>),
+    /// The store may be read.
+    Read(Reading),
+    /// A page is to be sent, and then the next one is to be read.
+    Send(Found, RangeRequest, StreamCursor),
+    /// The password is to be checked against this hash; none: there is no such user.
+    Verify(LogIn, Option<PasswordHash>),
+    Done(Response),
+}
+
+impl Stage {
+    pub fn of(request: Request, limits: RequestLimits) -> Result<Self, Refusal> {
+        Ok(match request {
+            Request::Range(range) => {
+                check_range(&range)?;
+                let local = range.serializable;
+                confirmed(Reading::Range(range, None), local)
+            }
+            Request::RangeStream(range) => {
+                check_streamed_range(&range)?;
+                let local = range.serializable;
+                confirmed(Reading::Stream(range, None), local)
+            }
+            Request::Txn(txn) => match txn_kind(&txn) {
+                TxnKind::Write => Self::Propose(Action::Txn(txn)),
+                kind @ (TxnKind::LinearizableRead | TxnKind::SerializableRead) => {
+                    check_txn(&txn, limits.txn_ops)?;
+                    let local = kind == TxnKind::SerializableRead;
+                    confirmed(Reading::Txn(txn, None), local)
+                }
+            },
+            Request::Put(put) => Self::Propose(Action::Put(put)),
+            Request::DeleteRange(delete) => Self::Propose(Action::DeleteRange(delete)),
+            Request::Compact(compact) => Self::Propose(Action::Compact(compact)),
+            Request::LeaseGrant(grant) => Self::Propose(Action::LeaseGrant(grant)),
+            Request::LeaseRevoke(revoke) => Self::Propose(Action::LeaseRevoke(revoke)),
+            Request::Auth(command) => Self::Propose(Action::Auth(command)),
+            Request::Publish(name, client_urls) => {
+                Self::Propose(Action::Publish(wire::Publish { id: 0, name, client_urls }))
+            }
+            Request::KeepAlive(lease) => Self::Read(Reading::Renewal(lease)),
+            Request::TimeToLive(ask) => Self::Inquire(ask),
+            Request::Leases => Self::Read(Reading::Leases),
+            Request::Members { linearizable } => confirmed(Reading::Members, !linearizable),
+            Request::Status => Self::Read(Reading::Status),
+            Request::Hash => Self::Read(Reading::Hash(None)),
+            Request::HashKv(revision) => Self::Read(Reading::HashKv(revision, None)),
+            Request::Alarms(kind) => Self::Confirm(Reading::Alarms(kind)),
+            Request::Alarm(request) => Self::Propose(Action::Alarm(request)),
+            Request::ChangeMembers(change) => Self::Propose(Action::MemberChange(change)),
+            Request::Downgrade(ask) => Self::Confirm(Reading::Downgrade(ask)),
+            Request::MoveLeader(target) => Self::Move(Some(target)),
+            Request::Resign => Self::Move(None),
+            Request::Stream => Self::Read(Reading::Caller),
+            Request::Permit(method) => Self::Read(Reading::Permit(method)),
+            Request::LogIn { user, token } => {
+                let log_in = LogIn { user, token, revision: 0, header: None };
+                Self::Confirm(Reading::Password(log_in))
+            }
+            Request::AuthStatus => Self::Confirm(Reading::AuthStatus),
+            Request::Users => Self::Confirm(Reading::Users),
+            Request::User(name) => Self::Confirm(Reading::User(name)),
+            Request::Roles => Self::Confirm(Reading::Roles),
+            Request::Role(name) => Self::Confirm(Reading::Role(name)),
+            Request::V2Change(change) => Self::Propose(Action::V2Change(change)),
+            Request::V2Get(get) => {
+                let local = get.serializable;
+                confirmed(Reading::V2Key(get), local)
+            }
+            Request::V2Wait(wait) => Self::Read(Reading::V2Event(wait)),
+        })
+    }
+
+    /// Whether its command stores values once more. An invalid transaction does not: it must be told so, and raise no alarm.
+    pub fn keeps_values(&self, limits: RequestLimits) -> bool {
+        let Self::Propose(action) = self else { return false };
+        let is_invalid =
+            || matches!(action, Action::Txn(txn) if check_txn(txn, limits.txn_ops).is_err());
+        kept_bytes(action, |_| 1) > 0 && !is_invalid()
+    }
+
+    /// The call, and what it is about; none if this stage does not look at the store.
+    pub fn target(&self) -> Option<(Method, Target<'_>)> {
+        match self {
+            Self::Propose(action) => command_target(action),
+            Self::Move(_) => Some((Method::MoveLeader, Target::Nothing)),
+            Self::Read(reading) => Some(reading.target()),
+            Self::Proposed(_)
+            | Self::Refused
+            | Self::Confirm(_)
+            | Self::Renew(..)
+            | Self::Inquire(_)
+            | Self::Send(..)
+            | Self::Verify(..)
+            | Self::Done(_) => None,
+        }
+    }
+}
+
+/// A serializable read needs no read index (Q2).
+fn confirmed(reading: Reading, local: bool) -> Stage {
+    if local { Stage::Read(reading) } else { Stage::Confirm(reading) }
+}
